@@ -153,7 +153,7 @@ impl HttpTarget {
     }
 
     /// The metrics of every node; none if a node does not answer.
-    pub(crate) async fn metrics(&self) -> Option<Vec<String>> {
+    pub async fn metrics(&self) -> Option<Vec<String>> {
         let mut texts = Vec::new();
         for turn in 0..u64::try_from(self.bases.len()).expect("few nodes") {
             let answer = self.fetch(turn, "/metrics").await.ok()?;

@@ -17,13 +17,15 @@ pub struct NodeProgram {
     pub settings: Vec<String>,
     /// The environment of the process, which inherits only `PATH`.
     pub environment: Vec<(OsString, OsString)>,
+    /// If not empty, the command line of a program that runs the node, such as valgrind.
+    pub wrapper: Vec<String>,
 }
 
 impl NodeProgram {
     /// A program without settings of its own.
     #[must_use]
     pub fn new(path: PathBuf) -> Self {
-        Self { path, settings: Vec::new(), environment: Vec::new() }
+        Self { path, settings: Vec::new(), environment: Vec::new(), wrapper: Vec::new() }
     }
 
     /// Adds to [`Self::settings`].
@@ -55,7 +57,10 @@ impl NodeProgram {
     /// The [`confined`] command that runs a node with this configuration file.
     #[must_use]
     pub fn command(&self, config: &Path) -> Command {
-        let mut command = confined(&self.path);
+        let mut command = confined(self.wrapper.first().map_or(self.path.as_path(), Path::new));
+        if let Some((_, options)) = self.wrapper.split_first() {
+            command.args(options).arg(&self.path);
+        }
         command.env("RUST_BACKTRACE", "1").envs(self.environment.iter().cloned());
         command.args(["run", "--config"]).arg(config);
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));

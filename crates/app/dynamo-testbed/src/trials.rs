@@ -5,15 +5,17 @@
 //! - `store`: a running cluster of any kind. `nodes`: the settings of Dynamo's. `etcd`, `redis`: the
 //!   command lines of the others, whose servers `server` starts.
 //! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `light_http`: cheap
-//!   gets over HTTPS. `swaps`: compare-and-set. `callers`: the load.
+//!   gets over HTTPS. `resp`: the Redis protocol. `swaps`: compare-and-set. `callers`: the load.
 //! - `plain`: the rows that are measured without further options.
 //! - `fill`: takes one store through phases. `compare`: measures stores by turns, and
 //!   `beside_redis` does so with Redis clients, in its `redis_rows`. `turns`: what both share. `summary`: the medians
 //!   and ratios of a comparison.
+//! - `count`: the work of each request, which `valgrind` reports.
 
 mod beside_redis;
 mod callers;
 mod compare;
+mod count;
 mod driver;
 mod etcd;
 mod fill;
@@ -24,12 +26,14 @@ mod options;
 mod plain;
 mod redis;
 mod redis_rows;
+mod resp;
 mod scratch;
 mod server;
 mod store;
 mod summary;
 mod swaps;
 mod turns;
+mod valgrind;
 
 use anyhow::{Result, bail};
 use tokio::signal::unix::{SignalKind, signal};
@@ -55,6 +59,8 @@ pub async fn run(options: &Options, say: fn(&str)) -> Result<()> {
             plain::run(options, scratch.path(), say).await
         } else if options.is_beside(Other::Redis) {
             beside_redis::run(options, scratch.path(), say).await
+        } else if options.count {
+            count::run(options, scratch.path(), say).await
         } else if options.fill {
             fill::run(options, scratch.path(), say).await
         } else {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_bench::process_cpu;
-use dynamo_client::Durability;
 
 use super::callers::{Callers, Extent, Failures, Tally};
 use super::driver::{Action, Driver};
@@ -19,7 +18,7 @@ use super::options::{Options, Other, Row};
 use super::store::{QUIET_CPU_SHARE, Store};
 use super::summary::{self, Sample};
 use super::swaps::Swaps;
-use super::{nodes, turns};
+use super::turns;
 use crate::clock;
 
 /// A turn warms up for a fifth of its duration, and at most this long.
@@ -33,8 +32,10 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         take_turn(&mut sides, measured, (round, options.rows[row]), options, say).await?;
     }
     for row in &options.rows {
-        let columns: Vec<_> =
-            sides.iter().map(|side| (side.store.name, &*side.samples[&side.row(*row)])).collect();
+        let columns: Vec<_> = sides
+            .iter()
+            .map(|side| (side.store.name, &*side.samples[&side.store.row(*row)]))
+            .collect();
         say("");
         summary::lines(row.name(), &columns).iter().for_each(|line| say(line));
         if row.is_swap() {
@@ -51,13 +52,16 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
             "Gets over HTTPS go in pipelines of {PIPELINE}. A latency is that of a pipeline."
         ));
     }
+    if options.is_beside(Other::Valkey) {
+        say(&guarantees(options));
+    }
     for side in &sides {
         let name = side.store.name;
         if side.store.is_etcd() {
             say("etcd is measured over gRPC in all rows.");
         }
         say(&format!("failures of {name}: {}", side.failures));
-        if let swaps @ 1.. = side.swaps.check()? {
+        if let swaps @ 1.. = side.check_swaps()? {
             say(&format!("swaps of {name}: {swaps} won, and no two on one version"));
         }
         if side.doubtful_turns > 0 {
@@ -66,15 +70,29 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         }
     }
     let failed = sides.iter().any(|side| side.failures.are_serious());
+    for side in sides {
+        side.store.remove().await?;
+    }
     ensure!(!failed, "operations failed, so the figures are not comparable");
     Ok(())
+}
+
+fn guarantees(options: &Options) -> String {
+    let (copies, quorum) = (options.replication(), options.replication() / 2 + 1);
+    format!(
+        "All connections go to one server of each store.
+Dynamo answers each SET when {quorum} of {copies} nodes have synced it, so its rows of SET are the same turns.
+  A GET asks {quorum} node(s). Every node takes writes.
+Valkey answers a SET when the primary has synced it, and with WAITAOF 1 1 when a replica has too. A failover
+  keeps the write only if it promotes that replica. A GET asks the primary's memory."
+    )
 }
 
 /// A store and its results.
 struct Side {
     store: Store,
     native: Driver,
-    swaps: Swaps,
+    swaps: Option<Swaps>,
     /// One sample per round.
     samples: BTreeMap<Row, Vec<Sample>>,
     /// Also those of loading, warming up and repeated turns.
@@ -89,8 +107,8 @@ async fn take_turn(
     options: &Options,
     say: fn(&str),
 ) -> Result<()> {
-    let row = sides[measured].row(row);
-    // Two rows share one turn of etcd.
+    let row = sides[measured].store.row(row);
+    // Two rows share one turn if the store runs the same load for both.
     if sides[measured].samples.get(&row).is_some_and(|samples| samples.len() == round as usize) {
         return Ok(());
     }
@@ -140,48 +158,28 @@ impl Side {
     async fn load(store: Store, options: &Options) -> Result<Self> {
         let native = store.connect().await?;
         let (samples, failures) = Default::default();
-        let swaps = native.swaps().context("the store's own protocol has no compare-and-set")?;
-        let drivers = [
-            (false, native.clone()),
-            (true, Driver::Swaps { swaps: swaps.clone(), is_hot: false }),
-        ];
+        let swaps = native.swaps();
         let mut side = Self { store, native, swaps, samples, failures, doubtful_turns: 0 };
-        for (is_swap, driver) in drivers {
-            if options.rows.iter().any(|row| row.is_swap() == is_swap) {
-                let written =
-                    side.call(&driver, (Action::Put, Extent::EveryRecord), options, 0).await;
-                written
-                    .with_context(|| format!("cannot write the records to {}", side.store.name))?;
-            }
+        for row in options.loading_rows() {
+            let driver = side.driver(row, options).await?;
+            let written = side.call(&driver, (Action::Put, Extent::EveryRecord), options, 0).await;
+            written.with_context(|| format!("cannot write the records to {}", side.store.name))?;
         }
         side.doubtful_turns += u32::from(!side.store.settle(options.settle).await?);
         Ok(side)
     }
 
-    /// The row that this store runs in place of the given one.
-    fn row(&self, row: Row) -> Row {
-        if self.store.is_etcd() { row.native() } else { row }
+    async fn driver(&self, row: Row, options: &Options) -> Result<Driver> {
+        if !row.is_swap() {
+            return self.store.driver(row, &self.native, options).await;
+        }
+        let swaps = self.swaps.clone().context("the store has no compare-and-set")?;
+        Ok(Driver::Swaps { swaps, is_hot: row == Row::HotCas })
     }
 
-    /// Prepares the store for a row, and connects to it.
-    async fn driver(&self, row: Row, options: &Options) -> Result<Driver> {
-        if let Driver::Native(client, bucket) = &self.native
-            && options.rows.iter().any(|row| row.is_buffered())
-        {
-            let durability =
-                if row.is_buffered() { Durability::Buffered } else { Durability::Synced };
-            nodes::set_up(client, bucket, durability).await?;
-        }
-        match row {
-            Row::HttpGet if options.is_beside(Other::Threads) => {
-                self.store.connect_lightly(options.records)
-            }
-            Row::Cas | Row::HotCas => {
-                Ok(Driver::Swaps { swaps: self.swaps.clone(), is_hot: row == Row::HotCas })
-            }
-            row if row == row.native() => Ok(self.native.clone()),
-            _ => Ok(self.store.connect_http()),
-        }
+    /// The number of swaps that have won. Fails if two have won on one version.
+    fn check_swaps(&self) -> Result<u64> {
+        self.swaps.as_ref().map_or(Ok(0), Swaps::check)
     }
 
     /// Runs one turn, in an open loop if it has a rate. Also returns whether the store settled
@@ -193,7 +191,7 @@ impl Side {
         options: &Options,
     ) -> Result<(Sample, bool)> {
         let driver = self.driver(row, options).await?;
-        let action = if row.is_get() { Action::Get } else { Action::Put };
+        let action = row.action();
         let extent = |time| rate.map_or(Extent::For(time), |rate| Extent::Paced(time, rate));
         let warm_up = (action, extent((options.duration / 5).min(WARM_UP_MAX)));
         // Each row has its own keys, or a get would find those of the last row in the cache.
@@ -239,7 +237,7 @@ impl Side {
         let outcome = callers.finish().await;
         // A server that has ended explains the failure better than a caller can.
         self.store.usage().and(outcome)?;
-        self.swaps.check().with_context(|| format!("{} is not linearizable", self.store.name))?;
+        self.check_swaps().with_context(|| format!("{} is not linearizable", self.store.name))?;
         let tally = callers.tally();
         self.failures.add(&tally.failures);
         Ok(tally)

@@ -10,6 +10,7 @@ use dynamo_client::{Bucket, Client, DeleteError};
 
 use super::grpc::Grpc;
 use super::light_http::{self, LightHttp};
+use super::resp::Resp;
 use super::swaps::{HOT_RECORD, Link, Swaps};
 
 /// A server that hangs must not hang the trial. The native client gives up earlier by itself.
@@ -34,11 +35,22 @@ pub(super) enum Driver {
     /// Only for gets.
     LightHttp(LightHttp, Bucket),
     Etcd(Grpc),
+    /// Only for puts and gets.
+    Redis(Resp, RedisPut),
     /// Only for puts, each of which is one attempt at a compare-and-set.
     Swaps {
         swaps: Swaps,
         is_hot: bool,
     },
+}
+
+/// What a put sends over the Redis protocol.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum RedisPut {
+    Set,
+    SetOnTwoDisks,
+    /// In place of a put, one of a dozen commands on counters and collections.
+    Mixed,
 }
 
 impl Driver {
@@ -49,7 +61,9 @@ impl Driver {
                 Link::Native(client.clone(), Bucket::parse(":bench").expect("a valid name"))
             }
             Self::Etcd(grpc) => Link::Etcd(grpc.clone()),
-            Self::Http(..) | Self::LightHttp(..) | Self::Swaps { .. } => return None,
+            Self::Http(..) | Self::LightHttp(..) | Self::Redis(..) | Self::Swaps { .. } => {
+                return None;
+            }
         }))
     }
 
@@ -93,6 +107,14 @@ impl Driver {
             Self::LightHttp(..) => unreachable!("the light client only gets"),
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
             Self::Etcd(grpc) => grpc.put(turn, key.as_bytes(), &value).await,
+            Self::Redis(resp, put) => {
+                let sent = match put {
+                    RedisPut::Set => resp.set(key.as_bytes(), &value).await,
+                    RedisPut::SetOnTwoDisks => resp.set_on_two_disks(key.as_bytes(), &value).await,
+                    RedisPut::Mixed => resp.mixed(turn, record).await,
+                };
+                sent.map_err(|error| error.to_string())
+            }
         }
     }
 
@@ -103,8 +125,8 @@ impl Driver {
                 let deleted = client.delete(bucket, &key).send().await;
                 deleted.map(drop).map_err(|error| delete_kind(&error).to_owned())
             }
-            Self::Http(..) | Self::LightHttp(..) => {
-                unreachable!("only a fill deletes, and it does not use HTTP")
+            Self::Http(..) | Self::LightHttp(..) | Self::Redis(..) => {
+                unreachable!("only a fill deletes, and it uses the native protocol")
             }
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
             Self::Etcd(grpc) => grpc.delete(turn, key.as_bytes()).await,
@@ -126,6 +148,7 @@ impl Driver {
             }
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
             Self::Etcd(grpc) => grpc.get(turn, key.as_bytes()).await,
+            Self::Redis(resp, _) => resp.get(key.as_bytes()).await.map_err(|it| it.to_string()),
         }
     }
 }

@@ -44,7 +44,7 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         if fill.failures.are_serious() {
             problems.push(format!("operations failed on {name}"));
         }
-        fill.store.remove()?;
+        fill.store.remove().await?;
         columns.push((name, fill.figures));
     }
     print_figures(&columns, say);

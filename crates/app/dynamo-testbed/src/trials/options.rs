@@ -1,5 +1,6 @@
 //! The command line of `cargo xtask bench`.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,6 +10,8 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgGroup, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum, value_parser};
 use dynamo_bench::arguments::Distribution;
+
+use super::driver::Action;
 
 /// What a store keeps per record besides the value, roughly.
 const RECORD_OVERHEAD_BYTES: u64 = 200;
@@ -30,8 +33,10 @@ const OF_PLAIN_ROWS: [&str; 7] = [
 /// The group of all other options.
 const TRIAL: &str = "trial";
 const ROUND_DURATION: Duration = Duration::from_secs(4);
+/// Under valgrind, so many puts take about ten seconds.
+const COUNTED_RECORDS: u64 = 1000;
 
-/// Measure local nodes, alone or beside etcd, Redis or the last release: see docs/operate/performance.md.
+/// Measure local nodes, alone or beside another store or the last release: see docs/operate/performance.md.
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 pub struct Options {
@@ -62,12 +67,16 @@ pub struct Options {
     pub(super) rounds: u32,
     /// The rows of a round. A `half-` row is an open loop at half the throughput of the row `put` or
     /// `get`, which must come before it [default: the first four, beside etcd also the two `cas`
-    /// rows of compare-and-set, beside the release all but those two].
+    /// rows of compare-and-set, beside Valkey the `set` and `get` rows of Redis].
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
     pub(super) rows: Vec<Row>,
     /// The rows beside Redis.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "strings,collections")]
     pub(super) redis_rows: Vec<super::redis_rows::Group>,
+    /// Count instructions, allocations, copied bytes, frames and system calls for each request of a
+    /// row, under valgrind. A row sends one request for each record [default records: 1000].
+    #[arg(long, conflicts_with_all = ["fill", "rounds", "duration", "distribution"])]
+    pub(super) count: bool,
     /// Write every record at full speed, and report speed, disk and memory through --phases.
     #[arg(long)]
     pub(super) fill: bool,
@@ -105,7 +114,7 @@ pub struct Options {
     /// Measure the `dynamo-node` of this directory instead of building this tree's.
     #[arg(long, value_name = "DIRECTORY", value_parser = directory)]
     binaries: Option<PathBuf>,
-    /// Take the other store's `dynamo-node`, its `etcd` or the programs of Redis from this directory.
+    /// Take the other store's `dynamo-node`, its `etcd`, or the programs of Redis or Valkey from this directory.
     #[arg(long, value_name = "DIRECTORY", requires = "beside", value_parser = directory)]
     beside_binaries: Option<PathBuf>,
 
@@ -130,6 +139,8 @@ pub(super) enum Other {
     Etcd,
     /// Redis from the PATH. `redis-benchmark` then loads both stores, in rows of its own.
     Redis,
+    /// Valkey from conda-forge: a primary and its replicas, which sync every write.
+    Valkey,
     /// The last release of Dynamo.
     Release,
     /// The same nodes with HTTPS turned on. The rows are then those of HTTP.
@@ -151,6 +162,12 @@ pub(super) enum Row {
     HalfBufferedPut,
     Cas,
     HotCas,
+    RedisSet,
+    /// Valkey gets `WAITAOF 1 1` after each `SET`. Dynamo's `SET` waits for two disks by itself.
+    RedisSafeSet,
+    RedisGet,
+    /// Counters, locks, hashes, sets and sorted sets.
+    RedisMixed,
 }
 
 impl Row {
@@ -166,6 +183,10 @@ impl Row {
             Self::HalfBufferedPut => "put, buffered, half load",
             Self::Cas => "compare-and-set",
             Self::HotCas => "compare-and-set, hot key",
+            Self::RedisSet => "SET",
+            Self::RedisSafeSet => "SET, on two disks",
+            Self::RedisGet => "GET",
+            Self::RedisMixed => "mixed commands",
         }
     }
 
@@ -178,8 +199,25 @@ impl Row {
         }
     }
 
-    pub(super) fn is_get(self) -> bool {
-        matches!(self, Self::Get | Self::HttpGet | Self::HalfGet)
+    fn is_get(self) -> bool {
+        matches!(self, Self::Get | Self::HttpGet | Self::HalfGet | Self::RedisGet)
+    }
+
+    pub(super) fn action(self) -> Action {
+        if self.is_get() { Action::Get } else { Action::Put }
+    }
+
+    pub(super) fn is_redis(self) -> bool {
+        matches!(self, Self::RedisSet | Self::RedisSafeSet | Self::RedisGet | Self::RedisMixed)
+    }
+
+    /// The row that writes the records which this row needs.
+    pub(super) fn loaded_by(self) -> Self {
+        match self {
+            _ if self.is_swap() => Self::Cas,
+            _ if self.is_redis() => Self::RedisSet,
+            _ => Self::Put,
+        }
     }
 
     pub(super) fn is_swap(self) -> bool {
@@ -202,7 +240,11 @@ impl Row {
             | Self::HttpGet
             | Self::BufferedPut
             | Self::Cas
-            | Self::HotCas => None,
+            | Self::HotCas
+            | Self::RedisSet
+            | Self::RedisSafeSet
+            | Self::RedisGet
+            | Self::RedisMixed => None,
         }
     }
 }
@@ -227,14 +269,22 @@ pub(super) enum Program {
         path: PathBuf,
         threads: Option<u8>,
     },
+    /// Dynamo, under valgrind with these options.
+    Valgrind {
+        path: PathBuf,
+        options: Vec<String>,
+    },
     Etcd(PathBuf),
     Redis(PathBuf),
 }
 
 impl Program {
     pub(super) fn path(&self) -> &Path {
-        let (Self::Dynamo(path) | Self::Https { path, .. } | Self::Etcd(path) | Self::Redis(path)) =
-            self;
+        let (Self::Dynamo(path)
+        | Self::Https { path, .. }
+        | Self::Valgrind { path, .. }
+        | Self::Etcd(path)
+        | Self::Redis(path)) = self;
         path
     }
 }
@@ -273,11 +323,26 @@ impl Options {
         if has_rounds && !is_given("duration") {
             options.duration = ROUND_DURATION;
         }
+        if options.count && !is_given("records") {
+            options.records = COUNTED_RECORDS;
+        }
         if has_rounds && !is_given("rows") {
             options.rows = match options.beside {
-                Some(Other::Release) => {
-                    Row::value_variants().iter().copied().filter(|row| !row.is_swap()).collect()
+                _ if options.count => {
+                    vec![
+                        Row::Put,
+                        Row::Get,
+                        Row::HttpPut,
+                        Row::HttpGet,
+                        Row::RedisSet,
+                        Row::RedisGet,
+                    ]
                 }
+                Some(Other::Release) => {
+                    let is_shown = |row: &Row| !row.is_swap() && *row != Row::RedisSafeSet;
+                    Row::value_variants().iter().copied().filter(is_shown).collect()
+                }
+                Some(Other::Valkey) => vec![Row::RedisSet, Row::RedisSafeSet, Row::RedisGet],
                 Some(Other::Https) => vec![Row::HttpPut, Row::HttpGet],
                 Some(Other::Threads) => vec![Row::HttpGet],
                 Some(Other::Etcd) => {
@@ -297,9 +362,15 @@ impl Options {
         ensure!(!self.is_trial || self.value_bytes > 0, "--value-bytes must be at least 1");
         ensure!(self.phases.first() == Some(&Phase::Put), "--phases must begin with put");
         ensure!(
-            !matches!(self.beside, Some(Other::Etcd | Other::Redis)) || self.nodes <= 3,
-            "etcd and Redis copy a key to all servers, Dynamo to three; give at most --nodes 3"
+            !matches!(self.beside, Some(Other::Etcd | Other::Redis | Other::Valkey))
+                || self.nodes <= 3,
+            "this store copies a key to all servers, Dynamo to three; give at most --nodes 3"
         );
+        ensure!(
+            !self.count || matches!(self.beside, None | Some(Other::Release)),
+            "--count works alone or with --beside release"
+        );
+        ensure!(!(self.fill && self.is_beside(Other::Valkey)), "--beside valkey takes no --fill");
         ensure!(
             !matches!(self.beside, Some(Other::Https | Other::Threads))
                 || self.beside_binaries.is_none(),
@@ -313,6 +384,25 @@ impl Options {
             ensure!(
                 !self.is_beside(Other::Etcd) || !row.is_buffered(),
                 "etcd has no buffered puts"
+            );
+            ensure!(
+                !row.is_redis()
+                    || !matches!(self.beside, Some(Other::Etcd | Other::Https | Other::Threads)),
+                "the `redis-` rows run alone, beside valkey or beside the release"
+            );
+            ensure!(
+                row.is_redis() || !self.is_beside(Other::Valkey),
+                "Valkey has only the `redis-` rows"
+            );
+            ensure!(
+                *row != Row::RedisSafeSet || self.nodes > 1,
+                "the row `redis-safe-set` needs two disks; give at least --nodes 2"
+            );
+            ensure!(
+                !self.count
+                    || row.full_load().is_none() && !row.is_swap() && *row != Row::RedisSafeSet,
+                "--count has no row `{}`; it counts puts and gets at full load",
+                row.name()
             );
         }
         for (_, program) in self.sides() {
@@ -351,12 +441,18 @@ impl Options {
             None => vec![own],
             Some(Other::Etcd) => vec![own, ("etcd", Program::Etcd(other("etcd")))],
             Some(Other::Redis) => vec![own, ("Redis", Program::Redis(other("redis-server")))],
+            Some(Other::Valkey) => vec![own, ("Valkey", Program::Redis(other("valkey-server")))],
             Some(Other::Release) => vec![own, ("release", Program::Dynamo(other("dynamo-node")))],
             Some(Other::Https) => vec![("HTTPS", https(None)), ("HTTP", Program::Dynamo(node()))],
             Some(Other::Threads) => {
                 vec![("2 threads", https(Some(2))), ("1 thread", https(Some(1)))]
             }
         }
+    }
+
+    /// The rows that write the records of all others.
+    pub(super) fn loading_rows(&self) -> BTreeSet<Row> {
+        self.rows.iter().map(|row| row.loaded_by()).collect()
     }
 
     /// N, the number of copies of a key.
@@ -371,8 +467,7 @@ impl Options {
             return 0;
         }
         let stores = if self.fill { 1 } else { self.sides().len() as u64 };
-        // Swaps have keys of their own.
-        let sets = 1 + u64::from(self.rows.iter().any(|row| row.is_swap()));
+        let sets = self.loading_rows().len().max(1) as u64;
         let data = sets * self.records * (u64::from(self.value_bytes) + RECORD_OVERHEAD_BYTES);
         let copies = u64::from(self.replication()) * COPIES_ON_DISK;
         stores * (data * copies + u64::from(self.nodes) * SERVER_BYTES)
@@ -409,7 +504,9 @@ mod tests {
             ("--profile dev", (true, 3, 4, 4)),
             ("--beside etcd", (true, 3, 4, 6)),
             ("--beside etcd --rows cas,hot-cas", (true, 3, 4, 2)),
-            ("--beside release", (true, 3, 4, 8)),
+            ("--beside release", (true, 3, 4, 11)),
+            ("--beside valkey", (true, 3, 4, 3)),
+            ("--count --beside release", (true, 3, 4, 6)),
             ("--beside https --duration 3s", (true, 3, 3, 2)),
             ("--beside threads", (true, 1, 4, 1)),
             ("--nodes 2 --rows put", (true, 2, 4, 1)),
@@ -423,12 +520,27 @@ mod tests {
     }
 
     #[test]
+    fn a_row_that_a_store_lacks_is_refused() {
+        for (line, problem) in [
+            ("--beside valkey --rows put", "Valkey has only"),
+            ("--beside etcd --rows redis-get", "rows run alone"),
+            ("--beside valkey --nodes 1", "needs two disks"),
+            ("--count --beside etcd", "--count works alone"),
+            ("--count --rows cas", "--count has no row"),
+        ] {
+            let error = parse(line).unwrap().check().unwrap_err().to_string();
+            assert!(error.contains(problem), "{line}: {error}");
+        }
+    }
+
+    #[test]
     fn options_of_different_measurements_are_refused() {
         for line in [
             "--quic-base 9000 --rounds 1",
             "--fill --rows put",
             "--beside redis --distribution uniform",
             "--beside redis --fill",
+            "--count --rounds 2",
         ] {
             assert_eq!(parse(line).unwrap_err(), ErrorKind::ArgumentConflict, "{line}");
         }

@@ -7,6 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::options::Options;
+use super::resp::write_command;
 
 /// The commands that each connection has in flight in the rows with pipelining.
 pub(super) const PIPELINE: u64 = 16;
@@ -104,14 +105,4 @@ fn words((kind, command): (&str, &str), size: u64, number: &str) -> Vec<String> 
     let mut words: Vec<String> = command.split(' ').map(str::to_owned).collect();
     words.insert(1, format!("{kind}:{size}"));
     words
-}
-
-fn write_command(out: &mut impl Write, words: &[impl AsRef<[u8]>]) -> io::Result<()> {
-    write!(out, "*{}\r\n", words.len())?;
-    for word in words.iter().map(AsRef::as_ref) {
-        write!(out, "${}\r\n", word.len())?;
-        out.write_all(word)?;
-        out.write_all(b"\r\n")?;
-    }
-    Ok(())
 }

@@ -1,4 +1,4 @@
-//! A running cluster of Dynamo, etcd or Redis.
+//! A running cluster of Dynamo, etcd, Redis or Valkey.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
@@ -6,15 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use dynamo_bench::http::{HttpAccess, HttpTarget};
 use dynamo_client::{Bucket, Client, Durability};
 use tokio::time::{sleep, timeout};
 
-use super::driver::Driver;
+use super::driver::{Driver, RedisPut};
 use super::grpc::Grpc;
 use super::light_http::LightHttp;
-use super::options::{Options, Other, Program};
+use super::options::{Options, Other, Program, Row};
+use super::resp::Resp;
 use super::server::Launch;
 use super::{etcd, nodes, redis};
 use crate::process::Process;
@@ -25,6 +26,8 @@ use crate::{Cluster, NodeProgram, client_config, clock};
 const START_WITHIN: Duration = Duration::from_secs(600);
 /// The resolution of the time of a start.
 const READY_INTERVAL: Duration = Duration::from_millis(10);
+/// A node syncs its database when it stops.
+const STOP_WITHIN: Duration = Duration::from_secs(120);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A store is quiet if all its servers together use less than this share of one core. Idle servers
 /// stay below it, and a compaction is far above it.
@@ -33,6 +36,16 @@ pub(super) const QUIET_CPU_SHARE: f64 = 0.1;
 const QUIET_WRITTEN_BYTES: u64 = 1 << 20;
 /// Long enough for the 10 ms ticks of CPU time to resolve that share.
 const QUIET_WINDOW: Duration = Duration::from_millis(500);
+
+/// valgrind slows a node down fiftyfold. With the usual timeouts it would hedge, and give up on peers.
+const PATIENT: [&str; 6] = [
+    "timing.request_timeout=14s",
+    "timing.hop_timeout=12s",
+    "timing.stand_in_delay=12s",
+    "timing.hedge_delay_min=10s",
+    "quic.idle_timeout=60s",
+    "threads=1",
+];
 
 /// Dropping a store kills its servers.
 #[derive(Debug)]
@@ -45,7 +58,7 @@ pub(super) struct Store {
     callers: usize,
     /// Only if the servers speak HTTPS.
     https: Option<HttpAccess>,
-    /// Only in a comparison with Redis.
+    /// Only if the trial uses the Redis protocol.
     pub(super) redis: Option<redis::Tools>,
 }
 
@@ -58,8 +71,15 @@ enum Servers {
 impl Servers {
     fn create(program: &Program, directory: &Path, options: &Options) -> Result<Self> {
         let launches = match program {
-            Program::Dynamo(path) | Program::Https { path, .. } => {
-                let mut node = NodeProgram::new(path.clone()).with_settings(&options.settings);
+            Program::Dynamo(path)
+            | Program::Https { path, .. }
+            | Program::Valgrind { path, .. } => {
+                let mut node = NodeProgram::new(path.clone());
+                if let Program::Valgrind { options, .. } = program {
+                    node = node.with_settings(PATIENT);
+                    node.wrapper = [&["valgrind".to_owned()], &options[..]].concat();
+                }
+                node = node.with_settings(&options.settings);
                 if let Program::Https { threads: Some(count), .. } = program {
                     node.settings.push(format!("threads={count}"));
                 }
@@ -119,7 +139,7 @@ impl Store {
         let directory = parent.join(name.replace(' ', "-"));
         let mut servers = Servers::create(&program, &directory, options)?;
         let (mut redis, mut https) = (None, None);
-        if options.is_beside(Other::Redis) {
+        if options.is_beside(Other::Redis) || options.rows.iter().any(|row| row.is_redis()) {
             let programs = options.beside_binaries();
             let address = match &mut servers {
                 Servers::Dynamo(cluster) => nodes::turn_on_redis(cluster)?,
@@ -133,7 +153,7 @@ impl Store {
         let (version, callers) = (version(program.path())?, options.clients as usize);
         let mut store = Self { name, version, directory, servers, callers, https, redis };
         store.restart().await?;
-        if store.redis.is_none()
+        if !options.is_beside(Other::Redis)
             && let Driver::Native(client, bucket) = store.connect().await?
         {
             nodes::set_up(&client, &bucket, Durability::Synced).await?;
@@ -174,8 +194,12 @@ impl Store {
 
     /// Connects over the store's own protocol.
     pub(super) async fn connect(&self) -> Result<Driver> {
-        let Servers::Dynamo(cluster) = &self.servers else {
-            return Ok(Driver::Etcd(Grpc::connect(&self.servers.addresses()).await?));
+        let cluster = match &self.servers {
+            Servers::Dynamo(cluster) => cluster,
+            Servers::Other(..) if self.is_etcd() => {
+                return Ok(Driver::Etcd(Grpc::connect(&self.servers.addresses()).await?));
+            }
+            Servers::Other(..) => return self.connect_redis(RedisPut::Set),
         };
         let seeds = cluster.numbers().map(|node| cluster.quic(node));
         let mut config = client_config(&self.directory, seeds)?;
@@ -185,13 +209,49 @@ impl Store {
         Ok(Driver::Native(client, bucket()))
     }
 
-    /// Connects to Dynamo's HTTP interface.
-    pub(super) fn connect_http(&self) -> Driver {
-        Driver::Http(self.http(), bucket())
+    /// The row that this store runs in place of the given one.
+    pub(super) fn row(&self, row: Row) -> Row {
+        match (&self.servers, row) {
+            (Servers::Dynamo(_), Row::RedisSafeSet) => Row::RedisSet,
+            _ if self.is_etcd() => row.native(),
+            _ => row,
+        }
+    }
+
+    /// Prepares the store for a row of puts or gets, and connects to it. `native` is from
+    /// [`connect`](Self::connect).
+    pub(super) async fn driver(
+        &self,
+        row: Row,
+        native: &Driver,
+        options: &Options,
+    ) -> Result<Driver> {
+        if let Driver::Native(client, bucket) = native
+            && options.rows.iter().any(|row| row.is_buffered())
+        {
+            let durability =
+                if row.is_buffered() { Durability::Buffered } else { Durability::Synced };
+            nodes::set_up(client, bucket, durability).await?;
+        }
+        match row {
+            Row::HttpGet if options.is_beside(Other::Threads) => {
+                self.connect_lightly(options.records)
+            }
+            Row::HttpPut | Row::HttpGet => Ok(Driver::Http(self.http(), bucket())),
+            Row::RedisSet | Row::RedisGet => self.connect_redis(RedisPut::Set),
+            Row::RedisSafeSet => self.connect_redis(RedisPut::SetOnTwoDisks),
+            Row::RedisMixed => self.connect_redis(RedisPut::Mixed),
+            _ => Ok(native.clone()),
+        }
+    }
+
+    fn connect_redis(&self, put: RedisPut) -> Result<Driver> {
+        let tools = self.redis.as_ref().context("the store serves no Redis clients")?;
+        Ok(Driver::Redis(Resp::new(tools.address), put))
     }
 
     /// Connects to Dynamo's HTTPS interface, for gets only.
-    pub(super) fn connect_lightly(&self, records: u64) -> Result<Driver> {
+    fn connect_lightly(&self, records: u64) -> Result<Driver> {
         let trust = self.https.clone().context("the light client needs HTTPS")?.trust;
         Ok(Driver::LightHttp(LightHttp::new(self.servers.addresses(), trust, records), bucket()))
     }
@@ -209,6 +269,20 @@ impl Store {
         let mut usages = self.servers.processes().into_iter().map(Process::usage);
         let total = usages.try_fold(Usage::default(), |total, usage| usage.map(|it| total + it));
         total.with_context(|| format!("cannot measure {}", self.name))
+    }
+
+    pub(super) fn process_ids(&self) -> Vec<u32> {
+        self.servers.processes().iter().map(|process| process.child().id()).collect()
+    }
+
+    /// The sum of a counter without labels over all nodes.
+    pub(super) async fn counter(&self, name: &str) -> Result<u64> {
+        let pages = self.http().metrics().await.context("a node does not show its metrics")?;
+        let of_page = |page: &String| {
+            page.lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok())
+        };
+        pages.iter().map(of_page).sum::<Option<_>>().with_context(|| format!("no metric {name}"))
     }
 
     /// The space that the store's files occupy.
@@ -234,8 +308,19 @@ impl Store {
         }
     }
 
-    /// Kills the servers and deletes their data.
-    pub(super) fn remove(mut self) -> Result<()> {
+    /// Ends the servers and deletes their data. Nodes get SIGTERM, because profilers write their
+    /// results at a regular end.
+    pub(super) async fn remove(mut self) -> Result<()> {
+        if let Servers::Dynamo(cluster) = &mut self.servers
+            && cluster.check_running().is_ok()
+        {
+            let stopping: Result<Vec<_>> =
+                cluster.numbers().map(|it| cluster.terminate(it)).collect();
+            for process in stopping? {
+                let status = process.end_within(STOP_WITHIN).await?;
+                ensure!(status.success(), "a node stopped with {status}; {}", process.log_end());
+            }
+        }
         self.servers.kill()?;
         Ok(fs_err::remove_dir_all(&self.directory)?)
     }

@@ -67,11 +67,7 @@ pub(super) fn lines(row: &str, stores: &[(&str, &[Sample])]) -> Vec<String> {
 
 /// These figures of one row. Each store has one sample per round, and at least one.
 pub(super) fn table(row: &str, figures: &[Figure], stores: &[(&str, &[Sample])]) -> Vec<String> {
-    let mut head: Vec<String> = stores.iter().map(|(name, _)| (*name).to_owned()).collect();
-    if let [(ours, _), (theirs, _)] = stores {
-        head.push(format!("{ours} / {theirs}"));
-    }
-    let mut lines = vec![line(row, head)];
+    let mut lines = vec![head(row, stores)];
     for &(name, places, of) in figures {
         let cell = |samples: &[Sample]| spread(samples.iter().map(of).collect(), places);
         let mut cells: Vec<String> = stores.iter().map(|(_, samples)| cell(samples)).collect();
@@ -83,6 +79,32 @@ pub(super) fn table(row: &str, figures: &[Figure], stores: &[(&str, &[Sample])])
         lines.push(line(&format!("  {name}"), cells));
     }
     lines
+}
+
+/// Like [`table`], for figures that were measured once. Each figure has a name and its decimal places.
+pub(super) fn single_table(
+    row: &str,
+    figures: &[(&str, usize)],
+    stores: &[(&str, &[f64])],
+) -> Vec<String> {
+    let mut lines = vec![head(row, stores)];
+    for (index, &(name, places)) in figures.iter().enumerate() {
+        let mut cells: Vec<_> =
+            stores.iter().map(|(_, all)| format!("{:.places$}", all[index])).collect();
+        if let [(_, ours), (_, theirs)] = stores {
+            cells.push(format!("{:.2}", ours[index] / theirs[index]));
+        }
+        lines.push(line(&format!("  {name}"), cells));
+    }
+    lines
+}
+
+fn head<T>(row: &str, stores: &[(&str, T)]) -> String {
+    let mut cells: Vec<String> = stores.iter().map(|(name, _)| (*name).to_owned()).collect();
+    if let [(ours, _), (theirs, _)] = stores {
+        cells.push(format!("{ours} / {theirs}"));
+    }
+    line(row, cells)
 }
 
 fn line(name: &str, cells: Vec<String>) -> String {
