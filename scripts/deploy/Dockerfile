@@ -4,15 +4,14 @@
 FROM docker.io/library/rust:1.95-bookworm AS build
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends libclang-dev \
-    && rustup component add clippy rustfmt
+    && rustup component add clippy rustfmt llvm-tools
 WORKDIR /source
 COPY . .
 # The caches keep RocksDB and the compiled libraries for the next build.
 RUN --mount=type=cache,target=/root/.cache/dynamo \
     --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target \
-    cargo xtask setup \
-    && cargo build --locked --profile dist --package dynamo-node --package dynamo-cli \
+    cargo xtask optimise \
     && scripts/deploy/image-files.sh target/dist /image
 
 FROM scratch

@@ -10,9 +10,9 @@ use anyhow::{Context, Result};
 use crate::clients::REDIS;
 use crate::passed::Passed;
 use crate::programs::{self, COMMAND, DEV, DIST, NODE, Program};
-use crate::release;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
+use crate::{conda, release};
 
 const RUNNER: Program = ("dynamo-testbed", "bench-runner");
 
@@ -22,6 +22,15 @@ const ETCD: Need = Need {
     debian_package: "etcd-server",
     is_there: || find_program("etcd").is_some(),
 };
+
+const VALGRIND: Need = Need {
+    name: "valgrind",
+    why: "to count instructions and copied bytes",
+    debian_package: "valgrind",
+    is_there: || ["valgrind", "vgdb"].map(find_program).iter().all(Option::is_some),
+};
+
+const VALKEY: &str = "valkey-server=9.1.0";
 
 /// Builds the programs and becomes the runner, so that a signal reaches the process that cleans up.
 pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
@@ -35,11 +44,15 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
             let build = || programs::build(workspace, &[NODE, COMMAND], &profile);
             passed.default_to("--default-binaries", build)?;
         }
+        if passed.words().any(|word| word == "--count") {
+            provide(&[VALGRIND])?;
+        }
         let other = "--beside-binaries";
         match passed.value("--beside").as_deref() {
             Some("release") => passed.default_to(other, || release::build(workspace, &profile))?,
             Some("redis") => passed.default_to(other, || installed(REDIS, "redis-server"))?,
             Some("etcd") => passed.default_to(other, || installed(ETCD, "etcd"))?,
+            Some("valkey") => passed.default_to(other, valkey)?,
             _ => {}
         }
     }
@@ -53,8 +66,13 @@ fn installed(need: Need, program: &str) -> Result<PathBuf> {
     Ok(found.with_file_name(""))
 }
 
+fn valkey() -> Result<PathBuf> {
+    let missing = "there is no Valkey; install micromamba, or give --beside-binaries DIRECTORY";
+    Ok(conda::pinned(VALKEY, "valkey-server")?.context(missing)?.with_file_name(""))
+}
+
 /// The runner has a build of its own, so that the features of its libraries do not reach the node.
-fn build_runner(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
+pub(crate) fn build_runner(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
     let (package, program) = RUNNER;
     if profile == DEV {
         return Ok(programs::build(workspace, &[RUNNER], DEV)?.join(program));

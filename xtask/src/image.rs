@@ -18,7 +18,8 @@ use anyhow::{Context, Result, bail};
 use fs_err as fs;
 
 use crate::console::{progress, say};
-use crate::programs::{self, COMMAND, NODE};
+use crate::optimise::programs_for_users;
+use crate::programs;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, create_empty, must_succeed, output_of};
 
@@ -109,7 +110,7 @@ pub(crate) fn build(workspace: &Workspace, source: &Source) -> Result<PathBuf> {
             // An image of the tests' programs never takes the place of an image for users.
             let is_for_users = [programs::DIST, programs::RELEASE].contains(&profile);
             let folder = if is_for_users { "image".to_owned() } else { format!("image-{profile}") };
-            (programs::build(workspace, &[NODE, COMMAND], profile)?, folder)
+            (programs_for_users(workspace, profile)?, folder)
         }
     };
     let directory = workspace.target().join(folder);

@@ -5,7 +5,7 @@
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
 //! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
-//! [`image`], [`deploy`].
+//! [`image`], [`deploy`], [`optimise`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs, [`clock`] waits on
@@ -31,6 +31,7 @@ mod image;
 mod model;
 mod npm;
 mod openapi;
+mod optimise;
 mod package;
 mod paper;
 mod passed;
@@ -97,7 +98,7 @@ enum Task {
     Soak(Passed),
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
-    /// Measure local nodes, alone or beside etcd, Redis or the last release: see docs/operate/performance.md.
+    /// Measure local nodes, alone or beside another store or the last release: see docs/operate/performance.md.
     Bench(Passed),
     /// Check the script of the nodes' page, and test the page in Chromium.
     Browser(browser::Options),
@@ -116,6 +117,8 @@ enum Task {
     ///
     /// Without an experiment's name, this runs the five experiments on real nodes, in under four minutes.
     Paper(Passed),
+    /// Build the programs of packages and images in target/dist, trained by the benchmark.
+    Optimise,
     /// Make a Debian package and an archive of both programs.
     Package(package::Options),
     /// Make the container image.
@@ -163,6 +166,7 @@ fn main() -> ExitCode {
         Task::S3(options) => s3::run(&workspace, &options),
         Task::Shop(options) => shop::run(&workspace, &options),
         Task::Paper(passed) => paper::run(&workspace, passed),
+        Task::Optimise => optimise::run(&workspace),
         Task::Package(options) => package::run(&workspace, &options),
         Task::Image(options) => image::run(&workspace, &options),
         Task::Deploy(options) => deploy::run(&workspace, &options),

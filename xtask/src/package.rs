@@ -23,7 +23,8 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::console::say;
-use crate::programs::{self, COMMAND, NODE};
+use crate::optimise::programs_for_users;
+use crate::programs;
 use crate::workspace::{Workspace, must_succeed};
 
 /// The version of the workspace, which is also that of this program.
@@ -41,7 +42,7 @@ pub(crate) struct Options {
 
 /// Makes the package and the archive, and prints their paths.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let programs = programs::build(workspace, &[NODE, COMMAND], &options.profile)?;
+    let programs = programs_for_users(workspace, &options.profile)?;
     // CI packs programs of the tests: they never take the place of a package for users.
     let directory = match options.profile.as_str() {
         programs::DIST | programs::RELEASE => workspace.target().join("package"),

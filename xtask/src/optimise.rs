@@ -1,0 +1,158 @@
+//! `cargo xtask optimise`: the programs of packages and images, with profile-guided optimisation.
+//!
+//! 1. Build a node that counts how often each branch is taken.
+//! 2. Run the benchmark on such nodes, and merge their counts with `llvm-profdata`.
+//! 3. Build both programs with these counts, and copy them to `target/dist`.
+//!
+//! The counts stay in `target/training`, and are used again until the node changes.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::SystemTime;
+
+use anyhow::{Context, Result};
+use fs_err as fs;
+
+use crate::console::{complain, progress, say};
+use crate::programs::{self, COMMAND, DIST, NODE, RELEASE};
+use crate::setup::toolchain::find_program;
+use crate::workspace::{Workspace, create_empty, must_succeed, output_of};
+use crate::{bench, conda, setup};
+
+/// The options of each training run. The compiler makes code that never runs here small, not fast.
+const TRAINING: [&str; 4] = [
+    "--rounds 1 --duration 3s --rows put,get,http-put,http-get,buffered-put,half-put,half-get,cas,\
+     redis-set,redis-get,redis-mixed",
+    "--rounds 1 --duration 1s --records 1000 --beside https --set threads=2",
+    "--rounds 1 --duration 1s --records 1000 --value-bytes 65536 --nodes 4 --rows put,get",
+    "--fill --nodes 3 --duration 2s --records 20000 --set storage.cache_bytes=8MiB \
+     --phases put,restart,get,overwrite,delete",
+];
+
+/// Builds the programs, and prints their directory.
+pub(crate) fn run(workspace: &Workspace) -> Result<()> {
+    say(&programs_for_users(workspace, DIST)?.display().to_string());
+    Ok(())
+}
+
+/// Builds both programs, and returns their directory. Only those of the profile `dist` are trained.
+pub(crate) fn programs_for_users(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
+    if profile == DIST {
+        setup::run(workspace)?;
+        let compiler = Compiler::find(workspace)?;
+        if let Some(profdata) = compiler.profdata()? {
+            return build_trained(workspace, &compiler, &profdata);
+        }
+        complain(&format!(
+            "warning: there is no llvm-profdata of LLVM {}, so the programs get no profile-guided \
+             optimisation and are slower; run `rustup component add llvm-tools`, or install micromamba",
+            compiler.llvm
+        ));
+    }
+    programs::build(workspace, &[NODE, COMMAND], profile)
+}
+
+fn build_trained(workspace: &Workspace, compiler: &Compiler, profdata: &Path) -> Result<PathBuf> {
+    let training = workspace.target().join("training");
+    let (raw, counts) = (training.join("raw"), training.join("node.profdata"));
+    progress("building a node that counts its branches");
+    let generate = format!("-Cprofile-generate={}", raw.display());
+    let built = compiler.build(workspace, &generate, &["--bin", NODE.1])?;
+    if !counts.exists() || modified(&counts)? < modified(&built.join(NODE.1))? {
+        train(workspace, &built, &raw)?;
+        // An interrupted merge must not pass for a result.
+        let merged = training.join("merged");
+        must_succeed(Command::new(profdata).args(["merge", "--output"]).args([&merged, &raw]))?;
+        fs::rename(merged, &counts)?;
+    }
+    progress("building the programs with the counts of the training");
+    let built = compiler.build(workspace, &format!("-Cprofile-use={}", counts.display()), &[])?;
+    let dist = workspace.target().join(DIST);
+    fs::create_dir_all(&dist)?;
+    for (_, program) in [NODE, COMMAND] {
+        // The old file may be running, or be a link to a file that Cargo keeps.
+        let copy = dist.join(program).with_extension("new");
+        fs::copy(built.join(program), &copy)?;
+        fs::rename(copy, dist.join(program))?;
+    }
+    Ok(dist)
+}
+
+fn train(workspace: &Workspace, programs: &Path, raw: &Path) -> Result<()> {
+    let runner = bench::build_runner(workspace, RELEASE)?;
+    create_empty(raw)?;
+    for (number, options) in (1..).zip(TRAINING) {
+        progress(&format!("training, run {number} of {}", TRAINING.len()));
+        let mut run = Command::new(&runner);
+        run.args(options.split(' ')).arg("--binaries").arg(programs);
+        // The figures of these nodes mean nothing.
+        must_succeed(run.arg("--dir").arg(workspace.target()).stdout(Stdio::null()))?;
+    }
+    Ok(())
+}
+
+fn modified(path: &Path) -> Result<SystemTime> {
+    Ok(fs::metadata(path)?.modified()?)
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Compiler {
+    host: String,
+    /// The major version of its LLVM. Other versions have other formats of counts.
+    llvm: u32,
+}
+
+impl Compiler {
+    fn find(workspace: &Workspace) -> Result<Self> {
+        let mut rustc = Command::new("rustc");
+        let (text, _) = output_of(rustc.arg("-vV").current_dir(workspace.root()))?;
+        Self::parse(&text).with_context(|| format!("rustc names no host or LLVM version: {text}"))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
+        let llvm = field("LLVM version: ")?.split('.').next()?.parse().ok()?;
+        Some(Self { host: field("host: ")?.to_owned(), llvm })
+    }
+
+    /// The tool of rustup, of the system or of conda-forge.
+    fn profdata(&self) -> Result<Option<PathBuf>> {
+        let (libraries, _) = output_of(Command::new("rustc").args(["--print", "target-libdir"]))?;
+        let of_rustup = Path::new(libraries.trim_end()).with_file_name("bin").join("llvm-profdata");
+        let name = format!("llvm-profdata-{}", self.llvm);
+        if let Some(found) = of_rustup.is_file().then_some(of_rustup).or(find_program(&name)) {
+            return Ok(Some(found));
+        }
+        conda::pinned(&format!("llvm-tools-{0}={0}", self.llvm), &name).or_else(|error| {
+            complain(&format!("warning: {error:#}"));
+            Ok(None)
+        })
+    }
+
+    /// Both builds name both packages, because the counts fit only libraries with the same features.
+    fn build(&self, workspace: &Workspace, flag: &str, selection: &[&str]) -> Result<PathBuf> {
+        let given = env::var("RUSTFLAGS").unwrap_or_default();
+        let flags: Vec<&str> = given.split_whitespace().chain([flag]).collect();
+        let mut cargo = workspace.cargo();
+        // With a target, the flags do not reach build scripts and macros.
+        cargo.args(["build", "--locked", "--profile", DIST, "--target", &self.host]);
+        cargo.args(["--package", NODE.0, "--package", COMMAND.0]).args(selection);
+        must_succeed(cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")))?;
+        Ok(workspace.target().join(&self.host).join(DIST))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Compiler;
+    use crate::workspace::Workspace;
+
+    #[test]
+    fn the_host_and_the_major_version_of_llvm_are_read() {
+        let compiler = Compiler::parse("rustc 1.95.0\nhost: a-b-c\nLLVM version: 22.1.2\n");
+        assert_eq!(compiler, Some(Compiler { host: "a-b-c".to_owned(), llvm: 22 }));
+        assert_eq!(Compiler::parse("host: a-b-c\n"), None);
+        assert!(Compiler::find(&Workspace::find().unwrap()).unwrap().llvm >= 22);
+    }
+}
