@@ -8,8 +8,9 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::clients::REDIS;
+use crate::optimise::programs_for_users;
 use crate::passed::Passed;
-use crate::programs::{self, COMMAND, DEV, DIST, NODE, Program};
+use crate::programs::{self, DEV, DIST, Program};
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{conda, release};
@@ -41,7 +42,7 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
         passed.check_with(&mut Command::new(&runner))?;
         passed.default_to("--default-dir", || Ok(workspace.own_target()))?;
         if passed.value("--binaries").is_none() {
-            let build = || programs::build(workspace, &[NODE, COMMAND], &profile);
+            let build = || programs_for_users(workspace, &profile);
             passed.default_to("--default-binaries", build)?;
         }
         if passed.words().any(|word| word == "--count") {

@@ -1,17 +1,17 @@
-//! `cargo xtask optimise`: the programs of packages and images, with profile-guided optimisation.
+//! `cargo xtask optimise`: the programs of packages, images and benchmarks, with profile-guided optimisation.
 //!
 //! 1. Build a node that counts how often each branch is taken.
 //! 2. Run the benchmark on such nodes, and merge their counts with `llvm-profdata`.
 //! 3. Build both programs with these counts, and copy them to `target/dist`.
 //!
-//! The counts stay in `target/training`, and are used again until the node changes.
+//! The counts stay in `target/training`, and are used again until the node or the benchmark changes.
 
 use std::env;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::SystemTime;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use fs_err as fs;
 
 use crate::console::{complain, progress, say};
@@ -58,16 +58,24 @@ fn build_trained(workspace: &Workspace, compiler: &Compiler, profdata: &Path) ->
     let (raw, counts) = (training.join("raw"), training.join("node.profdata"));
     progress("building a node that counts its branches");
     let generate = format!("-Cprofile-generate={}", raw.display());
-    let built = compiler.build(workspace, &generate, &["--bin", NODE.1])?;
-    if !counts.exists() || modified(&counts)? < modified(&built.join(NODE.1))? {
-        train(workspace, &built, &raw)?;
-        // An interrupted merge must not pass for a result.
-        let merged = training.join("merged");
-        must_succeed(Command::new(profdata).args(["merge", "--output"]).args([&merged, &raw]))?;
-        fs::rename(merged, &counts)?;
+    // rustc keeps unused code in such a build, but our RocksDB lacks the parts that only this code calls.
+    let flags = [&generate, "-Clink-arg=-Wl,--gc-sections"];
+    let built = compiler.build(workspace, &flags, &["--bin", NODE.1])?;
+    let runner = bench::build_runner(workspace, RELEASE)?;
+    // The counts follow from the node, the runner and its options.
+    let inputs = format!("{:?}", (modified(&built.join(NODE.1))?, modified(&runner)?, TRAINING));
+    let stamp = training.join("inputs");
+    if !(counts.exists() && stamp.exists() && fs::read_to_string(&stamp)? == inputs) {
+        create_empty(&training)?;
+        train(&runner, &built, &training)
+            .context("the training has failed; `--profile release` needs none")?;
+        must_succeed(Command::new(profdata).args(["merge", "--output"]).args([&counts, &raw]))?;
+        check_counts(profdata, &counts)?;
+        fs::write(stamp, inputs)?;
     }
     progress("building the programs with the counts of the training");
-    let built = compiler.build(workspace, &format!("-Cprofile-use={}", counts.display()), &[])?;
+    let built =
+        compiler.build(workspace, &[&format!("-Cprofile-use={}", counts.display())], &[])?;
     let dist = workspace.target().join(DIST);
     fs::create_dir_all(&dist)?;
     for (_, program) in [NODE, COMMAND] {
@@ -79,16 +87,21 @@ fn build_trained(workspace: &Workspace, compiler: &Compiler, profdata: &Path) ->
     Ok(dist)
 }
 
-fn train(workspace: &Workspace, programs: &Path, raw: &Path) -> Result<()> {
-    let runner = bench::build_runner(workspace, RELEASE)?;
-    create_empty(raw)?;
+fn train(runner: &Path, programs: &Path, directory: &Path) -> Result<()> {
     for (number, options) in (1..).zip(TRAINING) {
         progress(&format!("training, run {number} of {}", TRAINING.len()));
-        let mut run = Command::new(&runner);
+        let mut run = Command::new(runner);
         run.args(options.split(' ')).arg("--binaries").arg(programs);
-        // The figures of these nodes mean nothing.
-        must_succeed(run.arg("--dir").arg(workspace.target()).stdout(Stdio::null()))?;
+        // The figures of these nodes mean nothing, so only a failure shows them.
+        output_of(run.arg("--dir").arg(directory))?;
     }
+    Ok(())
+}
+
+/// Even `dynamo-node --version` writes counts. With those alone, every request would pass for cold code.
+fn check_counts(profdata: &Path, counts: &Path) -> Result<()> {
+    let (hottest, _) = output_of(Command::new(profdata).args(["show", "--topn=200"]).arg(counts))?;
+    ensure!(hottest.contains("dynamo_protocol"), "the nodes have written no counts of requests");
     Ok(())
 }
 
@@ -131,9 +144,9 @@ impl Compiler {
     }
 
     /// Both builds name both packages, because the counts fit only libraries with the same features.
-    fn build(&self, workspace: &Workspace, flag: &str, selection: &[&str]) -> Result<PathBuf> {
+    fn build(&self, workspace: &Workspace, flags: &[&str], selection: &[&str]) -> Result<PathBuf> {
         let given = env::var("RUSTFLAGS").unwrap_or_default();
-        let flags: Vec<&str> = given.split_whitespace().chain([flag]).collect();
+        let flags: Vec<&str> = given.split_whitespace().chain(flags.iter().copied()).collect();
         let mut cargo = workspace.cargo();
         // With a target, the flags do not reach build scripts and macros.
         cargo.args(["build", "--locked", "--profile", DIST, "--target", &self.host]);

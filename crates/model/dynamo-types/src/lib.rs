@@ -5,7 +5,7 @@
 //!
 //! Constructors check their input, so no other code needs to. There is no protocol and no clock
 //! here. [`cursor`], [`varint`], [`checksummed`] and [`hashing`] are the parts that the encodings of
-//! other crates share. [`small_map`] and `id_map` hold what every request creates.
+//! other crates share. [`small_map`] and `id_map` are maps that seldom allocate.
 //!
 //! Reading order: [`identity`], [`checkpoint_name`], [`register_tag`], [`name`], [`position`],
 //! [`time`], [`quorum`], [`settings`], [`policy`], [`sla`], [`expiry`], [`limits`],

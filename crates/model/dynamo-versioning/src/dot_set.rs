@@ -24,7 +24,7 @@ struct Interval {
     hi: u64,
 }
 
-/// Has room for one interval of each of three replicas.
+/// The inline part has room for one interval of each of three replicas.
 type Intervals = SmallVec<[Interval; 3]>;
 
 /// A set of dots.

@@ -38,12 +38,12 @@ const GROWTH_MAX: f64 = 1.1;
 
 /// Gossip and other timers add work to some windows, so the median of these counts.
 const WINDOWS: usize = 11;
-/// So few requests take less time than any timer's period, even on a busy machine.
+/// Eight requests take less time than any timer's period, even on a busy machine.
 const REQUESTS_PER_WINDOW: u32 = 8;
 /// A start brings work of its own, so a kind of request gets this many chances.
 const ATTEMPTS: usize = 5;
 
-/// Makes this program a node, whose directory it names.
+/// If this variable names a node's directory, the program runs as that node.
 const NODE_VARIABLE: &str = "COUNTED_NODE";
 const SOCKET: &str = "allocations";
 
@@ -93,6 +93,7 @@ fn no_request_allocates_or_sends_a_tenth_more_than_its_budget() {
         let fits = (0..ATTEMPTS).any(|_| {
             let [allocations, frames] = measure(&cluster, || send(kind, key));
             println!("{kind}: {allocations:.1} allocations, {frames:.2} frames");
+            assert!(allocations > allocations_max / 2.0 && frames > 0.0, "lower the budget");
             allocations < allocations_max * GROWTH_MAX && frames < frames_max * GROWTH_MAX
         });
         assert!(fits, "a {kind} exceeds {allocations_max} allocations or {frames_max} frames");
@@ -135,7 +136,7 @@ fn start() -> Cluster {
     cluster
 }
 
-/// Serves until the test kills the process, and tells each visitor of the socket its allocations.
+/// Serves until the test kills the process, and sends its number of allocations to each client of the socket.
 fn run_node(directory: &Path) {
     let listener = UnixListener::bind(directory.join(SOCKET)).unwrap();
     thread::spawn(move || {

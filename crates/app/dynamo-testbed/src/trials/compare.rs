@@ -71,6 +71,7 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
     }
     let failed = sides.iter().any(|side| side.failures.are_serious());
     for side in sides {
+        side.store.usage()?;
         side.store.remove().await?;
     }
     ensure!(!failed, "operations failed, so the figures are not comparable");
@@ -81,7 +82,7 @@ fn guarantees(options: &Options) -> String {
     let (copies, quorum) = (options.replication(), options.replication() / 2 + 1);
     format!(
         "All connections go to one server of each store.
-Dynamo answers each SET when {quorum} of {copies} nodes have synced it, so its rows of SET are the same turns.
+Dynamo answers each SET when {quorum} of {copies} nodes have synced it, so one measurement serves both rows.
   A GET asks {quorum} node(s). Every node takes writes.
 Valkey answers a SET when the primary has synced it, and with WAITAOF 1 1 when a replica has too. A failover
   keeps the write only if it promotes that replica. A GET asks the primary's memory."

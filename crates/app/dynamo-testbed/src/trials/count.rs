@@ -2,8 +2,8 @@
 //! percent on a busy machine.
 //!
 //! callgrind reports instructions, system calls and calls of the allocators between two dumps. DHAT
-//! reports copied bytes only when a process ends, so each row gets a cluster of its own, from whose
-//! total that of a cluster without the row is subtracted.
+//! reports copied bytes only when a process ends. So each row gets a cluster that runs it once more
+//! than a reference cluster, and the difference counts.
 
 use std::path::Path;
 use std::process::Command;
@@ -20,7 +20,7 @@ use super::valgrind::{self, Profile};
 use crate::clock;
 
 /// The replica that no client waits for ends its work within this time.
-const LAST_REPLICA: Duration = Duration::from_millis(500);
+const LAST_REPLICA: Duration = Duration::from_millis(300);
 /// How long the nodes are watched without requests: several periods of gossip and probes.
 const IDLE: Duration = Duration::from_secs(3);
 
@@ -47,8 +47,8 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         say(&format!("{name}: counting with DHAT"));
         let without_row = side.copied_bytes(None).await?;
         let mut rows = Vec::new();
-        for (row, counts) in options.rows.iter().zip(counts) {
-            let copied = side.copied_bytes(Some(*row)).await? - without_row;
+        for (row, counts) in counts.into_iter().enumerate() {
+            let copied = side.copied_bytes(Some(row)).await? - without_row;
             let totals = counts.into_iter().chain([copied]);
             rows.push(Vec::from_iter(totals.map(|total| total / options.records as f64)));
         }
@@ -60,7 +60,7 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         summary::single_table(row.name(), &FIGURES, &columns).iter().for_each(|line| say(line));
     }
     say(
-        "\nEach figure is the sum over all nodes for one request, less what idle nodes do meanwhile.",
+        "\nEach figure is the sum over all nodes for one request. All but the copied bytes are less what idle\nnodes do meanwhile.",
     );
     Ok(())
 }
@@ -77,21 +77,18 @@ struct Side<'a> {
 impl Side<'_> {
     /// The totals of each row.
     async fn count(&self) -> Result<Vec<Counts>> {
-        let (store, native) = self.start(valgrind::callgrind(self.output)).await?;
+        let (store, drivers) = self.start(valgrind::callgrind(self.output)).await?;
         self.tell(&store, "instrumentation on")?;
-        // valgrind translates code when it first runs, which would slow the first row down.
-        for row in self.options.loading_rows() {
-            self.send(&store, &native, row).await?;
-        }
+        // valgrind now translates all code anew. The work that piles up meanwhile must not pass for idle.
+        tokio::time::sleep(IDLE).await;
         let idle = async || {
             tokio::time::sleep(IDLE).await;
             Ok(())
         };
         let (idle, idle_time) = self.observe(&store, idle).await?;
         let mut rows = Vec::new();
-        for row in &self.options.rows {
-            let (all, time) =
-                self.observe(&store, async || self.send(&store, &native, *row).await).await?;
+        for load in &drivers {
+            let (all, time) = self.observe(&store, async || self.send(&store, load).await).await?;
             let periods = time.div_duration_f64(idle_time);
             rows.push(std::array::from_fn(|figure| all[figure] - idle[figure] * periods));
         }
@@ -117,15 +114,16 @@ impl Side<'_> {
         for id in store.process_ids() {
             sum.add(&valgrind::take_dump(self.output, id)?)?;
         }
+        ensure!(sum.instructions > 0, "callgrind has counted nothing");
         let counts = [sum.instructions, sum.allocations, frames, sum.system_calls];
         Ok((counts.map(|count| count as f64), time))
     }
 
-    /// What a cluster copies from its start to its end.
-    async fn copied_bytes(&self, row: Option<Row>) -> Result<f64> {
-        let (store, native) = self.start(valgrind::dhat(self.output)).await?;
+    /// What a cluster copies from its start to its end, if the row at this place runs once more.
+    async fn copied_bytes(&self, row: Option<usize>) -> Result<f64> {
+        let (store, drivers) = self.start(valgrind::dhat(self.output)).await?;
         if let Some(row) = row {
-            self.send(&store, &native, row).await?;
+            self.send(&store, &drivers[row]).await?;
         }
         let ids = store.process_ids();
         store.remove().await?;
@@ -133,22 +131,24 @@ impl Side<'_> {
         Ok(bytes.sum::<Result<u64>>()? as f64)
     }
 
-    /// Starts the nodes, and writes the records.
-    async fn start(&self, options: Vec<String>) -> Result<(Store, Driver)> {
+    /// Starts the nodes, writes the records, and runs each row once, which opens its connections.
+    async fn start(&self, options: Vec<String>) -> Result<(Store, Vec<(Row, Driver)>)> {
         let program = Program::Valgrind { path: self.node.to_owned(), options };
         let store = Store::create((self.name, program), self.directory, self.options).await?;
-        let native = store.connect().await?;
-        for row in self.options.loading_rows() {
-            self.send(&store, &native, row).await?;
+        let (native, loading) = (store.connect().await?, self.options.loading_rows());
+        let mut drivers = Vec::new();
+        for &row in loading.iter().chain(&self.options.rows) {
+            let load = (row, store.driver(row, &native, self.options).await?);
+            self.send(&store, &load).await?;
+            drivers.push(load);
         }
-        Ok((store, native))
+        Ok((store, drivers.split_off(loading.len())))
     }
 
     /// Sends the row's request once for each record.
-    async fn send(&self, store: &Store, native: &Driver, row: Row) -> Result<()> {
-        let driver = store.driver(row, native, self.options).await?;
+    async fn send(&self, store: &Store, (row, driver): &(Row, Driver)) -> Result<()> {
         let load = (row.action(), Extent::EveryRecord);
-        let mut callers = Callers::start(&driver, load, self.options, 0);
+        let mut callers = Callers::start(driver, load, self.options, 0);
         let outcome = callers.finish().await;
         store.usage().and(outcome)?;
         let failures = callers.tally().failures;

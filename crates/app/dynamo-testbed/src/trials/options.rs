@@ -33,8 +33,10 @@ const OF_PLAIN_ROWS: [&str; 7] = [
 /// The group of all other options.
 const TRIAL: &str = "trial";
 const ROUND_DURATION: Duration = Duration::from_secs(4);
-/// Under valgrind, so many puts take about ten seconds.
+/// Under valgrind, this many puts take about ten seconds.
 const COUNTED_RECORDS: u64 = 1000;
+const COUNTED_ROWS: [Row; 6] =
+    [Row::Put, Row::Get, Row::HttpPut, Row::HttpGet, Row::RedisSet, Row::RedisGet];
 
 /// Measure local nodes, alone or beside another store or the last release: see docs/operate/performance.md.
 #[derive(Debug, Parser)]
@@ -328,16 +330,7 @@ impl Options {
         }
         if has_rounds && !is_given("rows") {
             options.rows = match options.beside {
-                _ if options.count => {
-                    vec![
-                        Row::Put,
-                        Row::Get,
-                        Row::HttpPut,
-                        Row::HttpGet,
-                        Row::RedisSet,
-                        Row::RedisGet,
-                    ]
-                }
+                _ if options.count => COUNTED_ROWS.to_vec(),
                 Some(Other::Release) => {
                     let is_shown = |row: &Row| !row.is_swap() && *row != Row::RedisSafeSet;
                     Row::value_variants().iter().copied().filter(is_shown).collect()
@@ -399,9 +392,8 @@ impl Options {
                 "the row `redis-safe-set` needs two disks; give at least --nodes 2"
             );
             ensure!(
-                !self.count
-                    || row.full_load().is_none() && !row.is_swap() && *row != Row::RedisSafeSet,
-                "--count has no row `{}`; it counts puts and gets at full load",
+                !self.count || COUNTED_ROWS.contains(row),
+                "--count has no row `{}`; it counts synced puts and gets at full load",
                 row.name()
             );
         }

@@ -117,7 +117,7 @@ pub(super) fn write_command(out: &mut impl Write, words: &[impl AsRef<[u8]>]) ->
     Ok(())
 }
 
-/// Reads so many replies. An error reply fails with its first word.
+/// Reads the replies that are missing. An error reply fails with its first word.
 async fn read_replies(
     input: &mut (impl AsyncBufRead + Unpin),
     mut missing: usize,

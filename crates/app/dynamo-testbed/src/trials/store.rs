@@ -37,8 +37,11 @@ const QUIET_WRITTEN_BYTES: u64 = 1 << 20;
 /// Long enough for the 10 ms ticks of CPU time to resolve that share.
 const QUIET_WINDOW: Duration = Duration::from_millis(500);
 
-/// valgrind slows a node down fiftyfold. With the usual timeouts it would hedge, and give up on peers.
-const PATIENT: [&str; 6] = [
+/// valgrind slows a node down fiftyfold. With the usual timeouts it would hedge, and give up on peers. The
+/// scrub and anti-entropy would add fifty times their share to each request.
+const PATIENT: [&str; 8] = [
+    "timing.scrub_interval=1h",
+    "timing.anti_entropy_interval=1h",
     "timing.request_timeout=14s",
     "timing.hop_timeout=12s",
     "timing.stand_in_delay=12s",

@@ -8,6 +8,8 @@ use anyhow::{Context as _, Result, ensure};
 const ALLOCATORS: [&str; 6] =
     ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned", "malloc", "calloc", "realloc"];
 
+const CLOCKS: [&str; 2] = ["clock_gettime", "gettimeofday"];
+
 /// The option that names the pipes between valgrind and `vgdb`.
 pub(super) fn pipes(output: &Path) -> String {
     format!("--vgdb-prefix={}", output.join("pipe").display())
@@ -15,7 +17,8 @@ pub(super) fn pipes(output: &Path) -> String {
 
 /// Counts from the command `instrumentation on`, and writes `ID.NUMBER` at each `dump`.
 pub(super) fn callgrind(output: &Path) -> Vec<String> {
-    let fixed = "--tool=callgrind --instr-atstart=no --collect-systime=yes --compress-strings=no";
+    let fixed = "--tool=callgrind --instr-atstart=no --collect-systime=yes \
+                 --compress-strings=no --compress-pos=no";
     let file = format!("--callgrind-out-file={}/%p", output.display());
     fixed.split(' ').map(str::to_owned).chain([pipes(output), file]).collect()
 }
@@ -51,23 +54,28 @@ pub(super) struct Profile {
 
 impl Profile {
     pub(super) fn add(&mut self, dump: &str) -> Result<()> {
-        let words = |name| dump.lines().find_map(|line| line.strip_prefix(name)).unwrap_or("");
-        let total = |event| {
-            let place = words("events:").split_whitespace().position(|name| name == event)?;
-            // callgrind leaves out zeros at the end of a line.
-            words("totals:").split_whitespace().nth(place).map_or(Some(0), |it| it.parse().ok())
-        };
-        let instructions: u64 = total("Ir").context("a dump has no instructions")?;
-        ensure!(instructions > 0, "callgrind has counted nothing");
-        self.instructions += instructions;
-        self.system_calls += total("sysCount").context("a dump has no system calls")?;
-        let mut calls_allocator = false;
-        for line in dump.lines() {
-            if let Some(function) = line.strip_prefix("cfn=") {
-                calls_allocator = ALLOCATORS.contains(&function);
-            } else if let Some(calls) = line.strip_prefix("calls=").filter(|_| calls_allocator) {
-                let count = calls.split(' ').next().and_then(|count| count.parse::<u64>().ok());
-                self.allocations += count.context("a dump has a malformed number of calls")?;
+        let number =
+            |line: &str, place| line.split(' ').nth(place).map_or(Ok(0), str::parse::<u64>);
+        ensure!(dump.contains("\nevents: Ir sysCount"), "a dump has other events than expected");
+        ensure!(dump.contains("\ntotals: "), "a dump is incomplete");
+        let (mut function, mut callee, mut lines) = ("", "", dump.lines());
+        while let Some(line) = lines.next() {
+            match line.split_once('=') {
+                Some(("fn", name)) => function = name,
+                Some(("cfn", name)) => callee = name,
+                Some(("calls", count)) => {
+                    self.allocations += u64::from(ALLOCATORS.contains(&callee)) * number(count, 0)?;
+                    // The next line repeats the callee's costs.
+                    lines.next();
+                }
+                // Costs follow a position, and zeros at the end are left out.
+                None if line.starts_with(|first: char| first.is_ascii_digit()) => {
+                    self.instructions += number(line, 1)?;
+                    // Only under valgrind does reading a clock enter the kernel.
+                    let reads_clock = CLOCKS.iter().any(|clock| function.contains(clock));
+                    self.system_calls += u64::from(!reads_clock) * number(line, 2)?;
+                }
+                Some(_) | None => {}
             }
         }
         Ok(())
@@ -90,9 +98,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dump_gives_its_totals_and_the_calls_of_allocators() {
-        let dump = "events: Ir sysCount sysTime\nfn=main\ncfn=mi_malloc_aligned\ncalls=7 0\n0 70\n\
-                    cfn=mi_free\ncalls=7 0\n0 20\ncfn=malloc\ncalls=2 0\n0 9\n\ntotals: 99 3\n";
+    fn a_dump_gives_its_own_costs_and_the_calls_of_allocators() {
+        let dump = "version: 1\nevents: Ir sysCount sysTime\nfn=main\n0 5 3\ncfn=mi_malloc_aligned\n\
+                    calls=7 0 \n0 70\ncfn=mi_free\ncalls=7 0 \n0 20\ncfn=malloc\ncalls=2 0 \n0 9 1\n\
+                    fn=clock_gettime\n0 94 8\n\ntotals: 99 11\n";
         let mut sum = Profile::default();
         (0..2).for_each(|_| sum.add(dump).unwrap());
         assert_eq!(sum, Profile { instructions: 198, system_calls: 6, allocations: 18 });

@@ -53,7 +53,7 @@ pub(super) struct RowCache {
     bytes_max: usize,
 }
 
-/// A short name lies in its entry, so a look-up finds it without another miss of the processor's cache.
+/// A short name is stored inline, so a look-up finds it without another miss of the processor's cache.
 type Name = SmallVec<[u8; 32]>;
 
 #[derive(Debug)]
