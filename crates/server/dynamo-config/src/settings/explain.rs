@@ -101,7 +101,7 @@ An unknown variable causes only a warning, because Kubernetes sets `DYNAMO_PORT`
 
 ## Reload
 
-At SIGHUP, or `systemctl reload dynamo`, a node reads `http.tokens` with their files, `log.filter` and its certificates
+At SIGHUP, or `systemctl reload dynamo`, a node reads its tokens with their files, `log.filter` and its certificates
 again, also that of `http.tls`. A changed token file or certificate takes effect by itself, after about two seconds.
 Replace it by renaming, because half a token or chain can look whole. Connections stay open.
 
@@ -166,6 +166,6 @@ a `*`. The `:` of a linearizable bucket is part of its name: `@redis-*` excludes
 The lists of buckets, the overview and the page name no other bucket. Such a token cannot change the members, even
 with `admin`.
 
-Without an entry, a node on a loopback address serves everyone on its machine. Beyond loopback, a node warns if it
-takes tokens without [HTTPS](security.md#turn-on-https).
+Without an entry, `http.token` or `http.token_file`, a node on a loopback address serves everyone on its machine. Beyond
+loopback, a node warns if it takes tokens without [HTTPS](security.md#turn-on-https).
 "#;
