@@ -1,5 +1,5 @@
-//! Counts the work of each request under valgrind. Unlike times, these counts show a gain of a few
-//! percent on a busy machine.
+//! Counts the work of each request under valgrind. Unlike times, these counts do not depend on
+//! the processor's speed, though they still depend on how many requests share a packet or a sync.
 //!
 //! callgrind reports instructions, system calls and calls of the allocators between two dumps. DHAT
 //! reports copied bytes only when a process ends. So each row gets a cluster that runs it once more
@@ -50,7 +50,12 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         for (row, counts) in counts.into_iter().enumerate() {
             let copied = side.copied_bytes(Some(row)).await? - without_row;
             let totals = counts.into_iter().chain([copied]);
-            rows.push(Vec::from_iter(totals.map(|total| total / options.records as f64)));
+            let figures = Vec::from_iter(totals.map(|total| total / options.records as f64));
+            ensure!(
+                figures.iter().all(|figure| *figure >= 0.0),
+                "background work outweighs the requests; stop other programs, or raise --records"
+            );
+            rows.push(figures);
         }
         sides.push((name, rows));
     }
@@ -59,9 +64,8 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         say("");
         summary::single_table(row.name(), &FIGURES, &columns).iter().for_each(|line| say(line));
     }
-    say(
-        "\nEach figure is the sum over all nodes for one request. All but the copied bytes are less what idle\nnodes do meanwhile.",
-    );
+    say("\nEach figure is the sum over all nodes for one request.");
+    say("The work of idle nodes is subtracted, except from the copied bytes.");
     Ok(())
 }
 

@@ -69,7 +69,8 @@ pub struct Options {
     pub(super) rounds: u32,
     /// The rows of a round. A `half-` row is an open loop at half the throughput of the row `put` or
     /// `get`, which must come before it [default: the first four, beside etcd also the two `cas`
-    /// rows of compare-and-set, beside Valkey the `set` and `get` rows of Redis].
+    /// rows of compare-and-set, beside the release all but those two and `redis-safe-set`, beside
+    /// Valkey the `set` and `get` rows of Redis].
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
     pub(super) rows: Vec<Row>,
     /// The rows beside Redis.
