@@ -59,7 +59,7 @@ dynamo_types::counters! {
     hedges_refused,
     /// Repair messages sent after a get.
     read_repairs_sent,
-    /// Versions from other nodes that were stored here, or found obsolete.
+    /// Writes from other nodes that were stored here, or found obsolete.
     replica_writes,
     /// Hints that this node stored for other nodes.
     hints_kept,
@@ -115,7 +115,7 @@ dynamo_types::counters! {
     meta_rows_damaged,
     /// Clock checkpoints written.
     checkpoints,
-    /// Messages from other nodes that made no sense and were ignored.
+    /// Invalid messages from other nodes, and results of the disk that nothing waited for.
     messages_refused,
     /// Connections of members that broke.
     peers_lost,

@@ -82,7 +82,7 @@ impl State {
             cleared: input.timestamp()?,
             runs: input.few_entries(Input::run)?,
             deadlines: input.few_entries(Input::deadline)?,
-            parts: input.entries(Input::part)?.into(),
+            parts: input.parts()?.into(),
         };
         if Self::is_patchable(bytes) {
             let mut rest = bytes.slice(bytes.len() - input.reader.cursor.rest().len()..);
@@ -216,19 +216,16 @@ impl Input<'_> {
         Ok(Sum { step: self.get()?, total: self.get()? })
     }
 
-    /// A count, and that many entries in their order.
-    fn entries<K: Ord, V>(
-        &mut self,
-        read: impl Fn(&mut Self) -> Result<(K, V), DecodeError>,
-    ) -> Result<BTreeMap<K, V>, DecodeError> {
+    /// A count, and that many parts in their order.
+    fn parts(&mut self) -> Result<BTreeMap<PartId, Part>, DecodeError> {
         let (count, mut map) = (self.get::<u64>()?, BTreeMap::new());
         if count > NODE_ENTRIES {
-            let list = (0..count).map(|_| read(self)).collect::<Result<Vec<_>, _>>()?;
+            let list = (0..count).map(|_| self.part()).collect::<Result<Vec<_>, _>>()?;
             require(list.is_sorted_by(|a, b| a.0 < b.0), "the order of entries")?;
             return Ok(list.into_iter().collect());
         }
         for _ in 0..count {
-            let (key, value) = read(self)?;
+            let (key, value) = self.part()?;
             let is_last = map.last_key_value().is_none_or(|(last, _)| *last < key);
             require(is_last, "the order of entries")?;
             map.insert(key, value);
@@ -236,7 +233,7 @@ impl Input<'_> {
         Ok(map)
     }
 
-    /// Like [`entries`](Self::entries), for a map that seldom has more than two.
+    /// A count, and that many entries in their order, for a map that seldom has more than two.
     fn few_entries<K: Ord + Copy, V>(
         &mut self,
         read: impl Fn(&mut Self) -> Result<(K, V), DecodeError>,

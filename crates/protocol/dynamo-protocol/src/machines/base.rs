@@ -24,7 +24,7 @@ use budget::BackgroundBudget;
 use send_windows::SendWindows;
 
 pub(crate) use budget::{RECONFIGURATION_UNITS, ROWS_PER_UNIT, SESSION_UNITS, units_of_record};
-pub(crate) use send_windows::ReplyHeader;
+pub(crate) use send_windows::{Outcomes, ReplyHeader};
 
 /// The parts of a node that all machines share.
 #[derive(Debug)]

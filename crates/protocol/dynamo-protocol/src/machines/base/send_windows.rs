@@ -54,6 +54,9 @@ struct Piece {
     until: Option<Instant>,
 }
 
+/// The pieces of one answer. Only a large record with siblings has several.
+pub(crate) type Outcomes = SmallVec<[ReadOutcome; 1]>;
+
 /// The fields of a [`ReplicaReadReply`] that all pieces of one answer share.
 pub(crate) struct ReplyHeader {
     pub(crate) operation: OperationId,
@@ -140,7 +143,7 @@ impl Base {
         &mut self,
         (to, lane): (NodeId, Lane),
         ReplyHeader { operation, known, settings_version, queue }: ReplyHeader,
-        outcomes: SmallVec<[ReadOutcome; 1]>,
+        outcomes: Outcomes,
         until: Instant,
         confirms_quickly: bool,
     ) {

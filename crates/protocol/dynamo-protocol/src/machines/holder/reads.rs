@@ -11,12 +11,12 @@ use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bytes, Format, Instant, NodeId, PartitionId, Position};
 use dynamo_versioning::Record;
-use smallvec::{SmallVec, smallvec};
+use smallvec::smallvec;
 
 use super::{Asker, Holder, PEER_READS_MAX};
 use crate::effect::{Column, Effect, Lane, LoadId};
 use crate::event::LoadedRow;
-use crate::machines::base::{ReplyHeader, lane_of};
+use crate::machines::base::{Outcomes, ReplyHeader, lane_of};
 use crate::replica::{CheckOrigin, CheckVerdict, Job, LoadOwner, Place, decode_own_row};
 use crate::rows;
 
@@ -28,9 +28,6 @@ const WHOLE_RECORD_BYTES_MAX: usize = 256 << 10;
 pub(super) const READS_PER_QUESTION: usize = 7;
 /// Programs that know this format confirm a piece of an answer without a sync of their disk.
 const CONFIRMED_QUICKLY_FROM: Format = Format(2);
-
-/// The pieces of one answer. Only a large record with siblings has several.
-type Outcomes = SmallVec<[ReadOutcome; 1]>;
 
 /// A read under way, and the node that asked for it.
 #[derive(Debug)]
