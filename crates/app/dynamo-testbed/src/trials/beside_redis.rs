@@ -57,16 +57,13 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
 }
 
 fn legend(options: &Options) -> String {
-    let (copies, replicas) = (options.replication(), options.nodes - 1);
-    let quorum = copies / 2 + 1;
+    let (dynamo, replicas) = (turns::own_guarantees(options), options.nodes - 1);
     format!(
         "All connections go to one server of each store. A pipeline has {PIPELINE} commands.
 
-Dynamo answers a write when {quorum} of {copies} nodes have synced it, so it survives the loss of {} disk(s).
-  A read asks {quorum} node(s). Every node takes writes.
+{dynamo}
 Redis answers a write when the primary has synced it. Its {replicas} replica(s) follow later, so a failover
-  can lose acknowledged writes. A read asks the primary's memory. Only the primary takes writes.",
-        quorum - 1
+  can lose acknowledged writes. A read asks the primary's memory. Only the primary takes writes."
     )
 }
 

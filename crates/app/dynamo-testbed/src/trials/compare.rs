@@ -79,11 +79,10 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
 }
 
 fn guarantees(options: &Options) -> String {
-    let (copies, quorum) = (options.replication(), options.replication() / 2 + 1);
+    let dynamo = turns::own_guarantees(options);
     format!(
-        "All connections go to one server of each store.
-Dynamo answers each SET when {quorum} of {copies} nodes have synced it, so one measurement serves both rows.
-  A GET asks {quorum} node(s). Every node takes writes.
+        "All connections go to one server of each store. Dynamo has one kind of SET, which serves both rows.
+{dynamo}
 Valkey answers a SET when the primary has synced it, and with WAITAOF 1 1 when a replica has too. A failover
   keeps the write only if it promotes that replica. A GET asks the primary's memory."
     )

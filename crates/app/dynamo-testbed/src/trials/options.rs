@@ -111,7 +111,7 @@ pub struct Options {
     /// Keep the data below this directory during the run [default: in the target directory].
     #[arg(long, value_name = "DIRECTORY")]
     dir: Option<PathBuf>,
-    /// The Cargo profile of all programs, the load generator included [default: dist].
+    /// The Cargo profile of the programs. With `dist`, the load generator has `release` [default: dist].
     #[arg(long)]
     profile: Option<String>,
     /// Measure the `dynamo-node` of this directory instead of building this tree's.

@@ -11,6 +11,17 @@ pub(super) const STILL_BUSY: &str = "  warning: the store is still busy; raise -
 pub(super) const MEDIANS: &str =
     "\nEach figure is the median of the rounds, with the lowest and the highest in brackets.";
 
+/// What Dynamo guarantees beside a store with one primary, so that readers can judge the ratios.
+pub(super) fn own_guarantees(options: &Options) -> String {
+    let copies = options.replication();
+    let quorum = copies / 2 + 1;
+    format!(
+        "Dynamo answers a write when {quorum} of {copies} nodes have synced it, so it survives the loss of {} disk(s).
+  A read asks {quorum} node(s). Every node takes writes.",
+        quorum - 1
+    )
+}
+
 /// Starts each store, and lets `load` write its records.
 pub(super) async fn start<Side>(
     options: &Options,
