@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use crate::clients::REDIS;
 use crate::optimise::programs_for_users;
 use crate::passed::Passed;
-use crate::programs::{self, DEV, DIST, Program};
+use crate::programs::{self, DEV, DIST, Program, RELEASE};
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{conda, release};
@@ -78,6 +78,8 @@ pub(crate) fn build_runner(workspace: &Workspace, profile: &str) -> Result<PathB
     if profile == DEV {
         return Ok(programs::build(workspace, &[RUNNER], DEV)?.join(program));
     }
+    // The training has built this runner already, and `dist` would compile all its libraries again.
+    let profile = if profile == DIST { RELEASE } else { profile };
     let arguments = ["build", "--profile", profile, "--package", package, "--features", "trials"];
     must_succeed(workspace.cargo().args(arguments))?;
     Ok(workspace.target().join(programs::folder(profile)).join(program))
