@@ -2,8 +2,8 @@
 //! the processor's speed, though they still depend on how many requests share a packet or a sync.
 //!
 //! callgrind reports instructions, system calls and calls of the allocators between two dumps. DHAT
-//! reports copied bytes only when a process ends. So each row gets a cluster that runs it once more
-//! than a reference cluster, and the difference counts.
+//! reports copied bytes only when a process ends. So each row gets a cluster of its own, and the
+//! difference from a cluster that only writes the records counts.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,8 +21,13 @@ use crate::clock;
 
 /// The replica that no client waits for ends its work within this time.
 const LAST_REPLICA: Duration = Duration::from_millis(300);
-/// How long the nodes are watched without requests: several periods of gossip and probes.
-const IDLE: Duration = Duration::from_secs(3);
+/// How long the nodes are watched without requests: two periods of gossip and probes.
+const IDLE: Duration = Duration::from_secs(2);
+/// How often callgrind counts each row, and the idle nodes. The lowest count stands, because work
+/// such as checkpoints comes in bursts, and at valgrind's speed one burst outweighs a row of gets.
+const TRIES: u32 = 4;
+/// How often a row runs under DHAT. Its bytes must outweigh the difference between two starts of a cluster.
+const PASSES: u32 = 8;
 
 const FIGURES: [(&str, usize); 5] = [
     ("instructions", 0),
@@ -34,6 +39,7 @@ const FIGURES: [(&str, usize); 5] = [
 
 /// The figures of callgrind and of the metrics: all but the last of [`FIGURES`].
 type Counts = [f64; 4];
+const SYSTEM_CALLS: usize = 3;
 
 pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
     say(&options.describe());
@@ -47,14 +53,18 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         say(&format!("{name}: counting with DHAT"));
         let without_row = side.copied_bytes(None).await?;
         let mut rows = Vec::new();
-        for (row, counts) in counts.into_iter().enumerate() {
-            let copied = side.copied_bytes(Some(row)).await? - without_row;
+        for (&row, counts) in options.rows.iter().zip(counts) {
+            let copied = (side.copied_bytes(Some(row)).await? - without_row) / f64::from(PASSES);
             let totals = counts.into_iter().chain([copied]);
             let figures = Vec::from_iter(totals.map(|total| total / options.records as f64));
-            ensure!(
-                figures.iter().all(|figure| *figure >= 0.0),
-                "background work outweighs the requests; stop other programs, or raise --records"
-            );
+            for ((name, _), figure) in FIGURES.iter().zip(&figures) {
+                ensure!(
+                    *figure >= 0.0,
+                    "cannot count the {name} of `{}`: background work outweighs the requests; \
+                     stop other programs, or raise --records",
+                    row.name()
+                );
+            }
             rows.push(figures);
         }
         sides.push((name, rows));
@@ -65,8 +75,18 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         summary::single_table(row.name(), &FIGURES, &columns).iter().for_each(|line| say(line));
     }
     say("\nEach figure is the sum over all nodes for one request.");
-    say("The work of idle nodes is subtracted, except from the copied bytes.");
+    say("The work of idle nodes is subtracted, except from system calls and copied bytes.");
     Ok(())
+}
+
+/// The lowest of each figure in [`TRIES`] tries.
+async fn lowest(one_try: impl AsyncFn() -> Result<Counts>) -> Result<Counts> {
+    let mut lowest = one_try().await?;
+    for _ in 1..TRIES {
+        let counts = one_try().await?;
+        lowest = std::array::from_fn(|figure| lowest[figure].min(counts[figure]));
+    }
+    Ok(lowest)
 }
 
 struct Side<'a> {
@@ -81,20 +101,28 @@ struct Side<'a> {
 impl Side<'_> {
     /// The totals of each row.
     async fn count(&self) -> Result<Vec<Counts>> {
-        let (store, drivers) = self.start(valgrind::callgrind(self.output)).await?;
+        let (store, drivers) =
+            self.start(valgrind::callgrind(self.output), &self.options.rows).await?;
         self.tell(&store, "instrumentation on")?;
-        // valgrind now translates all code anew. The work that piles up meanwhile must not pass for idle.
-        tokio::time::sleep(IDLE).await;
-        let idle = async || {
-            tokio::time::sleep(IDLE).await;
-            Ok(())
-        };
-        let (idle, idle_time) = self.observe(&store, idle).await?;
+        let mut idle = lowest(async || {
+            let rest = async || {
+                tokio::time::sleep(IDLE).await;
+                Ok(())
+            };
+            let (counts, time) = self.observe(&store, rest).await?;
+            Ok(counts.map(|count| count / time.as_secs_f64()))
+        })
+        .await?;
+        // An idle node wakes up for each timer, but a busy node is awake already.
+        idle[SYSTEM_CALLS] = 0.0;
         let mut rows = Vec::new();
         for load in &drivers {
-            let (all, time) = self.observe(&store, async || self.send(&store, load).await).await?;
-            let periods = time.div_duration_f64(idle_time);
-            rows.push(std::array::from_fn(|figure| all[figure] - idle[figure] * periods));
+            let one_try = async || {
+                let send = async || self.send(&store, load).await;
+                let (all, time) = self.observe(&store, send).await?;
+                Ok(std::array::from_fn(|figure| all[figure] - idle[figure] * time.as_secs_f64()))
+            };
+            rows.push(lowest(one_try).await?);
         }
         store.remove().await?;
         Ok(rows)
@@ -123,11 +151,13 @@ impl Side<'_> {
         Ok((counts.map(|count| count as f64), time))
     }
 
-    /// What a cluster copies from its start to its end, if the row at this place runs once more.
-    async fn copied_bytes(&self, row: Option<usize>) -> Result<f64> {
-        let (store, drivers) = self.start(valgrind::dhat(self.output)).await?;
-        if let Some(row) = row {
-            self.send(&store, &drivers[row]).await?;
+    /// What a cluster copies from its start to its end, with [`PASSES`] runs of the row, if any.
+    async fn copied_bytes(&self, row: Option<Row>) -> Result<f64> {
+        let (store, drivers) = self.start(valgrind::dhat(self.output), row.as_slice()).await?;
+        for load in &drivers {
+            for _ in 0..PASSES {
+                self.send(&store, load).await?;
+            }
         }
         let ids = store.process_ids();
         store.remove().await?;
@@ -135,18 +165,23 @@ impl Side<'_> {
         Ok(bytes.sum::<Result<u64>>()? as f64)
     }
 
-    /// Starts the nodes, writes the records, and runs each row once, which opens its connections.
-    async fn start(&self, options: Vec<String>) -> Result<(Store, Vec<(Row, Driver)>)> {
+    /// Starts the nodes, writes the records, and returns a driver for each row.
+    async fn start(
+        &self,
+        options: Vec<String>,
+        rows: &[Row],
+    ) -> Result<(Store, Vec<(Row, Driver)>)> {
         let program = Program::Valgrind { path: self.node.to_owned(), options };
         let store = Store::create((self.name, program), self.directory, self.options).await?;
-        let (native, loading) = (store.connect().await?, self.options.loading_rows());
-        let mut drivers = Vec::new();
-        for &row in loading.iter().chain(&self.options.rows) {
-            let load = (row, store.driver(row, &native, self.options).await?);
-            self.send(&store, &load).await?;
-            drivers.push(load);
+        let native = store.connect().await?;
+        for row in self.options.loading_rows() {
+            self.send(&store, &(row, store.driver(row, &native, self.options).await?)).await?;
         }
-        Ok((store, drivers.split_off(loading.len())))
+        let mut drivers = Vec::new();
+        for &row in rows {
+            drivers.push((row, store.driver(row, &native, self.options).await?));
+        }
+        Ok((store, drivers))
     }
 
     /// Sends the row's request once for each record.
@@ -174,5 +209,22 @@ impl Side<'_> {
             ensure!(told.status.success(), "`vgdb {command}` failed: {errors}");
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::lowest;
+
+    #[tokio::test]
+    async fn a_burst_of_background_work_in_one_try_changes_no_figure() {
+        let quiet = [50.0, 3.0, 2.0, 1.0];
+        let tries =
+            [[140.0, 9.0, 2.0, 4.0], [50.0, 3.0, 2.0, 2.0], [51.0, 3.0, 3.0, 1.0], [99.0; 4]];
+        let tries = RefCell::new(tries.into_iter());
+        let one_try = async || Ok(tries.borrow_mut().next().unwrap());
+        assert_eq!(lowest(one_try).await.unwrap().to_vec(), quiet);
     }
 }
