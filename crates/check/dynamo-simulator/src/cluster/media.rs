@@ -198,24 +198,31 @@ impl Cluster {
         has_vanished
     }
 
-    /// Makes a hint unreadable. Every write in it has another acknowledged copy.
-    pub(super) fn damage_hint(&mut self, host: HostIndex) {
-        if self.options.network.sites.is_some() {
-            // A degraded put may have been acknowledged with this hint alone.
-            return;
-        }
+    /// A node's hints in which every write has another acknowledged copy.
+    fn dispensable_hints(&self, host: HostIndex) -> Vec<(KeyIndex, Bytes)> {
         let key_of = |row: &Bytes| {
             let (_, _, name) = rows::parse_hint_key(row)?;
             self.key_of_name(&name)
         };
         let hints = self.hosts[host.index()].disk.rows(Column::Hints);
-        let candidates: Vec<(KeyIndex, Bytes)> = hints
+        hints
             .filter_map(|(row, _)| Some((key_of(row)?, row.clone())))
             .filter(|(key, _)| self.may_lose_a_copy(*key))
-            .collect();
-        if candidates.is_empty() {
+            .collect()
+    }
+
+    /// Makes a hint unreadable. Few nodes hold hints at a time, so the fault strikes another node if
+    /// the drawn one has none.
+    pub(super) fn damage_hint(&mut self, drawn: HostIndex) {
+        if self.options.network.sites.is_some() {
+            // A degraded put may have been acknowledged with this hint alone.
             return;
         }
+        let holder = core::iter::once(drawn)
+            .chain(self.host_indices())
+            .map(|host| (host, self.dispensable_hints(host)))
+            .find(|(_, hints)| !hints.is_empty());
+        let Some((host, candidates)) = holder else { return };
         let (key, row) = self.fault_random.pick(&candidates).clone();
         if self.host(host).disk.damage(Column::Hints, row.clone()) {
             self.markers.hit(Marker::HintDamaged);
