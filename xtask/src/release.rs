@@ -4,7 +4,7 @@
 //! profile, and keeps them in the cache of [`shared_cache`](crate::shared_cache):
 //!
 //! ```text
-//! ~/.cache/dynamo/release-0.1.2-8135d8c-dev/
+//! ~/.cache/dynamo/release-0.1.3-bcb60b0-dev/
 //!     dynamo
 //!     dynamo-node
 //! ```
@@ -22,8 +22,8 @@ use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, create_empty, must_succeed};
 
 /// The release, and its commit.
-pub(crate) const VERSION: &str = "0.1.2";
-const COMMIT: &str = "8135d8c005835ea1cd24630f1400c2f31be3251e";
+pub(crate) const VERSION: &str = "0.1.3";
+const COMMIT: &str = "bcb60b0fe6132d8cbbe5d068569a08007b54732e";
 const PROGRAMS: [Program; 2] = [NODE, COMMAND];
 
 /// Builds the release's programs in a Cargo profile, unless they are there, and returns their
