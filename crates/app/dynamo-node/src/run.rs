@@ -100,7 +100,11 @@ async fn serve_until_stopped(
     let claimed = checked.stamp().claim(&settings.data).map_err(directory_error)?;
     let format = DataFormat::begin(claimed, checked.format)?;
     let _identity_lock = marker.lock()?;
-    let engine = Arc::new(database::open(&settings, has_run, format.in_use())?);
+    let has_seeds = settings.seeds.iter().any(|seed| *seed != checked.announcement.address);
+    // A cluster's only first member needs seeds once the cluster has grown. Its missing database is then
+    // a loss, even if the run marker has gone with it.
+    let has_grown = has_seeds && matches!(&genesis.members[..], [only] if only.node == node);
+    let engine = Arc::new(database::open(&settings, has_run || has_grown, format.in_use())?);
     let recovered = database::recover(&engine)?;
     if !marker.is_in_place()? {
         engine.write(&[], Durability::Synced)?;
@@ -122,6 +126,15 @@ async fn serve_until_stopped(
     machine.set_interpreter(Arc::new(LuaInterpreter::new(clock)));
     if settings.distinct_zones {
         machine.count_copies_by_zone();
+    }
+    if has_seeds {
+        machine.expect_members_at_seeds();
+    }
+    if replication.get() == 1 && machine.forgotten_promises().next().is_some() {
+        tracing::error!(
+            "this node has lost the only copy of its partitions, and refuses their requests: mount \
+             its disk and restart it, or accept the loss with `dynamo cluster force`"
+        );
     }
     drop(recovered);
 

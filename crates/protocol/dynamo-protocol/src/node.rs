@@ -282,6 +282,12 @@ impl Node {
         self.placement.count_by_zone(self.membership.members());
     }
 
+    /// Tells the node that its shell looks for members at addresses beyond the genesis. If the node is a lone
+    /// replica that has lost its disk, it then cannot be forced before a member has answered.
+    pub fn expect_members_at_seeds(&mut self) {
+        self.transfers.note_seeds();
+    }
+
     /// Sets for how long all nodes must stay reachable before this one takes it that it has all their
     /// hints (protocol rule 5). Expired versions stay on disk at least that long. If the period is too
     /// short, a renewal may come too late for its value. Call this before the first event.
@@ -388,6 +394,7 @@ impl Node {
         let format = self.membership.format();
         self.bucket_settings().store_settings_known(format);
         self.base.prune_send_windows(|id| self.handoff.awaits(id) || self.transfers.awaits(id));
+        self.reports().begin_due_generation();
         self.settling().tick();
         self.sampling().tick();
         self.holder().begin_held_walks();

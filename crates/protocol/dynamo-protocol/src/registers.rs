@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_messages::PeerMessage;
 use dynamo_register::requests::{holds_leftovers, read_set, write_sets};
-use dynamo_register::{Acceptor, AcceptorState, Register, Stage};
+use dynamo_register::{Acceptor, AcceptorState, Memory, Register, Stage};
 use dynamo_ring::{Layout, ReplicaSet};
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -259,7 +259,12 @@ impl Registers {
 
     /// Whether this node remembers its promises about a partition.
     pub(crate) fn remembers_promises(&self, id: PartitionId) -> bool {
-        self.acceptors.get(&id).is_none_or(Acceptor::takes_part)
+        *self.memory(id) == Memory::Whole
+    }
+
+    /// How much this node remembers of its votes about a partition.
+    pub(crate) fn memory(&self, id: PartitionId) -> &Memory {
+        self.acceptors.get(&id).map_or(&Memory::Whole, |acceptor| &acceptor.state().memory)
     }
 
     /// Whether all that this node knows of a partition's configuration is synced.

@@ -173,10 +173,8 @@ pub(crate) enum ReplicaEffect {
     BecameIncomplete {
         partition: PartitionId,
     },
-    /// Another member knows a newer state of this disk, so this node has forgotten some of its promises.
-    RolledBack {
-        partition: PartitionId,
-    },
+    /// Another member knows a newer state of this disk, so this node has forgotten its promises.
+    RolledBack,
     /// This machine was reverted to a snapshot with the memory of this process, which must end
     /// before it makes another version.
     MemoryReverted,

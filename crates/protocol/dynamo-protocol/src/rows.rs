@@ -76,7 +76,8 @@ mod tails;
 mod time;
 
 pub use checkpoint::Checkpoint;
-pub use checkpoint_names::CheckpointNames;
+pub(crate) use checkpoint_names::generation_of;
+pub use checkpoint_names::{CheckpointNames, GENERATIONS_FROM};
 pub use formats::{bucket_of, format_of, is_of_typed_bucket};
 pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};

@@ -203,9 +203,7 @@ impl Acceptor {
     /// Notes that the disk is older than the last stored state: see
     /// [`after_rollback`](Self::after_rollback).
     pub fn rolled_back(&mut self) {
-        // A lone replica has no other member to ask, and none that it could contradict.
-        let alone = self.state.register.current.len() == 1;
-        self.state.memory = if alone { Memory::Whole } else { Memory::Asking { told: [].into() } };
+        self.state.memory = Memory::Asking { told: [].into() };
         self.state.may_vote = false;
         self.waiting.clear();
         self.effects.clear();
@@ -283,9 +281,9 @@ impl Acceptor {
         }
         // Forget members of an earlier set, so that those of the present one count.
         told.retain(|node| holders.contains(*node));
-        // With two replicas, the other one is in every majority. It knows everything that this node
-        // has forgotten, and nothing was decided without it.
-        let other_is_in_all = holders.len() == 2;
+        // With one or two replicas, the one that has answered is in every majority. It knows everything
+        // that this node has forgotten, and nothing was decided without it.
+        let other_is_in_all = holders.len() <= 2;
         if told.len() >= majority(&holders) || other_is_in_all {
             let through = self.state.register.cleaned().epoch.number;
             self.state.memory =
@@ -295,6 +293,18 @@ impl Acceptor {
             }
         }
         self.store();
+    }
+
+    /// Notes that no member of the cluster knows a later configuration than this node. That matters to a
+    /// lone replica that has forgotten its votes, because it has no other replica to ask. It takes part
+    /// again from the next epoch on, which only a forced plan can begin.
+    pub fn told_by_all(&mut self) {
+        let settled = self.state.register.cleaned();
+        let is_alone = settled.current.len() == 1 && settled.current.contains(self.node);
+        if is_alone && matches!(self.state.memory, Memory::Asking { .. }) {
+            self.state.memory = Memory::Abstains { through: settled.epoch.number };
+            self.store();
+        }
     }
 
     /// The next effect to carry out.

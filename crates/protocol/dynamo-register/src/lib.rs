@@ -32,7 +32,9 @@ pub mod encoding;
 pub mod register;
 pub mod requests;
 
-pub use acceptor::{Acceptor, AcceptorEffect, AcceptorState, Admission, Answer, Request, Vote};
+pub use acceptor::{
+    Acceptor, AcceptorEffect, AcceptorState, Admission, Answer, Memory, Request, Vote,
+};
 pub use ballot::{Ballot, Epoch, Force, PlanHash};
 pub use driver::{Driver, DriverEffect, Goal};
 pub use encoding::DecodeRegisterError;

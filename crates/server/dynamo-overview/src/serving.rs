@@ -100,8 +100,14 @@ impl Judge<'_> {
             detail: format!(
                 "Too few of their replicas remember the past. Force lets {} count again, with the \
                  data of the copies that are left. It removes no node. A write that none of these \
-                 copies holds is lost.",
-                list(&names)
+                 copies holds is lost.{}",
+                list(&names),
+                if self.summary.ring.replication == 1 {
+                    " There is no other copy: if a disk is only not mounted, mount it and restart \
+                     its node instead."
+                } else {
+                    ""
+                }
             ),
             since: None,
             commands: self.remedies(),
@@ -117,7 +123,7 @@ impl Judge<'_> {
                 set.contains(&member.id) && figures.forgotten_promises.contains(*partition)
             });
             // One of two replicas learns all that it forgot from the other.
-            set.len() > 2 && set.len() - forgot.count() < self.facts.majority()
+            set.len() != 2 && set.len() - forgot.count() < self.facts.majority()
         });
         let partitions = lacking.count() as u64;
         let names = forgetful.iter().map(|(member, _)| member.name.as_str());

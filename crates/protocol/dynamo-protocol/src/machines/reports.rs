@@ -7,7 +7,7 @@
 //! the reporter's disk was set back.
 //!
 //! When a member connects, this node sends it the checkpoint names of its last reports, so that the
-//! member can check its disk for a rollback: see `replica::reports` and `replica::introductions`.
+//! member can check its disk for a rollback: see `replica::rollbacks` and `replica::introductions`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -194,8 +194,18 @@ impl Reports<'_> {
             if self.is_shared(id, from) {
                 self.note_known_by(from, id, &checkpoints);
             } else {
+                self.base.replica.check_disk(id, &checkpoints, &mut self.base.counters);
                 self.base.counters.messages_refused += 1;
             }
+        }
+    }
+
+    /// Begins the disk's next generation once the node has recovered from a loss.
+    pub(crate) fn begin_due_generation(&mut self) {
+        let copies = &mut self.base.replica.copies;
+        // The disk must have recorded which promises the node has forgotten.
+        if copies.is_generation_due(self.membership.format()) && self.registers.are_all_synced() {
+            copies.begin_due_generation();
         }
     }
 

@@ -16,12 +16,14 @@
 //! | `drivers`, `progress` | the reconfigurations that this node drives, and the data that they wait for |
 //! | `configurations` | this node's promises and votes, and what follows from a new configuration |
 //! | `forgetful` | the other members that have forgotten their promises |
+//! | `lone_replicas` | a partition's only replica after the loss of its disk |
 //! | `orphans`, `own_status` | the last steps of a node that gives up a partition, joins or leaves |
 //! | `view` | the transfers as operators see them |
 
 mod configurations;
 mod drivers;
 mod forgetful;
+mod lone_replicas;
 mod orphans;
 mod own_status;
 mod plans;
@@ -98,6 +100,11 @@ pub(crate) struct TransfersState {
     asked_at: BTreeMap<PartitionId, BTreeMap<NodeId, Instant>>,
     /// When this node learned of each partition's present epoch, unless it started with it.
     epoch_began: BTreeMap<PartitionId, Instant>,
+    /// The members that have told this node the configuration of a partition whose lone replica it is,
+    /// since it lost its disk. At most one entry for each member and each such partition.
+    answered_by: BTreeMap<PartitionId, BTreeSet<NodeId>>,
+    /// Whether the shell looks for members at addresses beyond the genesis.
+    has_seeds: bool,
     started: Instant,
     /// When the next round looks at all reconfigurations.
     at: Instant,
@@ -134,6 +141,10 @@ impl TransfersState {
             at: now + config.timing.move_interval,
             ..Self::default()
         }
+    }
+
+    pub(crate) fn note_seeds(&mut self) {
+        self.has_seeds = true;
     }
 
     pub(crate) fn poll_timeout(&self) -> Instant {

@@ -36,7 +36,11 @@ impl Node {
 
     /// Serves the requests that have waited, once the node has tried its peers.
     pub(super) fn end_start_if_due(&mut self) {
-        for (client, request) in self.start().end_if_due() {
+        let released = self.start().end_if_due();
+        if !self.base.is_starting {
+            self.base.replica.copies.note_peers_tried();
+        }
+        for (client, request) in released {
             self.serve(client, request);
         }
     }
@@ -518,7 +522,7 @@ impl Node {
                     self.transfers().became_incomplete(partition);
                     self.exchanges().repair_event(AntiEntropyEvent::Reset { partition });
                 }
-                ReplicaEffect::RolledBack { partition } => self.transfers().rolled_back(partition),
+                ReplicaEffect::RolledBack => self.transfers().rolled_back(),
                 ReplicaEffect::MemoryReverted => self.base.emit(Effect::EndProcess),
                 ReplicaEffect::CaughtUpWith { partition, member, tag } => {
                     if tag == Some(self.registers.tag(partition)) {

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`partition`], [`digests`], [`dot_blocks`] | the state of one copy |
 //! | [`roles`], [`completeness`], [`lost_votes`] | whether the copy counts |
-//! | [`reports`], [`reverted`] | what the members know of each other's disks |
+//! | [`reports`], [`rollbacks`], [`reverted`] | what the members know of each other's disks |
 //! | [`dead`], [`settled_point`], [`sweep`] | what may be collected |
 //! | [`chores`] | what the homes of linearizable buckets have left to do |
 //! | [`checkpoints`], [`recovery`] | how this state survives a restart |
@@ -27,6 +27,7 @@ mod recovery;
 mod reports;
 mod reverted;
 mod roles;
+mod rollbacks;
 mod scrub;
 mod settled_point;
 mod sweep;
@@ -66,6 +67,7 @@ pub(crate) struct Copies {
     /// The checkpoint names of this disk.
     names: CheckpointNames,
     own_name: introductions::OwnName,
+    disk: rollbacks::DiskAge,
     partitions: Partitions,
     /// Partitions that this node holds, joins or still has to hand over.
     own: BTreeSet<PartitionId>,
@@ -107,6 +109,7 @@ impl Copies {
         Self {
             names: CheckpointNames::of_process(actor),
             own_name: introductions::OwnName::Unneeded,
+            disk: rollbacks::DiskAge::unknown(),
             partitions,
             own,
             orphaned: BTreeSet::new(),

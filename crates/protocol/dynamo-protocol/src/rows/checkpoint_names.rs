@@ -3,14 +3,30 @@
 use alloc::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use dynamo_types::{ActorId, CheckpointName};
+use dynamo_types::{ActorId, CheckpointName, Format};
 
 const VERSION: u8 = 1;
 
 /// Processes that a disk remembers, at 16 bytes each. If another member knows this node by a
-/// checkpoint of an older process, the two have not met for that many restarts, or the partition has
-/// had no write. The disk then counts as rolled back, which costs an exchange and loses nothing.
+/// checkpoint of an older process, the two have not met for half as many restarts. The disk then counts
+/// as rolled back, which costs a refill and loses nothing.
 const PROCESSES_MAX: usize = 1024;
+
+/// The format from which checkpoint numbers carry the generation of their disk. An older program would
+/// number its checkpoints in generation 0 again.
+pub const GENERATIONS_FROM: Format = Format(5);
+
+/// The bits of a checkpoint's number that count within a generation: a thousand checkpoints a second for
+/// 34 years.
+const COUNT_BITS: u32 = 40;
+/// The last generation. A disk that reaches it goes on with the names that its copies adopt.
+const GENERATION_MAX: u64 = u64::MAX >> COUNT_BITS;
+
+/// The generation in which a checkpoint was taken. It rises whenever its node has recovered from the loss
+/// of a disk (protocol rule 14).
+pub(crate) fn generation_of(name: CheckpointName) -> u64 {
+    name.number >> COUNT_BITS
+}
 
 /// How many checkpoints each process took on a disk, oldest process first.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,16 +41,42 @@ impl CheckpointNames {
         Self { processes: VecDeque::from([(process, 0)]) }
     }
 
-    /// Adds the names that earlier processes took. Beyond the bound, the oldest processes are
-    /// forgotten.
+    /// Adds the names that earlier processes took, and continues their generation. Beyond the bound, the
+    /// oldest processes are forgotten.
     #[must_use]
     pub fn after(mut self, earlier: Self) -> Self {
+        self.begin_generation(earlier.generation());
         for process in earlier.processes.into_iter().rev() {
             if self.processes.len() < PROCESSES_MAX {
                 self.processes.push_front(process);
             }
         }
         self
+    }
+
+    /// The disk's present generation.
+    pub(crate) fn generation(&self) -> u64 {
+        self.processes.back().map_or(0, |(_, number)| number >> COUNT_BITS)
+    }
+
+    /// Numbers further checkpoints in this generation, unless the present one is later.
+    pub(crate) fn begin_generation(&mut self, generation: u64) {
+        let (_, number) = self.processes.back_mut().expect("there is always this process");
+        *number = (generation.min(GENERATION_MAX) << COUNT_BITS).max(*number);
+    }
+
+    /// Checkpoint 0 of this process, which every row that lists the process contains.
+    pub(crate) fn first(&self) -> CheckpointName {
+        let mut newest_first = self.processes.iter().rev();
+        let (process, _) = newest_first.next().expect("there is always this process");
+        let inherited = newest_first.next().map_or(0, |(_, number)| number >> COUNT_BITS);
+        CheckpointName { process: *process, number: inherited << COUNT_BITS }
+    }
+
+    /// Whether the disk has gone half of the way to forgetting this checkpoint's process.
+    pub(crate) fn is_fading(&self, name: CheckpointName) -> bool {
+        let mut older = self.processes.iter().rev().skip(PROCESSES_MAX / 2);
+        older.any(|(process, _)| *process == name.process)
     }
 
     /// Whether no earlier process has left its name on this disk.
@@ -105,12 +147,30 @@ mod tests {
     }
 
     #[test]
+    fn a_generation_outlasts_its_process_and_never_goes_back() {
+        let mut first = CheckpointNames::of_process(ActorId(1));
+        let (early, stored) = (first.take(), first.clone());
+        first.begin_generation(3);
+        first.begin_generation(2);
+        let late = first.take();
+        assert_eq!([early, late].map(generation_of), [0, 3]);
+        assert!(first.contains(early) && stored.contains(first.first()) && !stored.contains(late));
+        let first = CheckpointNames::decode(&first.encode()).unwrap();
+        let mut second = CheckpointNames::of_process(ActorId(2)).after(first);
+        assert_eq!([second.first(), second.take()].map(generation_of), [3, 3]);
+        second.begin_generation(u64::MAX);
+        assert_eq!(generation_of(second.take()), GENERATION_MAX);
+    }
+
+    #[test]
     fn the_oldest_processes_are_forgotten_and_torn_rows_refused() {
         let mut names = CheckpointNames::of_process(ActorId(0));
         let oldest = names.take();
         for process in 1..=PROCESSES_MAX as u64 {
             names = CheckpointNames::of_process(ActorId(process)).after(names);
             names.take();
+            let is_in_older_half = (PROCESSES_MAX / 2..PROCESSES_MAX).contains(&(process as usize));
+            assert_eq!(names.is_fading(oldest), is_in_older_half, "after {process} restarts");
         }
         assert!(!names.contains(oldest));
         assert!(names.contains(CheckpointName { process: ActorId(1), number: 1 }));

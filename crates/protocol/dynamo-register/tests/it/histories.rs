@@ -268,6 +268,30 @@ fn history_21_a_member_that_forgot_its_votes_waits_for_the_next_epoch() {
 }
 
 #[test]
+fn history_103_a_lone_replica_that_forgot_its_votes_waits_for_a_forced_epoch() {
+    let alone = |node| Register::first(ReplicaSet::new([NodeId(node)]).unwrap());
+    let forgetful = |register| Acceptor::after_rollback(NodeId(0), AcceptorState::new(register));
+    let force = |register: Register| {
+        Register::force(&[register], register.current, &[].into()).unwrap().register
+    };
+    let mut replica = forgetful(alone(0));
+    let earlier_force = force(alone(0));
+    replica.told(NodeId(1), &earlier_force);
+    assert!(!replica.takes_part(), "this epoch may have begun before the loss");
+    replica.told_by_all();
+    assert_eq!(replica.admit(&earlier_force), Admission::Unsure);
+    replica.learn(&force(earlier_force));
+    assert!(replica.takes_part());
+
+    let mut outsider = forgetful(alone(1));
+    outsider.told_by_all();
+    outsider.told(NodeId(2), &alone(1));
+    assert!(!outsider.takes_part());
+    outsider.told(NodeId(1), &alone(1));
+    assert!(outsider.takes_part(), "the lone replica knows all that was decided");
+}
+
+#[test]
 fn history_24_a_leaver_that_waits_for_a_dead_member_does_not_hold_up_its_replacement() {
     let mut cluster = Cluster::new(5, &[]);
     let mut driver = Driver::new(first(), Goal::Move(set([0, 1, 3])));

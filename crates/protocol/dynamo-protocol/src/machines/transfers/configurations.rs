@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dynamo_messages::PeerMessage;
 use dynamo_messages::peer::REGISTERS_PER_MESSAGE;
 use dynamo_register::requests::read_set;
-use dynamo_register::{AcceptorEffect, Answer, Register, Request};
+use dynamo_register::{AcceptorEffect, Answer, Memory, Register, Request};
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_types::{NodeId, PartitionId};
 
@@ -45,6 +45,7 @@ impl Transfers<'_> {
     fn told_register(&mut self, id: PartitionId, from: NodeId, register: &Register) {
         if !self.registers.remembers_promises(id) {
             self.registers.acceptor(id).told(from, register);
+            self.note_answer_to_lone_replica(id, from);
             self.drive_acceptor(id);
             self.renew_standing(id);
         }
@@ -159,6 +160,7 @@ impl Transfers<'_> {
         self.reset_progress(id, before, &after);
         if before.epoch != after.epoch {
             self.state.asked_at.remove(&id);
+            self.state.answered_by.remove(&id);
             self.state.epoch_began.insert(id, self.base.now.monotonic);
         }
         if before.asks_as(&after) {
@@ -210,13 +212,16 @@ impl Transfers<'_> {
         self.exchanges().share_partition(id);
     }
 
-    /// This node's disk was set back, so the node has forgotten some of its promises.
-    pub(crate) fn rolled_back(&mut self, id: PartitionId) {
+    /// This node's disk was set back, so the node has forgotten its promises. They may have been about any
+    /// partition, also one in which it had no role when the disk was copied.
+    pub(crate) fn rolled_back(&mut self) {
         self.state.needs_review = true;
-        self.registers.acceptor(id).rolled_back();
-        self.drive_acceptor(id);
-        self.renew_standing(id);
-        self.ask_registers_of(id);
+        for id in self.registers.count().partitions() {
+            self.registers.acceptor(id).rolled_back();
+            self.drive_acceptor(id);
+            self.renew_standing(id);
+        }
+        self.ask_forgotten_registers();
     }
 
     /// Stops waiting for the reports and the data of nodes that were just removed.
@@ -237,14 +242,24 @@ impl Transfers<'_> {
     /// Asks for the configurations of the partitions about which this node has forgotten its promises.
     pub(crate) fn ask_forgotten_registers(&mut self) {
         for id in self.registers.forgotten() {
-            self.ask_registers_of(id);
+            // The questions of a replica also show the others that it needs a new epoch. Any other node
+            // needs none, and a quiet partition would keep it asking for ever.
+            let is_asking = matches!(self.registers.memory(id), Memory::Asking { .. });
+            if is_asking || self.registers.is_involved(id, self.base.here) {
+                self.ask_registers_of(id);
+            }
         }
     }
 
-    /// Asks all other nodes of a partition for its configuration.
+    /// Asks all other nodes of a partition for its configuration. A lone replica asks all members.
     fn ask_registers_of(&mut self, id: PartitionId) {
         let register = *self.registers.register(id);
-        for node in register.everyone() {
+        let asked = if self.facts().is_lost_alone(id) {
+            self.membership.other_members().collect()
+        } else {
+            register.everyone()
+        };
+        for node in asked {
             if node != self.base.here && self.base.is_reachable(node) {
                 self.send_register_request(node, id, &Request::Learn(register));
             }

@@ -26,11 +26,14 @@ const TAKEOVER_INTERVALS: u32 = 10;
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 impl TransferFacts<'_> {
-    /// Whether this node has forgotten its promises, or its copy has lost votes. It then counts
-    /// again from the next epoch on.
+    /// Whether this node has a role in the partition and has forgotten its promises, or its copy has lost
+    /// votes. It then counts again from the next epoch on.
     pub(super) fn needs_next_epoch(&self, id: PartitionId) -> bool {
-        !self.registers.remembers_promises(id)
-            || self.base.replica.copies.awaits_next_configuration(id)
+        self.has_forgotten_role(id) || self.base.replica.copies.awaits_next_configuration(id)
+    }
+
+    fn has_forgotten_role(&self, id: PartitionId) -> bool {
+        !self.registers.remembers_promises(id) && self.registers.is_involved(id, self.base.here)
     }
 
     /// What the target layout asks of a partition, or a new epoch with the same set if this node
@@ -61,7 +64,9 @@ impl TransferFacts<'_> {
             return false;
         }
         let register = self.registers.register(id);
-        let needs_epoch = self.needs_next_epoch(id) && register.current.contains(here);
+        // No replica could vote for the next epoch of a lone one that has forgotten its promises.
+        let needs_epoch =
+            self.needs_next_epoch(id) && register.current.contains(here) && !self.is_lost_alone(id);
         let up = |node: &NodeId| {
             self.base.is_healthy(*node) && (*node != here || self.registers.remembers_promises(id))
         };
@@ -82,8 +87,8 @@ impl TransferFacts<'_> {
     /// too, and those that remember are no majority.
     pub(super) fn is_stuck(&self, id: PartitionId) -> bool {
         let waited = self.base.now.monotonic.saturating_since(self.stalled_since(id));
-        let forgot = !self.registers.remembers_promises(id);
-        (!self.placement.is_settled(self.registers, id) || forgot) && waited >= STUCK_AFTER
+        (!self.placement.is_settled(self.registers, id) || self.has_forgotten_role(id))
+            && waited >= STUCK_AFTER
     }
 
     /// Since when a reconfiguration has made no progress.

@@ -26,7 +26,10 @@ impl Transfers<'_> {
         let now = self.base.now.monotonic;
         let announced_for = self.base.config.timing.move_interval * ANNOUNCEMENT_INTERVALS;
         let is_fresh = self.state.epoch_began.get(&id).is_some_and(|at| now < *at + announced_for);
-        if shown <= own && !shown.is_decided() && !is_fresh && own.current.contains(from) {
+        // A lone replica that drives a transfer keeps telling it to the joining node.
+        let may_be_driving = own.current.len() == 1 && shown.joiners().contains(&self.base.here);
+        let is_question = shown <= own && !shown.is_decided() && !is_fresh && !may_be_driving;
+        if is_question && own.current.contains(from) {
             self.state.asked_at.entry(id).or_default().insert(from, now);
         }
     }
@@ -39,7 +42,7 @@ impl TransferFacts<'_> {
         let register = self.registers.register(id);
         let voters = register.current.iter().filter(|node| !gone.contains(node));
         // One of two replicas learns all that it forgot from the other, and needs no new epoch.
-        register.current.len() > 2
+        register.current.len() != 2
             && !register.is_decided()
             && voters.filter(|node| !self.has_forgotten(id, *node)).count() < register.majority()
     }

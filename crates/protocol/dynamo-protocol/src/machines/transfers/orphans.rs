@@ -105,7 +105,7 @@ impl Transfers<'_> {
         }
         let handed_over: Vec<PartitionId> = self.state.handed_over.iter().copied().collect();
         for id in handed_over {
-            if self.base.replica.copies.orphaned().contains(&id) && self.is_all_stored(id) {
+            if self.base.replica.copies.orphaned().contains(&id) && self.may_delete(id) {
                 self.base.replica.delete_copy(id);
             }
         }
@@ -115,7 +115,10 @@ impl Transfers<'_> {
             !handed_over.contains(id)
                 && !self.awaits_handover(**id)
                 && self.is_all_stored(**id)
-                && self.still_to_take(**id).is_none_or(|takers| !takers.is_empty())
+                && match self.still_to_take(**id) {
+                    Some(takers) => !takers.is_empty(),
+                    None => self.may_delete(**id),
+                }
         };
         let orphaned = self.base.replica.copies.orphaned();
         let after = (Bound::Excluded(self.state.offered_last), Bound::Unbounded);
@@ -147,7 +150,9 @@ impl Transfers<'_> {
     /// Offers orphaned data to the next member, or deletes it if all members have taken it.
     fn offer_to_next(&mut self, id: PartitionId) {
         let Some(takers) = self.still_to_take(id) else {
-            self.base.replica.delete_copy(id);
+            if self.may_delete(id) {
+                self.base.replica.delete_copy(id);
+            }
             return;
         };
         let taken = self.state.orphans_taken.entry(id).or_default();
@@ -164,6 +169,13 @@ impl Transfers<'_> {
     /// back.
     fn is_all_stored(&self, id: PartitionId) -> bool {
         self.registers.is_synced(id) && self.base.replica.copies.is_at_rest(id)
+    }
+
+    /// Whether the rows may go, once the members have them. A node that was joining may have followed a
+    /// rival ballot, and its own set can still win until the transfer is decided (history 104).
+    fn may_delete(&self, id: PartitionId) -> bool {
+        let register = self.registers.register(id);
+        self.is_all_stored(id) && (register.movement.is_none() || register.is_decided())
     }
 
     fn offer_page(&mut self, id: PartitionId, target: NodeId, after: Option<Bytes>) {

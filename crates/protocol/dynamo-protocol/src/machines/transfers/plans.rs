@@ -102,6 +102,7 @@ impl TransferFacts<'_> {
         let needs_force =
             |id: &PartitionId| self.is_stuck(*id) || self.lacks_voters(*id, &all_gone);
         stuck.extend(count.partitions().filter(needs_force));
+        self.check_lone_replicas(&stuck, &gone)?;
         let (n, count) = (settled.replication(), settled.partition_count());
         let plan = rebalance(Some(&settled), &after, n, count)
             .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
@@ -297,6 +298,9 @@ impl Transfers<'_> {
             return;
         };
         self.base.counters.moves_forced += 1;
+        // If this node is a lone replica that has lost its disk, the plan has checked that no member is
+        // left to ask.
+        self.registers.acceptor(id).told_by_all();
         self.learn_register(id, &forced.register);
         for node in self.membership.connected(self.base) {
             self.send_register_request(node, id, &Request::Learn(forced.register));

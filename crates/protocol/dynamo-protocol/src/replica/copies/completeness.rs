@@ -160,6 +160,6 @@ impl Partitions for Copies {
     }
 
     fn has_taken(&self, partition: PartitionId, checkpoints: &[CheckpointName]) -> bool {
-        self.has_taken_all(partition, checkpoints)
+        !self.shows_new_loss(partition, checkpoints)
     }
 }

@@ -30,8 +30,7 @@ pub(super) enum OwnName {
 impl Copies {
     /// The name by which this node introduces its copy to a member, if it must and can.
     pub(super) fn introduction(&self, id: PartitionId, to: NodeId) -> Option<CheckpointName> {
-        let name = CheckpointName { process: self.partitions.actor, number: 0 };
-        (self.own_name == OwnName::Stored && self.is_unknown_to(id, to)).then_some(name)
+        (self.own_name == OwnName::Stored && self.is_unknown_to(id, to)).then(|| self.names.first())
     }
 
     /// Whether a member has said that it knows this complete copy by no checkpoint.

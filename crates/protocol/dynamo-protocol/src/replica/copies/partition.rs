@@ -40,10 +40,11 @@ pub(in crate::replica) struct Partition {
     pub(super) durable: Option<Durable>,
     /// The last reports of the other members. Their dots count once they are synced here.
     pub(super) reports: BTreeMap<NodeId, Report>,
-    /// Checkpoints by which other members knew this node when its copy was last incomplete.
+    /// Checkpoints of lost disks, by which other members have known this node. The next generation
+    /// makes them needless.
     pub(super) adopted: Vec<CheckpointName>,
-    /// The checkpoints by which each other member has said that it knows this node. This disk has
-    /// taken all of them.
+    /// The checkpoints by which each other member has said that it knows this node. None of them shows
+    /// an unnoticed loss.
     pub(super) known_by: BTreeMap<NodeId, Vec<CheckpointName>>,
     /// The causally stable set: the dots that all members have durably incorporated.
     pub(super) stable: DotSet,
@@ -316,7 +317,6 @@ impl Partition {
         self.durable = None;
         self.settled.reset();
         // The other members must say again by which checkpoints they know this node.
-        self.adopted.clear();
         self.known_by.clear();
         self.mint.raise_floor();
         let (waiting, spared) = match &self.standing.role {
@@ -428,6 +428,11 @@ impl Partition {
 
     /// Makes the copy complete if it has exchanged with enough members.
     fn end_incomplete(&mut self) -> bool {
+        // A lone replica waits for no member, so only its forgotten promises show that it has lost its
+        // disk (history 103).
+        if self.standing.members.is_empty() && !self.standing.remembers_promises {
+            return false;
+        }
         let ended =
             self.incomplete.take_if(|incomplete| incomplete.waiting.len() <= incomplete.spared);
         // The clock has the versions that were stored since the copy became incomplete.

@@ -113,6 +113,7 @@ impl Replica {
             counters.meta_rows_damaged += u64::from(read.is_none());
         }
         if recovered.incomplete {
+            self.copies.disk.lost_before_start();
             let own: Vec<PartitionId> = self.copies.own.iter().copied().collect();
             self.copies.unrecorded.extend(own.iter().copied());
             incomplete.extend(own);
@@ -145,6 +146,7 @@ impl Replica {
         if checkpoint.incomplete {
             incomplete.insert(id);
         }
+        self.copies.disk.note_adopted(&checkpoint.adopted);
         let partition = self.copies.partitions.get_mut(id);
         partition.clock = checkpoint.clock;
         partition.tree = checkpoint.tree;

@@ -2,9 +2,8 @@
 //! checkpoints they know each other's disks (protocol rules 4 and 5, history 11).
 //!
 //! A report names the checkpoint that it describes. From then on, the receiver knows the reporting
-//! node by that name, and says so whenever the two meet. This is the *rollback check*: if the
-//! reporting node does not find the name on its disk, the disk was rolled back to a state from
-//! before the report. Its copy is then incomplete until it has exchanged with all other members.
+//! node by that name, and says so whenever the two meet. The reporting node needs that for its
+//! [rollback check](super::rollbacks).
 //!
 //! Two kinds of reports do not count:
 //!
@@ -12,7 +11,6 @@
 //!   reporting node. The report may come from a disk that was rolled back.
 //! - A report that a later one has overtaken.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use dynamo_messages::{ClockReport, KnownBy};
@@ -22,9 +20,9 @@ use dynamo_versioning::DotSet;
 
 use super::Copies;
 use super::partition::{Durable, Partition};
-use crate::counters::Counters;
 use crate::effect::StoreWrite;
 use crate::replica::{Effects, MetaTag, Replica, ReplicaEffect};
+use crate::rows::generation_of;
 
 /// What the receiver does with a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,16 +61,6 @@ impl Copies {
         Some((durable.checkpoint, dots))
     }
 
-    /// Partitions for which this member has not said by which checkpoints it knows this node.
-    pub(crate) fn unchecked_with(&self, member: NodeId) -> Vec<PartitionId> {
-        let has_told = |id: &PartitionId| {
-            self.partitions
-                .get(*id)
-                .is_some_and(|partition| partition.known_by.contains_key(&member))
-        };
-        self.shared_with(member).into_iter().filter(|id| !has_told(id)).collect()
-    }
-
     /// Whether a report still describes what this node reports.
     pub(crate) fn is_reported(&self, report: &ClockReport) -> bool {
         let durable = self.partitions.get(report.partition).and_then(|p| p.durable.as_ref());
@@ -92,7 +80,11 @@ impl Copies {
         if incomplete || !partition.is_complete() {
             return;
         }
-        if partition.durable.as_ref().map(|durable| &durable.dots) != Some(&durable.dots) {
+        let is_same = |reported: &Durable| {
+            reported.dots == durable.dots
+                && generation_of(reported.checkpoint) == generation_of(durable.checkpoint)
+        };
+        if !partition.durable.as_ref().is_some_and(is_same) {
             partition.durable = Some(durable);
             partition.update_stable_set();
             effects.push_back(ReplicaEffect::ClockDurable { partition: id });
@@ -115,33 +107,6 @@ impl Copies {
         partition.update_stable_set();
     }
 
-    /// How many of these members have said by which checkpoints they know this node.
-    pub(crate) fn rollback_checks(&self, id: PartitionId, members: &BTreeSet<NodeId>) -> usize {
-        let known_by = self.partitions.get(id).map(|partition| &partition.known_by);
-        known_by
-            .map_or(0, |known_by| members.iter().filter(|node| known_by.contains_key(node)).count())
-    }
-
-    /// Whether the partition has other members, and none has said by which checkpoints it knows this
-    /// node.
-    pub(crate) fn lacks_rollback_check(&self, id: PartitionId) -> bool {
-        let partition = self.partitions.get(id);
-        partition.is_some_and(|p| !p.standing.others.is_empty() && p.known_by.is_empty())
-    }
-
-    /// Whether this node makes a majority with the members that have said by which checkpoints they
-    /// know it. One of them would know if its disk had been set back.
-    pub(in crate::replica) fn is_checked_by_majority(&self, id: PartitionId) -> bool {
-        self.partitions.get(id).is_some_and(|Partition { standing, known_by, .. }| {
-            let mut checks =
-                standing.members.iter().filter(|node| known_by.contains_key(node)).count();
-            if planted(PlantedBug::OneRollbackCheckSuffices) {
-                checks *= standing.members.len();
-            }
-            checks >= standing.majority_with
-        })
-    }
-
     /// The checkpoints by which this node knows a member.
     pub(crate) fn checkpoints_of(&self, id: PartitionId, member: NodeId) -> Vec<CheckpointName> {
         let report = self.partitions.get(id).and_then(|p| p.reports.get(&member));
@@ -156,19 +121,6 @@ impl Copies {
             checkpoints: report.checkpoints.clone(),
         });
         known.filter(|known| !known.checkpoints.is_empty()).collect()
-    }
-
-    /// Whether this disk has taken these checkpoints. An incomplete copy adopts them, so for it the
-    /// answer is yes.
-    pub(super) fn has_taken_all(&self, id: PartitionId, names: &[CheckpointName]) -> bool {
-        let Some(partition) = self.partitions.get(id) else { return names.is_empty() };
-        if planted(PlantedBug::RollbackUnnoticed) {
-            return true;
-        }
-        let adopted =
-            |name: CheckpointName| partition.adopted.iter().any(|taken| taken.includes(name));
-        let taken = |name: &CheckpointName| self.names.contains(*name) || adopted(*name);
-        !partition.is_complete() || names.iter().all(taken)
     }
 }
 
@@ -193,31 +145,6 @@ impl Replica {
         } else {
             ReportVerdict::Unchecked
         }
-    }
-
-    /// Notes by which checkpoints another member knows this node. If the disk has not taken them,
-    /// it was rolled back. Returns whether the names are new, so that this node must repeat its
-    /// reports to that member.
-    pub(crate) fn note_known_by(
-        &mut self,
-        id: PartitionId,
-        from: NodeId,
-        names: &[CheckpointName],
-        counters: &mut Counters,
-    ) -> bool {
-        self.copies.check_own_checkpoints(names, &mut self.effects);
-        if !self.copies.has_taken_all(id, names) {
-            counters.rollbacks_noticed += 1;
-            self.become_incomplete(id, counters);
-            self.effects.push_back(ReplicaEffect::RolledBack { partition: id });
-        }
-        let partition = self.copies.partitions.get_mut(id);
-        if !partition.is_complete() {
-            partition.changed |= add_names(&mut partition.adopted, names);
-        }
-        let before = partition.known_by.insert(from, names.to_vec());
-        self.prepare_introduction(names);
-        before.as_deref() != Some(names)
     }
 
     /// Notes that another member begins an exchange. If this copy is incomplete, it takes over the
@@ -274,7 +201,7 @@ pub(crate) fn shows_all(report: &ClockReport, names: &[CheckpointName]) -> bool 
 }
 
 /// Adds the names that `to` does not cover yet. Returns whether there were any.
-fn add_names(to: &mut Vec<CheckpointName>, names: &[CheckpointName]) -> bool {
+pub(super) fn add_names(to: &mut Vec<CheckpointName>, names: &[CheckpointName]) -> bool {
     let mut added = false;
     for name in names {
         if to.iter().any(|known| known.includes(*name)) {

@@ -6,7 +6,7 @@ use dynamo_simulator::script::Traffic::{
     self, Configurations, Exchanges, Proposals, Reconfigurations, Writes,
 };
 use dynamo_simulator::script::{join, leave, remove};
-use dynamo_types::Replication;
+use dynamo_types::{PartitionCount, Position, Replication};
 
 use super::rig::ledger_name;
 use super::*;
@@ -220,6 +220,34 @@ pub(crate) fn an_old_disk_has_no_vote_until_a_majority_has_checked_it() -> Verdi
     rig.script.wait(10 * SECOND);
     assert_eq!(rig.script.rollbacks_noticed(), 0);
     rig.shows_or_refuses(e, "k", "v")
+}
+
+#[test]
+fn history_101_an_old_disk_that_one_partition_reveals_votes_in_none() {
+    let (mut rig, [a, b, c]) = Rig::with(|options| {
+        options.partitions = PartitionCount::new(4).unwrap();
+    });
+    let of_lock = PartitionCount::new(4).unwrap().partition_of(Position::of_object(&name("k")));
+    let keys = ["p", "q", "r", "s", "t", "u"];
+    let busy = keys.into_iter().find(|key| rig.script.partition_of(key) != of_lock).unwrap();
+    rig.script.back_up(b);
+    rig.script.write(b, busy, "v", &[]);
+    rig.script.wait(MINUTE);
+    rig.script.isolate(c, true);
+    let holder = rig.write(a, patient(create("k", "ada")));
+
+    rig.script.isolate(a, true);
+    rig.script.restore(b);
+    rig.script.cut(b, c, false);
+    rig.script.wait(10 * SECOND);
+    assert_eq!(rig.script.counters(b).rollbacks_noticed, 1);
+    let rival = rig.send(c, create("k", "bob"));
+    assert!(matches!(rival, Reply::Failed(_)), "{rival:?}");
+
+    rig.script.isolate(a, false);
+    rig.wait_until("the refill", |rig| rig.script.incomplete_partitions(b) == 0);
+    rig.script.isolate(a, true);
+    assert_eq!(rig.send(c, patient(create("k", "bob"))), lost_to(holder));
 }
 
 #[test]

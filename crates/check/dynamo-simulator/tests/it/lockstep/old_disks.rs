@@ -1,0 +1,129 @@
+//! Whose word counts when a disk or its witness is out of date (protocol rule 14).
+
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::PeerMessage;
+use dynamo_simulator::script::{self, Script};
+
+use super::{MINUTE, SECOND, messages, node, with_spares};
+use crate::steps::committed;
+
+const KEYS: [&str; 6] = ["p", "q", "r", "s", "t", "u"];
+
+/// Writes all keys, and waits until every node has reported them.
+fn write_all(script: &mut Script, at: HostIndex, value: &str) {
+    for key in KEYS {
+        let context = script.read(at, key).context;
+        script.write(at, key, value, &[&context]);
+    }
+    script.wait(MINUTE);
+}
+
+#[track_caller]
+fn await_refill(script: &mut Script, at: HostIndex) {
+    script.wait(5 * SECOND);
+    assert!(script.wait_for(MINUTE, SECOND, |script| script.incomplete_partitions(at) == 0));
+}
+
+/// The image of b knows a by a process that no other node remembers when a has its loss.
+fn an_old_witness_meets_a_refilled_disk(loss: fn(&mut Script, HostIndex)) {
+    let mut script = Script::lockstep(3, 3);
+    let [a, b, c] = [1, 2, 3].map(node);
+    write_all(&mut script, c, "first");
+    script.back_up(a);
+    script.restart(a);
+    write_all(&mut script, c, "second");
+    script.back_up(b);
+    script.restart(a);
+    write_all(&mut script, c, "third");
+    loss(&mut script, a);
+    await_refill(&mut script, a);
+    script.restart(a);
+    write_all(&mut script, c, "last");
+
+    script.restore(b);
+    await_refill(&mut script, b);
+    assert_eq!([a, b, c].map(|at| script.counters(at).rollbacks_noticed), [0, 1, 0]);
+    script.isolate(c, true);
+    for key in KEYS {
+        assert_eq!(script.read(b, key).values, ["last"]);
+    }
+}
+
+#[test]
+fn history_100_an_old_witness_does_not_disqualify_a_new_disk() {
+    an_old_witness_meets_a_refilled_disk(|script, at| script.lose_disks(&[at]));
+}
+
+#[test]
+fn history_100_nor_one_that_was_lost_with_its_run_marker() {
+    an_old_witness_meets_a_refilled_disk(Script::lose_disk_unnoticed);
+}
+
+#[test]
+fn history_100_nor_one_that_was_set_back_and_refilled() {
+    an_old_witness_meets_a_refilled_disk(Script::restore);
+}
+
+#[test]
+fn a_disk_that_returns_after_its_successor_was_refilled_is_noticed() {
+    let mut script = Script::lockstep(3, 3);
+    let [a, _, c] = [1, 2, 3].map(node);
+    for round in ["first", "second", "third"] {
+        write_all(&mut script, c, round);
+        script.back_up(a);
+        script.lose_disks(&[a]);
+        await_refill(&mut script, a);
+        script.wait(MINUTE);
+        script.restore(a);
+        assert_eq!(script.counters(a).rollbacks_noticed, 1, "in the {round} round");
+        await_refill(&mut script, a);
+    }
+}
+
+#[test]
+fn history_102_an_image_from_the_middle_of_a_refill_is_noticed() {
+    let mut script = Script::lockstep(3, 3);
+    let [a, b, c] = [1, 2, 3].map(node);
+    write_all(&mut script, c, "first");
+    script.isolate(b, true);
+    script.lose_disks(&[a]);
+    script.wait(10 * SECOND);
+    assert!(script.incomplete_partitions(a) > 0);
+    script.back_up(a);
+    script.isolate(b, false);
+    await_refill(&mut script, a);
+    write_all(&mut script, c, "last");
+    script.restore(a);
+    assert_eq!(script.counters(a).rollbacks_noticed, 1);
+}
+
+#[test]
+fn a_restart_during_a_refill_is_no_further_loss() {
+    let mut script = Script::lockstep(3, 3);
+    let [a, b, c] = [1, 2, 3].map(node);
+    write_all(&mut script, c, "first");
+    script.isolate(b, true);
+    script.lose_disks(&[a]);
+    script.wait(10 * SECOND);
+    script.restart(a);
+    script.wait(10 * SECOND);
+    assert_eq!(script.counters(a).rollbacks_noticed, 0);
+}
+
+#[test]
+fn a_refilled_node_stops_asking_about_the_quiet_partitions_of_other_nodes() {
+    let mut script = with_spares(2);
+    let [a, d, e] = [1, 4, 5].map(node);
+    committed(&script.change(a, &[script::join(d), script::join(e)]));
+    script.await_rest(5 * MINUTE);
+    script.lose_disks(&[a]);
+    await_refill(&mut script, a);
+    script.wait(MINUTE);
+    script.seen().sent.clear();
+    script.wait(MINUTE);
+    let is_question =
+        |message: &&PeerMessage| matches!(message, PeerMessage::RegisterRequest { .. });
+    assert_eq!(messages(&mut script).filter(is_question).count(), 0);
+    script.force(a, &[]);
+    assert_eq!(script.counters(a).moves_forced, 0, "no partition needs force");
+}

@@ -1,0 +1,209 @@
+//! The **rollback check**: a node learns from the other members that its disk is older than one that
+//! they have met (protocol rules 4 and 14, histories 11 and 100 to 102).
+//!
+//! Each member says by which checkpoints it knows this node. A name that this disk has not taken comes
+//! from another disk of this node, or from a later state of this one. That is evidence of a loss, and it
+//! holds for the whole disk: a quiet partition may have lost votes too, although no checkpoint shows it.
+//!
+//! The member may itself have an old disk, and name a disk whose loss was repaired long ago. So checkpoint
+//! names carry a **generation**. A disk begins the next generation once it has recovered from a loss, and
+//! from then on no name of an earlier generation is evidence.
+
+use alloc::vec::Vec;
+
+use dynamo_messages::KnownBy;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{CheckpointName, Format, NodeId, PartitionId};
+
+use super::Copies;
+use super::partition::Partition;
+use super::reports::add_names;
+use crate::counters::Counters;
+use crate::replica::{Replica, ReplicaEffect};
+use crate::rows::{GENERATIONS_FROM, generation_of};
+
+/// What this process knows about the age of its disk.
+#[derive(Debug)]
+pub(super) struct DiskAge {
+    /// Whether this process has made all its copies incomplete, and forgotten all its promises. Further
+    /// evidence is then about a loss that it is already repairing.
+    is_known_lost: bool,
+    /// Whether this process has tried all its peers, any of which may hold evidence.
+    has_tried_peers: bool,
+    /// The generation that follows those of all adopted names. It is at least 1: a disk of generation 0
+    /// may have been refilled by a release that counted no generations.
+    generation_due: u64,
+}
+
+impl DiskAge {
+    pub(super) fn unknown() -> Self {
+        Self { is_known_lost: false, has_tried_peers: false, generation_due: 1 }
+    }
+
+    /// Notes that the shell has reported a loss at the start.
+    pub(super) fn lost_before_start(&mut self) {
+        self.is_known_lost = true;
+    }
+
+    pub(super) fn note_adopted(&mut self, names: &[CheckpointName]) {
+        let next = names.iter().map(|name| generation_of(*name) + 1);
+        self.generation_due = next.fold(self.generation_due, u64::max);
+    }
+}
+
+impl Copies {
+    /// Partitions for which this member has not said by which checkpoints it knows this node.
+    pub(crate) fn unchecked_with(&self, member: NodeId) -> Vec<PartitionId> {
+        let has_told = |id: &PartitionId| {
+            self.partitions
+                .get(*id)
+                .is_some_and(|partition| partition.known_by.contains_key(&member))
+        };
+        self.shared_with(member).into_iter().filter(|id| !has_told(id)).collect()
+    }
+
+    /// Notes that the start of this process has ended (protocol rule 11).
+    pub(crate) fn note_peers_tried(&mut self) {
+        self.disk.has_tried_peers = true;
+    }
+
+    /// How many of these members have said by which checkpoints they know this node. No check counts
+    /// before the node has tried all its peers: the evidence may lie in another partition.
+    pub(crate) fn rollback_checks<'a>(
+        &self,
+        id: PartitionId,
+        members: impl IntoIterator<Item = &'a NodeId>,
+    ) -> usize {
+        let partition = self.partitions.get(id).filter(|_| self.disk.has_tried_peers);
+        partition.map_or(0, |partition| {
+            members.into_iter().filter(|node| partition.known_by.contains_key(node)).count()
+        })
+    }
+
+    /// Whether the partition has other members, and none has said by which checkpoints it knows this
+    /// node.
+    pub(crate) fn lacks_rollback_check(&self, id: PartitionId) -> bool {
+        let partition = self.partitions.get(id);
+        partition.is_some_and(|p| !p.standing.others.is_empty() && p.known_by.is_empty())
+    }
+
+    /// Whether this node makes a majority with the members that have said by which checkpoints they
+    /// know it. One of them would know if its disk had been set back.
+    pub(in crate::replica) fn is_checked_by_majority(&self, id: PartitionId) -> bool {
+        self.partitions.get(id).is_some_and(|Partition { standing, .. }| {
+            let mut checks = self.rollback_checks(id, &standing.members);
+            if planted(PlantedBug::OneRollbackCheckSuffices) {
+                checks *= standing.members.len();
+            }
+            checks >= standing.majority_with
+        })
+    }
+
+    /// Whether these names show a loss that this node has not noticed yet.
+    pub(super) fn shows_new_loss(&self, id: PartitionId, names: &[CheckpointName]) -> bool {
+        if planted(PlantedBug::RollbackUnnoticed) {
+            return false;
+        }
+        !self.disk.is_known_lost && self.foreign_names(id, names).next().is_some()
+    }
+
+    /// The names that this disk has neither taken, nor adopted, nor left behind with their generation.
+    fn foreign_names<'a>(
+        &'a self,
+        id: PartitionId,
+        names: &'a [CheckpointName],
+    ) -> impl Iterator<Item = CheckpointName> + 'a {
+        let adopted = self.partitions.get(id).map_or(&[][..], |partition| &partition.adopted);
+        names.iter().copied().filter(move |name| {
+            !self.names.contains(*name)
+                && generation_of(*name) >= self.names.generation()
+                && !adopted.iter().any(|taken| taken.includes(*name))
+        })
+    }
+
+    /// Whether [`begin_due_generation`](Self::begin_due_generation) has anything to do.
+    pub(crate) fn is_generation_due(&self, format: Format) -> bool {
+        format >= GENERATIONS_FROM && self.disk.generation_due > self.names.generation()
+    }
+
+    /// Begins the generation that is due, if every copy is complete and all its other replicas have
+    /// checked this disk. No member can then hold evidence of a loss that is still open.
+    pub(crate) fn begin_due_generation(&mut self) {
+        let is_sound = |id: &PartitionId| {
+            self.partitions.get(*id).is_some_and(|partition| {
+                let others = &partition.standing.others;
+                partition.is_complete() && self.rollback_checks(*id, others) == others.len()
+            })
+        };
+        // A node without partitions has no witnesses yet. On an empty disk it may only not know them.
+        if !self.disk.has_tried_peers || self.own.is_empty() || !self.own.iter().all(is_sound) {
+            return;
+        }
+        self.names.begin_generation(self.disk.generation_due);
+        self.disk.generation_due = self.names.generation();
+        // The other members must learn the generation, because the disk after this one gets its own
+        // from them.
+        for id in &self.own {
+            let partition = self.partitions.get_mut(*id);
+            let had_adopted = !core::mem::take(&mut partition.adopted).is_empty();
+            if had_adopted || partition.durable.is_some() {
+                self.checkpoint_now.insert(*id);
+            }
+        }
+    }
+}
+
+impl Replica {
+    /// Checks this disk against the checkpoints by which a member knows this node in a partition.
+    /// The names are evidence even if this node has no role there: its disk may be too old to know that.
+    pub(crate) fn check_disk(
+        &mut self,
+        id: PartitionId,
+        names: &[CheckpointName],
+        counters: &mut Counters,
+    ) {
+        self.copies.check_own_checkpoints(names, &mut self.effects);
+        if !self.copies.shows_new_loss(id, names) {
+            return;
+        }
+        self.copies.disk.is_known_lost = true;
+        counters.rollbacks_noticed += 1;
+        self.effects.push_back(ReplicaEffect::RolledBack);
+        for id in self.copies.own.clone() {
+            self.become_incomplete(id, counters);
+        }
+    }
+
+    /// Notes by which checkpoints another member of a partition knows this node, and
+    /// [checks the disk](Self::check_disk). Returns whether the names are new, so that this node must
+    /// repeat its reports to that member.
+    pub(crate) fn note_known_by(
+        &mut self,
+        id: PartitionId,
+        from: NodeId,
+        names: &[CheckpointName],
+        counters: &mut Counters,
+    ) -> bool {
+        self.check_disk(id, names, counters);
+        // The refill makes up for the disk that took the foreign names. The copy adopts them, so that
+        // the next process does not take them for a further loss.
+        let foreign: Vec<CheckpointName> = self.copies.foreign_names(id, names).collect();
+        self.copies.disk.note_adopted(&foreign);
+        // A quiet partition takes no checkpoints. It needs one before the disk forgets its last name.
+        let is_fading = names.iter().any(|name| self.copies.names.is_fading(*name));
+        let partition = self.copies.partitions.get_mut(id);
+        partition.changed |= partition.adopt(&foreign) || is_fading;
+        let before = partition.known_by.insert(from, names.to_vec());
+        self.prepare_introduction(names);
+        before.as_deref() != Some(names)
+    }
+}
+
+impl Partition {
+    /// Adopts names, in place of the oldest ones if there is no room. Returns whether any was new.
+    fn adopt(&mut self, names: &[CheckpointName]) -> bool {
+        let room = KnownBy::CHECKPOINTS_MAX.saturating_sub(names.len());
+        self.adopted.drain(..self.adopted.len().saturating_sub(room));
+        add_names(&mut self.adopted, names)
+    }
+}
