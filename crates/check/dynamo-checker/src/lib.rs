@@ -13,6 +13,7 @@
 //! - [`causality`]: the true order of the writes. [`evidence`]: all that the checks may look at.
 //! - [`typed`]: the history of a typed value.
 //! - [`linearizability`]: the history of a key in a linearizable bucket, and its check.
+//! - [`single_client`]: the history of a plain key with one client, and its check.
 //! - [`invariants`]: what must hold, one file per promise.
 //!
 //! # What it does not do
@@ -24,5 +25,6 @@ pub mod evidence;
 pub mod history;
 pub mod invariants;
 pub mod linearizability;
+pub mod single_client;
 pub mod typed;
 pub mod value;

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::cluster::OperationCounts;
-use crate::markers::Markers;
+use crate::markers::{Marker, Markers};
 use crate::options::SeedOptions;
 use crate::run::{SeedReport, run_seed};
 use crate::theme::Theme;
@@ -35,17 +35,15 @@ pub struct BatchPlan {
     pub duration: Duration,
     /// Whether to stop at the first failure.
     pub stop_at_failure: bool,
-    /// Whether every seed gets the theme of linearizable buckets.
-    pub all_linearizable: bool,
+    /// The theme that every seed gets in place of its own.
+    pub theme: Option<Theme>,
 }
 
 impl BatchPlan {
     /// What a seed decides under this plan.
     #[must_use]
     pub fn options(&self, seed: u64) -> SeedOptions {
-        let theme =
-            if self.all_linearizable { Some(Theme::Linearizable) } else { Theme::of_seed(seed) };
-        SeedOptions::with_theme(seed, self.duration, theme)
+        SeedOptions::with_theme(seed, self.duration, self.theme.or(Theme::of_seed(seed)))
     }
 }
 
@@ -74,7 +72,7 @@ pub struct BatchReport {
     pub machine_counters: BTreeMap<&'static str, u64>,
     /// How many facts each check looked at.
     pub checked: BTreeMap<&'static str, u64>,
-    all_linearizable: bool,
+    has_one_theme: bool,
     success_percents: Vec<u64>,
     /// The first eight bytes of each seed's trace hash, combined by XOR, so that the order in which
     /// seeds end does not matter.
@@ -143,8 +141,9 @@ impl BatchReport {
         if median < SUCCESS_PERCENT_MIN {
             found.push(format!("only {median} % of operations succeed in the median seed"));
         }
-        // A batch of one theme owes only the markers of that theme.
-        let mixed_runs = if self.all_linearizable { 0 } else { self.runs };
+        // A batch of one theme owes only the markers of that theme, and so does a long life.
+        let usual_runs = self.runs - self.markers.count(Marker::LongLifeSeed);
+        let mixed_runs = if self.has_one_theme { 0 } else { usual_runs };
         for (marker, count, least) in self.markers.too_rare(mixed_runs) {
             found.push(format!("`{}` happened {count} times, not {least}", marker.name()));
         }
@@ -194,10 +193,8 @@ impl fmt::Display for BatchReport {
 pub fn run_batch(plan: BatchPlan, on_failure: impl Fn(&SeedReport) + Sync) -> BatchReport {
     let next = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
-    let total = Mutex::new(BatchReport {
-        all_linearizable: plan.all_linearizable,
-        ..BatchReport::default()
-    });
+    let total =
+        Mutex::new(BatchReport { has_one_theme: plan.theme.is_some(), ..BatchReport::default() });
     std::thread::scope(|scope| {
         for _ in 0..plan.jobs.max(1) {
             scope.spawn(|| {

@@ -15,11 +15,13 @@ mod genesis;
 mod linearizable;
 mod listings;
 mod lockstep;
+mod long_life;
 mod media;
 mod membership;
 mod quorums;
 mod races;
 mod renewals;
+mod shells;
 mod sites;
 mod snapshots;
 mod starts;
@@ -52,6 +54,7 @@ use crate::workload::{Client, WorkloadBucket};
 
 pub use faults::FaultEnd;
 pub use lockstep::{Faults, Seen};
+pub(crate) use long_life::{GENERATIONS_MAX, MEMBERS_MAX};
 
 /// A run with more steps than this is in an endless loop. Usual runs stay far below it.
 const STEPS_MAX: u64 = 5_000_000;
@@ -170,6 +173,13 @@ pub enum Happening {
         /// Its last attempt; the event is ignored if it has made another one since.
         after: u64,
     },
+    /// A node's shell asks which nodes listen at its `seeds`.
+    SeedsAsked {
+        /// The node.
+        host: HostIndex,
+        /// The node's process; the event is ignored if another one runs now.
+        process: u64,
+    },
     /// The next fault strikes.
     Fault,
     /// A fault ends.
@@ -264,6 +274,8 @@ pub struct Cluster {
     pub(crate) hosts: Vec<Host>,
     pub(crate) config: NodeConfig,
     pub(crate) network: Network,
+    /// One for each host in the theme of a long life, and none otherwise.
+    shells: Vec<shells::Shell>,
     pub(crate) lockstep: lockstep::Lockstep,
     /// Empty between turns, and kept only for their capacity.
     turn_buffers: (Vec<Event>, Vec<Effect>),
@@ -435,6 +447,11 @@ impl Cluster {
             Happening::ChangingBucketUsed => self.use_changing_bucket(),
             Happening::LinearizableClientWakes { client, after } => {
                 self.linearizable_client_wakes(client, after);
+            }
+            Happening::SeedsAsked { host, process } => {
+                if self.is_current(host, process) {
+                    self.ask_seeds(host, process);
+                }
             }
             Happening::Fault => self.fault(),
             Happening::FaultEnds(end) => self.fault_ends(end),

@@ -304,6 +304,11 @@ impl Disk {
         self.old.is_some()
     }
 
+    /// Discards the copy that was kept.
+    pub fn discard_old(&mut self) {
+        self.old = None;
+    }
+
     /// Deletes all rows.
     pub fn wipe(&mut self) {
         self.replace_by(BTreeMap::new(), Format::FIRST);

@@ -236,6 +236,34 @@ markers! {
     LedgerDamaged = "linearizable: damaged ledger", at_least 50;
     /// The row of a linearizable key was damaged.
     LinearizableDamaged = "linearizable: damaged row", at_least 50;
+    /// A seed had the theme of a long life. The markers below count per thousand such seeds.
+    LongLifeSeed = "seed with a long life", at_least 0;
+    /// A cluster came to rest after an episode, and served every key.
+    EpisodeHealed = "long life: episode healed", at_least 10000;
+    /// A member left, and a new node took its place.
+    RunningNodeReplaced = "long life: running node replaced", at_least 2000;
+    /// A dead member was removed, and a new node took its place.
+    DeadNodeReplaced = "long life: dead node replaced", at_least 1000;
+    /// A node was added when no first member was at its address any more.
+    JoinedBySeedsAlone = "long life: join by seeds alone", at_least 2000;
+    /// A new node got the name of a removed one.
+    NameReused = "long life: name used again", at_least 1000;
+    /// A node got the address of another one.
+    AddressReused = "long life: address used again", at_least 1000;
+    /// A member moved to another address.
+    MemberMoved = "long life: member moved", at_least 200;
+    /// A removed node started, and did not know of its removal.
+    ReturnedUnaware = "long life: return without knowing of the removal", at_least 200;
+    /// One of three replicas lost its disk.
+    LifeDiskLost = "long life: lost disk", at_least 600;
+    /// A disk was set back while all members ran.
+    LifeDiskSetBack = "long life: older disk", at_least 600;
+    /// A disk was set back while another member was down.
+    SetBackDuringOutage = "long life: older disk during an outage", at_least 600;
+    /// A lone replica ran without its disk, and got it back.
+    OnlyCopyReturned = "long life: only copy returned", at_least 150;
+    /// A lone replica lost its disk, and the operator forced.
+    OnlyCopyGivenUp = "long life: only copy given up", at_least 100;
 }
 
 /// Among fewer seeds of a theme, one odd seed could fail a batch.
@@ -261,6 +289,11 @@ impl Markers {
         self.0[marker as usize] += times;
     }
 
+    /// Forgets the markers before this one.
+    pub(crate) fn keep_from(&mut self, first: Marker) {
+        self.0[..first as usize].fill(0);
+    }
+
     /// How often a marker was hit.
     #[must_use]
     pub fn count(&self, marker: Marker) -> u64 {
@@ -279,10 +312,12 @@ impl Markers {
     /// waived.
     pub fn too_rare(&self, runs: u64) -> impl Iterator<Item = (Marker, u64, u64)> + '_ {
         Marker::ALL.iter().filter_map(move |marker| {
-            let runs = match self.count(Marker::LinearizableSeed) {
-                _ if *marker <= Marker::LinearizableSeed => runs,
-                ..THEMED_RUNS_MIN => 0,
-                themed => themed,
+            let themes = [Marker::LongLifeSeed, Marker::LinearizableSeed];
+            let theme = themes.into_iter().find(|theme| theme < marker);
+            let runs = match theme.map(|theme| self.count(theme)) {
+                None => runs,
+                Some(..THEMED_RUNS_MIN) => 0,
+                Some(themed) => themed,
             };
             let least = marker.least_per_thousand_runs() * runs / 1000;
             let found = self.count(*marker);

@@ -197,13 +197,15 @@ struct Pair {
     /// The newest format that both ends of the connection know.
     agreed: Format,
     reachable: bool,
+    /// Whether one side dials the other, and both accept the connection.
+    is_dialled: bool,
     /// Counts the changes of `reachable`, to cancel events that were scheduled before a change.
     change: u64,
 }
 
 impl Pair {
     fn new() -> Self {
-        Self { connection: 0, agreed: Format::FIRST, reachable: false, change: 0 }
+        Self { connection: 0, agreed: Format::FIRST, reachable: false, is_dialled: true, change: 0 }
     }
 }
 
@@ -468,6 +470,38 @@ impl Network {
         self.update_reachability(now, from, to, queue);
     }
 
+    /// Whether both sides consider their connection open.
+    pub fn is_connected(&mut self, a: HostIndex, b: HostIndex) -> bool {
+        self.link(a, b).open && self.link(b, a).open
+    }
+
+    /// Says whether two nodes try to connect, as all do at first. A connection that stands is kept.
+    pub fn set_dialled(
+        &mut self,
+        now: Instant,
+        (a, b): (HostIndex, HostIndex),
+        is_dialled: bool,
+        queue: &mut EventQueue<Happening>,
+    ) {
+        if !core::mem::replace(&mut self.pair(a, b).is_dialled, is_dialled) && is_dialled {
+            self.react(now, (a, b), FIRST_CONNECT_MAX, queue);
+        }
+    }
+
+    /// Closes a connection at both ends, and returns the events for them.
+    pub fn hang_up(
+        &mut self,
+        now: Instant,
+        (a, b): (HostIndex, HostIndex),
+        queue: &mut EventQueue<Happening>,
+    ) -> Vec<(HostIndex, Event)> {
+        let events = self.close_both(a, b);
+        if !events.is_empty() {
+            self.update_reachability(now, a, b, queue);
+        }
+        events
+    }
+
     /// Makes a link hold back all further messages.
     pub fn clog(&mut self, (from, to): (HostIndex, HostIndex)) {
         self.link(from, to).clogged = true;
@@ -529,7 +563,7 @@ impl Network {
         queue: &mut EventQueue<Happening>,
     ) {
         let reachable = self.reachable(a, b);
-        let connected = self.link(a, b).open && self.link(b, a).open;
+        let connected = self.is_connected(a, b);
         let pair = self.pair(a, b);
         if pair.reachable == reachable && (connected || !reachable) {
             return;
@@ -611,11 +645,9 @@ impl Network {
                 let [one, other] = [host, peer].map(|node| self.formats[node.index()]);
                 let format = one.newest.min(other.newest);
                 // An earlier connection ends even if the new one is refused: its process is gone.
-                let mut events = Vec::new();
-                for (one, other) in [(host, peer), (peer, host)] {
-                    if self.link(one, other).open {
-                        events.extend(self.close(one, other));
-                    }
+                let mut events = self.close_both(host, peer);
+                if !self.pair(host, peer).is_dialled {
+                    return events;
                 }
                 if one.in_use.max(other.in_use) > format {
                     markers.hit(Marker::ProgramRefused);
@@ -641,6 +673,16 @@ impl Network {
     fn passes(&mut self, from: HostIndex, to: HostIndex, connection: u64) -> bool {
         let current = self.pair(from, to).connection == connection;
         current && self.up[to.index()] && self.link(to, from).open
+    }
+
+    fn close_both(&mut self, a: HostIndex, b: HostIndex) -> Vec<(HostIndex, Event)> {
+        let mut events = Vec::new();
+        for (one, other) in [(a, b), (b, a)] {
+            if self.link(one, other).open {
+                events.extend(self.close(one, other));
+            }
+        }
+        events
     }
 
     fn close(&mut self, host: HostIndex, peer: HostIndex) -> Vec<(HostIndex, Event)> {

@@ -341,6 +341,9 @@ impl SeedOptions {
             options.faults.retain(|class| *class != FaultClass::ClockJump);
             options.clock_offset_max = options.clock_offset_max.min(milliseconds(500));
         }
+        if options.theme == Some(Theme::LongLife) {
+            return options;
+        }
         options.has_slas =
             matches!(options.programs, Programs::New) && seed.is_multiple_of(SEEDS_PER_SLA);
         options.admission = seed

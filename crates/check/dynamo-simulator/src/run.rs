@@ -12,6 +12,7 @@ use dynamo_types::Instant;
 use crate::cluster::{Cluster, OperationCounts};
 use crate::markers::Markers;
 use crate::options::SeedOptions;
+use crate::theme::Theme;
 
 /// The result of one seed.
 #[derive(Debug, Clone)]
@@ -60,7 +61,14 @@ impl fmt::Display for Failure {
 pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
     let seed = options.seed;
     let mut cluster = Cluster::new(options, readable);
-    let outcome = catch_unwind(AssertUnwindSafe(|| cluster.run()));
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        // A long life is judged as it goes.
+        if cluster.options.theme == Some(Theme::LongLife) {
+            return Some(cluster.live_long());
+        }
+        cluster.run();
+        None
+    }));
     let simulated = cluster.now().saturating_since(Instant::ZERO);
     let mut report = SeedReport {
         seed,
@@ -74,21 +82,25 @@ pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
         checked: BTreeMap::new(),
         lines: cluster.trace.take_lines(),
     };
-    if let Err(panic) = outcome {
-        let detail = panic_text(panic.as_ref());
-        report.failure = Some(Failure { invariant: "panic", detail, history: String::new() });
-        return report;
-    }
-    let linearizable = cluster.judge_linearizable_keys();
+    let verdict = match outcome {
+        Ok(verdict) => verdict,
+        Err(panic) => {
+            let detail = panic_text(panic.as_ref());
+            report.failure = Some(Failure { invariant: "panic", detail, history: String::new() });
+            return report;
+        }
+    };
+    let invariants = if verdict.is_some() { &[][..] } else { &invariants::ALL[..] };
+    let verdict = verdict.unwrap_or_else(|| cluster.judge_linearizable_keys());
     let (evidence, markers, machine_counters) = cluster.into_evidence();
     report.trace_hash = with_counters(report.trace_hash, &machine_counters);
     report.markers = markers;
     report.machine_counters = machine_counters;
-    match linearizable {
+    match verdict {
         Ok(checked) => report.checked = checked,
         Err(failure) => return SeedReport { failure: Some(failure), ..report },
     }
-    for invariant in invariants::ALL {
+    for invariant in invariants {
         match (invariant.check)(&evidence) {
             Ok(checked) => *report.checked.entry(invariant.name).or_default() += checked,
             Err(violation) => {

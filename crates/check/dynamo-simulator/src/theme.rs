@@ -1,9 +1,12 @@
 //! Situations that independent draws would hardly ever produce. A seed has at most one.
 
+use core::ops::Range;
 use core::time::Duration;
 
+use dynamo_protocol::BudgetConfig;
 use dynamo_types::{Limits, PartitionCount, Replication};
 
+use crate::cluster::{GENERATIONS_MAX, MEMBERS_MAX};
 use crate::network::Sites;
 use crate::options::{ExpiryKnobs, FaultClass, Programs, SeedOptions};
 use crate::random::Stream;
@@ -39,10 +42,18 @@ pub enum Theme {
     Restarts,
     /// Most operations are for a few keys of linearizable buckets. The run is short, and its faults dense.
     Linearizable,
+    /// Faults come one after the other, until every member was replaced several times.
+    LongLife,
 }
 
 /// Themes take turns, so that a small batch has each. The other seeds of a round have none.
 const SEEDS_PER_ROUND: u64 = 16;
+
+/// Seeds with these remainders have a long life, in place of their turn's theme. The divisor is a prime,
+/// so all other themes keep their shares. The range spares the first 200 seeds, which must find the
+/// planted bugs, and those that tests name.
+const LONG_LIFE_REMAINDERS: Range<u64> = 234..302;
+const LONG_LIFE_DIVISOR: u64 = 331;
 
 impl Theme {
     const ALL: [Self; 13] = [
@@ -62,6 +73,9 @@ impl Theme {
     ];
 
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
+        if LONG_LIFE_REMAINDERS.contains(&(seed % LONG_LIFE_DIVISOR)) {
+            return Some(Self::LongLife);
+        }
         Self::ALL.get(usize::try_from(seed % SEEDS_PER_ROUND).expect("small")).copied()
     }
 
@@ -155,6 +169,7 @@ impl Theme {
                 draw_linearizable_faults(options, &mut random);
                 shorten(options);
             }
+            Self::LongLife => shape_long_life(options, &mut random),
             Self::Restarts => {
                 options.zones = None;
                 resize(options, *random.pick(&[3, 3, 5]), 3);
@@ -257,6 +272,40 @@ fn shorten(options: &mut SeedOptions) {
     }
 }
 
+/// A small cluster in which nothing fails but what the episodes cause, and which heals within seconds.
+fn shape_long_life(options: &mut SeedOptions, random: &mut Stream) {
+    let layouts = [(3, 3), (3, 3), (3, 3), (3, 3), (MEMBERS_MAX, 3), (1, 1), (1, 1)];
+    let (founders, n) = *random.pick(&layouts);
+    (options.zones, options.expiry, options.programs) = (None, None, Programs::New);
+    resize(options, founders, n);
+    options.nodes = MEMBERS_MAX * (GENERATIONS_MAX + 1);
+    options.partitions = PartitionCount::new(*random.pick(&[2, 4, 4, 8])).expect("powers of two");
+    options.faults.clear();
+    options.clock_offset_max = options.clock_offset_max.min(Duration::from_millis(100));
+    (options.workload.clients, options.workload.keys_per_bucket) = (0, 0);
+    (options.limits, options.background) = (Limits::default(), BudgetConfig::default());
+    (options.requests_max, options.hint_bytes_max) = (1_000, 64 << 20);
+    options.network.lane_bytes_per_second = None;
+    let timing = &mut options.timing;
+    for (time, milliseconds_min, milliseconds_max) in [
+        (&mut options.network.delay_min, 0, 1),
+        (&mut options.network.delay_max, 1, 5),
+        (&mut options.disk.sync_max, 0, 10),
+        (&mut timing.request_timeout, 500, 1_000),
+        (&mut timing.hop_timeout, 100, 200),
+        (&mut timing.checkpoint_interval, 300, 600),
+        (&mut timing.anti_entropy_interval, 2_000, 5_000),
+        (&mut timing.anti_entropy_pause, 50, 300),
+        (&mut timing.background_interval, 100, 300),
+        (&mut timing.scrub_interval, 500, 1_000),
+        (&mut timing.gossip_period, 500, 1_000),
+        (&mut timing.move_interval, 100, 300),
+    ] {
+        let [least, most] = [milliseconds_min, milliseconds_max].map(Duration::from_millis);
+        *time = (*time).clamp(least, most);
+    }
+}
+
 /// Gives the cluster a fixed number of members, and this N.
 fn resize(options: &mut SeedOptions, nodes: u8, n: u8) {
     (options.nodes, options.founders) = (nodes, nodes);
@@ -267,4 +316,17 @@ fn resize(options: &mut SeedOptions, nodes: u8, n: u8) {
 
 fn keep_disks(options: &mut SeedOptions) {
     options.faults.retain(|fault| !matches!(fault, FaultClass::LostDisk | FaultClass::OldDisk));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fifth_of_the_seeds_has_a_long_life_and_every_other_theme_stays() {
+        let count = |theme| (1..=10_000).filter(|seed| Theme::of_seed(*seed) == theme).count();
+        assert!(count(Some(Theme::LongLife)) >= 2_000);
+        assert!(count(None) >= 1_400);
+        assert!(Theme::ALL.into_iter().all(|theme| count(Some(theme)) >= 480));
+    }
 }

@@ -299,6 +299,10 @@ impl Cluster {
         }
         self.network.set_up(now, host, false, &mut self.queue);
         self.break_attempts(host, process);
+        if self.options.theme == Some(Theme::LongLife) {
+            // The operator decides whether the node starts again.
+            return true;
+        }
         let (low, high) = (Duration::from_millis(5), Duration::from_millis(4_000));
         let down = self.fault_random.duration_by_magnitude(low, high);
         self.end_after(down, FaultEnd::Restart(host));
@@ -388,6 +392,7 @@ impl Cluster {
         self.trace.note(now, 7, [u64::from(host.0), process]);
         self.trace.line(now, || format!("{host} STARTS as process {process}"));
         self.network.set_up(now, host, true, &mut self.queue);
+        self.start_shell(host);
         self.schedule_turn(host);
         self.rush_to(host);
     }

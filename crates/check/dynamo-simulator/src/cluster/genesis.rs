@@ -75,6 +75,7 @@ impl Cluster {
             queue: EventQueue::default(),
             hosts,
             network: Network::new(options.network.clone(), Stream::new(seed, "network"), nodes),
+            shells: Vec::new(),
             lockstep: Lockstep::default(),
             clients,
             key_of_row: key_of_row.collect(),

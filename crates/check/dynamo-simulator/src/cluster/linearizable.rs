@@ -4,10 +4,12 @@
 //! late answer still enters the history.
 //!
 //! `requests` draws what they ask, and `answers` reads the replies. `media` damages rows within the
-//! limits of the promise. `audit` examines the healed cluster, and `verdicts` judges the run.
+//! limits of the promise. `audit` examines the healed cluster, and `verdicts` judges the run. `locks`
+//! serves the theme of a long life.
 
 mod answers;
 mod audit;
+mod locks;
 mod media;
 mod requests;
 mod verdicts;
@@ -26,6 +28,9 @@ use crate::markers::Marker;
 use crate::random::Stream;
 use crate::theme::Theme;
 use requests::{Ask, Known, Sort};
+
+pub(super) use locks::LockUse;
+pub(super) use verdicts::HISTORIES;
 
 /// Every key begins with this, so the audit can find keys in the bytes of a ledger.
 const KEY_PREFIX: &str = "linearizable-";

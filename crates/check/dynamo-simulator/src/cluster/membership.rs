@@ -41,6 +41,9 @@ impl Cluster {
         let mut all = self.config.members.iter().chain(&self.spares);
         let first = all.find(|member| member.node == *id);
         let first = Announcement::from(first.expect("every host is a member or a spare node"));
+        if let Some(shell) = self.shells.get(host.index()) {
+            return Announcement { address: shell.address.clone(), ..first };
+        }
         if *address_changes == 0 {
             return first;
         }
@@ -75,6 +78,7 @@ impl Cluster {
     /// Records the address of a member, as a node told its shell.
     pub(super) fn record_address(&mut self, host: HostIndex, node: NodeId, member: &Member) {
         self.host(host).addresses.insert(node, member.details.address.clone());
+        self.shell_learns_member(host, node, member);
     }
 
     /// What a node thinks of another node's liveness; none if the observer does not run.

@@ -88,6 +88,7 @@ impl Cluster {
             }
             effects.extend(core::iter::from_fn(|| machine.poll_effect()));
             self.observe_types(host);
+            self.refuse_revoked(host);
             if !self.do_effects(host, &mut effects, &mut events) {
                 return;
             }

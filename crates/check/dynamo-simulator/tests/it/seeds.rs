@@ -21,7 +21,7 @@ fn every_promise_holds_in_twenty_seeds() {
         jobs: 2,
         duration: STORM,
         stop_at_failure: false,
-        all_linearizable: false,
+        theme: None,
     };
     let report = run_batch(plan, |_| {});
     assert!(report.failures.is_empty(), "{:#?}", report.failures);

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use dynamo_simulator::batch::BatchPlan;
+use dynamo_simulator::theme::Theme;
 
 /// Runs clusters of Dynamo nodes under a virtual clock, with faults, and checks every promise.
 #[derive(Debug, Clone, Parser)]
@@ -27,6 +28,9 @@ pub(crate) struct Arguments {
     /// Give every seed the theme of linearizable buckets, which takes a third of those seconds.
     #[arg(long, global = true)]
     pub(crate) linearizable: bool,
+    /// Give every seed the theme of a long life, in which all members are replaced several times.
+    #[arg(long, global = true, conflicts_with = "linearizable")]
+    pub(crate) long_life: bool,
     /// Run only this seed and print its outcome.
     #[arg(long, conflicts_with_all = ["runs", "first_seed"])]
     pub(crate) seed: Option<u64>,
@@ -72,7 +76,8 @@ impl Arguments {
             jobs: self.jobs(),
             duration: core::time::Duration::from_secs(self.seconds),
             stop_at_failure: !self.keep_going,
-            all_linearizable: self.linearizable,
+            theme: (self.linearizable.then_some(Theme::Linearizable))
+                .or(self.long_life.then_some(Theme::LongLife)),
         }
     }
 }

@@ -76,7 +76,8 @@ pub(crate) fn reproduce(seed: u64, arguments: &Arguments) -> String {
     let planted =
         arguments.planted.as_ref().map_or_else(String::new, |name| format!(" --planted {name}"));
     let theme = if arguments.linearizable { " --linearizable" } else { "" };
-    format!("repeat with: cargo xtask simulate --seed {seed}{theme}{seconds}{planted}")
+    let life = if arguments.long_life { " --long-life" } else { "" };
+    format!("repeat with: cargo xtask simulate --seed {seed}{theme}{life}{seconds}{planted}")
 }
 
 /// Prints a seed's outcome.

@@ -3,6 +3,7 @@
 //! ```text
 //! simulate --runs 2000                 a batch; exit 1 on any violation
 //! simulate --runs 2000 --linearizable  the same, with linearizable buckets in every seed
+//! simulate --runs 2000 --long-life     the same, with a long life in every seed
 //! simulate --seed 17 --log seed.log    one seed, with its whole event log
 //! simulate replay 17                   the same, printed step by step; also takes a log file
 //! simulate --planted all               each planted bug must be found (needs --cfg planted_bugs)

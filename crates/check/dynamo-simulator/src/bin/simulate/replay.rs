@@ -43,6 +43,7 @@ pub(crate) fn replay(what: &str, arguments: &Arguments) -> ExitCode {
                 arguments.seconds = header.seconds;
                 arguments.planted = header.planted;
                 arguments.linearizable = header.linearizable;
+                arguments.long_life = header.long_life;
                 header.seed
             }
             Err(why) => {
@@ -70,13 +71,15 @@ struct Header {
     seconds: u64,
     planted: Option<String>,
     linearizable: bool,
+    long_life: bool,
 }
 
 impl Header {
     fn write(&self) -> String {
         let planted = self.planted.as_deref().unwrap_or("nothing");
         let theme = if self.linearizable { ", linearizable" } else { "" };
-        format!("{HEADER}{}, {} seconds, planted {planted}{theme}\n", self.seed, self.seconds)
+        let life = if self.long_life { ", long life" } else { "" };
+        format!("{HEADER}{}, {} seconds, planted {planted}{theme}{life}\n", self.seed, self.seconds)
     }
 
     fn parse(log: &str) -> Option<Self> {
@@ -85,7 +88,9 @@ impl Header {
         let seconds = words.next()?.strip_suffix(" seconds")?.parse().ok()?;
         let planted = words.next()?.strip_prefix("planted ")?;
         let planted = (planted != "nothing").then(|| planted.to_owned());
-        Some(Self { seed, seconds, planted, linearizable: words.next() == Some("linearizable") })
+        let theme = words.next();
+        let (linearizable, long_life) = (theme == Some("linearizable"), theme == Some("long life"));
+        Some(Self { seed, seconds, planted, linearizable, long_life })
     }
 }
 
@@ -108,6 +113,7 @@ fn save(path: &Path, report: &SeedReport, arguments: &Arguments) {
         seconds: arguments.seconds,
         planted: arguments.planted.clone(),
         linearizable: arguments.linearizable,
+        long_life: arguments.long_life,
     };
     let mut text = header.write();
     text.push_str(&arguments.plan().options(report.seed).to_string());
@@ -131,7 +137,8 @@ mod tests {
     #[test]
     fn the_header_of_a_log_identifies_its_run() {
         for planted in [None, Some("lww_in_merge".to_owned())] {
-            let header = Header { seed: 17, seconds: 60, linearizable: planted.is_some(), planted };
+            let (linearizable, long_life) = (planted.is_some(), planted.is_none());
+            let header = Header { seed: 17, seconds: 60, linearizable, long_life, planted };
             assert_eq!(Header::parse(&header.write()), Some(header));
         }
         assert_eq!(Header::parse("something else"), None);

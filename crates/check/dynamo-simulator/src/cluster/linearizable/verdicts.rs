@@ -12,13 +12,13 @@ use crate::cluster::Cluster;
 use crate::markers::Marker;
 use crate::run::Failure;
 
-const HISTORIES: &str = "histories_are_linearizable";
+pub(in crate::cluster) const HISTORIES: &str = "histories_are_linearizable";
 const FORGOTTEN: &str = "linearizable_keys_are_forgotten";
 
 impl Cluster {
     /// Observes a record in a row, or in a write to a replica: each dot must name one version.
     pub(in crate::cluster) fn observe_linearizable(&mut self, name: &ObjectName, record: &Record) {
-        if !self.has_linearizable_theme() || !name.bucket.is_linearizable() {
+        if self.linearizable.keys.is_empty() || !name.bucket.is_linearizable() {
             return;
         }
         let partition = self.options.partitions.partition_of(Position::of_object(name));
@@ -48,14 +48,10 @@ impl Cluster {
             return Ok(BTreeMap::new());
         }
         let failure = |invariant, detail| Failure { invariant, detail, history: String::new() };
-        let values =
-            self.linearizable.versions.values().filter(|(_, version)| !version.is_tombstone());
-        let published: BTreeSet<RequestId> = values.map(|(_, version)| version.request).collect();
+        let published = self.published_requests();
         let mut answers = 0;
         for key in &self.linearizable.keys {
-            answers += self.judge_history(key, &published).map_err(|why| {
-                failure(HISTORIES, format!("{} in {}: {why}", key.name, key.partition))
-            })?;
+            answers += self.judge_key(key, &published)?;
             let in_doubt = key.calls.iter().filter(|call| call.end == End::Unknown);
             let applied =
                 in_doubt.filter(|call| published.contains(&request_id(call.client.into())));
@@ -76,6 +72,25 @@ impl Cluster {
                     .into())
             }
         }
+    }
+
+    /// The puts whose values a replica has got.
+    pub(super) fn published_requests(&self) -> BTreeSet<RequestId> {
+        let values =
+            self.linearizable.versions.values().filter(|(_, version)| !version.is_tombstone());
+        values.map(|(_, version)| version.request).collect()
+    }
+
+    pub(super) fn judge_key(
+        &self,
+        key: &KeyHistory,
+        published: &BTreeSet<RequestId>,
+    ) -> Result<u64, Failure> {
+        self.judge_history(key, published).map_err(|why| Failure {
+            invariant: HISTORIES,
+            detail: format!("{} in {}: {why}", key.name, key.partition),
+            history: String::new(),
+        })
     }
 
     fn judge_history(

@@ -1,0 +1,109 @@
+//! Which nodes a real shell would dial and accept, for the theme of a long life. In other runs, all
+//! running nodes connect.
+//!
+//! A shell dials each member at the address that its state machine has told it, and the nodes that
+//! answer at its `seeds`. It closes the link to a node that it learns is removed, but accepts that node
+//! again. It refuses a revoked node.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynamo_checker::history::HostIndex;
+use dynamo_membership::{Member, MemberStatus};
+use dynamo_types::NodeId;
+
+use super::{Cluster, Happening};
+
+/// The pause before each question to the seeds, as in `dynamo-runtime`.
+const SEEDS_PAUSE: Duration = Duration::from_secs(2);
+
+/// A node's settings for its links, and what the shell of its process knows.
+#[derive(Debug, Default)]
+pub(super) struct Shell {
+    pub(super) address: String,
+    pub(super) seeds: Vec<String>,
+    dialled: BTreeMap<HostIndex, String>,
+    refused: BTreeSet<HostIndex>,
+}
+
+/// The digest of a node's key, which begins with the node's id.
+pub(super) fn key_of(node: NodeId) -> [u8; 32] {
+    let mut key = [7; 32];
+    key[..8].copy_from_slice(&node.0.to_be_bytes());
+    key
+}
+
+impl Cluster {
+    /// A new process dials no node until its state machine names the members.
+    pub(super) fn start_shell(&mut self, host: HostIndex) {
+        let Some(shell) = self.shells.get_mut(host.index()) else { return };
+        shell.dialled.clear();
+        shell.refused.clear();
+        for peer in self.host_indices().filter(|peer| *peer != host) {
+            self.update_dialling(host, peer);
+        }
+        let process = self.host(host).process;
+        self.schedule(SEEDS_PAUSE, Happening::SeedsAsked { host, process });
+    }
+
+    pub(super) fn shell_learns_member(&mut self, host: HostIndex, node: NodeId, member: &Member) {
+        let Some(peer) = self.index_of(node).filter(|peer| *peer != host) else { return };
+        let Some(shell) = self.shells.get_mut(host.index()) else { return };
+        if member.status == MemberStatus::Removed {
+            shell.dialled.remove(&peer);
+            self.hang_up(host, peer);
+        } else {
+            shell.dialled.insert(peer, member.details.address.clone());
+        }
+        self.update_dialling(host, peer);
+    }
+
+    pub(super) fn ask_seeds(&mut self, host: HostIndex, process: u64) {
+        for peer in self.host_indices().filter(|peer| *peer != host) {
+            let address = self.shells[peer.index()].address.clone();
+            if self.shells[host.index()].seeds.contains(&address)
+                && self.network.reachable(host, peer)
+                && !self.network.is_connected(host, peer)
+            {
+                self.shells[host.index()].dialled.insert(peer, address);
+                self.update_dialling(host, peer);
+            }
+        }
+        self.schedule(SEEDS_PAUSE, Happening::SeedsAsked { host, process });
+    }
+
+    /// Closes and refuses the links of the nodes that the state machine has newly revoked.
+    pub(super) fn refuse_revoked(&mut self, host: HostIndex) {
+        let Some(shell) = self.shells.get(host.index()) else { return };
+        let Some(machine) = &self.hosts[host.index()].machine else { return };
+        if machine.revoked().iter().len() == shell.refused.len() {
+            return;
+        }
+        let is_revoked = |peer: &HostIndex| {
+            machine.revoked().get(&key_of(self.hosts[peer.index()].id)).is_some()
+        };
+        let revoked: Vec<HostIndex> = self.host_indices().filter(is_revoked).collect();
+        for peer in revoked {
+            if self.shells[host.index()].refused.insert(peer) && peer != host {
+                self.update_dialling(host, peer);
+                self.hang_up(host, peer);
+            }
+        }
+    }
+
+    /// Closes a link, so that both ends notice at once.
+    pub(super) fn hang_up(&mut self, host: HostIndex, peer: HostIndex) {
+        for (at, event) in self.network.hang_up(self.now, (host, peer), &mut self.queue) {
+            self.deliver(at, event);
+        }
+    }
+
+    fn update_dialling(&mut self, a: HostIndex, b: HostIndex) {
+        let (one, other) = (&self.shells[a.index()], &self.shells[b.index()]);
+        // A dial fails if another node has the address: its certificate has another name.
+        let finds = one.dialled.get(&b) == Some(&other.address)
+            || other.dialled.get(&a) == Some(&one.address);
+        let refuses = one.refused.contains(&b) || other.refused.contains(&a);
+        self.network.set_dialled(self.now, (a, b), finds && !refuses, &mut self.queue);
+    }
+}
