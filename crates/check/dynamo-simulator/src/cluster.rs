@@ -314,7 +314,7 @@ pub struct Cluster {
     contexts: BTreeMap<WriteId, DotSet>,
     observer: Observer,
     /// The nodes that are not members at genesis.
-    spares: Vec<MemberInfo>,
+    pub(crate) spares: Vec<MemberInfo>,
     /// How many leaves and removals operators have tried to commit. Operators on two sides of a
     /// network split do not know of each other's changes, but together they must leave N members.
     departures: u8,

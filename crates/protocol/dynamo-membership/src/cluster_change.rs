@@ -141,7 +141,13 @@ fn apply(
             let node = find_member(members, name)?;
             let status = status_of(members, node);
             match status {
-                MemberStatus::Joining => _ = let_in.insert(node),
+                MemberStatus::Joining => {
+                    let_in.insert(node);
+                    // From now on the zone and the weight are a commit's, and no longer the node's.
+                    if let Some(new) = members.get(node).filter(|new| new.stamp.lamport == 0) {
+                        members.set_details(node, new.details.clone(), author);
+                    }
+                }
                 // A script may repeat a join that has succeeded.
                 MemberStatus::Active => {}
                 MemberStatus::Leaving | MemberStatus::Removed => {

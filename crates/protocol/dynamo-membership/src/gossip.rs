@@ -37,6 +37,10 @@ use encoding::{EntryDigest, GossipMessage, check_plausible, check_sound, entry_d
 
 pub use encoding::{DecodeGossipError, Fingerprint, MEMBERS_KNOWN_MAX, fingerprint};
 
+/// A node may ask to join only while the cluster has had fewer nodes. The rest of
+/// [`MEMBERS_KNOWN_MAX`] is for nodes that ask at different members at the same time.
+pub const MEMBERS_JOINED_MAX: usize = 4000;
+
 /// Settings of the gossip.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipConfig {
@@ -62,7 +66,8 @@ pub enum GossipEvent {
     /// An operator has decided something at this node, or the node has learned of members in
     /// another way. The members are merged.
     Decided(Members),
-    /// There is a new link to this node. Both sides exchange at once what they missed.
+    /// There is a new link to this node, which may be unknown here. Both sides exchange at once what
+    /// they missed.
     Connected(NodeId),
     /// Bytes from a peer that the transport has identified.
     Received {
@@ -85,7 +90,8 @@ pub enum GossipEffect {
     },
     /// [`Gossip::members`] has changed: store it.
     Changed,
-    /// A message or decision was refused as a whole, and nothing has changed.
+    /// A message or decision was refused, and nothing has changed. Only a message with too many
+    /// nodes still updates the known ones.
     Refused {
         /// The sender of the message; this node if it was a decision.
         from: NodeId,
@@ -174,15 +180,41 @@ impl Gossip {
                     }
                 }
             }
+            // Once the first members have left, a new node and a member know nothing of each other
+            // (history 110).
             GossipEvent::Connected(node) => {
-                if self.members.get(node).is_some() {
-                    self.send(node, &GossipMessage::Digest(self.fingerprint));
-                }
+                self.send(node, &GossipMessage::Digest(self.fingerprint));
             }
             GossipEvent::Received { from, bytes } => {
                 if let Err(error) = self.handle_message(from, &bytes) {
                     self.effects.push_back(GossipEffect::Refused { from, error });
                 }
+            }
+        }
+    }
+
+    /// Answers a message like [`GossipEvent::Received`], but merges nothing. Returns the entries that
+    /// the sender knows better than this node, or `None` if the message does not tell yet.
+    ///
+    /// To merge them later, pass their [bytes](Members::encode) as a message of the same sender.
+    pub fn answer_without_merging(&mut self, from: NodeId, bytes: &[u8]) -> Option<Members> {
+        let refused = |error| GossipEffect::Refused { from, error };
+        let decoded = GossipMessage::decode(bytes);
+        let mut news = Members::new();
+        match decoded.map_err(|error| self.effects.push_back(refused(error))).ok()? {
+            GossipMessage::Digest(theirs) => {
+                self.answer_digest(from, theirs);
+                (theirs == self.fingerprint).then_some(news)
+            }
+            GossipMessage::Summary(theirs) => (!self.answer_summary(from, theirs)).then_some(news),
+            GossipMessage::Entries { entries, wanted } => {
+                self.send_entries(from, wanted);
+                for (node, member) in &entries {
+                    if self.members.get(*node).is_none_or(|known| known.clone().merge(member)) {
+                        news.merge_member(*node, member);
+                    }
+                }
+                Some(news)
             }
         }
     }
@@ -208,12 +240,8 @@ impl Gossip {
 
     fn handle_message(&mut self, from: NodeId, bytes: &[u8]) -> Result<(), DecodeGossipError> {
         match GossipMessage::decode(bytes)? {
-            GossipMessage::Digest(theirs) => {
-                if theirs != self.fingerprint {
-                    self.send(from, &GossipMessage::Summary(self.summary()));
-                }
-            }
-            GossipMessage::Summary(theirs) => self.answer_summary(from, theirs),
+            GossipMessage::Digest(theirs) => self.answer_digest(from, theirs),
+            GossipMessage::Summary(theirs) => _ = self.answer_summary(from, theirs),
             GossipMessage::Entries { mut entries, wanted } => {
                 // A removed node may learn about the members, but has no say in them (history 91).
                 let status = self.members.get(from).map(|member| member.status);
@@ -222,29 +250,63 @@ impl Gossip {
                     has_say = true;
                 }
                 entries.retain(|_| has_say);
-                check_plausible(&entries, &self.members)?;
+                let checked = check_plausible(&entries, &self.members)
+                    .and_then(|()| self.check_room(from, &entries));
+                match checked {
+                    // Otherwise no removal would spread between two full lists that differ.
+                    Err(DecodeGossipError::TooMany(_)) => {
+                        entries.retain(|(node, _)| self.members.get(*node).is_some());
+                    }
+                    other => other?,
+                }
                 let mut is_new = false;
                 for (node, member) in &entries {
                     is_new |= self.members.merge_member(*node, member);
                 }
-                let entries: Vec<(NodeId, Member)> = wanted
-                    .into_iter()
-                    .filter_map(|node| Some((node, self.members.get(node)?.clone())))
-                    .collect();
-                if !entries.is_empty() {
-                    self.send(from, &GossipMessage::Entries { entries, wanted: Vec::new() });
-                }
+                self.send_entries(from, wanted);
                 if is_new {
                     self.members_changed(Some(from));
                 }
+                return checked;
             }
         }
         Ok(())
     }
 
+    /// Refuses a node that asks to join a cluster which has had too many.
+    fn check_room(
+        &self,
+        from: NodeId,
+        entries: &[(NodeId, Member)],
+    ) -> Result<(), DecodeGossipError> {
+        let asks_to_join = self.members.get(from).is_none()
+            && entries.iter().any(|(node, it)| *node == from && it.status == MemberStatus::Joining);
+        let count = self.members.iter().count();
+        if asks_to_join && count >= MEMBERS_JOINED_MAX {
+            return Err(DecodeGossipError::TooMany(count + 1));
+        }
+        Ok(())
+    }
+
+    fn answer_digest(&mut self, from: NodeId, theirs: Fingerprint) {
+        if theirs != self.fingerprint {
+            self.send(from, &GossipMessage::Summary(self.summary()));
+        }
+    }
+
+    fn send_entries(&mut self, to: NodeId, wanted: Vec<NodeId>) {
+        let entries: Vec<(NodeId, Member)> = wanted
+            .into_iter()
+            .filter_map(|node| Some((node, self.members.get(node)?.clone())))
+            .collect();
+        if !entries.is_empty() {
+            self.send(to, &GossipMessage::Entries { entries, wanted: Vec::new() });
+        }
+    }
+
     /// Sends entries that the other node lacks or has differently, and asks for those that it has
-    /// and this node lacks or has differently.
-    fn answer_summary(&mut self, from: NodeId, theirs: Vec<(NodeId, [u8; 8])>) {
+    /// and this node lacks or has differently. Returns whether it has asked for any.
+    fn answer_summary(&mut self, from: NodeId, theirs: Vec<(NodeId, [u8; 8])>) -> bool {
         let theirs: BTreeMap<NodeId, [u8; 8]> = theirs.into_iter().collect();
         let differs =
             |node: NodeId, member: &Member| theirs.get(&node) != Some(&entry_digest(node, member));
@@ -259,9 +321,11 @@ impl Gossip {
             .filter(|node| self.members.get(**node).is_none_or(|known| differs(**node, known)))
             .copied()
             .collect();
-        if !entries.is_empty() || !wanted.is_empty() {
+        let asks = !wanted.is_empty();
+        if asks || !entries.is_empty() {
             self.send(from, &GossipMessage::Entries { entries, wanted });
         }
+        asks
     }
 
     fn members_changed(&mut self, from: Option<NodeId>) {

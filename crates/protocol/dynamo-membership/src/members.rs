@@ -4,6 +4,11 @@
 //! A node's status and its details merge separately. Otherwise, if a node were removed on one side
 //! of a network partition and renamed on the other, it could be a member again after the merge
 //! (history 23).
+//!
+//! The details have two owners, and one [`Stamp`]. Commits own the zone and the weight, and raise the
+//! stamp's `lamport`. The node owns its name and addresses, and raises only the stamp's `author`. So a
+//! commit outranks every announcement that was made without knowing it, and the node then announces
+//! itself again (history 112).
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -46,8 +51,13 @@ impl MemberStatus {
 pub struct Stamp {
     /// Greater than the lamport of every stamp that the author knew.
     pub lamport: u64,
-    /// The node that set them.
+    /// The node that set them, plus the number of [announcements](Members::announce) since.
     pub author: NodeId,
+}
+
+impl Stamp {
+    /// The stamp with which a new node proposes its zone and weight. Every other stamp outranks it.
+    pub const PROPOSED: Self = Self { lamport: 0, author: NodeId(0) };
 }
 
 /// The details of a member that operators may change.
@@ -185,6 +195,17 @@ impl Members {
         }
     }
 
+    /// Sets a node's name and addresses on its own behalf. Returns false if the node is unknown.
+    pub fn announce(&mut self, node: NodeId, name: &str, address: &str, http: &str) -> bool {
+        let Some(Member { stamp, details, .. }) = self.members.get_mut(&node) else { return false };
+        let (author, carries) = stamp.author.0.overflowing_add(1);
+        let lamport = stamp.lamport.saturating_add(carries.into());
+        *stamp = Stamp { lamport, author: NodeId(author) };
+        (details.name, details.address) = (name.into(), address.into());
+        details.http_address = http.into();
+        true
+    }
+
     /// Sets the details of a node. An unknown node is added as joining.
     pub fn set_details(&mut self, node: NodeId, details: MemberDetails, author: NodeId) -> &Member {
         let latest = self.members.values().map(|m| m.stamp.lamport).max().unwrap_or(0);
@@ -257,6 +278,22 @@ mod tests {
         itself.merge(&members);
         assert_eq!(itself.get(NodeId(2)).unwrap().status, MemberStatus::Removed);
         assert!(members.ring_members().is_empty() && itself.ring_members().is_empty());
+    }
+
+    #[test]
+    fn history_112_a_commit_outranks_announcements_that_did_not_know_it() {
+        let (mut committing, mut moving) = (one_active(), one_active());
+        committing.set_details(NodeId(2), MemberDetails { weight: 7, ..details("b") }, NodeId(1));
+        for address in ["z:1", "y:1", "x:1"] {
+            let before = moving.clone();
+            assert!(moving.announce(NodeId(2), "b", address, "a:2"));
+            assert!(!moving.merge(&before), "the later announcement stays");
+        }
+        assert!(!committing.merge(&moving));
+        assert!(moving.merge(&committing) && moving.announce(NodeId(2), "b", "x:1", "a:2"));
+        assert!(committing.merge(&moving));
+        let MemberDetails { weight, address, .. } = &committing.get(NodeId(2)).unwrap().details;
+        assert_eq!((*weight, address.as_str()), (7, "x:1"));
     }
 
     #[test]

@@ -171,6 +171,7 @@ impl Node {
         match event {
             Event::Connected { node, format } => {
                 self.membership().format_agreed(node, format);
+                self.membership().inquire(node);
                 self.peer_connected(node);
             }
             Event::Disconnected { node } => {
@@ -178,13 +179,8 @@ impl Node {
                 self.peer_lost(node);
             }
             Event::Received { from, envelope } => {
-                if !self.membership.is_removed(from) {
-                    self.base.replica.clock.observe(envelope.hlc);
-                }
-                let comparison = self.start().compare(&envelope.message);
-                self.received(from, envelope.message);
-                if let Some(comparison) = comparison {
-                    self.start().compared(from, comparison);
+                if let Some(envelope) = self.membership().screen(from, envelope) {
+                    self.envelope_received(from, envelope);
                 }
             }
             Event::Datagram { from, bytes } => self.swim_event(SwimEvent::Datagram { from, bytes }),
@@ -202,6 +198,7 @@ impl Node {
                 self.scanned(Page { scan, rows: &rows, end, failed: failed.is_some() });
             }
         }
+        self.review_inquiry();
         self.end_start_if_due();
         self.base.replica.continue_collecting();
         self.settle();
@@ -212,6 +209,7 @@ impl Node {
         let now = self.time().set_time(now);
         self.notice_pause();
         self.start().start_timeout();
+        self.review_inquiry();
         self.end_start_if_due();
         if self.upkeep.take_checkpoint_turn(&self.base) {
             self.bucket_settings().store_refused_buckets();
@@ -293,6 +291,14 @@ impl Node {
     /// short, a renewal may come too late for its value. Call this before the first event.
     pub fn set_settling_period(&mut self, period: Duration) {
         self.settling.set_period(period);
+    }
+
+    /// Sets how long a running member may take to dial this node, and this node to ask its seeds. A node
+    /// that may have missed a removal waits this long for members that it does not know, before it takes
+    /// settings or other decisions from its peers (protocol rule 14). Without this call it waits half a
+    /// second, and only while a member that it knows is missing. Call this before the first event.
+    pub fn set_dial_time(&mut self, time: Duration) {
+        self.membership.set_dial_time(time);
     }
 
     /// Keeps recently used records of up to 4,000 bytes in about this much memory, at most 1 GiB. A

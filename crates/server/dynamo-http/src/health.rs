@@ -112,6 +112,9 @@ pub(crate) async fn readiness(state: &HttpState) -> Result<Response<Body>, Probl
         );
         return Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS));
     }
+    if let Some(detail) = status.why_unknown {
+        return Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS));
+    }
     let names = |nodes: &[NodeId]| -> Vec<String> {
         nodes.iter().map(|node| state.name_of(*node)).collect()
     };

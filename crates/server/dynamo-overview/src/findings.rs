@@ -4,6 +4,7 @@
 //! `absence.rs`, and those about SLAs in `slas.rs`.
 
 use dynamo_membership::MemberStatus;
+use dynamo_membership::gossip::MEMBERS_JOINED_MAX;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -23,6 +24,8 @@ const TRANSFER_SECONDS: u64 = 30;
 const REFILL_SECONDS: u64 = 600;
 /// Each restart of a node holds the settled point up, and a rolling restart may take a while.
 const SETTLING_SECONDS: u64 = 3600;
+/// How many further nodes a cluster can still take when it begins to warn: enough to plan a move.
+const JOINS_LEFT_MIN: usize = 500;
 
 /// How urgent a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -85,6 +88,7 @@ impl Judge<'_> {
             self.expiry_stalled(),
             certificates::expiring(self.facts),
             self.sla_missed_in_hour(),
+            self.members_run_out(),
         ];
         let findings: Vec<Finding> = findings.into_iter().flatten().collect();
         let mut commands = findings.iter().flat_map(|finding| &finding.commands);
@@ -132,6 +136,26 @@ impl Judge<'_> {
             title: format!("{share} of 100 requests fail: {problem}"),
             detail: format!("They fail on {}.", list(&failing)),
             since: Some(self.facts.time.before(seconds)),
+            commands: Vec::new(),
+        })
+    }
+
+    fn members_run_out(&self) -> Option<Finding> {
+        let left = MEMBERS_JOINED_MAX.saturating_sub(self.facts.members.len());
+        (left <= JOINS_LEFT_MIN).then(|| Finding {
+            level: Level::Look,
+            kind: "members_run_out",
+            title: match left {
+                0 => "No further node can join".into(),
+                1 => "Only one further node can join".into(),
+                _ => format!("Only {left} further nodes can join"),
+            },
+            detail: format!(
+                "A cluster takes {MEMBERS_JOINED_MAX} nodes in its life, removed ones included. Keep \
+                 the identities of nodes when you replace their machines, or restore a backup into a \
+                 new cluster."
+            ),
+            since: None,
             commands: Vec::new(),
         })
     }

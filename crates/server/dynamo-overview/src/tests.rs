@@ -362,3 +362,19 @@ fn a_full_disk_is_said_to_take_deletes_only_if_it_does() {
         assert!(overview.findings[0].detail.starts_with(start), "{:?}", overview.findings);
     }
 }
+
+#[test]
+fn a_cluster_warns_before_it_takes_no_more_nodes() {
+    let titles = |ever: u64| -> Vec<String> {
+        let mut facts = cluster(3, 8);
+        let mut removed = cluster(ever, 8).members.split_off(3);
+        for member in &mut removed {
+            (member.status, member.figures) = (MemberStatus::Removed, None);
+        }
+        facts.members.extend(removed);
+        Overview::of(facts).findings.into_iter().map(|finding| finding.title).collect()
+    };
+    assert!(titles(3499).is_empty());
+    assert_eq!(titles(3500), ["Only 500 further nodes can join"]);
+    assert_eq!(titles(4096), ["No further node can join"]);
+}

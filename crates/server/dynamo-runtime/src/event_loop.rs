@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_admission::{Admission, Refusal, Verdict};
+use dynamo_membership::gossip::MEMBERS_JOINED_MAX;
 use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
 use dynamo_messages::Request;
 use dynamo_protocol::{ClientId, Effect, Event, Node};
@@ -48,6 +49,10 @@ const UNKNOWN_NODES_MAX: usize = 16;
 /// delay.
 const STOP_CHECK: Duration = Duration::from_millis(5);
 
+/// When a new node first warns that no member knows it, and how often it repeats that. Members answer
+/// well within the first time.
+const UNKNOWN_WARNINGS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
+
 /// Where the loop's inputs come from.
 pub(crate) struct Sources {
     /// Requests of the listeners, queries of the node's state, and the order to stop.
@@ -76,6 +81,8 @@ pub(crate) struct EventLoop {
     /// When to stop at the latest. Set by [`Input::Stop`].
     stop_at: Option<Instant>,
     clock_warning: ClockWarning,
+    /// When to warn next if no member knows this node.
+    warns_unknown_at: Instant,
     starting: Starting,
 }
 
@@ -90,7 +97,18 @@ impl EventLoop {
         starting.set(node.is_starting());
         let node = Box::new(node);
         let (last_turn, clock_warning) = (Duration::ZERO, ClockWarning::new());
-        Self { node, clock, executor, survey, last_turn, stop_at: None, clock_warning, starting }
+        let warns_unknown_at = clock.monotonic() + UNKNOWN_WARNINGS.0;
+        Self {
+            node,
+            clock,
+            executor,
+            survey,
+            last_turn,
+            stop_at: None,
+            clock_warning,
+            warns_unknown_at,
+            starting,
+        }
     }
 
     /// Runs until [`Input::Stop`] has arrived and no request is in progress, or until the time to
@@ -141,6 +159,7 @@ impl EventLoop {
                 );
             }
             self.note_start();
+            self.warn_if_unknown(began);
             if self.is_done() {
                 break;
             }
@@ -173,6 +192,31 @@ impl EventLoop {
             let unreachable = self.node.unreachable_members().len();
             tracing::info!(unreachable, "this node has tried its peers");
         }
+    }
+
+    fn warn_if_unknown(&mut self, now: Instant) {
+        if now >= self.warns_unknown_at {
+            self.warns_unknown_at = now + UNKNOWN_WARNINGS.1;
+            if let Some(reason) = self.why_unknown() {
+                tracing::warn!("{reason}");
+            }
+        }
+    }
+
+    /// What to tell the operator of a new node that no member knows.
+    fn why_unknown(&self) -> Option<String> {
+        self.node.is_unknown_to_members().then(|| {
+            if self.node.members().iter().count() > MEMBERS_JOINED_MAX {
+                format!(
+                    "no member knows this node: the cluster has had {MEMBERS_JOINED_MAX} nodes, and \
+                     takes no more; restore a backup into a new cluster"
+                )
+            } else {
+                "no member knows this node yet; if none runs at an address of genesis.toml, set \
+                 `seeds` to the addresses of some members"
+                    .to_owned()
+            }
+        })
     }
 
     fn wake_at(&self) -> Option<Instant> {
@@ -219,6 +263,7 @@ impl EventLoop {
             unreachable: self.node.unreachable_members(),
             awaited: self.node.awaited_members(),
             shut_out: self.executor.peers.shut_out(),
+            why_unknown: self.why_unknown(),
             members_by_liveness,
             local_health: self.node.local_health(),
             clock_offset: self.clock_offset(),

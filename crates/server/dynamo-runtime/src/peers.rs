@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use dynamo_membership::{Member, MemberStatus, RevocationList};
@@ -31,9 +31,46 @@ struct Known {
     resolving: Option<AbortHandle>,
 }
 
+/// The other nodes that are or were members, for the tasks that ask seeds. A removed node has no
+/// address. All clones see later changes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Directory(Arc<Mutex<BTreeMap<PeerName, Option<String>>>>);
+
+impl Directory {
+    /// Keeps a link to a node that a seed has revealed, unless that node was removed: the transport
+    /// would dial it for ever.
+    pub(crate) fn dial(&self, endpoint: &Endpoint, name: &PeerName, address: SocketAddr) {
+        let addresses = self.lock();
+        if addresses.get(name) != Some(&None) {
+            endpoint.add_peer(name, address);
+        }
+    }
+
+    /// Some members with which the handshake was refused, and their addresses. None while any member
+    /// is connected.
+    pub(crate) fn refused_addresses(
+        &self,
+        endpoint: &Endpoint,
+        most: usize,
+    ) -> Vec<(PeerName, String)> {
+        let addresses = self.lock();
+        let members = || addresses.iter().filter_map(|(name, at)| Some((name, at.as_ref()?)));
+        if members().any(|(name, _)| endpoint.is_linked(name)) {
+            return Vec::new();
+        }
+        let refused = members().filter(|(name, _)| endpoint.refusal(name).is_some());
+        refused.take(most).map(|(name, address)| (name.clone(), address.clone())).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PeerName, Option<String>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// All nodes that are or were members, this node included.
 #[derive(Debug)]
 pub(crate) struct Peers {
+    pub(crate) directory: Directory,
     own: NodeId,
     /// Weak, so that no entry here keeps the endpoint alive once the node stops.
     endpoint: Weak<Endpoint>,
@@ -48,7 +85,8 @@ pub(crate) struct Peers {
 impl Peers {
     /// Starts without members. All clones of `names` see later changes.
     pub(crate) fn new(own: NodeId, endpoint: Weak<Endpoint>, names: MemberNames) -> Self {
-        Self { own, endpoint, names, known: BTreeMap::new(), own_status: None, refused: 0 }
+        let (directory, known) = (Directory::default(), BTreeMap::new());
+        Self { directory, own, endpoint, names, known, own_status: None, refused: 0 }
     }
 
     pub(crate) fn own(&self) -> NodeId {
@@ -75,10 +113,8 @@ impl Peers {
     /// because the fault then lies with the other side.
     pub(crate) fn shut_out(&self) -> Option<(NodeId, String)> {
         let endpoint = self.endpoint.upgrade()?;
-        if self.known.keys().any(|node| endpoint.is_linked(&peer_name(*node))) {
-            return None;
-        }
-        self.known.keys().find_map(|node| Some((*node, endpoint.refusal(&peer_name(*node))?)))
+        let (name, _) = self.directory.refused_addresses(&endpoint, 1).pop()?;
+        Some((name.as_str().parse().ok()?, endpoint.refusal(&name)?))
     }
 
     /// Makes the transport close and refuse the links of these keys. Costs nothing without news.
@@ -102,6 +138,10 @@ impl Peers {
         self.names.set_addresses(node, [details.address.clone(), details.http_address.clone()]);
         if node == self.own && self.own_status.replace(member.status) != Some(member.status) {
             log_own_status(&details.name, member.status);
+        }
+        if node != self.own {
+            let address = (member.status != MemberStatus::Removed).then(|| details.address.clone());
+            self.directory.lock().insert(peer_name(node), address);
         }
         let needs_no_link = node == self.own || member.status == MemberStatus::Removed;
         let same = |known: &Known| known.address == details.address;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, io};
 
 use dynamo_config::settings::Settings;
@@ -59,7 +60,7 @@ impl Runtime {
     /// The system refuses to start a thread.
     pub fn start(
         own: NodeId,
-        machine: Node,
+        mut machine: Node,
         mut disk: Disk,
         (endpoint, events): (&Arc<Endpoint>, Events),
         settings: &Settings,
@@ -69,14 +70,18 @@ impl Runtime {
         let names = MemberNames::default();
         let mut peers = Peers::new(own, Arc::downgrade(endpoint), names.clone());
         peers.refuse(machine.revoked());
+        machine.set_dial_time(dial_time());
+        let directory = peers.directory.clone();
         let (handle, inputs) = NodeHandle::channel(INPUTS_MAX);
         let native = NativeServer::new(&handle, settings, clock);
         let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
         let expiries = survey.expiries.clone();
         let (executor, results) = EffectExecutor::start(disk, settings, native, peers)?;
         let event_loop = EventLoop::new(machine, clock, executor, survey, handle.starting());
-        let watch = |seed: &String| seeds::watch(Arc::clone(endpoint), seed.clone());
+        let watch =
+            |seed: &String| seeds::watch(Arc::clone(endpoint), directory.clone(), seed.clone());
         let mut watchers: JoinSet<()> = settings.seeds.iter().map(watch).collect();
+        watchers.spawn(seeds::watch_successors(Arc::clone(endpoint), directory));
         watchers.spawn(copies::watch(Arc::clone(endpoint), handle.clone(), names.clone()));
         Ok(Self {
             handle,
@@ -103,6 +108,13 @@ impl fmt::Debug for Runtime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Runtime").finish_non_exhaustive()
     }
+}
+
+/// How long a running member may take to dial this node: one attempt may have just missed it, and the
+/// member then waits for this node to dial first. The seeds are asked sooner.
+fn dial_time() -> Duration {
+    let limits = dynamo_transport::Limits::default();
+    limits.handshake_timeout + limits.dial_patience
 }
 
 /// Creates the endpoint that the other nodes and the native clients share.

@@ -90,3 +90,36 @@ fn a_joined_node_keeps_its_status_across_a_restart() {
     put(&cluster, added, "k");
     check(&cluster, 1, "k");
 }
+
+#[test]
+fn history_110_nodes_join_after_the_first_member_has_left() {
+    let mut cluster = Cluster::start_with_replication(1);
+    let successor = cluster.add();
+    cluster.run(successor);
+    cluster.wait_ready(successor);
+    change(&cluster, 1, &json!([{ "join": "node-2" }, { "leave": "node-1" }]));
+    until("it is removed", || cluster.member(successor, 1)["state"] == "removed");
+    assert!(cluster.terminate(1).success());
+    let run_with = |cluster: &mut Cluster, number, setting: String| {
+        let mut command = cluster.command(number);
+        command.arg(format!("--set={setting}"));
+        cluster.run_command(number, command);
+    };
+
+    let (with_seeds, without_seeds) = (cluster.add(), cluster.add());
+    let seeds = format!("seeds={}", cluster.quic(successor));
+    run_with(&mut cluster, with_seeds, seeds);
+    cluster.run(without_seeds);
+    cluster.wait_ready(with_seeds);
+    assert_eq!(cluster.member(successor, with_seeds)["state"], "joining");
+    cluster.wait(without_seeds, "unknown", |ready| {
+        ready.status == 503 && ready.json()["detail"].as_str().unwrap().contains("no member knows")
+    });
+
+    // A member at the first member's address serves as a seed.
+    assert!(cluster.terminate(successor).success());
+    let address = format!("advertise.address={}", cluster.quic(1));
+    run_with(&mut cluster, successor, address);
+    cluster.wait_ready(successor);
+    until("it is known", || cluster.member(successor, without_seeds)["state"] == "joining");
+}

@@ -348,6 +348,8 @@ impl Cluster {
         let record_cache_bytes = self.options.record_cache_bytes;
         let collections = self.options.collection_cache_bytes.map(CollectionSettings::new);
         let gate = self.options.admission.map(Gate::new);
+        let dial_time =
+            if self.options.lockstep { Duration::ZERO } else { 2 * crate::network::RECONNECT_MAX };
         let state = self.host(host);
         config.node = state.id;
         (state.process, state.seed) = (process, seed);
@@ -368,6 +370,7 @@ impl Cluster {
         match Node::new(config, &recovered, state.now(now), seed) {
             Ok(mut machine) => {
                 machine.set_settling_period(settling_period);
+                machine.set_dial_time(dial_time);
                 machine.cache_records(record_cache_bytes);
                 if let Some(mut collections) = collections {
                     collections.patches_above = 0;

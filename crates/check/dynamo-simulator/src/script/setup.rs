@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_protocol::{BudgetConfig, NodeConfig, Timing};
+use dynamo_protocol::{BudgetConfig, MemberInfo, NodeConfig, Timing};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use dynamo_types::{Instant, Limits, PartitionCount, Replication};
 
@@ -152,6 +152,15 @@ impl Script {
     /// The configuration that nodes use from their next start on.
     pub fn config(&mut self) -> &mut NodeConfig {
         &mut self.cluster.config
+    }
+
+    /// What a spare node proposes about itself from its next start on.
+    ///
+    /// # Panics
+    /// If the node is a first member.
+    pub fn join_settings(&mut self, host: HostIndex) -> &mut MemberInfo {
+        let id = self.id(host);
+        self.cluster.spares.iter_mut().find(|spare| spare.node == id).expect("a spare node")
     }
 
     fn of(options: SeedOptions) -> Self {

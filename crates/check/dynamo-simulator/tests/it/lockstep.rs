@@ -18,6 +18,7 @@ pub(crate) mod leaving;
 pub(crate) mod linearizable;
 mod listings;
 mod lone_replicas;
+mod long_life;
 mod membership;
 mod object_expiry;
 mod old_disks;

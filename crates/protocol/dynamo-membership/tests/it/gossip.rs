@@ -258,8 +258,8 @@ fn a_new_link_makes_up_for_what_was_missed_at_once() {
     cluster.nodes[2].handle(cluster.now, GossipEvent::Connected(id(77)));
     cluster.drain(2);
     assert_eq!(
-        cluster.sent, 3,
-        "two when it was decided, one to the new link, none to unknown nodes"
+        cluster.sent, 4,
+        "two when it was decided, and one to each new link, also that of an unknown node"
     );
     cluster.deliver_all();
     assert!(cluster.agree());

@@ -3,12 +3,13 @@
 //! Members merge in any order to the same result. Once a second, a node sends a digest of them to
 //! one random other node, and the two exchange what differs. A change is also sent at once. Each
 //! node announces its own name and addresses whenever the members list others, so that it can
-//! restart elsewhere.
+//! restart elsewhere. A node that may have missed a removal holds an [`inquiry`] before it merges.
 //!
 //! The members are one row on disk. The node writes the row after every change, and again if that
 //! failed. If it is lost all the same, the other members send its content again.
 
 mod formats;
+mod inquiry;
 mod liveness;
 mod unknown_nodes;
 
@@ -31,6 +32,7 @@ use crate::effect::{Effect, Lane, StoreWrite};
 use crate::machines::base::Base;
 use crate::replica::MetaTag;
 use crate::rows;
+use inquiry::Inquiries;
 use liveness::Detector;
 
 pub use formats::FormatWait;
@@ -45,6 +47,9 @@ pub(crate) struct MembershipState {
     is_unsaved: bool,
     /// Nodes that have a link and are not members. Bounded by `UNKNOWN_NODES_MAX`.
     unknown_nodes: BTreeSet<NodeId>,
+    /// Whether a member has shown this process that it counts this node among the members.
+    is_acknowledged: bool,
+    inquiries: Inquiries,
     detector: Detector,
     formats: FormatUpgrade,
 }
@@ -75,10 +80,6 @@ impl MembershipState {
         for info in &config.members {
             members.merge_member(info.node, &first_member(info));
         }
-        if let Some(info) = &config.joins {
-            let member = Member { status: MemberStatus::Joining, ..first_member(info) };
-            members.merge_member(info.node, &member);
-        }
         let row = recovered.meta.iter().find(|(key, _)| *key == rows::members_key());
         if let Some((_, value)) = row {
             match value.as_ref().map(|value| Members::decode(value)) {
@@ -89,6 +90,11 @@ impl MembershipState {
                 Some(Err(_)) | None => counters.meta_rows_damaged += 1,
             }
         }
+        // The configuration only proposes a zone and a weight, to members that have none (history 112).
+        if let Some(info) = config.joins.as_ref().filter(|info| members.get(info.node).is_none()) {
+            let (status, stamp) = (MemberStatus::Joining, Stamp::PROPOSED);
+            members.merge_member(info.node, &Member { status, stamp, ..first_member(info) });
+        }
         let gossip_config =
             GossipConfig { period: config.timing.gossip_period, ..GossipConfig::new(config.node) };
         Self {
@@ -97,6 +103,8 @@ impl MembershipState {
             told: Members::new(),
             is_unsaved: false,
             unknown_nodes: BTreeSet::new(),
+            is_acknowledged: false,
+            inquiries: Inquiries::new(recovered),
             detector: Detector::new(config, now, detector_seed),
             formats: FormatUpgrade::new(now.monotonic, config.formats, config.timing.return_window),
         }
@@ -154,7 +162,12 @@ impl MembershipState {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        [self.gossip.poll_timeout(), self.detector.poll_timeout()].into_iter().flatten().min()
+        let timers = [
+            self.gossip.poll_timeout(),
+            self.detector.poll_timeout(),
+            self.inquiries.poll_timeout(),
+        ];
+        timers.into_iter().flatten().min()
     }
 }
 
@@ -176,7 +189,12 @@ impl Membership<'_> {
 
     /// Takes in an event of gossip. Call [`poll_gossip`](Self::poll_gossip) afterwards.
     pub(crate) fn handle_gossip(&mut self, event: GossipEvent) {
-        self.state.gossip.handle(self.base.now.monotonic, event);
+        match event {
+            GossipEvent::Received { from, bytes } if self.state.is_unconfirmed(from) => {
+                self.note_answer(from, &bytes);
+            }
+            event => self.state.gossip.handle(self.base.now.monotonic, event),
+        }
     }
 
     /// Begins a round of gossip with a random node, if one is due. Returns whether it was.
@@ -225,20 +243,17 @@ impl Membership<'_> {
         let node = self.base.here;
         let Announcement { name, address, http_address } =
             self.base.config.announcement.as_ref()?;
-        let known = &self.state.members().get(node)?.details;
-        let details = MemberDetails {
-            name: name.clone(),
-            address: address.clone(),
-            http_address: http_address.clone(),
-            weight: known.weight,
-            zone: known.zone.clone(),
-        };
-        if details == *known {
+        let Member { status, stamp, details: known } = self.state.members().get(node)?;
+        let is_listed =
+            [&known.name, &known.address, &known.http_address] == [name, address, http_address];
+        // A commit of an older release admits a node without a new stamp. The entry must still outrank
+        // what the node proposes if it ever loses its disk.
+        let is_unstamped = *stamp == Stamp::PROPOSED && *status != MemberStatus::Joining;
+        if is_listed && !is_unstamped {
             return None;
         }
         let mut members = self.state.members().clone();
-        members.set_details(node, details, node);
-        Some(members)
+        members.announce(node, name, address, http_address).then_some(members)
     }
 
     /// Stores the members again if the disk has refused them.

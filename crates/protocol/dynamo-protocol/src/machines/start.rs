@@ -8,6 +8,9 @@
 //! 3. The longest wait is over. The node then serves as if it were cut off.
 //! 4. The node learns that it was removed.
 //!
+//! A briefing cannot end while the first inquiry about the members holds its messages back. The longest
+//! wait then ends after that inquiry.
+//!
 //! The waits count ticks and not time, so that a paused process does not take its pause for the
 //! silence of its peers. A long pause costs a process its links, so the start then begins again.
 
@@ -202,7 +205,12 @@ impl Start<'_> {
         if self.state.is_reading_backlog() {
             self.ask_after_pause();
         }
-        self.state.ticks += 1;
+        // What the inquiry releases needs the last ticks to complete the briefings.
+        let awaits_inquiry = self.membership.is_in_first_inquiry()
+            && (self.membership.awaits_members() || !self.state.briefings.is_empty());
+        if !awaits_inquiry || self.state.ticks + 1 < WAIT_TICKS_MAX - GRACE_TICKS {
+            self.state.ticks += 1;
+        }
         if self.state.ticks.is_multiple_of(REPEAT_TICKS) {
             for (node, briefing) in &self.state.briefings {
                 briefing.ask_again(*node, self.base);
@@ -236,15 +244,17 @@ impl Start<'_> {
     }
 
     fn has_tried_peers(&mut self) -> bool {
+        let has_given_grace = self.membership.has_given_grace() && self.state.paused_at.is_none();
         let StartState { ticks, majority_since, briefings, briefed_by, .. } = &mut *self.state;
         let others = self.membership.other_members().count();
         let briefed = self.membership.other_members().filter(|n| briefed_by.contains(n)).count();
         if 2 * (briefed + 1) > others + 1 {
-            majority_since.get_or_insert(*ticks);
+            let given = if has_given_grace { GRACE_TICKS } else { 0 };
+            majority_since.get_or_insert(ticks.saturating_sub(given));
         }
         let is_grace_over = majority_since.is_some_and(|since| *ticks > since + GRACE_TICKS);
-        briefed == others
-            || is_grace_over && briefings.is_empty()
+        let is_briefed = briefed == others || is_grace_over && briefings.is_empty();
+        is_briefed && !self.membership.awaits_members()
             || *ticks >= WAIT_TICKS_MAX
             || self.membership.is_removed(self.base.here)
     }

@@ -1,13 +1,14 @@
 //! News that concerns several machines: a link, the members, the format or the target layout
 //! have changed. Each method lists the machines that hear of it, in order.
 
-use dynamo_membership::{GossipEvent, Members, SwimEvent, WantedLayout};
-use dynamo_messages::Reply;
+use dynamo_membership::{Gossip, GossipEvent, Members, SwimEvent, WantedLayout};
+use dynamo_messages::{PeerMessage, Reply};
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::{Format, NodeId};
 
 use super::Node;
+use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::membership::GossipNews;
 
@@ -41,6 +42,7 @@ impl Node {
 
     pub(super) fn peer_lost(&mut self, node: NodeId) {
         self.membership.forget_unknown(node);
+        self.membership().drop_held(node);
         if !self.base.health.is_connected(node) {
             return;
         }
@@ -51,6 +53,29 @@ impl Node {
         self.settling().link_changed(node);
         self.reports().reports_lost(node);
         self.requests().peer_lost(node);
+    }
+
+    /// Takes in what an inquiry has held back, if that is due: first the members, then the messages.
+    pub(super) fn review_inquiry(&mut self) {
+        let Some(released) = self.membership().review_inquiry() else { return };
+        for (from, news) in &released.news {
+            self.gossip_event(GossipEvent::Received { from: *from, bytes: news.encode() });
+        }
+        if self.base.is_starting && !released.news.is_empty() {
+            // The briefings have compared the members before this merge.
+            for member in self.membership.connected(&self.base) {
+                let question = PeerMessage::Gossip { bytes: Gossip::question() };
+                self.base.send(member, Lane::Background, question);
+            }
+        }
+        for (from, envelope) in released.messages {
+            if released.is_late && matches!(envelope.message, PeerMessage::Clock { .. }) {
+                // The wait has blurred this reading.
+                self.time().ask_clock(from);
+            }
+            self.envelope_received(from, envelope);
+            self.settle();
+        }
     }
 
     /// Adopts a decision about members, and gossips it.
@@ -66,6 +91,8 @@ impl Node {
     pub(super) fn gossip_timeout(&mut self) {
         if self.membership().begin_gossip_round() {
             self.drive_gossip(true);
+            self.membership().greet_unknown_nodes();
+            self.drive_gossip(false);
             self.membership().save_refused_members();
             self.revocations().save_refused();
         }

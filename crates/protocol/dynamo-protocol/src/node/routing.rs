@@ -2,8 +2,8 @@
 
 use dynamo_membership::GossipEvent;
 use dynamo_messages::{
-    Failure, Invalid, Needs, PATCHES_FROM, PeerMessage, ReplicaWriteReply, Reply, Request,
-    RequestExtras,
+    Envelope, Failure, Invalid, Needs, PATCHES_FROM, PeerMessage, ReplicaWriteReply, Reply,
+    Request, RequestExtras,
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
@@ -192,7 +192,18 @@ impl Node {
         Ok(())
     }
 
-    pub(super) fn received(&mut self, from: NodeId, message: PeerMessage) {
+    pub(super) fn envelope_received(&mut self, from: NodeId, envelope: Envelope) {
+        if !self.membership.is_removed(from) && !self.membership.is_unconfirmed(from) {
+            self.base.replica.clock.observe(envelope.hlc);
+        }
+        let comparison = self.start().compare(&envelope.message);
+        self.received(from, envelope.message);
+        if let Some(comparison) = comparison {
+            self.start().compared(from, comparison);
+        }
+    }
+
+    fn received(&mut self, from: NodeId, message: PeerMessage) {
         if !self.membership.accepts(from, &message) {
             self.base.counters.messages_refused += 1;
             return;
@@ -253,7 +264,12 @@ impl Node {
                 extras,
                 settings,
             } => {
-                self.requests().forwarded_settings_received(from, &mutation.name.bucket, settings);
+                let bucket = &mutation.name.bucket;
+                if let Err(why) =
+                    self.requests().forwarded_settings_received(from, bucket, settings)
+                {
+                    return self.requests().refuse_forwarded(from, operation, why);
+                }
                 let write = WriteRequest::of_forwarded(mutation, extras.expiry);
                 self.requests().forward_received(
                     from,
@@ -271,7 +287,12 @@ impl Node {
                 is_in_doubt,
                 settings,
             } => {
-                self.requests().forwarded_settings_received(from, &update.name.bucket, settings);
+                let bucket = &update.name.bucket;
+                if let Err(why) =
+                    self.requests().forwarded_settings_received(from, bucket, settings)
+                {
+                    return self.requests().refuse_forwarded(from, operation, why);
+                }
                 let write = WriteRequest::Update { update, is_in_doubt };
                 self.requests().forward_received(
                     from,
@@ -352,9 +373,11 @@ impl Node {
                 self.transfers().registers_received(from, &registers)
             }
             PeerMessage::RegistersFingerprint { fingerprint } => {
+                self.membership().note_acknowledgement(from);
                 self.transfers().registers_fingerprint_received(from, fingerprint);
             }
             PeerMessage::RegisterGroups { groups } => {
+                self.membership().note_acknowledgement(from);
                 self.transfers().register_groups_received(from, &groups)
             }
             PeerMessage::AskRegisterGroups { groups } => {

@@ -89,6 +89,14 @@ impl Node {
         self.base.is_starting
     }
 
+    /// Whether this node asks to join, and no member has shown since its start that it knows this node.
+    /// Such a node can serve nothing.
+    #[must_use]
+    pub fn is_unknown_to_members(&self) -> bool {
+        self.membership.awaits_acknowledgement()
+            && self.registers.involving(self.base.here).next().is_none()
+    }
+
     /// Whether this starting node keeps its copy of a partition out of reads, because no other replica
     /// has checked the disk for a rollback yet.
     #[must_use]

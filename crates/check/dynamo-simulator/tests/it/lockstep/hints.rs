@@ -43,6 +43,7 @@ fn a_fallback_hands_its_hints_over_after_a_restart() {
     for at in &fallbacks {
         assert_eq!(hints(&script, *at), 1, "at {at}");
         script.restart(*at);
+        script.await_start(*at);
         assert_eq!(hints(&script, *at), 1, "a restart neither loses a hint nor makes one");
     }
     // A replica that returns gets the value, although the fallback has restarted since the put.

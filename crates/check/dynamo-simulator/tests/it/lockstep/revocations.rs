@@ -57,6 +57,8 @@ pub(crate) fn history_90_a_revocation_reaches_a_member_that_was_away() {
     script.isolate(node(1), true);
     script.restart(node(2));
     script.cut(node(2), node(3), false);
+    // Both first wait for node 1, which might say that the other one was removed (history 111).
+    script.wait(SECOND / 2);
     for at in [node(2), node(3)] {
         assert!(knows(&script, at, 100) && knows(&script, at, 101), "{at}, at its first link");
     }

@@ -1,12 +1,13 @@
-//! Nodes that have a link without being members, and the messages that they may send.
+//! Nodes that have a link without being members, and the messages that they may send. This node may be
+//! such a node to the others.
 
 use alloc::vec::Vec;
 
-use dynamo_membership::MemberStatus;
+use dynamo_membership::{GossipEvent, MemberStatus};
 use dynamo_messages::PeerMessage;
 use dynamo_types::NodeId;
 
-use super::MembershipState;
+use super::{Membership, MembershipState};
 
 /// Nodes that may have a link without being members. Operators add few nodes at once, and only
 /// nodes with a certificate of the cluster's authority get a link.
@@ -15,6 +16,10 @@ const UNKNOWN_NODES_MAX: usize = 64;
 impl MembershipState {
     /// Notes the link of a node that is no member. Returns false if there are too many such nodes.
     pub(crate) fn note_unknown(&mut self, node: NodeId) -> bool {
+        // A removed node never becomes a member, so it takes no place.
+        if self.is_removed(node) {
+            return true;
+        }
         let has_room = self.unknown_nodes.len() < UNKNOWN_NODES_MAX;
         if has_room {
             self.unknown_nodes.insert(node);
@@ -30,6 +35,11 @@ impl MembershipState {
     /// Nodes that were unknown when their link opened, and are members now.
     pub(crate) fn newly_known(&self) -> Vec<NodeId> {
         self.unknown_nodes.iter().copied().filter(|node| self.is_member(*node)).collect()
+    }
+
+    /// Whether this node asks to join, and no member has shown yet that it knows this node.
+    pub(crate) fn awaits_acknowledgement(&self) -> bool {
+        !self.is_acknowledged && self.status_of(self.here) == Some(MemberStatus::Joining)
     }
 
     /// Whether to accept a message. A removed node may still ask for members and partition
@@ -53,6 +63,29 @@ impl MembershipState {
             | PeerMessage::RegisterGroups { .. }
             | PeerMessage::AskRegisterGroups { .. } => is_known,
             _ => false,
+        }
+    }
+}
+
+impl Membership<'_> {
+    /// Greets the unknown nodes again. Rounds of gossip go only to members, so nothing else would make
+    /// up for a lost greeting.
+    pub(crate) fn greet_unknown_nodes(&mut self) {
+        let nodes = self.state.unknown_nodes.iter().copied();
+        let unknown = nodes.filter(|node| self.state.status_of(*node).is_none());
+        for node in unknown.collect::<Vec<_>>() {
+            self.handle_gossip(GossipEvent::Connected(node));
+        }
+    }
+
+    /// A node has sent digests of its partition configurations, which go only to nodes that it knows.
+    pub(crate) fn note_acknowledgement(&mut self, by: NodeId) {
+        let is_admitted =
+            matches!(self.state.status_of(by), Some(MemberStatus::Active | MemberStatus::Leaving));
+        if is_admitted && self.state.awaits_acknowledgement() {
+            self.state.is_acknowledged = true;
+            // The members have taken the proposed zone and weight. No later start proposes others.
+            self.save_members();
         }
     }
 }

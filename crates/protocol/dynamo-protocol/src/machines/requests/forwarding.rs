@@ -82,6 +82,12 @@ impl Requests<'_> {
         self.coordinate(origin, request, scope, deadline);
     }
 
+    /// Answers a forwarded write that this node does not begin.
+    pub(crate) fn refuse_forwarded(&mut self, from: NodeId, operation: OperationId, why: Failure) {
+        self.base.request_began();
+        self.fail(Origin::Peer { node: from, operation }, why);
+    }
+
     /// Counts a forwarded request as under way. It needs an answer even if this refuses it.
     pub(super) fn admit_forwarded(&mut self) -> Result<(), Failure> {
         self.base.request_began();

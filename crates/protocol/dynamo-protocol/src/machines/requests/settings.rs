@@ -166,17 +166,24 @@ impl Requests<'_> {
         None
     }
 
-    /// Merges the row that a forwarded put has brought.
+    /// Merges the row that a forwarded put has brought. Refuses the put if the row is news from a node
+    /// that may have been removed, so that the sender tries its next coordinator.
     pub(crate) fn forwarded_settings_received(
         &mut self,
         from: NodeId,
         bucket: &Bucket,
         row: Bytes,
-    ) {
+    ) -> Result<(), Failure> {
+        let (sent, own) = (BucketRow::decode(&row), self.buckets.table().row(bucket));
+        if self.membership.is_unconfirmed(from) && sent.as_ref().is_ok_and(|it| it.supersedes(&own))
+        {
+            return Err(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
+        }
         // Nearly always this node has the same row, and a merge would compute three hashes.
-        if BucketRow::decode(&row) != Ok(self.buckets.table().row(bucket)) {
+        if sent != Ok(own) {
             self.settings_received(from, None, Vec::from([(bucket.clone(), row)]));
         }
+        Ok(())
     }
 
     /// Merges the rows that another node has sent, and applies them to the operations under way.

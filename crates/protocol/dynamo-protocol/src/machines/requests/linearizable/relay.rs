@@ -165,8 +165,10 @@ impl Requests<'_> {
             let detail = "a home orders only the keys of linearizable buckets";
             return self.fail(origin, invalid(Invalid::Option, detail.into()));
         };
-        if let Some(row) = settings {
-            self.forwarded_settings_received(from, &name.bucket, row);
+        if let Some(row) = settings
+            && let Err(failure) = self.forwarded_settings_received(from, &name.bucket, row)
+        {
+            return self.fail(origin, failure);
         }
         self.take_as_home(origin, request, self.base.deadline_in(remaining_ms));
     }

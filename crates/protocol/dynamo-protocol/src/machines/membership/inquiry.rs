@@ -1,0 +1,317 @@
+//! An **inquiry**: a node that may have missed a removal asks who the members are before it believes
+//! any of them (protocol rule 14, history 111).
+//!
+//! A removed node may never learn of its removal, and then behaves like a member. Only a third node can
+//! tell. So an inquiry begins with a process's first link, and with each link that opens while a
+//! majority of the members is out of reach. Until it ends, the node keeps each new peer's news about the
+//! members apart, and holds that peer's other messages back:
+//!
+//! | [`Claim`] of a message | it waits |
+//! |---|---|
+//! | data | never |
+//! | testimony | only at the start: for a grace, or to the end if the node has proof that it is out of date |
+//! | decision | to the end |
+//!
+//! The inquiry ends when every member has shown its members, or when the others have had time to dial
+//! this node. A node that has lost its database always waits for that time: all members that it knows
+//! may be removed ones. The node then merges the news of the least accused peers first, so that it
+//! ignores the removed ones by their turn.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::time::Duration;
+
+use dynamo_membership::{MemberStatus, Members};
+use dynamo_messages::{Envelope, Needs, PeerMessage};
+use dynamo_types::{Instant, NodeId};
+
+use super::{Membership, MembershipState};
+use crate::config::Recovered;
+
+/// A node dials all members that it knows at once, so the running ones connect within this time.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// Messages held for one peer. It gets no answers meanwhile, so it sends little more than its
+/// greeting and its repeated questions. Further messages count as lost.
+const HELD_MAX: usize = 1024;
+
+/// A request for a vote may carry megabytes, so it is held only among this many first messages.
+const HELD_VOTES_MAX: usize = 32;
+
+#[derive(Debug)]
+pub(super) struct Inquiries {
+    open: Option<Inquiry>,
+    /// See [`Node::set_dial_time`](crate::Node::set_dial_time).
+    dial_time: Duration,
+    /// Whether no inquiry of this process has ended with a peer's answer yet.
+    is_first: bool,
+    has_lost_database: bool,
+    /// Whether testimony has waited for the whole grace.
+    has_given_grace: bool,
+}
+
+#[derive(Debug)]
+struct Inquiry {
+    began: Instant,
+    /// The nodes whose links have opened since then. The shell bounds the links.
+    peers: BTreeMap<NodeId, Peer>,
+    holds_testimony: bool,
+    /// Whether some peer knows more about the members than this node.
+    has_news: bool,
+    has_all_answers: bool,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    /// What it knows about the members beyond this node. `None` until it has shown that.
+    news: Option<Members>,
+    held: Vec<Envelope>,
+}
+
+/// What the node may now take in, in this order.
+#[derive(Debug, Default)]
+pub(crate) struct Released {
+    pub(crate) news: Vec<(NodeId, Members)>,
+    pub(crate) messages: Vec<(NodeId, Envelope)>,
+    /// Whether time has passed since the inquiry began.
+    pub(crate) is_late: bool,
+}
+
+/// How far a message asks its receiver to rely on the sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    /// It brings or asks for records, which even a removed node may offer.
+    Data,
+    /// The receiver would count it: as a clock, a check of its disk, a vote or a briefing.
+    Testimony,
+    /// The receiver would keep it, and pass it on to all members.
+    Decision,
+}
+
+impl Claim {
+    fn of(message: &PeerMessage) -> Self {
+        match message {
+            PeerMessage::Write(_)
+            | PeerMessage::Patch { .. }
+            | PeerMessage::Read(_)
+            | PeerMessage::ReadSince { .. }
+            | PeerMessage::Scan(_)
+            | PeerMessage::ScanBucket(_)
+            | PeerMessage::AskCensus { .. }
+            // A starting node refuses these at once, so that the sender can try another coordinator.
+            | PeerMessage::Forward { .. }
+            | PeerMessage::ForwardExtended { .. }
+            | PeerMessage::ForwardUpdate { .. }
+            | PeerMessage::ForwardWithSettings { .. }
+            | PeerMessage::ForwardUpdateWithSettings { .. }
+            | PeerMessage::ForwardToHome { .. } => Self::Data,
+            // Without entries, it only asks whether a piece of a large message has arrived.
+            PeerMessage::Buckets { entries, .. } if entries.is_empty() => Self::Data,
+            PeerMessage::Buckets { .. }
+            | PeerMessage::RemovalsForgotten { .. }
+            | PeerMessage::Revocations { .. }
+            | PeerMessage::WantedLayout { .. }
+            | PeerMessage::Registers { .. }
+            | PeerMessage::RegisterRequest { .. }
+            | PeerMessage::RegisterAnswer { .. }
+            | PeerMessage::FormatInUse { .. } => Self::Decision,
+            _ => Self::Testimony,
+        }
+    }
+}
+
+impl Inquiries {
+    pub(super) fn new(recovered: &Recovered) -> Self {
+        Self {
+            open: None,
+            dial_time: Duration::ZERO,
+            is_first: true,
+            has_lost_database: recovered.incomplete && recovered.meta.is_empty(),
+            has_given_grace: false,
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let inquiry = self.open.as_ref()?;
+        let ends_with_grace = inquiry.holds_testimony && !self.is_outdated(inquiry);
+        Some(inquiry.began + if ends_with_grace { GRACE } else { self.duration(inquiry) })
+    }
+
+    /// How long an inquiry lasts, unless further answers arrive.
+    fn duration(&self, inquiry: &Inquiry) -> Duration {
+        match (inquiry.has_all_answers, self.has_lost_database) {
+            (true, false) => Duration::ZERO,
+            (true, true) => self.dial_time,
+            (false, _) => self.dial_time.max(GRACE),
+        }
+    }
+
+    /// Whether the node has proof that it is out of date.
+    fn is_outdated(&self, inquiry: &Inquiry) -> bool {
+        inquiry.has_news || self.has_lost_database
+    }
+}
+
+impl MembershipState {
+    pub(crate) fn set_dial_time(&mut self, time: Duration) {
+        self.inquiries.dial_time = time;
+    }
+
+    /// Whether an inquiry has yet to show that this peer is no removed node.
+    pub(crate) fn is_unconfirmed(&self, node: NodeId) -> bool {
+        self.inquiries.open.as_ref().is_some_and(|inquiry| inquiry.peers.contains_key(&node))
+    }
+
+    /// Whether the first inquiry of this process is under way.
+    pub(crate) fn is_in_first_inquiry(&self) -> bool {
+        self.inquiries.is_first && self.inquiries.open.is_some()
+    }
+
+    /// Whether an inquiry has shown that this node's members are out of date, and has not ended yet.
+    pub(crate) fn awaits_members(&self) -> bool {
+        self.inquiries.open.as_ref().is_some_and(|inquiry| inquiry.has_news)
+    }
+
+    /// Whether an inquiry has already waited half a second for the members without a link.
+    pub(crate) fn has_given_grace(&self) -> bool {
+        self.inquiries.has_given_grace
+    }
+}
+
+impl Membership<'_> {
+    /// A link has opened. Call this before the node counts as connected.
+    pub(crate) fn inquire(&mut self, node: NodeId) {
+        let inquiries = &self.state.inquiries;
+        let is_in_doubt = inquiries.open.is_some() || inquiries.is_first || self.lacks_majority();
+        if !is_in_doubt || self.state.is_removed(node) {
+            return;
+        }
+        let inquiry = self.state.inquiries.open.get_or_insert(Inquiry {
+            began: self.base.now.monotonic,
+            peers: BTreeMap::new(),
+            holds_testimony: self.base.is_starting,
+            has_news: false,
+            has_all_answers: false,
+        });
+        inquiry.peers.entry(node).or_default().held.clear();
+        self.count_answers();
+    }
+
+    /// Whether the members without a link are a majority, which could have removed any other member.
+    fn lacks_majority(&self) -> bool {
+        let (reached, absent): (Vec<_>, Vec<_>) =
+            voters(self.state.members()).partition(|node| self.base.is_reachable(*node));
+        absent.len() > reached.len()
+    }
+
+    /// A link has closed. What the peer has said about the members still counts.
+    pub(crate) fn drop_held(&mut self, node: NodeId) {
+        let Some(inquiry) = &mut self.state.inquiries.open else { return };
+        inquiry.peers.entry(node).and_modify(|peer| peer.held.clear());
+    }
+
+    /// Returns a message unless it has to wait for the inquiry.
+    pub(crate) fn screen(&mut self, from: NodeId, envelope: Envelope) -> Option<Envelope> {
+        let format = self.state.format();
+        let Some(inquiry) = &mut self.state.inquiries.open else { return Some(envelope) };
+        let Some(peer) = inquiry.peers.get_mut(&from) else { return Some(envelope) };
+        let message = &envelope.message;
+        let raises_format = matches!(message.needs(), Needs::Cluster(needed) if needed > format);
+        let held_max = match Claim::of(message) {
+            _ if matches!(message, PeerMessage::Gossip { .. }) => return Some(envelope),
+            Claim::Decision => HELD_MAX,
+            // Nothing undoes a raise. These messages may be large, and their senders try again.
+            Claim::Data | Claim::Testimony if raises_format => 0,
+            Claim::Testimony if inquiry.holds_testimony => {
+                if matches!(message, PeerMessage::Vote(_)) { HELD_VOTES_MAX } else { HELD_MAX }
+            }
+            Claim::Data | Claim::Testimony => return Some(envelope),
+        };
+        if peer.held.len() < held_max {
+            peer.held.push(envelope);
+        } else {
+            self.base.counters.messages_refused += 1;
+        }
+        None
+    }
+
+    /// Answers the gossip of an unconfirmed peer, and keeps its news apart.
+    pub(super) fn note_answer(&mut self, from: NodeId, bytes: &[u8]) {
+        let Some(news) = self.state.gossip.answer_without_merging(from, bytes) else { return };
+        let Some(inquiry) = &mut self.state.inquiries.open else { return };
+        if news.iter().next().is_some() {
+            inquiry.has_news = true;
+            inquiry.holds_testimony |= self.base.is_starting;
+        }
+        inquiry.peers.entry(from).or_default().news.get_or_insert_default().merge(&news);
+        self.count_answers();
+    }
+
+    /// Checks whether all new peers have answered, and all members that the node will know afterwards.
+    fn count_answers(&mut self) {
+        let Some(inquiry) = &mut self.state.inquiries.open else { return };
+        inquiry.has_all_answers = inquiry.peers.values().all(|peer| peer.news.is_some()) && {
+            let mut members = self.state.gossip.members().clone();
+            for (node, news) in inquiry.news_by_credit() {
+                if members.get(node).is_none_or(|peer| peer.status != MemberStatus::Removed) {
+                    members.merge(news);
+                }
+            }
+            voters(&members)
+                .all(|node| inquiry.peers.contains_key(&node) || self.base.is_reachable(node))
+        };
+    }
+
+    /// Ends the inquiry or its wait for testimony, if that is due.
+    pub(crate) fn review_inquiry(&mut self) -> Option<Released> {
+        let inquiries = &mut self.state.inquiries;
+        let inquiry = inquiries.open.as_ref()?;
+        let waited = self.base.now.monotonic.saturating_since(inquiry.began);
+        let is_over = waited >= inquiries.duration(inquiry);
+        let is_grace_over = waited >= GRACE && !inquiries.is_outdated(inquiry);
+        let frees_testimony = inquiry.holds_testimony && (is_grace_over || !self.base.is_starting);
+        if !is_over && !frees_testimony {
+            return None;
+        }
+        inquiries.has_given_grace |= waited >= GRACE;
+        let mut released = Released { is_late: !waited.is_zero(), ..Released::default() };
+        let inquiry = inquiries.open.as_mut()?;
+        inquiry.holds_testimony = false;
+        for (node, peer) in &mut inquiry.peers {
+            let is_free = |it: &mut Envelope| is_over || Claim::of(&it.message) != Claim::Decision;
+            released.messages.extend(peer.held.extract_if(.., is_free).map(|it| (*node, it)));
+        }
+        if is_over {
+            let news = inquiry.news_by_credit().into_iter();
+            released.news = news.map(|(node, news)| (node, news.clone())).collect();
+            if inquiry.peers.values().any(|peer| peer.news.is_some()) {
+                (inquiries.is_first, inquiries.has_lost_database) = (false, false);
+            }
+            inquiries.open = None;
+        }
+        Some(released)
+    }
+}
+
+impl Inquiry {
+    /// The peers that have news, beginning with those that the fewest others call removed. Two peers
+    /// accuse each other only if both sides of a split were forced. The one with more news then wins.
+    fn news_by_credit(&self) -> Vec<(NodeId, &Members)> {
+        let all = self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.news.as_ref()?)));
+        let all: Vec<_> = all.filter(|(_, news)| news.iter().next().is_some()).collect();
+        let accusers = |node| {
+            let statuses = all.iter().filter_map(|(_, news)| Some(news.get(node)?.status));
+            statuses.filter(|status| *status == MemberStatus::Removed).count()
+        };
+        let mut ranked = all.clone();
+        ranked.sort_by_cached_key(|(node, news)| (accusers(*node), Reverse(news.iter().count())));
+        ranked
+    }
+}
+
+/// The members whose word an inquiry waits for. A joining node may have vanished.
+fn voters(members: &Members) -> impl Iterator<Item = NodeId> {
+    let counts = |status| matches!(status, MemberStatus::Active | MemberStatus::Leaving);
+    members.iter().filter(move |(_, member)| counts(member.status)).map(|(node, _)| node)
+}
