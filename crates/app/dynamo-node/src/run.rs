@@ -132,8 +132,9 @@ async fn serve_until_stopped(
     }
     if replication.get() == 1 && machine.forgotten_promises().next().is_some() {
         tracing::error!(
-            "this node has lost the only copy of its partitions, and refuses their requests: mount \
-             its disk and restart it, or accept the loss with `dynamo cluster force`"
+            "this node has lost data of which it had the only copy, and refuses those partitions. If \
+             a disk is not mounted, mount it and restart. Otherwise start all other nodes, and accept \
+             the loss with `dynamo cluster force`"
         );
     }
     drop(recovered);

@@ -400,7 +400,7 @@ impl Node {
         let format = self.membership.format();
         self.bucket_settings().store_settings_known(format);
         self.base.prune_send_windows(|id| self.handoff.awaits(id) || self.transfers.awaits(id));
-        self.reports().begin_due_generation();
+        self.reports().end_recovery();
         self.settling().tick();
         self.sampling().tick();
         self.holder().begin_held_walks();

@@ -83,11 +83,11 @@ pub fn open(
         }
         Recovery::Shortened => tracing::error!(
             "the log was damaged: this node's data is that of an earlier moment. It starts \
-             incomplete, and does not count in reads until the other replicas have refilled it"
+             incomplete, and does not count in reads until it is refilled or forced"
         ),
         Recovery::Missing => tracing::error!(
             "this node ran before and its database is gone: its disk was replaced or wiped. It starts \
-             empty, and does not count in reads until the other replicas have refilled it"
+             empty, and does not count in reads until it is refilled or forced"
         ),
     }
     Ok(engine)

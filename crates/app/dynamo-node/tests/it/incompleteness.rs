@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::backups::{dynamo, try_dynamo};
 use crate::cluster::{Cluster, errors, run, until};
 use crate::http_client::{get, request};
 
@@ -85,6 +86,49 @@ fn a_node_that_lost_its_marker_too_hides_no_put_and_settles_only_once_it_is_refi
     until("node 1 has settled", || get(cluster.http(1), "/readyz?settled").status == 200);
     cluster.kill(2);
     assert_eq!(get(cluster.http(1), "/v1/kv/b/k").body, b"milk");
+}
+
+#[test]
+fn a_single_node_without_its_data_refuses_until_the_disk_returns_or_an_operator_forces() {
+    let mut cluster = Cluster::start_with_replication(1);
+    let read = |cluster: &Cluster| get(cluster.http(1), "/v1/kv/b/k").status;
+    let write = |cluster: &Cluster| request(cluster.http(1), "PUT", "/v1/kv/b/k", &[], Some(b"v"));
+    assert_eq!(write(&cluster).status, 204);
+    cluster.kill(1);
+    let [data, disk, backup] = ["node-1/data", "disk", "backup"].map(|it| cluster.path(it));
+    std::fs::rename(&data, &disk).unwrap();
+    assert!(start_again(&mut cluster).contains("has lost data of which it had the only copy"));
+    assert_eq!([read(&cluster), write(&cluster).status], [503, 503]);
+    let findings = get(cluster.http(1), "/v1/overview").json()["findings"].take();
+    assert!(findings.as_array().unwrap().iter().any(|it| it["kind"] == "votes_lost"), "{findings}");
+    assert!(try_dynamo(&cluster, ["backup", "--timeout", "1s", backup.to_str().unwrap()]).is_err());
+
+    cluster.kill(1);
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&disk, &data).unwrap();
+    start_again(&mut cluster);
+    assert_eq!(read(&cluster), 200);
+
+    // A node with seeds needs no run marker to know of the loss.
+    cluster.kill(1);
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::remove_file(cluster.path("node-1/identity/has-run")).unwrap();
+    let mut with_seeds = cluster.command(1);
+    with_seeds.arg(format!("--set=seeds={}", cluster.quic(2)));
+    cluster.run_command(1, with_seeds);
+    cluster.wait_ready(1);
+    assert_eq!(read(&cluster), 503);
+    let refusal = try_dynamo(&cluster, ["cluster", "force", "--yes"]).unwrap_err();
+    assert!(
+        format!("{refusal:#}").contains("no member has answered at its `seeds`"),
+        "{refusal:#}"
+    );
+
+    cluster.kill(1);
+    start_again(&mut cluster);
+    dynamo(&cluster, ["cluster", "force", "--yes"]);
+    until("the node serves again", || read(&cluster) == 404);
+    assert_eq!(write(&cluster).status, 204);
 }
 
 #[test]

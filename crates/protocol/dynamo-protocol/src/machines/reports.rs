@@ -194,18 +194,22 @@ impl Reports<'_> {
             if self.is_shared(id, from) {
                 self.note_known_by(from, id, &checkpoints);
             } else {
-                self.base.replica.check_disk(id, &checkpoints, &mut self.base.counters);
+                // A lone replica has witnesses only during its transfers. So its disk learns no
+                // generation, and cannot tell an old witness from a later one.
+                if self.registers.replication().get() > 1 {
+                    self.base.replica.check_disk(id, &checkpoints, &mut self.base.counters);
+                }
                 self.base.counters.messages_refused += 1;
             }
         }
     }
 
-    /// Begins the disk's next generation once the node has recovered from a loss.
-    pub(crate) fn begin_due_generation(&mut self) {
-        let copies = &mut self.base.replica.copies;
+    /// Ends the recovery from the loss of a disk, if all copies are refilled.
+    pub(crate) fn end_recovery(&mut self) {
+        let (copies, format) = (&mut self.base.replica.copies, self.membership.format());
         // The disk must have recorded which promises the node has forgotten.
-        if copies.is_generation_due(self.membership.format()) && self.registers.are_all_synced() {
-            copies.begin_due_generation();
+        if copies.is_recovery_open(format) && self.registers.are_all_synced() {
+            copies.end_recovery(format);
         }
     }
 

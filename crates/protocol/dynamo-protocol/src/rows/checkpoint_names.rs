@@ -65,12 +65,11 @@ impl CheckpointNames {
         *number = (generation.min(GENERATION_MAX) << COUNT_BITS).max(*number);
     }
 
-    /// Checkpoint 0 of this process, which every row that lists the process contains.
-    pub(crate) fn first(&self) -> CheckpointName {
-        let mut newest_first = self.processes.iter().rev();
-        let (process, _) = newest_first.next().expect("there is always this process");
-        let inherited = newest_first.next().map_or(0, |(_, number)| number >> COUNT_BITS);
-        CheckpointName { process: *process, number: inherited << COUNT_BITS }
+    /// Checkpoint 0 of this process in a generation. Every row that lists the process in that generation
+    /// contains it.
+    pub(crate) fn first_of(&self, generation: u64) -> CheckpointName {
+        let (process, _) = self.processes.back().expect("there is always this process");
+        CheckpointName { process: *process, number: generation << COUNT_BITS }
     }
 
     /// Whether the disk has gone half of the way to forgetting this checkpoint's process.
@@ -154,10 +153,12 @@ mod tests {
         first.begin_generation(2);
         let late = first.take();
         assert_eq!([early, late].map(generation_of), [0, 3]);
-        assert!(first.contains(early) && stored.contains(first.first()) && !stored.contains(late));
+        assert!(
+            first.contains(early) && stored.contains(first.first_of(0)) && !stored.contains(late)
+        );
         let first = CheckpointNames::decode(&first.encode()).unwrap();
         let mut second = CheckpointNames::of_process(ActorId(2)).after(first);
-        assert_eq!([second.first(), second.take()].map(generation_of), [3, 3]);
+        assert_eq!(generation_of(second.take()), 3);
         second.begin_generation(u64::MAX);
         assert_eq!(generation_of(second.take()), GENERATION_MAX);
     }

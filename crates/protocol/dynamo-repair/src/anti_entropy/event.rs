@@ -52,9 +52,8 @@ pub trait Partitions {
     /// The clock checkpoints by which this node knows the other members of a partition.
     fn known(&self, partition: PartitionId) -> Vec<KnownBy>;
 
-    /// Whether this node's disk has taken all of these checkpoints, by which another member knows
-    /// its copy of the partition. False means that the disk was rolled back. An incomplete copy
-    /// adopts the checkpoints as its own, so it has taken them.
+    /// Whether this node's disk accounts for all of these checkpoints, by which another member knows
+    /// its copy of the partition. False means that they reveal a rollback.
     fn has_taken(&self, partition: PartitionId, checkpoints: &[CheckpointName]) -> bool;
 }
 

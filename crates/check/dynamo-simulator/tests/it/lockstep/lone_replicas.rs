@@ -99,3 +99,14 @@ fn an_earlier_force_does_not_cover_a_later_loss_and_any_member_can_force() {
         }
     }
 }
+
+#[test]
+fn a_later_member_notices_an_empty_disk_without_its_run_marker() {
+    let (mut script, [kept, lost]) = grown();
+    let [a, b] = [1, 2].map(node);
+    script.lose_disk_unnoticed(b);
+    script.wait(MINUTE);
+    assert!(refuses(&mut script, a, lost));
+    assert_eq!(script.read(b, kept).values, ["v"]);
+    force(&mut script, a, b);
+}

@@ -3,6 +3,7 @@
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::PeerMessage;
 use dynamo_simulator::script::{self, Script};
+use dynamo_types::{ActorId, CheckpointName};
 
 use super::{MINUTE, SECOND, messages, node, with_spares};
 use crate::steps::committed;
@@ -78,6 +79,42 @@ fn a_disk_that_returns_after_its_successor_was_refilled_is_noticed() {
         assert_eq!(script.counters(a).rollbacks_noticed, 1, "in the {round} round");
         await_refill(&mut script, a);
     }
+}
+
+#[test]
+fn history_105_a_disk_that_returns_amid_the_refill_of_its_successor_is_noticed() {
+    let mut script = with_spares(2);
+    let [a, d, e] = [1, 4, 5].map(node);
+    committed(&script.change(a, &[script::join(d), script::join(e)]));
+    script.await_rest(5 * MINUTE);
+    write_all(&mut script, a, "first");
+    let sets = script.partitions().into_iter().map(|id| script.replica_set(a, id));
+    let own: Vec<Vec<HostIndex>> = sets.filter(|set| set.contains(&a)).collect();
+    let shared_with = |other: &HostIndex| own.iter().filter(|set| set.contains(other)).count();
+    let is_in_some = |other: &HostIndex| (1..own.len()).contains(&shared_with(other));
+    let away = script.hosts().into_iter().find(is_in_some).unwrap();
+    script.back_up(a);
+    script.isolate(away, true);
+    script.lose_disks(&[a]);
+    script.wait(MINUTE);
+    assert_eq!(script.incomplete_partitions(a), shared_with(&away));
+    script.restore(a);
+    assert_eq!(script.counters(a).rollbacks_noticed, 1);
+}
+
+#[test]
+fn a_process_that_has_recovered_from_a_loss_notices_the_next_one() {
+    let mut script = Script::lockstep(3, 3);
+    let [a, _, c] = [1, 2, 3].map(node);
+    write_all(&mut script, c, "first");
+    script.lose_disks(&[a]);
+    await_refill(&mut script, a);
+    script.wait(MINUTE);
+    // After a revert of its machine, the others know the node by a process that it has never run.
+    let later = CheckpointName { process: ActorId(7), number: 1 << 60 };
+    let (known, wanted) = (vec![(script.partition_of("p"), vec![later])], Vec::new());
+    script.receive(a, c, PeerMessage::KnownCheckpoints { known, wanted });
+    assert_eq!(script.counters(a).rollbacks_noticed, 1);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! When an incomplete copy may call itself complete again (protocol rule 4).
 
-use dynamo_simulator::script::{self, Script};
+use dynamo_simulator::script::{self, Script, Traffic};
 use dynamo_types::{PartitionCount, PartitionId};
 
 use super::{HOUR, MINUTE, SECOND, is_stored, node};
@@ -75,4 +75,24 @@ pub(crate) fn history_50_a_refill_asks_the_successor_of_a_member_that_left() {
     script.cut(b, j, false);
     assert!(script.wait_for(MINUTE, SECOND / 10, |script| script.incomplete_partitions(b) == 0));
     assert!(script.has_row(b, "k"));
+}
+
+#[test]
+fn history_104_a_node_that_was_joining_keeps_its_copy_until_the_transfer_is_decided() {
+    let mut script = cluster(1);
+    let [a, b, c, j] = [1, 2, 3, 4].map(node);
+    script.write(a, "k", "v", &[]);
+    let links = [a, b, c, j].into_iter().flat_map(|from| [a, b, c].map(|to| (from, to)));
+    let votes = links.map(|(from, to)| (from, to, Traffic::Reconfigurations));
+    script.faults().lost_messages.extend(votes);
+    committed(&script.change(a, &[script::join(j), script::leave(c)]));
+    assert!(script.wait_for(MINUTE, SECOND / 10, |script| script.has_row(j, "k")));
+    script.cancel(a);
+    let has_offered = |script: &Script| script.counters(j).leftovers_offered >= 3;
+    assert!(script.wait_for(MINUTE, SECOND / 10, has_offered));
+    script.wait(10 * SECOND);
+    assert!(script.has_row(j, "k"));
+
+    script.faults().lost_messages.clear();
+    assert!(script.wait_for(MINUTE, SECOND / 10, |script| !script.has_row(j, "k")));
 }

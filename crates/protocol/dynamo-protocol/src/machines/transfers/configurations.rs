@@ -173,7 +173,14 @@ impl Transfers<'_> {
         let held = before.cleaned().epoch.number.saturating_add(1) >= after.epoch.number
             && before.settled_set().contains(here);
         let is_forced = before.epoch.force != after.epoch.force;
+        let has_missed_transfer = self.facts().has_missed_own_transfer(id, before);
+        if has_missed_transfer {
+            self.registers.acceptor(id).rolled_back();
+        }
         self.set_standing(id, is_forced && !held);
+        if has_missed_transfer {
+            self.base.replica.notice_loss(&mut self.base.counters);
+        }
         self.placement.forget_fallbacks_of(id);
         if read_set(before).first() == here && read_set(&after).first() != here {
             self.placement.note_home_moved(id, self.base.now.monotonic);

@@ -12,7 +12,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use dynamo_messages::{Failure, Invalid};
-use dynamo_register::Memory;
+use dynamo_register::{Memory, Register};
 use dynamo_types::{NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
@@ -21,8 +21,24 @@ use crate::machines::base::invalid;
 impl TransferFacts<'_> {
     /// Whether this node is a partition's only replica, and has forgotten its promises.
     pub(super) fn is_lost_alone(&self, id: PartitionId) -> bool {
+        self.is_alone(id) && !self.registers.remembers_promises(id)
+    }
+
+    fn is_alone(&self, id: PartitionId) -> bool {
         let set = self.registers.register(id).settled_set();
-        set.len() == 1 && set.contains(self.base.here) && !self.registers.remembers_promises(id)
+        set.len() == 1 && set.contains(self.base.here)
+    }
+
+    /// Whether this node has become a lone replica by a transfer of which its disk knows nothing. A node
+    /// syncs its role before it copies any data, so the disk is empty or old, whatever the shell has said.
+    pub(super) fn has_missed_own_transfer(&self, id: PartitionId, before: &Register) -> bool {
+        let epoch = self.registers.register(id).epoch;
+        let is_just_forced = epoch.force != before.epoch.force
+            && epoch.number <= before.cleaned().epoch.number.saturating_add(1);
+        self.is_alone(id)
+            && !is_just_forced
+            && !before.everyone().contains(&self.base.here)
+            && !self.base.replica.copies.orphaned().contains(&id)
     }
 
     /// The members that may know a later configuration, because they have not answered yet.

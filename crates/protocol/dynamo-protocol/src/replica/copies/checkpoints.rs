@@ -87,6 +87,7 @@ impl Copies {
         let was_recorded = self.unrecorded.is_empty();
         for CheckpointTaken { partition, durable, incomplete } in taken {
             self.unrecorded.remove(&partition);
+            self.disk.generation_stored = rows::generation_of(durable.checkpoint);
             self.checkpoint_synced(partition, durable, incomplete, effects);
         }
         if !was_recorded && self.unrecorded.is_empty() {

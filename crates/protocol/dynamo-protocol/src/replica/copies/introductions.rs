@@ -30,7 +30,8 @@ pub(super) enum OwnName {
 impl Copies {
     /// The name by which this node introduces its copy to a member, if it must and can.
     pub(super) fn introduction(&self, id: PartitionId, to: NodeId) -> Option<CheckpointName> {
-        (self.own_name == OwnName::Stored && self.is_unknown_to(id, to)).then(|| self.names.first())
+        let name = self.names.first_of(self.disk.generation_stored);
+        (self.own_name == OwnName::Stored && self.is_unknown_to(id, to)).then_some(name)
     }
 
     /// Whether a member has said that it knows this complete copy by no checkpoint.

@@ -39,6 +39,7 @@ impl Copies {
     fn recover_names(&mut self, value: Option<&Bytes>) -> Option<()> {
         let earlier = CheckpointNames::decode(value?)?;
         self.names = self.names.clone().after(earlier);
+        self.disk.generation_stored = self.names.generation();
         Some(())
     }
 

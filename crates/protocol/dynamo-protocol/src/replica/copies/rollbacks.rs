@@ -25,24 +25,31 @@ use crate::rows::{GENERATIONS_FROM, generation_of};
 /// What this process knows about the age of its disk.
 #[derive(Debug)]
 pub(super) struct DiskAge {
-    /// Whether this process has made all its copies incomplete, and forgotten all its promises. Further
-    /// evidence is then about a loss that it is already repairing.
-    is_known_lost: bool,
+    /// Whether this process has made all its copies incomplete, and has not refilled all of them yet.
+    /// Further evidence is then about the loss that it is repairing.
+    is_recovering: bool,
     /// Whether this process has tried all its peers, any of which may hold evidence.
     has_tried_peers: bool,
     /// The generation that follows those of all adopted names. It is at least 1: a disk of generation 0
     /// may have been refilled by a release that counted no generations.
     generation_due: u64,
+    /// The generation that the row of checkpoint names has on disk.
+    pub(super) generation_stored: u64,
 }
 
 impl DiskAge {
     pub(super) fn unknown() -> Self {
-        Self { is_known_lost: false, has_tried_peers: false, generation_due: 1 }
+        Self {
+            is_recovering: false,
+            has_tried_peers: false,
+            generation_due: 1,
+            generation_stored: 0,
+        }
     }
 
     /// Notes that the shell has reported a loss at the start.
     pub(super) fn lost_before_start(&mut self) {
-        self.is_known_lost = true;
+        self.is_recovering = true;
     }
 
     pub(super) fn note_adopted(&mut self, names: &[CheckpointName]) {
@@ -104,10 +111,10 @@ impl Copies {
         if planted(PlantedBug::RollbackUnnoticed) {
             return false;
         }
-        !self.disk.is_known_lost && self.foreign_names(id, names).next().is_some()
+        !self.disk.is_recovering && self.foreign_names(id, names).next().is_some()
     }
 
-    /// The names that this disk has neither taken, nor adopted, nor left behind with their generation.
+    /// The *foreign* names: this disk has neither taken nor adopted them, and has not outlived their generation.
     fn foreign_names<'a>(
         &'a self,
         id: PartitionId,
@@ -121,14 +128,19 @@ impl Copies {
         })
     }
 
-    /// Whether [`begin_due_generation`](Self::begin_due_generation) has anything to do.
-    pub(crate) fn is_generation_due(&self, format: Format) -> bool {
+    /// Whether [`end_recovery`](Self::end_recovery) has anything to do.
+    pub(crate) fn is_recovery_open(&self, format: Format) -> bool {
+        self.disk.is_recovering || self.is_generation_due(format)
+    }
+
+    fn is_generation_due(&self, format: Format) -> bool {
         format >= GENERATIONS_FROM && self.disk.generation_due > self.names.generation()
     }
 
-    /// Begins the generation that is due, if every copy is complete and all its other replicas have
-    /// checked this disk. No member can then hold evidence of a loss that is still open.
-    pub(crate) fn begin_due_generation(&mut self) {
+    /// Ends the recovery from a loss, and begins the generation that is due. That waits until every copy
+    /// is complete and all its other replicas have checked this disk, so that no member holds evidence of
+    /// a loss that is still open.
+    pub(crate) fn end_recovery(&mut self, format: Format) {
         let is_sound = |id: &PartitionId| {
             self.partitions.get(*id).is_some_and(|partition| {
                 let others = &partition.standing.others;
@@ -137,6 +149,10 @@ impl Copies {
         };
         // A node without partitions has no witnesses yet. On an empty disk it may only not know them.
         if !self.disk.has_tried_peers || self.own.is_empty() || !self.own.iter().all(is_sound) {
+            return;
+        }
+        self.disk.is_recovering = false;
+        if !self.is_generation_due(format) {
             return;
         }
         self.names.begin_generation(self.disk.generation_due);
@@ -163,10 +179,16 @@ impl Replica {
         counters: &mut Counters,
     ) {
         self.copies.check_own_checkpoints(names, &mut self.effects);
-        if !self.copies.shows_new_loss(id, names) {
+        if self.copies.shows_new_loss(id, names) {
+            self.notice_loss(counters);
+        }
+    }
+
+    /// Makes all copies incomplete and lets the node forget all promises, unless it is recovering already.
+    pub(crate) fn notice_loss(&mut self, counters: &mut Counters) {
+        if core::mem::replace(&mut self.copies.disk.is_recovering, true) {
             return;
         }
-        self.copies.disk.is_known_lost = true;
         counters.rollbacks_noticed += 1;
         self.effects.push_back(ReplicaEffect::RolledBack);
         for id in self.copies.own.clone() {
@@ -189,6 +211,11 @@ impl Replica {
         // the next process does not take them for a further loss.
         let foreign: Vec<CheckpointName> = self.copies.foreign_names(id, names).collect();
         self.copies.disk.note_adopted(&foreign);
+        // The first refilled copies vote and report long before the recovery ends. If the lost disk
+        // returns, it must not take their names for those of an earlier generation (history 105).
+        for name in &foreign {
+            self.copies.names.begin_generation(generation_of(*name));
+        }
         // A quiet partition takes no checkpoints. It needs one before the disk forgets its last name.
         let is_fading = names.iter().any(|name| self.copies.names.is_fading(*name));
         let partition = self.copies.partitions.get_mut(id);
