@@ -2,8 +2,8 @@
 //! running nodes connect.
 //!
 //! A shell dials each member at the address that its state machine has told it, and the nodes that
-//! answer at its `seeds`. It closes the link to a node that it learns is removed, but accepts that node
-//! again. It refuses a revoked node.
+//! answer at its `seeds`. While it reaches no member, their addresses count as seeds too. It closes the
+//! link to a node that it learns is removed, but accepts that node again. It refuses a revoked node.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,7 @@ pub(super) struct Shell {
     pub(super) address: String,
     pub(super) seeds: Vec<String>,
     dialled: BTreeMap<HostIndex, String>,
+    removed: BTreeSet<HostIndex>,
     refused: BTreeSet<HostIndex>,
 }
 
@@ -38,7 +39,13 @@ impl Cluster {
     pub(super) fn start_shell(&mut self, host: HostIndex) {
         let Some(shell) = self.shells.get_mut(host.index()) else { return };
         shell.dialled.clear();
+        shell.removed.clear();
         shell.refused.clear();
+        if let Some(machine) = &mut self.hosts[host.index()].machine
+            && shell.seeds.iter().any(|seed| *seed != shell.address)
+        {
+            machine.expect_members_at_seeds();
+        }
         for peer in self.host_indices().filter(|peer| *peer != host) {
             self.update_dialling(host, peer);
         }
@@ -51,6 +58,7 @@ impl Cluster {
         let Some(shell) = self.shells.get_mut(host.index()) else { return };
         if member.status == MemberStatus::Removed {
             shell.dialled.remove(&peer);
+            shell.removed.insert(peer);
             self.hang_up(host, peer);
         } else {
             shell.dialled.insert(peer, member.details.address.clone());
@@ -59,9 +67,19 @@ impl Cluster {
     }
 
     pub(super) fn ask_seeds(&mut self, host: HostIndex, process: u64) {
+        let mut asked = self.shells[host.index()].seeds.clone();
+        let known = self.hosts[host.index()].addresses.clone();
+        let mut members: Vec<HostIndex> =
+            known.keys().filter_map(|id| self.index_of(*id)).collect();
+        members.retain(|peer| *peer != host && !self.shells[host.index()].removed.contains(peer));
+        if !members.iter().any(|member| self.network.is_connected(host, *member)) {
+            asked
+                .extend(members.iter().map(|member| known[&self.hosts[member.index()].id].clone()));
+        }
         for peer in self.host_indices().filter(|peer| *peer != host) {
             let address = self.shells[peer.index()].address.clone();
-            if self.shells[host.index()].seeds.contains(&address)
+            if asked.contains(&address)
+                && !self.shells[host.index()].removed.contains(&peer)
                 && self.network.reachable(host, peer)
                 && !self.network.is_connected(host, peer)
             {

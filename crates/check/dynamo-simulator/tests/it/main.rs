@@ -7,6 +7,8 @@ mod join_speed;
 mod large;
 #[expect(clippy::unwrap_used, reason = "a test may panic")]
 mod lockstep;
+#[cfg(not(planted_bugs))]
+mod long_lives;
 mod machine_faults;
 mod member_changes;
 mod operators;

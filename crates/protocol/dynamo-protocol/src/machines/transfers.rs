@@ -105,6 +105,8 @@ pub(crate) struct TransfersState {
     answered_by: BTreeMap<PartitionId, BTreeSet<NodeId>>,
     /// Whether the shell looks for members at addresses beyond the genesis.
     has_seeds: bool,
+    /// Whether a member has shown this process the same partition configurations as its own.
+    has_agreed_with_member: bool,
     started: Instant,
     /// When the next round looks at all reconfigurations.
     at: Instant,
@@ -141,6 +143,10 @@ impl TransfersState {
             at: now + config.timing.move_interval,
             ..Self::default()
         }
+    }
+
+    pub(crate) fn has_agreed_with_member(&self) -> bool {
+        self.has_agreed_with_member
     }
 
     pub(crate) fn note_seeds(&mut self) {

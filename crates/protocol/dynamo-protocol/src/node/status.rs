@@ -311,8 +311,9 @@ impl Node {
     pub fn has_caught_up(&self) -> bool {
         let is_alone = self.membership.other_members().next().is_none();
         // On an empty disk, a node that has joined takes itself for a new one until it is told otherwise.
-        let knows_its_partitions =
-            self.start.was_briefed() || self.registers.involving(self.base.here).next().is_some();
+        let knows_its_partitions = self.start.was_briefed()
+            || self.transfers.has_agreed_with_member()
+            || self.registers.involving(self.base.here).next().is_some();
         !self.is_starting()
             && knows_its_partitions
             && (is_alone || !self.membership.connected(&self.base).is_empty())

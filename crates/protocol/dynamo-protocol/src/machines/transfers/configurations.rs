@@ -297,6 +297,8 @@ impl Transfers<'_> {
     pub(crate) fn registers_fingerprint_received(&mut self, from: NodeId, fingerprint: u128) {
         if fingerprint != self.placement.fingerprint(self.registers) {
             self.send_register_groups(from);
+        } else if self.membership.is_member(from) {
+            self.state.has_agreed_with_member = true;
         }
     }
 

@@ -234,6 +234,18 @@ pub(crate) fn history_83_a_disk_that_is_lost_with_its_marker_hides_no_put() {
 }
 
 #[test]
+fn a_node_without_partitions_catches_up_although_it_has_started_alone() {
+    let mut script = Script::with_spares(3, 1);
+    let spare = script.hosts()[3];
+    script.isolate(spare, true);
+    script.restart(spare);
+    script.wait(10 * SECOND);
+    assert!(!script.node(spare).is_starting() && !script.node(spare).has_caught_up());
+    script.isolate(spare, false);
+    assert!(script.wait_for(MINUTE, SECOND, |script| script.node(spare).has_caught_up()));
+}
+
+#[test]
 fn a_node_that_has_joined_and_lost_its_disk_has_not_caught_up_before_it_is_refilled() {
     let mut script = Script::with_spares(3, 1);
     let hosts = script.hosts();
