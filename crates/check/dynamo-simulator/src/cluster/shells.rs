@@ -13,6 +13,7 @@ use dynamo_membership::{Member, MemberStatus};
 use dynamo_types::NodeId;
 
 use super::{Cluster, Happening};
+use crate::network::RECONNECT_MAX;
 
 /// The pause before each question to the seeds, as in `dynamo-runtime`.
 const SEEDS_PAUSE: Duration = Duration::from_secs(2);
@@ -41,10 +42,12 @@ impl Cluster {
         shell.dialled.clear();
         shell.removed.clear();
         shell.refused.clear();
-        if let Some(machine) = &mut self.hosts[host.index()].machine
-            && shell.seeds.iter().any(|seed| *seed != shell.address)
-        {
-            machine.expect_members_at_seeds();
+        if let Some(machine) = &mut self.hosts[host.index()].machine {
+            // As in the real shell, this time covers the first question to the seeds.
+            machine.set_dial_time(SEEDS_PAUSE + RECONNECT_MAX);
+            if shell.seeds.iter().any(|seed| *seed != shell.address) {
+                machine.expect_members_at_seeds();
+            }
         }
         for peer in self.host_indices().filter(|peer| *peer != host) {
             self.update_dialling(host, peer);
