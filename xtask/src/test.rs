@@ -12,11 +12,20 @@ use std::thread;
 use anyhow::Result;
 
 use crate::ci::{self, Checks, Done, Input};
+use crate::console::progress;
 use crate::setup;
+use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
 const STEP: &str = "test";
 const DOC_TESTS: &str = "doc tests";
+
+const BTRFS: Need = Need {
+    name: "mkfs.btrfs",
+    why: "to test the database under a quota",
+    debian_package: "btrfs-progs",
+    is_there: || find_program("mkfs.btrfs").is_some(),
+};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -40,6 +49,9 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 pub(crate) fn all(workspace: &Workspace, checks: &Checks) {
     let build = || setup::run(workspace).and_then(|()| suites::build(workspace, checks));
     let Some(suites) = checks.prepare(STEP, "the build of the tests", build) else { return };
+    if let Err(error) = provide(&[BTRFS]) {
+        progress(&format!("one test of dynamo-storage will check nothing: {error:#}"));
+    }
     let logs = workspace.target().join("test-logs");
     let lane = |is_pure: bool| {
         for suite in suites.iter().filter(|suite| suite.is_pure == is_pure) {

@@ -378,8 +378,10 @@ impl StorageEngine for RocksDbEngine {
             // The column itself takes almost no space, and a node with a full disk must be able to
             // follow its cluster to a new format.
             reserve.check_within(reserve.free(), 0, options.write_buffer_bytes)?;
-            db.create_cf(spec.name, &options.family(&spec, cache))
-                .map_err(|error| self.failed(&error))
+            // The maintenance switches its compaction on, if the disk has room for that.
+            let mut family = options.family(&spec, cache);
+            family.set_disable_auto_compactions(true);
+            db.create_cf(spec.name, &family).map_err(|error| self.failed(&error))
         })
     }
 

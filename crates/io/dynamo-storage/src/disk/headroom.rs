@@ -20,14 +20,20 @@ pub(super) fn measure(db: &Database, columns: &Columns, common: &Common) -> io::
     Ok(())
 }
 
+/// The option that switches a column's compactions off.
+const DISABLES: &str = "disable_auto_compactions";
+
 /// A pause is reported after this many reviews without a running compaction. The end of one frees
 /// its input a moment later, which usually ends the pause.
 const IDLE_REVIEWS: u32 = 10;
 
-/// Switches RocksDB's own compactions on and off. They are off when the database opens.
+/// Switches RocksDB's own compactions on and off. They are off when the database opens, and in a new
+/// column.
 #[derive(Default)]
 pub(super) struct CompactionSwitch {
     is_on: bool,
+    /// How many columns have their compactions on. New columns come last.
+    compacting_columns: usize,
     /// What is left of [`IDLE_REVIEWS`].
     reviews_to_report: u32,
 }
@@ -43,9 +49,15 @@ impl CompactionSwitch {
         let needed_bytes = common.reserve.working_space().to_compact(self.is_on);
         let free_bytes = common.reserve.free().bytes;
         let is_on = free_bytes >= needed_bytes;
-        if std::mem::replace(&mut self.is_on, is_on) != is_on {
-            let option = ("disable_auto_compactions", if is_on { "false" } else { "true" });
-            columns.iter().for_each(|column| column.set(db, &[option]));
+        self.is_on = is_on;
+        if is_on {
+            for column in columns.iter().skip(self.compacting_columns) {
+                column.set(db, &[(DISABLES, "false")]);
+                self.compacting_columns += 1;
+            }
+        } else {
+            let compacting = columns.iter().take(std::mem::take(&mut self.compacting_columns));
+            compacting.for_each(|column| column.set(db, &[(DISABLES, "true")]));
         }
         let running = db.property_int_value("rocksdb.num-running-compactions");
         let is_working = is_on || running.map_err(io::Error::other)? != Some(0);

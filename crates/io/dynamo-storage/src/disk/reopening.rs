@@ -2,7 +2,8 @@
 //!
 //! RocksDB remembers that error until the failed compaction would fit. Until then it cancels the
 //! smaller compactions that would free space, and fails the next flush, which stops all writes. The
-//! binding cannot clear the error, but a new opening does not know it.
+//! binding cannot clear the error, but a new opening does not know it. After a quota error, RocksDB
+//! never resumes. The free space does not show a quota, so the engine tries an opening at intervals.
 //!
 //! An opening replays the log, so it keeps every write, also the buffered ones. Callers wait
 //! meanwhile. If the disk has no room for the opening, the database serves reads until it has.
@@ -140,7 +141,8 @@ impl Current {
         Ok(free.bytes >= unflushed + common.buffer() / 2 && free.files >= OPENING_FILES)
     }
 
-    /// Whether a flush or a compaction has failed, and nothing worse than a lack of space is known.
+    /// Whether a flush or a compaction has failed or a quota is used up, and nothing worse than a lack
+    /// of space is known.
     fn ran_out_of_space(&self, instance: &Instance) -> io::Result<bool> {
         let common = &self.common;
         let failures = instance.db.property_int_value("rocksdb.background-errors");
@@ -162,7 +164,8 @@ impl Current {
             Err(error) if error.kind() == ErrorKind::Incomplete => Ok(failures > 0),
             Err(error) => {
                 common.was_refused.store(true, Ordering::Release);
-                Ok(failures > 0 && status::write_error(&error).is_certain())
+                let must_reopen = failures > 0 || status::exceeds_quota(error.as_ref());
+                Ok(must_reopen && status::write_error(&error).is_certain())
             }
             Ok(()) => {
                 common.was_refused.store(false, Ordering::Release);

@@ -23,6 +23,9 @@ const FAILED_READS: [&str; 6] = [
 /// The phrase that means that a file could not be created.
 const FAILED_CREATION: &str = "While open a file for appending";
 
+/// The end of a message about a quota that is used up.
+const QUOTA_EXCEEDED: &str = "Disk quota exceeded";
+
 /// Whether the data is lost and not merely unreachable: a checksum does not match, a file is
 /// truncated or missing, or the disk cannot read a sector.
 pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
@@ -48,7 +51,12 @@ pub(super) fn write_error(error: &rocksdb::Error) -> WriteError {
 
 /// Whether a lack of space is among the causes that a message names.
 pub(super) fn mentions_no_space(text: &str) -> bool {
-    text.contains("No space left on device")
+    text.contains("No space left on device") || text.contains(QUOTA_EXCEEDED)
+}
+
+/// Whether a quota is used up. RocksDB takes that for a fatal error, which only a reopening clears.
+pub(super) fn exceeds_quota(text: &str) -> bool {
+    text.contains("IO error: ") && text.ends_with(QUOTA_EXCEEDED)
 }
 
 fn reports_damage(text: &str) -> bool {
@@ -70,6 +78,8 @@ fn classify_write(detail: String) -> WriteError {
     // Check for failed syncs first: a sync that fails for lack of space has still lost data.
     if FAILED_SYNCS.iter().any(|sync| detail.contains(sync)) {
         WriteError::SyncFailed { detail }
+    } else if exceeds_quota(&detail) {
+        WriteError::DiskFull { detail }
     } else if detail.contains(FAILED_CREATION) && detail.contains(".log: ") {
         // RocksDB never resumes after it failed to create its next log, even if space returns.
         WriteError::Io { detail }
@@ -113,6 +123,16 @@ mod tests {
         ] {
             assert!(matches!(classify_write(text.into()), WriteError::Io { .. }), "{text}");
         }
+    }
+
+    #[test]
+    fn a_quota_is_a_full_disk_unless_it_fails_a_sync() {
+        let failed = |step| format!("IO error: {step}: /d/000012.log: Disk quota exceeded");
+        for text in ["While appending to file", FAILED_CREATION].map(failed) {
+            assert!(mentions_no_space(&text), "{text}");
+            assert!(matches!(classify_write(text), WriteError::DiskFull { .. }));
+        }
+        assert!(matches!(classify_write(failed("While fdatasync")), WriteError::SyncFailed { .. }));
     }
 
     #[test]

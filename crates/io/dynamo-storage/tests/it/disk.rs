@@ -8,6 +8,7 @@ mod garbage;
 mod kill;
 mod log;
 mod missing;
+mod quota;
 mod reopening;
 mod space;
 

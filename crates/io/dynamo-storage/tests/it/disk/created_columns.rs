@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 
@@ -12,7 +13,9 @@ use dynamo_storage::{
 };
 use tempfile::TempDir;
 
+use super::garbage::wait_until;
 use super::log::{change, killed, log_file};
+use super::space::Small;
 use super::{copied, options};
 
 const THIRD: ColumnSpec = ColumnSpec { name: "third", purpose: Purpose::Rows };
@@ -132,6 +135,34 @@ fn a_new_column_may_use_the_reserve() {
     let full = OpenOptions { reserve_bytes: u64::MAX / 2, ..options(&place) };
     let created = RocksDbEngine::open(&full).unwrap().create_column(CREATED);
     assert_eq!(created, Ok(Column(COLUMNS.len())));
+}
+
+/// Whether the latest options that RocksDB has saved let it compact a column. `None` if a later file
+/// has just replaced them.
+fn compacts(directory: &Path, column: ColumnSpec) -> Option<bool> {
+    let names = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name());
+    let names = names.map(|name| name.into_string().unwrap());
+    let latest = names.filter(|name| name.starts_with("OPTIONS-") && !name.contains('.')).max()?;
+    let text = fs::read_to_string(directory.join(latest)).ok()?;
+    let (_, section) = text.split_once(&format!("[CFOptions \"{}\"]", column.name))?;
+    Some(section.split_once("disable_auto_compactions=")?.1.starts_with("false"))
+}
+
+#[test]
+fn a_new_column_is_compacted_only_while_the_disk_has_room() {
+    let Some(disk) = Small::mount("size=64m") else { return };
+    let options = OpenOptions { write_buffer_bytes: 8 << 20, ..disk.options(0) };
+    let engine = RocksDbEngine::open(&options).unwrap();
+    let compacts = |column| compacts(&options.directory, column);
+    engine.create_column(THIRD).unwrap();
+    wait_until("a new column is compacted", || compacts(THIRD) == Some(true));
+
+    let ballast = disk.leave_free(2 << 20);
+    wait_until("compaction pauses", || engine.backlog().is_compaction_paused);
+    engine.create_column(CREATED).unwrap();
+    assert_eq!([THIRD, CREATED].map(compacts), [Some(false); 2]);
+    drop(ballast);
+    wait_until("compaction goes on", || [THIRD, CREATED].map(compacts) == [Some(true); 2]);
 }
 
 #[test]
