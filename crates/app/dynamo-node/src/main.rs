@@ -174,16 +174,31 @@ fn report_kept(directory: &Path) -> Result<()> {
 fn add_node(arguments: AddNodeArguments) -> Result<()> {
     let (machine, data) = (arguments.machine.clone(), arguments.data.clone());
     let plan = init::NodePlan::from(arguments);
-    let init::AddedNode { node, zone, directory, shares_machine } = match &machine {
-        Some(machine) => init::add_machine(&plan.directory, machine, &data)?,
-        None => init::add_node(&plan)?,
-    };
+    let init::AddedNode { node, zone, directory, shares_machine, predecessors, seeds } =
+        match &machine {
+            Some(machine) => init::add_machine(&plan.directory, machine, &data)?,
+            None => init::add_node(&plan)?,
+        };
     let (name, quic, http) = (&plan.name, &plan.address, &plan.http_address);
     writeln!(
         stdout(),
         "{name}  {node}  QUIC {quic}  HTTP {http}  zone {zone}  weight {}",
         plan.weight
     )?;
+    if !predecessors.is_empty() {
+        writeln!(
+            io::stderr(),
+            "warning: this name or address was that of {}; use the new files only once the earlier \
+             node is stopped for good, and do not give the new node its data",
+            predecessors.join(", ")
+        )?;
+    }
+    if !seeds.is_empty() {
+        writeln!(
+            stdout(),
+            "if all first members have left or moved, begin its dynamo.toml with: seeds = {seeds:?}"
+        )?;
+    }
     match machine {
         Some(machine) if shares_machine => {
             write!(stdout(), "{}", machine.further_node_steps(&plan.directory))?;
@@ -205,6 +220,7 @@ fn add_node(arguments: AddNodeArguments) -> Result<()> {
         }
     }
     writeln!(stdout(), "let it join with: dynamo cluster commit --join {name}")?;
+    writeln!(stdout(), "then add {quic} to `seeds` in each client.toml")?;
     Ok(())
 }
 

@@ -10,8 +10,8 @@ use dynamo_transport::certificates::{IssueError, PeerKey, Subject};
 use dynamo_transport::{PeerIdentity, PeerName, Role};
 use thiserror::Error;
 
-use crate::add_node::known_addresses;
 use crate::authorities::{self, Authorities, OperatorFileError};
+use crate::known_nodes::{self, known_nodes};
 use crate::{Files, WriteError, client_toml, is_directory_name};
 
 /// The plan of a new client.
@@ -109,7 +109,7 @@ pub fn add_client(plan: &ClientPlan) -> Result<PathBuf, AddClientError> {
     files.secret(&format!("{name}/{}", names::KEY), &issued.private_key_pem);
     files.public(&format!("{name}/{}", names::CERTIFICATE), &issued.certificate_pem);
     authorities.add_for_client(&mut files, name);
-    let seeds = known_addresses(&plan.directory, &genesis);
+    let seeds = known_nodes::addresses(&known_nodes(&plan.directory, &genesis)).into_iter();
     files.public(&format!("{name}/client.toml"), &client_toml(seeds, ""));
     files.write()?;
     Ok(path)

@@ -7,10 +7,9 @@
 use std::path::{Path, PathBuf};
 
 use dynamo_config::addresses::{NoMachine, check_announced};
-use dynamo_config::config_file;
 use dynamo_config::genesis_file::{self, GenesisFileError};
 use dynamo_config::identity_files::names;
-use dynamo_config::settings::{Advertise, WEIGHT_MAX, is_host_and_port};
+use dynamo_config::settings::{WEIGHT_MAX, is_host_and_port};
 use dynamo_membership::{Genesis, GenesisMember};
 use dynamo_ring::Zone;
 use dynamo_transport::certificates::IssueError;
@@ -18,6 +17,7 @@ use dynamo_types::NodeId;
 use thiserror::Error;
 
 use crate::authorities::{self, Authorities, OperatorFileError, read};
+use crate::known_nodes::{self, KnownNode, known_nodes};
 use crate::machines::TOKEN_FILE;
 use crate::{Files, Machine, NODE_TOML, WriteError, is_directory_name, toml_text};
 
@@ -50,6 +50,11 @@ pub struct AddedNode {
     pub directory: PathBuf,
     /// Whether [`add_machine`] found another node of the cluster on the same machine.
     pub shares_machine: bool,
+    /// The earlier nodes that had this name or this address for QUIC. They must have left the cluster.
+    pub predecessors: Vec<String>,
+    /// The addresses of the other added nodes, through which the node can join once the first members
+    /// have left.
+    pub seeds: Vec<String>,
 }
 
 /// Why no node can be made. Nothing was written, unless it is an [`AddNodeError::Write`].
@@ -63,12 +68,6 @@ pub enum AddNodeError {
         "`{name}` cannot be the name of a new node: give it 1 to 64 letters, digits, `.`, `_`, `-`, with a letter or digit first, but not `ca` or `client`"
     )]
     Name {
-        /// The name.
-        name: String,
-    },
-    /// The genesis file has a node of this name already.
-    #[error("the genesis file has a node {name} already; choose another name")]
-    NameTaken {
         /// The name.
         name: String,
     },
@@ -101,7 +100,11 @@ pub enum AddNodeError {
         zone: String,
     },
     /// The directory of the new node exists already.
-    #[error("{} exists already: nothing is overwritten", path.display())]
+    #[error(
+        "{} exists already: nothing is overwritten; choose another name, or delete the directory if \
+         its node was removed from the cluster",
+        path.display()
+    )]
     Exists {
         /// The path that exists.
         path: PathBuf,
@@ -162,9 +165,13 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
     let mut files = Files::new(&plan.directory);
     let addresses = [&plan.address, &plan.http_address];
     let node = files.identity(&plan.name, (&authority, &authorities), &secret, addresses)?;
-    let shares_machine = machine.is_some_and(|(machine, _)| {
-        known_addresses(&plan.directory, &genesis).any(|address| machine.hosts(&address))
-    });
+    let (predecessors, others): (Vec<KnownNode>, Vec<KnownNode>) =
+        known_nodes(&plan.directory, &genesis)
+            .into_iter()
+            .partition(|known| known.name == plan.name || known.address == plan.address);
+    let other_addresses = known_nodes::addresses(&others);
+    let shares_machine = machine
+        .is_some_and(|(machine, _)| other_addresses.iter().any(|address| machine.hosts(address)));
     let toml = match machine {
         None => NODE_TOML.to_owned(),
         Some((machine, data)) => {
@@ -178,26 +185,15 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
             let genesis_text = read(&plan.directory.join("genesis.toml"))?;
             machine.add_files(&mut files, &genesis_text, &token);
             let further_data = shares_machine.then(|| machine.further_data(data));
-            machine.toml(further_data.as_deref().unwrap_or(data), &genesis.members)
+            machine.toml(further_data.as_deref().unwrap_or(data), &other_addresses)
         }
     };
     // The configuration is written last: a node does not start without it.
     files.secret(&format!("{}/dynamo.toml", plan.name), &(toml + &joining_toml(plan, &zone)));
     files.write()?;
-    Ok(AddedNode { node, zone, directory, shares_machine })
-}
-
-/// The addresses of the nodes of the genesis, and of the added nodes whose files are still here.
-pub(crate) fn known_addresses(directory: &Path, genesis: &Genesis) -> impl Iterator<Item = String> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let added = entries.filter_map(|entry| advertised(&entry.path())?.address);
-    genesis.members.iter().map(|member| member.address.clone()).chain(added)
-}
-
-/// What the node in this directory advertises. Most directories are not those of added nodes, so a
-/// configuration that does not load is no error.
-pub(crate) fn advertised(node: &Path) -> Option<Advertise> {
-    Some(config_file::load(&node.join("dynamo.toml"), [], &[], Path::new("")).ok()?.advertise)
+    let predecessors = predecessors.into_iter().map(|known| known.name).collect();
+    let seeds = known_nodes::addresses(others.iter().filter(|known| !known.is_first_member));
+    Ok(AddedNode { node, zone, directory, shares_machine, predecessors, seeds })
 }
 
 /// Checks the plan, and returns the node's zone.
@@ -205,9 +201,6 @@ fn check(plan: &NodePlan, genesis: &Genesis) -> Result<String, AddNodeError> {
     let NodePlan { name, weight, .. } = plan;
     if !is_directory_name(name) {
         return Err(AddNodeError::Name { name: name.clone() });
-    }
-    if genesis.members.iter().any(|member| member.name == *name) {
-        return Err(AddNodeError::NameTaken { name: name.clone() });
     }
     for address in [&plan.address, &plan.http_address] {
         if !is_host_and_port(address) {
@@ -228,14 +221,15 @@ fn check(plan: &NodePlan, genesis: &Genesis) -> Result<String, AddNodeError> {
     Ok(zone)
 }
 
-/// A zone for the new node alone, named as `init` would. Fails if nodes share zones, or if the name
-/// is taken.
+/// A zone for the new node alone, named as `init` would. Fails if nodes share zones, or if a
+/// first member of another name has that zone.
 fn zone_of_its_own(name: &str, members: &[GenesisMember]) -> Result<String, AddNodeError> {
     let mut zones: Vec<String> = members.iter().map(|member| member.zone.to_string()).collect();
     zones.sort_unstable();
     zones.dedup();
     let zone = name.strip_prefix("node-").map_or_else(|| name.to_owned(), |n| format!("zone-{n}"));
-    if zones.len() < members.len() || zones.contains(&zone) {
+    let is_taken = members.iter().any(|member| member.name != name && member.zone.as_str() == zone);
+    if zones.len() < members.len() || is_taken {
         return Err(AddNodeError::ZoneNeeded { zones });
     }
     Ok(zone)
@@ -262,7 +256,7 @@ fn joining_toml(plan: &NodePlan, zone: &str) -> String {
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
-    use dynamo_config::identity_files;
+    use dynamo_config::{config_file, identity_files};
     use dynamo_types::{PartitionCount, Replication};
 
     use super::*;
@@ -321,6 +315,27 @@ mod tests {
     }
 
     #[test]
+    fn the_name_and_the_zone_of_a_first_member_are_free_once_its_directory_is_gone() {
+        let place = tempfile::tempdir().unwrap();
+        let directory = cluster(place.path(), &[]);
+        let genesis = genesis_file::read(&directory.join("genesis.toml")).unwrap();
+        assert!(add_node(&plan(&directory)).unwrap().seeds.is_empty());
+        let mut nodes = vec![genesis.members[1].node];
+        for port in [7105, 7106] {
+            std::fs::remove_dir_all(directory.join("node-2")).unwrap();
+            let (name, address) = ("node-2".into(), format!("127.0.0.1:{port}"));
+            let added = add_node(&NodePlan { name, address, ..plan(&directory) }).unwrap();
+            assert_eq!(added.zone, "zone-2");
+            assert_eq!(added.predecessors, ["node-2"]);
+            assert_eq!(added.seeds, ["127.0.0.1:7104"]);
+            assert!(!nodes.contains(&added.node), "a removed node can never return");
+            nodes.push(added.node);
+        }
+        let known = known_nodes::addresses(&known_nodes(&directory, &genesis));
+        assert_eq!(known, [7101, 7103, 7106, 7104].map(|port| format!("127.0.0.1:{port}")));
+    }
+
+    #[test]
     fn a_node_that_could_never_connect_is_not_made() {
         let (place, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let directory = cluster(place.path(), &[]);
@@ -364,7 +379,7 @@ mod tests {
             let refused = add_node(&plan).unwrap_err().to_string();
             assert!(refused.contains(expected), "{refused}");
         };
-        check(|p| p.name = "node-2".into(), "has a node node-2 already");
+        check(|p| p.name = "node-2".into(), "node-2 exists already");
         for name in ["", "../x", "a/b", ".hidden", "ca"] {
             let refused = add_node(&NodePlan { name: name.into(), ..plan(&directory) });
             assert!(matches!(refused, Err(AddNodeError::Name { .. })), "{name}");

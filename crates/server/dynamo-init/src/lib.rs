@@ -14,6 +14,7 @@ mod add_node;
 mod authorities;
 mod files;
 mod https;
+mod known_nodes;
 mod machines;
 mod renew;
 mod repeats;

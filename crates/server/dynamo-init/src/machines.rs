@@ -249,11 +249,11 @@ impl Machine {
     }
 
     /// The configuration of the node in a cluster whose nodes have these addresses.
-    pub(crate) fn toml(&self, data: &str, members: &[GenesisMember]) -> String {
+    pub(crate) fn toml(&self, data: &str, addresses: &[String]) -> String {
         let data = toml_text(data);
         let is_ipv6 = |address: &str| address.starts_with('[');
         let own = is_ipv6(&self.address());
-        let is_mixed = members.iter().any(|member| is_ipv6(&member.address) != own);
+        let is_mixed = addresses.iter().any(|address| is_ipv6(address) != own);
         let on_all = |reason: String, address: &str| {
             let (quic, http) = (self.quic_port, self.http_port);
             format!(
@@ -352,10 +352,11 @@ pub fn create_on_machines(plan: &MachinesPlan) -> Result<Genesis, InitError> {
     let token = format!("{}\n", random_text().map_err(InitError::Randomness)?);
     draft.files.secret(&format!("client/{TOKEN_FILE}"), &token);
     let genesis_text = genesis_file::render(&genesis);
+    let addresses: Vec<String> = plan.machines.iter().map(Machine::address).collect();
     for machine in &plan.machines {
         machine.add_files(&mut draft.files, &genesis_text, &token);
         let further_data = plan.is_further(machine).then(|| machine.further_data(&plan.data));
-        let toml = machine.toml(further_data.as_ref().unwrap_or(&plan.data), &genesis.members);
+        let toml = machine.toml(further_data.as_ref().unwrap_or(&plan.data), &addresses);
         draft.files.secret(&format!("{}/dynamo.toml", machine.name), &toml);
     }
     draft.write(&genesis)?;
@@ -525,6 +526,26 @@ mod tests {
         assert_eq!(listens("mixed", &["a=10.0.0.1", "b=2001:db8::1", "c=db-3"]), [true; 3]);
         let ipv6 = ["a=2001:db8::1", "b=2001:db8::2", "c=2001:db8::3"];
         assert_eq!(listens("ipv6", &ipv6), [false; 3]);
+    }
+
+    #[test]
+    fn a_node_with_the_address_or_the_name_of_an_earlier_one_takes_over_its_machine() {
+        let place = tempfile::tempdir().unwrap();
+        let plan = plan(place.path(), &["a=10.0.0.1", "b=10.0.0.2", "c=10.0.0.3"]);
+        create_on_machines(&plan).unwrap();
+        for name in ["b", "c"] {
+            std::fs::remove_dir_all(plan.directory.join(name)).unwrap();
+        }
+        for (text, predecessors, shares_machine) in [
+            ("d=10.0.0.1", &["a"][..], false),
+            ("b=10.0.0.2,quic=7200", &["b"], false),
+            // The operator may only have moved the directory of c away.
+            ("e=10.0.0.3,quic=7200,http=8200", &[], true),
+        ] {
+            let added = add_machine(&plan.directory, &text.parse().unwrap(), "/d").unwrap();
+            assert_eq!(added.predecessors, predecessors, "{text}");
+            assert_eq!(added.shares_machine, shares_machine, "{text}");
+        }
     }
 
     #[test]

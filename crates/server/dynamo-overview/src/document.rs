@@ -135,8 +135,15 @@ fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String
         node.is_up() && facts.reports().any(|(_, f)| f.unlinked.contains_key(&node.node.0))
     });
     let incomplete = facts.reporting(|figures| figures.incomplete_partitions.count > 0);
+    // A node that stops before it is removed stays a leaving member, for which all others wait.
+    let leaving = summary.names(|node| node.state == MemberStatus::Leaving.name());
+    let own = facts.members.iter().filter(|member| member.id == facts.own);
+    let removed =
+        own.filter(|own| own.status == MemberStatus::Removed).map(|own| own.name.as_str());
     let reasons = [
+        (removed.collect(), "was removed, so a member must answer", "were removed"),
         (absent, "is not up", "are not up"),
+        (leaving, "is still leaving", "are still leaving"),
         (unlinked, "lacks a link", "lack links"),
         (facts.reporting(|f| f.storage_stopped), "takes no writes", "take no writes"),
         (

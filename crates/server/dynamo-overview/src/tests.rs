@@ -315,6 +315,19 @@ fn work_in_progress_is_no_finding_but_holds_up_a_rolling_restart() {
 }
 
 #[test]
+fn a_wait_lasts_until_a_member_sees_the_leaving_node_removed() {
+    let pending = |number: usize, status| {
+        let mut facts = cluster(5, 2);
+        facts.ring.replicas = [2, 3, 4, 2, 3, 4].map(NodeId).into();
+        facts.members[number - 1].status = status;
+        Overview::of(facts).pending
+    };
+    assert_eq!(pending(5, MemberStatus::Leaving), ["node-5 is still leaving"]);
+    assert_eq!(pending(5, MemberStatus::Removed), [""; 0]);
+    assert_eq!(pending(1, MemberStatus::Removed), ["node-1 was removed, so a member must answer"]);
+}
+
+#[test]
 fn a_settled_point_that_is_an_hour_late_is_a_finding() {
     let late = |seconds| six_nodes(|facts| figures(facts, 2).settling_overdue_seconds = seconds);
     assert_eq!(titles(&late(3599)), [""; 0]);

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, try_get, until};
+use crate::backups::dynamo;
+use crate::cluster::{Cluster, make, try_get, until};
 use crate::http_client::{get, request};
 
 fn post(cluster: &Cluster, at: usize, target: &str, body: &Value) -> Value {
@@ -72,6 +73,33 @@ fn a_node_joins_gets_its_share_and_another_leaves() {
         keys.iter().for_each(|key| check(&cluster, at, key));
     }
     until("nothing moves", || [1, 3, added].into_iter().all(|at| is_still(&cluster, at)));
+}
+
+#[test]
+fn a_first_member_may_stop_after_the_wait_and_a_new_node_takes_its_name_and_address() {
+    let mut cluster = Cluster::start(4);
+    put(&cluster, 1, "k");
+    dynamo(&cluster, ["cluster", "commit", "--yes", "--leave", "node-1"]);
+    until("all members know", || (1..=4).all(|at| cluster.member(at, 1)["state"] != "member"));
+    dynamo(&cluster, ["cluster", "wait", "--timeout", "60s"]);
+    cluster.kill(1);
+    until("it is removed", || (2..=4).all(|at| cluster.member(at, 1)["state"] == "removed"));
+
+    std::fs::remove_dir_all(cluster.path("node-1")).unwrap();
+    let (quic, http) = (cluster.quic(1), cluster.http(1));
+    let line = format!("add-node --name node-1 --address {quic} --http-address {http}");
+    make(&line, &cluster.path(""));
+    cluster.run(1);
+    let has_state = |at, state: &str| {
+        let view = get(cluster.http(at), "/v1/cluster").json();
+        let mut members = view["members"].as_array().unwrap().iter();
+        members.any(|member| member["name"] == "node-1" && member["state"] == state)
+    };
+    until("the members know the new node", || (2..=4).all(|at| has_state(at, "joining")));
+    change(&cluster, 2, &json!([{ "join": "node-1" }]));
+    until("it has its share", || has_state(2, "member"));
+    dynamo(&cluster, ["cluster", "wait", "--timeout", "60s"]);
+    check(&cluster, 1, "k");
 }
 
 #[test]

@@ -9,8 +9,8 @@ use dynamo_transport::Role;
 use dynamo_transport::certificates::{Authority, Certificate, HTTPS_VALIDITY, PeerKey, Subject};
 
 use super::{RenewalError, RenewalPlan, just_made};
-use crate::add_node::advertised;
 use crate::authorities::{Authorities, OperatorFileError, read_certificates, read_key};
+use crate::known_nodes::advertised;
 use crate::{Files, https};
 
 /// A node or a client.

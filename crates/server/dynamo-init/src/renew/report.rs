@@ -10,6 +10,7 @@ use dynamo_transport::certificates::{Certificate, Subject};
 use super::holders::Holder;
 use super::{AuthorityStep, RenewalPlan};
 use crate::authorities::Authorities;
+use crate::known_nodes::has_successor;
 use crate::machines::shell_word;
 
 /// The result of a renewal. Its text lists the new certificates and the operator's next steps.
@@ -36,6 +37,7 @@ impl Renewal {
         let authority = |own: &Certificate| ("ca".into(), "authority".into(), own.expires_at());
         let members = genesis.members.iter().filter(|_| plan.only.is_empty());
         let missing = members.filter(|member| !holders.iter().any(|holder| holder.is(member)));
+        let missing = missing.filter(|member| !has_successor(&plan.directory, member));
         Self {
             directory: shell_word(&plan.directory),
             step: plan.authority,

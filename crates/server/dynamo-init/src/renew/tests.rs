@@ -187,10 +187,19 @@ fn a_lost_key_is_replaced_and_new_nodes_and_clients_get_the_latest_authority() {
         fs::remove_dir_all(root.join(name)).unwrap();
     }
     assert!(renew(&plan(root, None)).unwrap().to_string().contains("LEFT OUT: b."));
-    add_machine(root, &"c=10.0.0.3".parse().unwrap(), "data").unwrap();
-    fs::rename(root.join("c"), root.join("b")).unwrap();
+    add_machine(root, &"b=10.0.0.3".parse().unwrap(), "data").unwrap();
     add_client(&client(root, "report")).unwrap();
     assert!(accept_each_other(&peers(root), &peers(root)));
+}
+
+#[test]
+fn a_first_member_whose_name_a_later_node_has_is_not_missed() {
+    let place = cluster();
+    let root = place.path();
+    fs::remove_dir_all(root.join("b")).unwrap();
+    add_machine(root, &"b=10.0.0.3".parse().unwrap(), "data").unwrap();
+    let report = renew(&plan(root, None)).unwrap().to_string();
+    assert!(!report.contains("LEFT OUT") && !report.contains("db-2.example"), "{report}");
 }
 
 #[test]
