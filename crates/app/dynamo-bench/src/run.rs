@@ -68,6 +68,7 @@ pub async fn run_with_access(
     let http_addresses: Vec<String> = view
         .members
         .iter()
+        .filter(|member| member.state != "removed")
         .filter(|member| member.reachable || member.node == view.answered_by)
         .map(|member| member.http_address.clone())
         .collect();

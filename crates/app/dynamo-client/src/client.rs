@@ -26,7 +26,7 @@ use crate::operation::{
 };
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudgets;
-use crate::upkeep::{Cluster, SeedFailures, Upkeep};
+use crate::upkeep::{ASK_AGAIN_INTERVAL, Cluster, Informant, SeedFailures, Upkeep};
 
 pub(crate) use attempts::{Attempt, CallOptions};
 pub use revocations::{Revocable, Revoked};
@@ -117,9 +117,12 @@ impl Client {
             receiving,
             upkeep: None,
         };
-        bootstrap(&upkeep, deadline).await?;
+        let informant = bootstrap(&upkeep, deadline).await?;
         // A silent member must not use up a short timeout.
         let spare = deadline.saturating_duration_since(clock::now()) / 4;
+        if informant == Informant::Removed {
+            upkeep.find_member(clock::now() + spare).await;
+        }
         upkeep.connect_members(clock::now() + spare.min(MEMBERS_TIMEOUT)).await;
         inner.upkeep = Some(tokio::spawn(upkeep.run()).abort_handle());
         Ok(Self { inner: Arc::new(inner), zone: None, is_bulk: false })
@@ -440,7 +443,7 @@ fn check_changes(changes: &[ClusterChange]) -> Result<(), Failed> {
 }
 
 /// Connects to a seed and fetches the members and the partition table.
-async fn bootstrap(upkeep: &Upkeep, deadline: Instant) -> Result<(), ConnectError> {
+async fn bootstrap(upkeep: &Upkeep, deadline: Instant) -> Result<Informant, ConnectError> {
     let mut failures = SeedFailures::default();
     let dialled = timeout_at(deadline, upkeep.dial_seeds(&mut failures)).await;
     if dialled != Ok(true) {
@@ -451,10 +454,10 @@ async fn bootstrap(upkeep: &Upkeep, deadline: Instant) -> Result<(), ConnectErro
     while clock::now() < deadline {
         // The endpoint reports the connection a moment after the dial has returned.
         let connected = upkeep.connections.connected.notified();
-        if timeout_at(deadline, upkeep.refresh()).await == Ok(true) {
-            return Ok(());
+        if let Ok(Some(informant)) = timeout_at(deadline, upkeep.refresh()).await {
+            return Ok(informant);
         }
-        let soon = clock::now() + Duration::from_millis(100);
+        let soon = clock::now() + ASK_AGAIN_INTERVAL;
         let _in_time = timeout_at(soon.min(deadline), connected).await;
     }
     Err(ConnectError::NoTable)

@@ -9,7 +9,7 @@ use dynamo_messages::{ClusterView, MemberView, Reply, Request};
 use dynamo_transport::Endpoint;
 use dynamo_types::NodeId;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::debug;
 
 use crate::clock;
@@ -23,6 +23,17 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 const REDIAL_INTERVAL: Duration = Duration::from_millis(500);
 /// The state of a member that was removed for good.
 const REMOVED: &str = "removed";
+
+/// How often a client that connects asks its nodes again, if no further one connects.
+pub(crate) const ASK_AGAIN_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The node that has described the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Informant {
+    Member,
+    /// A removed node that still runs. It may know nothing of later changes.
+    Removed,
+}
 
 /// What the client knows about the cluster.
 #[derive(Debug, Default)]
@@ -145,27 +156,60 @@ impl Upkeep {
         false
     }
 
-    /// Fetches members and partition table from the cheapest connected node that sends both.
-    /// Returns whether one did.
-    pub(crate) async fn refresh(&self) -> bool {
+    /// Fetches members and partition table from the cheapest connected member that sends both, or
+    /// else from another node. Returns `None` if the client has learned nothing.
+    pub(crate) async fn refresh(&self) -> Option<Informant> {
         let mut candidates = self.connections.candidates();
-        candidates.sort_by_key(|candidate| candidate.cost);
+        candidates
+            .sort_by_key(|candidate| (!self.cluster.is_member(candidate.node), candidate.cost));
+        let mut informant = None;
         for Candidate { node, .. } in candidates {
             let Some(link) = self.connections.link(node) else { continue };
             let (view, ring) = tokio::join!(
                 link.ask(Request::Cluster, DESCRIBE_TIMEOUT),
                 link.ask(Request::Ring, DESCRIBE_TIMEOUT),
             );
-            if let (Ok(Reply::Cluster(view)), Ok(Reply::Ring(ring))) = (view, ring)
-                && let Some(table) = PartitionTable::new(ring)
-            {
-                self.cluster.set_members(view);
-                self.cluster.set_table(table);
-                return true;
+            let (Ok(Reply::Cluster(view)), Ok(Reply::Ring(ring))) = (view, ring) else {
+                debug!(%node, "the node sent no members or no partition table");
+                continue;
+            };
+            let Some(table) = PartitionTable::new(ring) else {
+                debug!(%node, "the node sent an invalid partition table");
+                continue;
+            };
+            let is_removed = view.members.iter().any(|it| it.node == node && it.state == REMOVED);
+            // A removed node's view is news only if the client has none, or took the node for a member.
+            if is_removed && self.cluster.table().is_some() && !self.cluster.is_member(node) {
+                continue;
             }
-            debug!(%node, "the node sent no members or no valid partition table");
+            self.cluster.set_members(view);
+            self.cluster.set_table(table);
+            if !is_removed {
+                return Some(Informant::Member);
+            }
+            informant = Some(Informant::Removed);
         }
-        false
+        informant
+    }
+
+    /// Dials the members that a removed node has listed, and waits until one of them or another seed
+    /// has described the cluster, or until `deadline`.
+    pub(crate) async fn find_member(&self, deadline: Instant) {
+        let mut dials = JoinSet::new();
+        self.dial_members(self.cluster.members(), &mut BTreeSet::new(), &mut dials);
+        let found = async {
+            loop {
+                let connected = self.connections.connected.notified();
+                if self.refresh().await == Some(Informant::Member) {
+                    return;
+                }
+                let _in_time = timeout(ASK_AGAIN_INTERVAL, connected).await;
+            }
+        };
+        if timeout_at(deadline, found).await.is_err() {
+            debug!("only a removed node has described the cluster");
+        }
+        dials.detach_all();
     }
 
     /// Starts dialling the members that are neither connected nor being dialled.
@@ -195,7 +239,7 @@ impl Upkeep {
         members.retain(|_, member| member.reachable);
         self.dial_members(members, &mut dialling, &mut dials);
         let all = async { while dials.join_next().await.is_some() {} };
-        if tokio::time::timeout_at(deadline, all).await.is_err() {
+        if timeout_at(deadline, all).await.is_err() {
             debug!("some members are not connected yet");
         }
         dials.detach_all();
@@ -205,6 +249,7 @@ impl Upkeep {
     pub(crate) async fn run(self) {
         let (mut dialling, mut dials) = (BTreeSet::new(), JoinSet::new());
         let mut refresh_at = clock::now() + self.refresh_interval;
+        let mut seeds_at = refresh_at;
         loop {
             let missing = !self.cluster.members().keys().all(|n| self.connections.is_connected(*n));
             let redial_at = clock::now() + REDIAL_INTERVAL;
@@ -220,7 +265,14 @@ impl Upkeep {
                 }
             }
             let mut failures = SeedFailures::default();
-            if self.connections.count() == 0
+            // A link to a removed node must not keep the client from its other seeds. Those dials
+            // renew that link too, so they wait for the interval.
+            let is_astray = clock::now() >= seeds_at
+                && !self.cluster.members().keys().any(|node| self.connections.is_connected(*node));
+            if is_astray {
+                seeds_at = clock::now() + self.refresh_interval;
+            }
+            if (is_astray || self.connections.count() == 0)
                 && !self.dial_seeds(&mut failures).await
                 && let Some(error) = failures.most_telling
             {

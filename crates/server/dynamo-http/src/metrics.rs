@@ -139,7 +139,9 @@ mod tests {
             ..NodeStatus::default()
         };
         let hints = vec![
-            ("node-2".to_owned(), HintCount { rows: 4, bytes: 640 }),
+            // A removed member and its successor make one series.
+            ("node-2".to_owned(), HintCount { rows: 1, bytes: 40 }),
+            ("node-2".to_owned(), HintCount { rows: 3, bytes: 600 }),
             ("the \"old\" one".to_owned(), HintCount { rows: 1, bytes: 60 }),
         ];
         let figures = Figures {

@@ -19,6 +19,7 @@ pub(crate) mod status;
 mod text;
 mod zones;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -174,7 +175,14 @@ fn render_expiries(page: &mut TextFormat, expiries: Option<Expiries>) {
 }
 
 fn render_hints(page: &mut TextFormat, figures: &Figures<'_>) {
-    let hints = || figures.hints.iter();
+    // A removed member and its successor may have one name, and Prometheus refuses a repeated series.
+    let mut by_name: BTreeMap<&String, HintCount> = BTreeMap::new();
+    for (name, count) in &figures.hints {
+        let sum = by_name.entry(name).or_default();
+        sum.rows += count.rows;
+        sum.bytes += count.bytes;
+    }
+    let hints = || by_name.iter();
     let help = "Hints that this node keeps for a member, one for each key.";
     page.family("dynamo_hints", "gauge", help, "node", hints().map(|(to, n)| (to, n.rows)));
     let help = "Bytes of the hints that this node keeps for a member.";

@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use dynamo_client::{ChangeError, Client, ClusterChange, ClusterView, MemberView, PlanView};
 use indicatif::HumanBytes;
 
-use super::names::called;
+use super::names::{called, find, is_removed};
 use crate::arguments::{
     ChangeArguments, ClusterCommand, CommitArguments, ForceArguments, JsonArguments, PlanArguments,
 };
@@ -145,7 +145,7 @@ async fn confirm_reachable(removed: &[String], view: &ClusterView) -> anyhow::Re
     if !io::stdin().is_terminal() {
         return Ok(());
     }
-    for member in &view.members {
+    for member in view.members.iter().filter(|member| !is_removed(member)) {
         if is_reachable(member, view) && removed.iter().any(|name| called(name)(&member)) {
             let name = &member.name;
             let question = format!(
@@ -180,6 +180,7 @@ async fn informed_view(client: &Client, change: &ChangeArguments) -> anyhow::Res
     let first = client.cluster().await?;
     if !can_tell(&first) {
         let others = first.members.iter().filter(|m| m.reachable && m.node != first.answered_by);
+        let others = others.filter(|member| !is_removed(member));
         for other in others {
             // If no other node can tell either, `departure` reports that.
             if let Ok(view) = client.cluster_at(other.node).await
@@ -220,7 +221,7 @@ fn changes(arguments: &ChangeArguments, view: &ClusterView) -> anyhow::Result<Ve
 /// its data. A node that is judged down is removed, which gives up its data. A missing link alone
 /// does not justify that, because the node may only be slow.
 fn departure(old: &str, view: &ClusterView) -> anyhow::Result<ClusterChange> {
-    let Some(member) = view.members.iter().find(called(old)) else {
+    let Some(member) = find(view, old) else {
         bail!("there is no member {old} to replace; `dynamo cluster` lists the members");
     };
     let node = old.to_owned();

@@ -25,3 +25,12 @@ impl Names {
 pub(super) fn called(name: &str) -> impl Fn(&&MemberView) -> bool + '_ {
     move |member| member.name == name || member.node.to_string() == name
 }
+
+/// The member with this name or id. A name can be used again, so a removed member comes last.
+pub(super) fn find<'a>(view: &'a ClusterView, name: &str) -> Option<&'a MemberView> {
+    view.members.iter().filter(called(name)).min_by_key(|member| is_removed(member))
+}
+
+pub(super) fn is_removed(member: &MemberView) -> bool {
+    member.state == "removed"
+}

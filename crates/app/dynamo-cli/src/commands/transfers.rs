@@ -8,7 +8,7 @@ use anyhow::bail;
 use dynamo_client::{Client, DescribeError, NodeId, TransferView, TransfersView};
 use indicatif::HumanDuration;
 
-use super::names::{Names, called};
+use super::names::{Names, find};
 use crate::arguments::TransfersArguments;
 use crate::output;
 use crate::progress::Progress;
@@ -96,7 +96,7 @@ impl<'a> Source<'a> {
         let view = client.cluster().await?;
         let node = match node {
             None => None,
-            Some(wanted) => match view.members.iter().find(called(wanted)) {
+            Some(wanted) => match find(&view, wanted) {
                 Some(member) => Some(member.node),
                 None => bail!("there is no member {wanted}; `dynamo cluster` lists the members"),
             },

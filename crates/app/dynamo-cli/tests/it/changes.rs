@@ -130,6 +130,16 @@ fn a_node_that_is_replaced_leaves_if_it_can_and_is_removed_if_it_is_down() {
 }
 
 #[test]
+fn a_name_that_a_removed_node_had_means_the_present_member() {
+    let store = FakeStore::start(3);
+    store.rename(1, "node-2");
+    store.set_states(&["removed"]);
+    store.see(1, false, "down");
+    store.must(&["cluster", "commit", "--replace", "node-2=node-4", "--yes"]);
+    assert_eq!(store.changes(), [ClusterChange::Leave { node: "node-2".into() }, join("node-4")]);
+}
+
+#[test]
 fn partitions_can_be_forced_without_giving_up_a_node() {
     let store = FakeStore::start(3);
     let forced = store.dynamo_with_input(&["cluster", "force"], b"y\n");

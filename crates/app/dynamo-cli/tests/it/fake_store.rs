@@ -210,6 +210,10 @@ impl FakeStore {
         (member.reachable, member.liveness) = (reachable, liveness.to_owned());
     }
 
+    pub(crate) fn rename(&self, node: usize, name: &str) {
+        name.clone_into(&mut self.store.lock().unwrap().members[node - 1].name);
+    }
+
     /// Sets the states of the members, from node 1 on.
     pub(crate) fn set_states(&self, states: &[&str]) {
         for (member, state) in self.store.lock().unwrap().members.iter_mut().zip(states) {

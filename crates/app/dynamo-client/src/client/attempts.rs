@@ -224,6 +224,11 @@ impl Client {
             || preferred.is_some() && !candidates.iter().any(is_preferred)
         {
             candidates = self.inner.connections.candidates();
+            // A seed may be a removed node that still runs. It is idle, so it would win by cost.
+            let is_member = |candidate: &Candidate| self.inner.cluster.is_member(candidate.node);
+            if candidates.iter().any(is_member) {
+                candidates.retain(|candidate| is_member(candidate) || is_preferred(candidate));
+            }
         }
         let node =
             choose(&candidates, replicas, preferred, &passed_over, |node| self.is_abroad(node))?;

@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dynamo_client::{Bucket, Client, ClientConfig, Key};
-use dynamo_messages::{ClusterView, Failure, ObjectReply, Receipt, Reply, Request, RingView};
+use dynamo_messages::{
+    ClusterView, Failure, MemberView, ObjectReply, Receipt, Reply, Request, RingView,
+};
 use dynamo_transport::certificates::Authority;
 use dynamo_transport::{PeerName, Role};
 use dynamo_types::{ClusterId, Format, NodeId, PartitionCount, Position, Replication};
@@ -30,6 +32,8 @@ struct State {
     script: Box<Script>,
     asked: Vec<(NodeId, Request)>,
     view: Option<(ClusterView, RingView)>,
+    /// What each removed node knew when it was removed.
+    last_views: BTreeMap<NodeId, (ClusterView, RingView)>,
 }
 
 const PARTITIONS: u32 = 8;
@@ -50,7 +54,12 @@ impl FakeCluster {
         count: u64,
         script: impl FnMut(NodeId, &Request) -> Behaviour + Send + 'static,
     ) -> Self {
-        let state = State { script: Box::new(script), asked: Vec::new(), view: None };
+        let state = State {
+            script: Box::new(script),
+            asked: Vec::new(),
+            view: None,
+            last_views: BTreeMap::new(),
+        };
         let mut cluster = Self {
             authority: Authority::create("fake").unwrap(),
             format,
@@ -69,6 +78,17 @@ impl FakeCluster {
     pub(crate) fn add(&mut self, node: NodeId, listen: SocketAddr) {
         self.start_node(node, listen);
         self.describe();
+    }
+
+    /// Removes a member, which keeps running and learns of no later change.
+    pub(crate) fn remove(&mut self, node: NodeId) {
+        let address = self.nodes.remove(&node).unwrap();
+        self.describe();
+        let mut state = self.state.lock().unwrap();
+        let (mut view, ring) = state.view.clone().unwrap();
+        view.members
+            .push(MemberView { state: "removed".into(), ..fake_node::member(node, address) });
+        state.last_views.insert(node, (view, ring));
     }
 
     fn start_node(&mut self, node: NodeId, listen: SocketAddr) {
@@ -164,7 +184,7 @@ impl FakeCluster {
 
 impl State {
     fn behave(&mut self, node: NodeId, request: &Request) -> Behaviour {
-        let (view, ring) = self.view.clone().unwrap();
+        let (view, ring) = self.last_views.get(&node).or(self.view.as_ref()).unwrap().clone();
         match request {
             Request::Cluster => {
                 Behaviour::Answer(Reply::Cluster(ClusterView { answered_by: node, ..view }))

@@ -155,6 +155,37 @@ async fn one_seed_that_answers_is_enough_and_names_the_others() {
 }
 
 #[tokio::test]
+async fn a_removed_seed_leads_to_the_members_and_is_not_believed_afterwards() {
+    let mut cluster = FakeCluster::start(3, healthy);
+    let mut config = cluster.config();
+    config.seeds.truncate(1);
+    (config.connect_timeout, config.refresh_interval) = (Duration::MAX, Duration::from_millis(5));
+    cluster.remove(NodeId(1));
+    cluster.add(NodeId(4), "127.0.0.1:0".parse().unwrap());
+    let client = Client::connect(config).await.unwrap();
+    until("the later member is found", || client.connected_nodes().contains(&NodeId(4))).await;
+    for _ in 0..50 {
+        assert_ne!(client.cluster().await.unwrap().answered_by, NodeId(1));
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_reaches_only_a_removed_node_keeps_trying_its_seeds() {
+    let mut cluster = FakeCluster::start(2, healthy);
+    let mut config = cluster.config();
+    cluster.remove(NodeId(1));
+    cluster.add(NodeId(3), "127.0.0.1:0".parse().unwrap());
+    config.seeds.extend(cluster.config().seeds);
+    cluster.stop(NodeId(2)).await;
+    cluster.stop(NodeId(3)).await;
+    (config.connect_timeout, config.refresh_interval) =
+        (Duration::from_secs(4), Duration::from_millis(200));
+    let client = Client::connect(config).await.unwrap();
+    cluster.restart(NodeId(3)).await;
+    until("the later member is found", || client.connected_nodes().contains(&NodeId(3))).await;
+}
+
+#[tokio::test]
 async fn connecting_fails_if_no_seed_answers() {
     let cluster = FakeCluster::start(1, healthy);
     let mut config = cluster.config();
