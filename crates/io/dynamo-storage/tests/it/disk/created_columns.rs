@@ -13,9 +13,9 @@ use dynamo_storage::{
 };
 use tempfile::TempDir;
 
-use super::garbage::wait_until;
+use super::garbage::{replace, value, wait_until};
 use super::log::{change, killed, log_file};
-use super::space::Small;
+use super::space::{Small, wait_for_compaction};
 use super::{copied, options};
 
 const THIRD: ColumnSpec = ColumnSpec { name: "third", purpose: Purpose::Rows };
@@ -151,13 +151,16 @@ fn compacts(directory: &Path, column: ColumnSpec) -> Option<bool> {
 #[test]
 fn a_new_column_is_compacted_only_while_the_disk_has_room() {
     let Some(disk) = Small::mount("size=64m") else { return };
-    let options = OpenOptions { write_buffer_bytes: 8 << 20, ..disk.options(0) };
+    let options = disk.options(0);
     let engine = RocksDbEngine::open(&options).unwrap();
     let compacts = |column| compacts(&options.directory, column);
     engine.create_column(THIRD).unwrap();
     wait_until("a new column is compacted", || compacts(THIRD) == Some(true));
 
-    let ballast = disk.leave_free(2 << 20);
+    // An empty database needs no room to compact.
+    (0..4000).for_each(|number| replace(&engine, number, Some(value(number, 3000))).unwrap());
+    wait_for_compaction(&engine);
+    let ballast = disk.leave_free(1 << 20);
     wait_until("compaction pauses", || engine.backlog().is_compaction_paused);
     engine.create_column(CREATED).unwrap();
     assert_eq!([THIRD, CREATED].map(compacts), [Some(false); 2]);
