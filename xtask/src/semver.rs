@@ -22,7 +22,7 @@ const TOOL_VERSION: &str = "0.48.0";
 
 /// The exhaustive types that may grow: their library, their names, and the lints that they are exempt
 /// from. `docs/internals/changing-formats.md` says how to extend any other type.
-const GROWING_TYPES: [(&str, &[&str], &[&str]); 8] = [
+const GROWING_TYPES: [(&str, &[&str], &[&str]); 7] = [
     // The released docs tell programs to expect new messages and counters.
     ("dynamo-messages", &["PeerMessage", "Reply", "Request"], NEW_VARIANT),
     ("dynamo-protocol", &["Counters"], NEW_FIELD),
@@ -31,7 +31,6 @@ const GROWING_TYPES: [(&str, &[&str], &[&str]); 8] = [
     ("dynamo-repair", &["PartitionState"], NEW_FIELD),
     ("dynamo-repair", &["AntiEntropyEvent", "HandoffEvent", "Work"], NEW_VARIANT),
     ("dynamo-coordination", &["GetPlan"], NEW_FIELD),
-    ("dynamo-advice", &["Advice", "Promises"], NEW_FIELD),
     ("dynamo-types", &["Finder", "PlantedBug"], NEW_VARIANT),
 ];
 

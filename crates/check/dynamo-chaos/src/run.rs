@@ -237,7 +237,7 @@ fn releases(options: &RunOptions) -> Result<Option<Releases>> {
     let old = options.old_programs.as_ref();
     let old = old.context("an upgrade needs the programs of the last release: set --old")?;
     Ok(Some(Releases {
-        old: NodeProgram::new(old.join("dynamo-node")),
+        old: NodeProgram::new(old.join("dynamo-node")).with_settings([SERVE_REDIS]),
         old_command: old.join("dynamo"),
         new: NodeProgram::new(options.program.clone()).with_settings([SERVE_REDIS]),
     }))

@@ -16,11 +16,15 @@ use serde_json::{Value, json};
 
 use crate::backups::dynamo;
 use crate::cluster::{Cluster, until};
-use crate::http_client::get;
+use crate::http_client::{Response, get, request};
 
 const FORMAT_1: Release = Release { format: Format(1), hints: [10, 9, 4] };
 const FORMAT_2: Release = Release { format: Format(2), hints: [12, 7, 9] };
 const FORMAT_3: Release = Release { format: Format(3), hints: [13, 10, 11] };
+const FORMAT_4: Release = Release { format: Format(4), hints: [6, 13, 13] };
+
+/// The fencing token of the lock that is held in the cluster of format 4.
+const FENCING_TOKEN: u64 = 3;
 
 /// A cluster of four nodes that a release left on disk.
 struct Release {
@@ -55,6 +59,14 @@ impl Release {
                 ("logins/dated".into(), vec!["dated".into()]),
             ]);
         }
+        if self.format >= FORMAT_4.format {
+            objects.push((":locks/held".into(), vec!["holder".into()]));
+            objects.push((":locks/expired".into(), vec![]));
+            for i in 1..=8 {
+                objects.push((format!(":stock/item-{i}"), vec![format!("new {i}")]));
+                objects.push((format!(":locks/released-{i}"), vec![]));
+            }
+        }
         objects
     }
 
@@ -62,6 +74,9 @@ impl Release {
     fn settings(&self) -> Vec<Value> {
         let mut buckets = vec![json!({"bucket": "catalogue", "profile": "read-engine", "r": 1,
             "w": 3, "durability": "buffered"})];
+        if self.format >= FORMAT_4.format {
+            buckets.insert(0, json!({"bucket": ":stock", "expiry_ms": 3_153_600_000_000_u64}));
+        }
         if self.format >= FORMAT_3.format {
             buckets.push(json!({"bucket": "orders", "quorum": "local", "degraded": "serve",
                 "sla": {"percentile": 99.9, "within_ms": 300}}));
@@ -196,6 +211,13 @@ fn assert_values(cluster: &Cluster, number: usize, release: &Release, objects: &
         assert_eq!(read(&format!("@shop/{key}")).json(), expected, "{key} at node {number}");
     }
     assert_eq!(read("@shop/expired").status, 404);
+    if release.format < FORMAT_4.format {
+        return;
+    }
+    let visitors: Vec<String> = (3..=505).map(|number| format!("{number:036}")).collect();
+    assert_eq!(read("@shop/visitors").json()["value"], json!(visitors), "node {number}");
+    assert_eq!(read("@:accounts/ada").json()["value"], "90", "node {number}");
+    assert_eq!(read(":locks/held").header("dynamo-expires-at"), Some(&*new_year(2203)));
 }
 
 #[test]
@@ -214,8 +236,33 @@ fn a_cluster_of_format_3_opens_with_all_that_it_held_and_rises_to_the_newest() {
 }
 
 #[test]
+fn a_cluster_of_format_4_opens_with_all_that_it_held_and_rises_to_the_newest() {
+    let cluster = opens_and_rises(&FORMAT_4);
+    let put = |condition: (&str, &str)| {
+        let target = "/v1/kv/:locks/held?timeout_ms=20000";
+        request(cluster.http(4), "PUT", target, &[condition], Some(b"next"))
+    };
+    let token = |answer: &Response| -> u64 {
+        answer.header("dynamo-fencing-token").unwrap().parse().unwrap()
+    };
+    let held = get(cluster.http(4), "/v1/kv/:locks/held?timeout_ms=20000");
+    assert_eq!(token(&held), FENCING_TOKEN);
+    assert_eq!(put(("if-none-match", "*")).status, 412);
+    assert!(token(&put(("if-match", held.header("etag").unwrap()))) > FENCING_TOKEN);
+}
+
+#[test]
 fn a_backup_of_format_3_restores_all_that_it_holds() {
-    let (cluster, backup) = (Cluster::start(3), FORMAT_3.path("backup"));
+    restores(&FORMAT_3);
+}
+
+#[test]
+fn a_backup_of_format_4_restores_all_that_it_holds() {
+    restores(&FORMAT_4);
+}
+
+fn restores(release: &Release) {
+    let (cluster, backup) = (Cluster::start(3), release.path("backup"));
     dynamo(&cluster, ["restore", "--check", &backup]);
     dynamo(&cluster, ["restore", &backup, "-w", "3"]);
     // The new cluster counts the versions of its settings itself.
@@ -227,13 +274,13 @@ fn a_backup_of_format_3_restores_all_that_it_holds() {
     };
     for number in 1..=3 {
         until(&format!("node {number} has the saved settings"), || {
-            without_versions(settings(&cluster, number)) == without_versions(FORMAT_3.settings())
+            without_versions(settings(&cluster, number)) == without_versions(release.settings())
         });
-        assert_values(&cluster, number, &FORMAT_3, &FORMAT_3.objects());
+        assert_values(&cluster, number, release, &release.objects());
     }
 }
 
-fn opens_and_rises(release: &Release) {
+fn opens_and_rises(release: &Release) -> Cluster {
     let mut cluster = restore(release);
     // Node 1 may keep hints for the nodes 2 and 3, so count them before those nodes start.
     for (number, hints) in (1..).zip(release.hints) {
@@ -278,6 +325,7 @@ fn opens_and_rises(release: &Release) {
     (1..=4).for_each(|number| cluster.wait_ready(number));
     assert!(is_newest(&cluster));
     assert_whole(&cluster, release);
+    cluster
 }
 
 /// Waits until all replicas agree. Then every node must show every object, and have met no damage.

@@ -3,12 +3,13 @@
 //! 1. Every node restarts once with the old program. This shows what restarts alone cost clients.
 //! 2. All nodes change to the new program, then back to the old one, then to the new one for good.
 //!    The share of failed requests may exceed that of step 1 only by a margin for chance.
-//! 3. The cluster begins the next format. Until then, the new program refuses linearizable buckets.
+//! 3. The cluster begins the next format. Until then, the new program keeps the old one.
 //! 4. The old program refuses the data of a node and leaves it unchanged. The new one serves it.
 //!
 //! Nodes change one at a time, as `docs/operate/deploy.md` asks of operators. Whenever all of them are up,
 //! each must answer requests that need every replica of a key, and so must commands of the last
 //! release. A large set of the last release changes after each restart, and must stay equal on all nodes.
+//! Linearizable keys change through every node, by conditions and by a script.
 
 mod data_files;
 mod linearizable;
@@ -31,6 +32,7 @@ use crate::http::{Change, HttpClient, Query};
 use crate::observations::Recorder;
 
 use data_files::DataFiles;
+use linearizable::Lasting;
 use requests::Requests;
 
 /// How often every node restarts: once without a change, then forward, back and forward.
@@ -50,7 +52,7 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(30);
 const BUCKET: &str = "upgrade";
 /// What the last release reports about data of a format that it does not know.
 const REFUSAL: [&str; 2] =
-    ["the data has format 4 and needs dynamo-node ", "this one knows formats up to 3"];
+    ["the data has format 5 and needs dynamo-node ", "this one knows formats up to 4"];
 
 /// The programs that an upgrade changes between.
 #[derive(Debug, Clone)]
@@ -75,6 +77,7 @@ pub struct UpgradeNemesis<'a> {
     /// How many nodes have restarted so far.
     restarts: u32,
     sets: Vec<RollingSet>,
+    lasting: Lasting,
 }
 
 impl<'a> UpgradeNemesis<'a> {
@@ -89,7 +92,8 @@ impl<'a> UpgradeNemesis<'a> {
     ) -> Self {
         let random = Stream::new(seed, "upgrade");
         let http = HttpClient::default();
-        Self { cluster, releases, recorder, journal, random, http, restarts: 0, sets: Vec::new() }
+        let (sets, lasting) = (Vec::new(), Lasting::default());
+        Self { cluster, releases, recorder, journal, random, http, restarts: 0, sets, lasting }
     }
 
     /// Upgrades the cluster as the module describes. `time` is the least that the restarts take
@@ -116,10 +120,11 @@ impl<'a> UpgradeNemesis<'a> {
         }
         self.wait_for_new_format().await?;
         for node in nodes() {
-            let served = self.serves_linearizable(node).await;
+            let served = self.serves_linearizable(node, &format!("new-format-{node}")).await;
             served.with_context(|| format!("{node} does not serve linearizable buckets"))?;
             self.old_command_lists_buckets(node).await?;
         }
+        self.continue_lasting_keys().await?;
         self.journal.note("all nodes serve linearizable buckets");
         for node in nodes() {
             self.change_set(node).await?;
@@ -143,11 +148,10 @@ impl<'a> UpgradeNemesis<'a> {
             restarted.with_context(|| format!("{name} of {node} to {}", program.path.display()))?;
             // Only after the very last restart may the new format begin.
             let is_last = self.restarts == ROUNDS * u32::from(NODES);
-            if program.path == self.releases.new.path && !is_last {
-                self.refuses_linearizable(node).await.with_context(|| {
-                    format!("{name}: {node} does not refuse linearizable buckets clearly")
-                })?;
-                self.journal.note(&format!("{node} refuses linearizable buckets"));
+            if !is_last {
+                let address = self.cluster.address(node)?;
+                let format: u16 = self.http.get_field(address, "/v1/cluster", "format").await?;
+                ensure!(format == NEW_FORMAT - 1, "{name}: {node} uses format {format} too early");
             }
             clock::pass(next.saturating_duration_since(clock::now())).await;
         }
@@ -167,6 +171,9 @@ impl<'a> UpgradeNemesis<'a> {
         self.wait_until_calm().await?;
         self.ask_every_node().await?;
         self.change_set(node).await?;
+        self.continue_lasting_keys().await?;
+        let served = self.serves_linearizable(node, &format!("restart-{}", self.restarts)).await;
+        served.context("it does not serve linearizable buckets")?;
         self.ask_with_old_command(node).await
     }
 
@@ -267,6 +274,7 @@ impl<'a> UpgradeNemesis<'a> {
         self.cluster.start(&[node]).await?;
         self.wait_until_calm().await?;
         self.change_set(node).await?;
+        self.continue_lasting_keys().await?;
         self.ask_every_node().await
     }
 }
