@@ -281,8 +281,10 @@ impl Node {
     }
 
     /// Tells the node that its shell looks for members at addresses beyond the genesis. If the node is a lone
-    /// replica that has lost its disk, it then cannot be forced before a member has answered.
+    /// replica that has lost its disk, it then cannot be forced before a member has answered. If it is
+    /// new, it waits for the [dial time](Self::set_dial_time) before it believes the first members.
     pub fn expect_members_at_seeds(&mut self) {
+        self.membership.note_seeds();
         self.transfers.note_seeds();
     }
 

@@ -212,8 +212,8 @@ impl EventLoop {
                      takes no more; restore a backup into a new cluster"
                 )
             } else {
-                "no member knows this node yet; if none runs at an address of genesis.toml, set \
-                 `seeds` to the addresses of some members"
+                "no member knows this node yet, or most members have not connected to it; set `seeds` \
+                 to the addresses of running members, and check `advertise.address`"
                     .to_owned()
             }
         })

@@ -104,7 +104,7 @@ impl MembershipState {
             is_unsaved: false,
             unknown_nodes: BTreeSet::new(),
             is_acknowledged: false,
-            inquiries: Inquiries::new(recovered),
+            inquiries: Inquiries::new(recovered, config.joins.is_some() && row.is_none()),
             detector: Detector::new(config, now, detector_seed),
             formats: FormatUpgrade::new(now.monotonic, config.formats, config.timing.return_window),
         }

@@ -73,6 +73,8 @@ fn history_110_a_node_joins_after_the_first_members_have_left() {
         script.faults().silent_links.clear();
         script.wait(3 * SECOND);
         assert_eq!(script.status(node(6), node(7)), MemberStatus::Joining);
+        // The other members now know its address.
+        connect(&mut script, node(7), &nodes([5, 6]));
         assert_eq!(script.status(node(7), node(1)), MemberStatus::Removed);
         assert!(!script.node(node(7)).is_unknown_to_members());
     }
@@ -203,6 +205,24 @@ fn history_111_a_whole_genesis_that_agrees_does_not_convince_a_node_without_a_da
 }
 
 #[test]
+fn history_111_a_new_node_that_finds_only_a_removed_one_waits_for_the_members() {
+    let mut script = without_first_members(Programs::New);
+    script.lose_disk_unnoticed(node(1));
+    script.wait(4 * SECOND);
+    script.ask(node(1), set(Profile::Timestamp));
+    assert!(script.node(node(1)).buckets().contains(&bucket()));
+    script.restart(node(7));
+    connect(&mut script, node(7), &[node(1)]);
+    script.wait(MINUTE);
+    assert!(script.node(node(7)).is_unknown_to_members());
+
+    connect(&mut script, node(7), &nodes([4, 5, 6]));
+    script.wait(5 * SECOND);
+    assert!(!script.node(node(7)).is_unknown_to_members());
+    assert!((4..=7).all(|at| !script.node(node(at)).buckets().contains(&bucket())));
+}
+
+#[test]
 fn a_node_without_a_database_believes_its_only_peer_in_the_end() {
     let mut script = Script::lockstep(3, 3);
     script.request(node(2), set(Profile::Timestamp));
@@ -275,7 +295,10 @@ fn a_cluster_that_has_had_too_many_nodes_refuses_new_ones_and_gossips_on() {
     connect(&mut script, node(1), &nodes([2, 3]));
     script.wait(SECOND);
     remember_removed(&mut script, 103..100 + MEMBERS_JOINED_MAX, Members::new());
-    connect(&mut script, node(4), &[node(1)]);
+    assert!(script.wait_for(MINUTE, SECOND, |it| {
+        (2..=3).all(|at| it.node(node(at)).members() == it.node(node(1)).members())
+    }));
+    connect(&mut script, node(4), &nodes([1, 2, 3]));
     script.wait(2 * SECOND);
     assert!(script.node(node(1)).members().get(id(4)).is_none());
     assert!(script.node(node(4)).is_unknown_to_members());

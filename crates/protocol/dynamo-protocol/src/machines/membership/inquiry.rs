@@ -9,14 +9,18 @@
 //! | [`Claim`] of a message | it waits |
 //! |---|---|
 //! | data | never |
-//! | testimony | only at the start: for a grace, or to the end if the node has proof that it is out of date |
+//! | testimony | only at the start: for a grace, or to the end if the node seems to be out of date |
 //! | decision | to the end |
 //!
 //! The inquiry ends when every member has shown its members, or when the others have had time to dial
-//! this node. A node that has lost its database always waits for that time: all members that it knows
-//! may be removed ones. The node then merges the news of the least accused peers first, so that it
-//! ignores the removed ones by their turn.
+//! this node. A node that has lost its database, and a new node with seeds, always wait for that time:
+//! all members that they know may be removed ones. A new node also waits for half of the members, however
+//! long that takes: they do not know it, so their silence shows nothing.
+//!
+//! The node then merges the news of the least accused peers first, so that it ignores the removed ones
+//! by their turn.
 
+use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -46,7 +50,10 @@ pub(super) struct Inquiries {
     dial_time: Duration,
     /// Whether no inquiry of this process has ended with a peer's answer yet.
     is_first: bool,
-    has_lost_database: bool,
+    /// Whether the first inquiry takes all of that time, even if every known member has answered.
+    awaits_dials: bool,
+    /// Whether the genesis does not name this node, and it knows no more than the genesis.
+    is_new: bool,
     /// Whether testimony has waited for the whole grace.
     has_given_grace: bool,
 }
@@ -60,6 +67,8 @@ struct Inquiry {
     /// Whether some peer knows more about the members than this node.
     has_news: bool,
     has_all_answers: bool,
+    /// Whether this node is new and joining, and most members have not connected.
+    lacks_witnesses: bool,
 }
 
 #[derive(Debug, Default)]
@@ -122,12 +131,13 @@ impl Claim {
 }
 
 impl Inquiries {
-    pub(super) fn new(recovered: &Recovered) -> Self {
+    pub(super) fn new(recovered: &Recovered, is_new: bool) -> Self {
         Self {
             open: None,
             dial_time: Duration::ZERO,
             is_first: true,
-            has_lost_database: recovered.incomplete && recovered.meta.is_empty(),
+            awaits_dials: recovered.incomplete && recovered.meta.is_empty(),
+            is_new,
             has_given_grace: false,
         }
     }
@@ -135,27 +145,38 @@ impl Inquiries {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let inquiry = self.open.as_ref()?;
         let ends_with_grace = inquiry.holds_testimony && !self.is_outdated(inquiry);
-        Some(inquiry.began + if ends_with_grace { GRACE } else { self.duration(inquiry) })
+        Some(inquiry.began + if ends_with_grace { GRACE } else { self.duration(inquiry)? })
     }
 
-    /// How long an inquiry lasts, unless further answers arrive.
-    fn duration(&self, inquiry: &Inquiry) -> Duration {
-        match (inquiry.has_all_answers, self.has_lost_database) {
+    /// How long an inquiry lasts, unless further answers arrive. `None` if only those can end it.
+    fn duration(&self, inquiry: &Inquiry) -> Option<Duration> {
+        let duration = match (inquiry.has_all_answers, self.awaits_dials) {
             (true, false) => Duration::ZERO,
             (true, true) => self.dial_time,
             (false, _) => self.dial_time.max(GRACE),
-        }
+        };
+        (!inquiry.lacks_witnesses).then_some(duration)
     }
 
-    /// Whether the node has proof that it is out of date.
+    /// Whether the node has reason to think that it is out of date.
     fn is_outdated(&self, inquiry: &Inquiry) -> bool {
-        inquiry.has_news || self.has_lost_database
+        inquiry.has_news || inquiry.lacks_witnesses || self.awaits_dials
     }
 }
 
 impl MembershipState {
     pub(crate) fn set_dial_time(&mut self, time: Duration) {
         self.inquiries.dial_time = time;
+    }
+
+    /// The shell asks seeds, which may lead to members that the genesis does not name.
+    pub(crate) fn note_seeds(&mut self) {
+        self.inquiries.awaits_dials |= self.inquiries.is_new;
+    }
+
+    /// Whether this new node has met too few members to rely on those.
+    pub(super) fn lacks_witnesses(&self) -> bool {
+        self.inquiries.open.as_ref().is_some_and(|inquiry| inquiry.lacks_witnesses)
     }
 
     /// Whether an inquiry has yet to show that this peer is no removed node.
@@ -193,6 +214,7 @@ impl Membership<'_> {
             holds_testimony: self.base.is_starting,
             has_news: false,
             has_all_answers: false,
+            lacks_witnesses: false,
         });
         inquiry.peers.entry(node).or_default().held.clear();
         self.count_answers();
@@ -251,16 +273,20 @@ impl Membership<'_> {
     /// Checks whether all new peers have answered, and all members that the node will know afterwards.
     fn count_answers(&mut self) {
         let Some(inquiry) = &mut self.state.inquiries.open else { return };
-        inquiry.has_all_answers = inquiry.peers.values().all(|peer| peer.news.is_some()) && {
-            let mut members = self.state.gossip.members().clone();
-            for (node, news) in inquiry.news_by_credit() {
-                if members.get(node).is_none_or(|peer| peer.status != MemberStatus::Removed) {
-                    members.merge(news);
-                }
+        let mut members = Cow::Borrowed(self.state.gossip.members());
+        for (node, news) in inquiry.news_by_credit() {
+            if members.get(node).is_none_or(|peer| peer.status != MemberStatus::Removed) {
+                members.to_mut().merge(news);
             }
-            voters(&members)
-                .all(|node| inquiry.peers.contains_key(&node) || self.base.is_reachable(node))
-        };
+        }
+        let (met, absent): (Vec<_>, Vec<_>) = voters(&members)
+            .partition(|node| inquiry.peers.contains_key(node) || self.base.is_reachable(*node));
+        inquiry.has_all_answers =
+            absent.is_empty() && inquiry.peers.values().all(|peer| peer.news.is_some());
+        let is_joining =
+            members.get(self.base.here).map(|own| own.status) == Some(MemberStatus::Joining);
+        inquiry.lacks_witnesses =
+            self.state.inquiries.is_new && is_joining && absent.len() > met.len();
     }
 
     /// Ends the inquiry or its wait for testimony, if that is due.
@@ -268,7 +294,7 @@ impl Membership<'_> {
         let inquiries = &mut self.state.inquiries;
         let inquiry = inquiries.open.as_ref()?;
         let waited = self.base.now.monotonic.saturating_since(inquiry.began);
-        let is_over = waited >= inquiries.duration(inquiry);
+        let is_over = inquiries.duration(inquiry).is_some_and(|duration| waited >= duration);
         let is_grace_over = waited >= GRACE && !inquiries.is_outdated(inquiry);
         let frees_testimony = inquiry.holds_testimony && (is_grace_over || !self.base.is_starting);
         if !is_over && !frees_testimony {
@@ -286,7 +312,8 @@ impl Membership<'_> {
             let news = inquiry.news_by_credit().into_iter();
             released.news = news.map(|(node, news)| (node, news.clone())).collect();
             if inquiry.peers.values().any(|peer| peer.news.is_some()) {
-                (inquiries.is_first, inquiries.has_lost_database) = (false, false);
+                (inquiries.is_first, inquiries.is_new) = (false, false);
+                inquiries.awaits_dials = false;
             }
             inquiries.open = None;
         }

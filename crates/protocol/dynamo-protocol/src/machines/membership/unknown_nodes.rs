@@ -82,7 +82,7 @@ impl Membership<'_> {
     pub(crate) fn note_acknowledgement(&mut self, by: NodeId) {
         let is_admitted =
             matches!(self.state.status_of(by), Some(MemberStatus::Active | MemberStatus::Leaving));
-        if is_admitted && self.state.awaits_acknowledgement() {
+        if is_admitted && self.state.awaits_acknowledgement() && !self.state.lacks_witnesses() {
             self.state.is_acknowledged = true;
             // The members have taken the proposed zone and weight. No later start proposes others.
             self.save_members();
