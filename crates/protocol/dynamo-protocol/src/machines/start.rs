@@ -13,6 +13,7 @@
 //!
 //! The waits count ticks and not time, so that a paused process does not take its pause for the
 //! silence of its peers. A long pause costs a process its links, so the start then begins again.
+//! The node does not wait once more for members that it has tried in vain: they get only the grace.
 
 mod briefing;
 mod held;
@@ -69,6 +70,9 @@ pub(crate) struct StartState {
     held: Vec<Held>,
     /// The due time of the timer that showed the last long pause.
     paused_at: Option<Instant>,
+    /// For how many ticks before that pause the node had tried each member that had no link. A member
+    /// leaves this table when it connects.
+    tried_in_vain: BTreeMap<NodeId, u32>,
     /// Whether the start has ended after at least one whole briefing.
     was_briefed: bool,
 }
@@ -91,6 +95,7 @@ impl StartState {
             briefed_by: BTreeSet::new(),
             held: Vec::new(),
             paused_at: None,
+            tried_in_vain: BTreeMap::new(),
             was_briefed: false,
         }
     }
@@ -131,11 +136,28 @@ impl Start<'_> {
             return;
         }
         let held = core::mem::take(&mut self.state.held);
-        *self.state = StartState { held, paused_at: Some(due), ..StartState::new(now) };
+        let tried_in_vain = self.unlinked_members();
+        *self.state =
+            StartState { held, paused_at: Some(due), tried_in_vain, ..StartState::new(now) };
         self.base.is_starting = true;
         if planted(PlantedBug::BacklogBriefs) {
             self.ask_after_pause();
         }
+    }
+
+    /// The members without a link, each with the ticks for which this node has tried it. A node that
+    /// serves has waited long enough for all of them (history 120).
+    fn unlinked_members(&self) -> BTreeMap<NodeId, u32> {
+        let StartState { ticks, paused_at, tried_in_vain, .. } = &*self.state;
+        let tried = |node| match tried_in_vain.get(&node) {
+            _ if !self.base.is_starting => WAIT_TICKS_MAX,
+            Some(earlier) => earlier.saturating_add(*ticks),
+            None if paused_at.is_none() => *ticks,
+            // The member had a link during this start, and may have lost it only just now.
+            None => 0,
+        };
+        let unlinked = self.membership.other_members().filter(|n| !self.base.is_reachable(*n));
+        unlinked.map(|node| (node, tried(node))).collect()
     }
 
     fn ask_after_pause(&mut self) {
@@ -172,6 +194,7 @@ impl Start<'_> {
     }
 
     pub(crate) fn peer_connected(&mut self, node: NodeId) {
+        self.state.tried_in_vain.remove(&node);
         if self.base.is_starting
             && !self.state.is_reading_backlog()
             && !self.state.briefed_by.contains(&node)
@@ -245,10 +268,17 @@ impl Start<'_> {
 
     fn has_tried_peers(&mut self) -> bool {
         let has_given_grace = self.membership.has_given_grace() && self.state.paused_at.is_none();
-        let StartState { ticks, majority_since, briefings, briefed_by, .. } = &mut *self.state;
+        let StartState { ticks, majority_since, briefings, briefed_by, tried_in_vain, .. } =
+            &mut *self.state;
         let others = self.membership.other_members().count();
         let briefed = self.membership.other_members().filter(|n| briefed_by.contains(n)).count();
-        if 2 * (briefed + 1) > others + 1 {
+        let is_given_up = |node: &NodeId| {
+            tried_in_vain
+                .get(node)
+                .is_some_and(|earlier| earlier.saturating_add(*ticks) >= WAIT_TICKS_MAX)
+        };
+        let given_up = self.membership.other_members().filter(is_given_up).count();
+        if 2 * (briefed + 1) > others + 1 || briefed + given_up == others {
             let given = if has_given_grace { GRACE_TICKS } else { 0 };
             majority_since.get_or_insert(ticks.saturating_sub(given));
         }

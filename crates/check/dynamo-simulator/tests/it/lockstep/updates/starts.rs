@@ -187,6 +187,58 @@ fn a_pause_during_the_start_does_not_count_as_the_silence_of_the_peers() {
     assert!(script.node(node(1)).is_starting());
 }
 
+/// How many of so many stalls of node 1 are followed by a put that it stores before the next one.
+fn puts_between_stalls(script: &mut Script, stalls: usize) -> usize {
+    let mut stored = 0;
+    for stall in 0..stalls {
+        script.pause(node(1));
+        script.wait(SECOND * 22 / 10);
+        script.resume(node(1));
+        script.wait(SECOND / 2);
+        assert!(script.node(node(1)).is_starting(), "a peer may have returned meanwhile");
+        script.wait(SECOND);
+        if !script.node(node(1)).is_starting() {
+            stored +=
+                usize::from(is_stored(&put_with_w(script, node(1), &stall.to_string(), "v", 1)));
+        }
+    }
+    stored
+}
+
+#[test]
+fn history_120_a_survivor_serves_between_its_stalls() {
+    // One of three nodes is left, or two of five.
+    for (nodes, survivors) in [(3, &[node(1)][..]), (5, &[node(1), node(2)])] {
+        let mut script = Script::lockstep(nodes, 3);
+        script.split(survivors, true);
+        script.wait(5 * SECOND);
+        assert_eq!(puts_between_stalls(&mut script, 4), 4, "of {nodes} nodes");
+    }
+}
+
+#[test]
+fn the_wait_for_absent_peers_adds_up_over_stalls() {
+    let mut script = Script::lockstep(3, 3);
+    script.isolate(node(1), true);
+    script.restart(node(1));
+    assert_eq!(puts_between_stalls(&mut script, 2), 0);
+    assert_eq!(puts_between_stalls(&mut script, 2), 2);
+}
+
+#[test]
+fn history_120_a_survivor_is_briefed_by_peers_that_have_returned_during_its_pause() {
+    let mut cluster = Typed::new(3);
+    let [home, second, _] = cluster.three();
+    cluster.run(home, INCR);
+    cluster.script.isolate(home, true);
+    cluster.script.wait(10 * SECOND);
+    cluster.script.pause(home);
+    cluster.script.wait(10 * SECOND);
+    cluster.run(second, INCR);
+    let asked = cluster.ask_at_start(home, Script::resume, INCR);
+    assert_eq!(updated(cluster.script.answer(asked).unwrap()).outcomes, [Integer(3)]);
+}
+
 #[test]
 pub(crate) fn history_82_a_disk_without_the_settings_serves_nothing_degraded() {
     let mut cluster = Typed::new(3);
