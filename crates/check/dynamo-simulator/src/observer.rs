@@ -7,8 +7,8 @@ use dynamo_checker::evidence::{HeldRecord, HeldVersion, Minted, RemovedValue};
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_checker::value;
 use dynamo_protocol::{Column, rows};
-use dynamo_types::{ActorId, Instant, PartitionId, WallTime};
-use dynamo_versioning::{Content, Dot, Record, Sibling, StoredRecord};
+use dynamo_types::{ActorId, Instant, ObjectName, PartitionId, RequestId, WallTime};
+use dynamo_versioning::{Content, Dot, Hlc, Record, Sibling, StoredRecord};
 
 use crate::disk::Disk;
 
@@ -37,6 +37,10 @@ pub struct Observer {
     hints: BTreeMap<(HostIndex, Bytes), Vec<(WriteId, Dot)>>,
     /// The node that each actor belongs to.
     pub actors: BTreeMap<ActorId, HostIndex>,
+    /// The write that a replica first stored under each dot of each row, in any bucket.
+    first_writes: BTreeMap<(Bytes, Dot), (Hlc, RequestId)>,
+    /// The rows in which replicas have stored two different writes under one dot.
+    reused_dots: BTreeSet<Bytes>,
 }
 
 /// The versions of a row that do not stay for ever, with the writes that made them.
@@ -95,6 +99,23 @@ impl Observer {
                 .collect();
             self.first_contexts.entry(write).or_default().push(covered);
         }
+    }
+
+    /// Notes the versions that a replica has stored in a row.
+    pub fn note_dots(&mut self, row: &Bytes, record: &Record) {
+        for &Sibling { dot, hlc, request, .. } in record.siblings() {
+            if *self.first_writes.entry((row.clone(), dot)).or_insert((hlc, request))
+                != (hlc, request)
+            {
+                self.reused_dots.insert(row.clone());
+            }
+        }
+    }
+
+    /// Whether replicas have stored two different writes of this object under one dot.
+    #[must_use]
+    pub fn has_reused_dot(&self, name: &ObjectName) -> bool {
+        self.reused_dots.contains(&rows::object_key(name))
     }
 
     /// Notes that a node has received a write from a client or a peer.

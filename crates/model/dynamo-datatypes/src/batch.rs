@@ -36,6 +36,8 @@ pub struct Applied {
     pub outcomes: Vec<Outcome>,
     /// Whether the state has changed, and must be stored. If not, the writer's dot is still unused.
     pub has_changed: bool,
+    /// Whether the update has set the key's deadline by a lifetime, which counts from [`Writer::now`].
+    pub has_set_lifetime: bool,
 }
 
 impl State {
@@ -65,8 +67,9 @@ impl State {
         // Such a state would pass for one that knows the key.
         let is_blind = writer.is_partial && editor.view().state.runs.is_empty();
         let must_store = writer.stores_unchanged && !must_wait && !has_failed && !is_blind;
+        let has_set_lifetime = editor.has_set_lifetime();
         let (has_changed, journal, beginning) = editor.finish(must_store);
-        (Applied { outcomes, has_changed }, journal, beginning)
+        (Applied { outcomes, has_changed, has_set_lifetime }, journal, beginning)
     }
 
     /// Answers commands without changing the state.

@@ -12,7 +12,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Limits, WallTime};
+use dynamo_types::{Expiry, Limits, WallTime};
 use dynamo_versioning::{Dot, DotSet, Hlc};
 
 use self::journal::{Journal, Moment};
@@ -101,6 +101,10 @@ pub(crate) struct Editor<'a> {
     run: Dot,
     sizes: Sizes,
     has_changed: bool,
+    /// The deadline that a command has set last, if it has named a lifetime.
+    end_of_lifetime: Option<WallTime>,
+    /// Whether an increment has ended the settled folds of all counters.
+    has_ended_folds: bool,
     journal: Journal,
     beginning: Moment,
     commands_run: usize,
@@ -111,6 +115,7 @@ pub(crate) struct Savepoint {
     moment: Moment,
     sizes: Sizes,
     has_changed: bool,
+    end_of_lifetime: Option<WallTime>,
 }
 
 impl<'a> Editor<'a> {
@@ -133,7 +138,18 @@ impl<'a> Editor<'a> {
         }
         let sizes = Sizes::of(state, &writer);
         let run = run.unwrap_or(writer.dot);
-        Self { run, state, writer, sizes, has_changed: false, journal, beginning, commands_run: 0 }
+        Self {
+            run,
+            state,
+            writer,
+            sizes,
+            has_changed: false,
+            end_of_lifetime: None,
+            has_ended_folds: false,
+            journal,
+            beginning,
+            commands_run: 0,
+        }
     }
 
     /// Builds an index for a long series of commands on many parts.
@@ -150,13 +166,29 @@ impl<'a> Editor<'a> {
 
     pub(crate) fn savepoint(&self) -> Savepoint {
         let moment = self.journal.moment(self.state);
-        Savepoint { moment, sizes: self.sizes, has_changed: self.has_changed }
+        Savepoint {
+            moment,
+            sizes: self.sizes,
+            has_changed: self.has_changed,
+            end_of_lifetime: self.end_of_lifetime,
+        }
     }
 
     /// Undoes all changes since the savepoint.
     pub(crate) fn roll_back(&mut self, savepoint: Savepoint) {
         self.journal.roll_back(self.state, savepoint.moment);
         (self.sizes, self.has_changed) = (savepoint.sizes, savepoint.has_changed);
+        self.end_of_lifetime = savepoint.end_of_lifetime;
+    }
+
+    /// Notes the expiry by which a command has just set the key's deadline.
+    pub(crate) fn note_expiry(&mut self, expiry: Expiry) {
+        self.end_of_lifetime =
+            matches!(expiry, Expiry::After(_)).then(|| self.view().moment(expiry));
+    }
+
+    pub(crate) fn has_set_lifetime(&self) -> bool {
+        self.end_of_lifetime.is_some_and(|end| end != NEVER && end == self.view().deadline())
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -221,6 +253,7 @@ impl<'a> Editor<'a> {
         let reset = |(id, part): (&PartId, &Part)| part.reset_copy().map(|it| (id.clone(), it));
         let shares = self.state.parts.iter().filter_map(reset).collect();
         self.journal.replace_all(self.state, shares);
+        self.sizes.recount_all(self.state);
         self.state.deadlines = SmallMap::default();
         self.state.cleared = self.state.cleared.max(self.writer.timestamp);
         self.sizes.value = 0;
@@ -271,6 +304,9 @@ impl<'a> Editor<'a> {
         if kind != Kind::String && self.view().value(kind, name).is_none() {
             self.check_size(kind, self.size() + size_of_counter(kind, name))?;
             self.sizes.check_room_for_counter(&self.writer)?;
+        }
+        if own.is_none() {
+            self.make_room_for_share(kind, name, generation)?;
         }
         self.renew(generation, life);
         let now = self.tag();
@@ -400,6 +436,7 @@ impl<'a> Editor<'a> {
     /// Changes one part, and keeps the size of the value up to date.
     fn set(&mut self, id: &PartId, part: Option<Part>) {
         self.sizes.value -= size_of_name(self.state, id.kind, &id.name);
+        self.sizes.replace_part(id, self.state.parts.get(id), part.as_ref());
         self.journal.set(self.state, id, part);
         self.sizes.value += size_of_name(self.state, id.kind, &id.name);
     }

@@ -79,7 +79,7 @@ pub enum CommandError {
     /// The value would grow beyond its limit.
     #[error(
         "the value would grow beyond the size limit; remove members or use several keys, or wait \
-         until the counters that were removed from it have settled"
+         until its counters have settled after removals and restarts"
     )]
     TooLarge,
     /// The result exceeds [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX), and cannot be postponed.

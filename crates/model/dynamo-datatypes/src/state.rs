@@ -22,6 +22,9 @@ use crate::contents::Kind;
 /// The deadline of a key that never expires.
 pub(crate) const NEVER: WallTime = WallTime(u64::MAX);
 
+/// The fewest bytes that a share takes besides its name.
+const SHARE_BYTES_MIN: usize = 16;
+
 /// All that a replica knows of one key. The default is a key that was never written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
@@ -154,6 +157,29 @@ impl State {
     #[must_use]
     pub fn adds_nothing_to(&self, earlier: &Self) -> bool {
         self.parts.iter().all(|(id, part)| part.adds_nothing_to(earlier.parts.get(id)))
+    }
+
+    /// Gives the key another deadline without an update. This suits only a key
+    /// whose states are never merged.
+    pub fn move_deadline(&mut self, until: WallTime) {
+        for (tag, mut deadline) in self.deadlines.clone().iter().map(|(tag, it)| (*tag, *it)) {
+            deadline.life.until = until;
+            self.deadlines.insert(tag, deadline);
+        }
+    }
+
+    /// Forgets the shares of removed counters until the state's bytes are about this much shorter, or
+    /// no such share is left.
+    ///
+    /// This is the last resort for a state that no message can carry. An update that is concurrent with
+    /// the removal brings the amounts of these shares back.
+    pub fn shed_removed_shares(&mut self, bytes: usize) {
+        let mut shed = 0;
+        self.parts.unindexed().retain(|id, part| {
+            let stays = part.is_live() || shed >= bytes;
+            shed += if stays { 0 } else { id.name.len() + SHARE_BYTES_MIN };
+            stays
+        });
     }
 
     /// Whether the state holds no string. That of a deleted hash may still be large.

@@ -126,6 +126,7 @@ impl Editor<'_> {
         let values = Vec::from_iter(values);
         self.check_fits(contents.kind(), &values)?;
         self.replace(contents.kind(), values, self.view().moment(expiry));
+        self.note_expiry(expiry);
         Ok(Outcome::Flag(true))
     }
 
@@ -144,6 +145,7 @@ impl Editor<'_> {
             view.exists() && allows(only_if, old != NEVER) && outranks(comparison, &new, &old);
         if holds {
             self.expire(new);
+            self.note_expiry(expiry);
         }
         Ok(holds)
     }
@@ -155,6 +157,7 @@ impl Editor<'_> {
             Some(until) => self.replace(Kind::String, Vec::from([(Bytes::new(), value)]), until),
             None => self.rewrite_string(value),
         }
+        expiry.into_iter().for_each(|expiry| self.note_expiry(expiry));
         Ok(())
     }
 

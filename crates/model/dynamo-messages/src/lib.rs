@@ -17,6 +17,7 @@
 extern crate alloc;
 
 pub mod client;
+pub mod comparison;
 pub mod encoding;
 pub mod linearizable;
 pub mod listing;
@@ -44,7 +45,7 @@ pub use encoding::{
     BULK_ID_BIT, ClientFrame, DecodeError, FieldError, decode_client, decode_peer, encode_client,
     encode_peer,
 };
-pub use linearizable::{LINEARIZABLE_FROM, Precondition, Vote, Voted};
+pub use linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM, Precondition, Vote, Voted};
 pub use listing::{BucketScan, BucketScanReply, BucketSize, CensusReply};
 pub use needs::Needs;
 pub use patches::{PATCHES_FROM, VersionName};

@@ -9,6 +9,9 @@ use crate::peer::{OperationId, WriteOutcome};
 /// The format that introduced linearizable buckets.
 pub const LINEARIZABLE_FROM: Format = Format(4);
 
+/// The format that introduced the [lifetimes](Record::lifetime_of) of linearizable values.
+pub const LIFETIMES_FROM: Format = Format(5);
+
 /// What a key of a linearizable bucket must hold for a write to take effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

@@ -4,7 +4,8 @@ use dynamo_types::{Bucket, Format};
 use dynamo_versioning::Record;
 
 use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, SCRIPTS_FROM, TYPES_FROM};
-use crate::linearizable::LINEARIZABLE_FROM;
+use crate::comparison::COMPARISONS_FROM;
+use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
 use crate::listing::{BucketScanReply, LISTING_FROM};
 use crate::patches::{PATCHES_FROM, has_patchable};
 use crate::peer::{
@@ -52,6 +53,9 @@ impl PeerMessage {
     /// The nodes that must know the format of this message before a node may send it.
     #[must_use]
     pub fn needs(&self) -> Needs {
+        if self.has_record(Record::has_lifetimes) {
+            return Needs::Cluster(LIFETIMES_FROM);
+        }
         if self.brings_bucket(Bucket::is_linearizable) {
             return Needs::Cluster(LINEARIZABLE_FROM);
         }
@@ -75,6 +79,9 @@ impl PeerMessage {
             | Self::PatchRefused { .. }
             | Self::ReadSince { .. }
             | Self::ReadPatch { .. } => Needs::Cluster(PATCHES_FROM),
+            Self::CompareValues { .. } | Self::ValuesCompared { .. } => {
+                Needs::Link(COMPARISONS_FROM)
+            }
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }
@@ -160,27 +167,34 @@ impl PeerMessage {
 
     /// Whether the message carries a record with a renewal, or answers a renewal.
     fn has_renewals(&self) -> bool {
-        let any = |pieces: &[Record]| pieces.iter().any(Record::has_renewals);
+        match self {
+            Self::ForwardReply { reply, .. } => {
+                matches!(reply, Reply::Renewed { .. } | Reply::NotRenewed { .. })
+            }
+            _ => self.has_record(Record::has_renewals),
+        }
+    }
+
+    /// Whether the message carries a record of this sort.
+    fn has_record(&self, is_of_sort: impl Fn(&Record) -> bool) -> bool {
+        let any = |pieces: &[Record]| pieces.iter().any(&is_of_sort);
         match self {
             Self::Write(write) => any(&write.pieces),
             Self::ReadReply(ReplicaReadReply {
                 outcome: ReadOutcome::Piece { record, .. },
                 ..
-            }) => record.has_renewals(),
+            }) => is_of_sort(record),
             Self::ScanReply(ReplicaScanReply { keys, .. })
             | Self::BucketScanned(BucketScanReply { keys, .. }) => {
-                keys.iter().any(|key| key.record.has_renewals())
+                keys.iter().any(|key| is_of_sort(&key.record))
             }
             Self::Repair(RepairMessage::State {
                 state: StateMessage::Held { records }, ..
-            }) => records.iter().any(|(_, record)| record.has_renewals()),
+            }) => records.iter().any(|(_, record)| is_of_sort(record)),
             Self::Repair(RepairMessage::State {
                 state: StateMessage::State { records, .. },
                 ..
             }) => records.iter().any(|record| any(&record.pieces)),
-            Self::ForwardReply { reply, .. } => {
-                matches!(reply, Reply::Renewed { .. } | Reply::NotRenewed { .. })
-            }
             _ => false,
         }
     }

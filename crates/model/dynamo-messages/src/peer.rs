@@ -12,6 +12,7 @@ use dynamo_types::{
 use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 
 use crate::client::{Mutation, Reply, Request, RequestExtras, Update};
+use crate::comparison::Fingerprint;
 use crate::linearizable::{Vote, Voted};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::patches::VersionName;
@@ -414,6 +415,24 @@ pub enum PeerMessage {
     FormatInUse {
         /// The sender's format.
         format: Format,
+    },
+    /// Asks a replica to compare its versions in a part of one partition with the sender's.
+    CompareValues {
+        /// Identifies the answer.
+        operation: OperationId,
+        /// The first position of the part.
+        first: Position,
+        /// The last position of the part.
+        last: Position,
+        /// The wrapping sum of [`Fingerprint::content`] over the sender's versions in the part.
+        sum: u64,
+    },
+    /// Answers `CompareValues`.
+    ValuesCompared {
+        /// The operation in the question.
+        operation: OperationId,
+        /// The sender's versions in the part, or none if the sums are equal.
+        fingerprints: Vec<Fingerprint>,
     },
 }
 

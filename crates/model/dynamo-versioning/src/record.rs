@@ -1,10 +1,12 @@
 //! The record of one object: its versions and the context that says what they replaced.
 
 mod encoding;
+mod lifetimes;
 mod renewals;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
@@ -39,8 +41,17 @@ pub struct Record {
     /// sibling's own dot and no other sibling's. The list is empty if a single sibling claims the
     /// whole context.
     claims: Vec<DotSet>,
-    /// The dot of each sibling that is a renewal, with the dot of the version that it renews.
-    renewals: BTreeMap<Dot, Dot>,
+    /// The dots of the few siblings that have a mark, each with its mark.
+    marks: BTreeMap<Dot, Mark>,
+}
+
+/// A part of a version for which [`Sibling`] has no field.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Mark {
+    /// The sibling is a renewal of this version.
+    Renews(Dot),
+    /// The value has this [lifetime](Record::lifetime_of).
+    Lifetime(Duration),
 }
 
 /// Why parts do not form a record.
@@ -115,7 +126,7 @@ impl Record {
         if let (Some(first), true) = (siblings.first(), claims.is_empty() && siblings.len() > 1) {
             return Err(RecordPartsError::Claim(first.dot));
         }
-        Ok(Self { context, hlc_max, siblings, claims, renewals: BTreeMap::new() })
+        Ok(Self { context, hlc_max, siblings, claims, marks: BTreeMap::new() })
     }
 
     /// The dots of all versions that this record holds or knows to be replaced.
@@ -219,7 +230,7 @@ impl Record {
         changed
     }
 
-    /// The part of a merge that concerns siblings, claims and renewals. It needs the context from
+    /// The part of a merge that concerns siblings, claims and marks. It needs the context from
     /// before the merge. Returns whether anything changed.
     fn merge_siblings(&mut self, other: &Self) -> bool {
         // Replicas mostly agree on a single version, whose claim is the context.
@@ -233,7 +244,7 @@ impl Record {
         {
             self.siblings.clone_from(&other.siblings);
             self.claims.clone_from(&other.claims);
-            self.renewals.clone_from(&other.renewals);
+            self.marks.clone_from(&other.marks);
             return true;
         }
         let mut changed = false;
@@ -258,7 +269,7 @@ impl Record {
                     }
                 } else if other.context.contains(our.dot) {
                     changed = true;
-                    self.renewals.remove(&our.dot);
+                    self.marks.remove(&our.dot);
                     continue;
                 }
                 self.siblings.push(our);
@@ -269,7 +280,7 @@ impl Record {
                 changed = true;
                 self.siblings.push(their.clone());
                 self.claims.push(other.claim(place).clone());
-                self.renewals.extend(other.renewals.get_key_value(&their.dot));
+                self.marks.extend(other.marks.get_key_value(&their.dot));
             }
         }
         changed
@@ -319,11 +330,7 @@ impl Record {
                 hlc_max: self.hlc_max,
                 siblings: alloc::vec![sibling.clone()],
                 claims: Vec::new(),
-                renewals: self
-                    .renews(sibling.dot)
-                    .map(|of| (sibling.dot, of))
-                    .into_iter()
-                    .collect(),
+                marks: self.mark_of(sibling.dot).map(|it| (sibling.dot, it)).into_iter().collect(),
             },
             _ => self.clone(),
         }
@@ -353,6 +360,10 @@ impl Record {
             *bytes = value;
         }
         self
+    }
+
+    fn mark_of(&self, dot: Dot) -> Option<Mark> {
+        self.marks.get(&dot).copied()
     }
 
     /// What the sibling at `place` replaced, and its own dot.
@@ -438,7 +449,7 @@ impl Record {
             self.claims.retain(|_| dots.next().is_some_and(&keep));
         }
         self.siblings.retain(|s| keep(s.dot));
-        self.renewals.retain(|dot, _| keep(*dot));
+        self.marks.retain(|dot, _| keep(*dot));
     }
 
     fn leave_out_lone_claim(&mut self) {

@@ -9,6 +9,7 @@
 //! A home has at most one round at a time, so each entry builds on a decided one.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
@@ -236,6 +237,17 @@ impl Proposer {
 
     /// Adds a version to the next entry, and returns the key's new record. `read` is its record so far.
     pub fn write(&mut self, name: &ObjectName, sibling: Sibling, read: &Record) -> Record {
+        self.write_with_lifetime(name, sibling, None, read)
+    }
+
+    /// Like [`write`](Self::write), for a value that may have a [lifetime](Record::lifetime_of).
+    pub fn write_with_lifetime(
+        &mut self,
+        name: &ObjectName,
+        sibling: Sibling,
+        lifetime: Option<Duration>,
+        read: &Record,
+    ) -> Record {
         assert_eq!(sibling.dot, self.next_dot(), "numbers have no gaps");
         self.open.get_or_insert(sibling.dot);
         let (decided, author) =
@@ -251,7 +263,11 @@ impl Proposer {
         // The record may hold versions of an earlier series.
         let mut context = entry.series.dots();
         context.union_with(read.context());
-        let record = lone(sibling, context);
+        let dot = sibling.dot;
+        let mut record = lone(sibling, context);
+        if let Some(lifetime) = lifetime {
+            record = record.with_lifetime(dot, lifetime);
+        }
         entry.versions.push(Version { name: name.clone(), record: record.clone() });
         record
     }

@@ -77,6 +77,10 @@ dynamo_types::counters! {
     reports_overtaken,
     /// Rows that the scrub has read.
     rows_scrubbed,
+    /// Versions of the scrub's pages that were compared with those of another replica.
+    versions_compared,
+    /// Keys of which another replica was found to hold another value under the same dot.
+    divergent_keys_found,
     /// Records that a build has added to the index of names.
     rows_indexed,
     /// How often the index of names lacked a record or was damaged, and so was built again.

@@ -146,7 +146,7 @@ impl Node {
             sampling: SamplingState::default(),
             requests: RequestsState::new(&config, actor),
             transfers: TransfersState::new(&config, recovered, now.monotonic),
-            upkeep: UpkeepState::new(&config.timing, now.monotonic),
+            upkeep: UpkeepState::new(&config, now.monotonic),
             base: Base::new(config, now, counters, replica, next_operation),
         };
         node.membership().start().map_err(StartError::Announcement)?;

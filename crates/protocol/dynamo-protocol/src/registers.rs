@@ -196,6 +196,12 @@ impl Registers {
         self.count.partitions().filter(move |id| self.is_involved(*id, node))
     }
 
+    /// Whether both nodes are [holders](Self::holders) of a position's partition.
+    pub(crate) fn are_holders(&self, position: Position, nodes: [NodeId; 2]) -> bool {
+        let holders = self.holders(self.partition_of(position));
+        nodes.iter().all(|node| holders.contains(node))
+    }
+
     /// The partition table, with the last decided replica set of each partition.
     pub(crate) fn settled(&self) -> Layout {
         let sets = self.entries.iter().map(|entry| entry.register.settled_set()).collect();

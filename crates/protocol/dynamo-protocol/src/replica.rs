@@ -11,6 +11,8 @@
 //! | [`cache`], [`index`] | the rows that clients use, and the index of names |
 //! | [`chains`] | the large collections that clients use |
 //! | [`retries`], [`hint_space`] | the recent puts, and the room for hints |
+//! | [`sightings`] | the moments from which the lifetimes of linearizable values count |
+//! | [`divergence`] | the keys of which another replica holds another value under the same dot |
 //! | [`collection`] | the pace of garbage collection |
 //!
 //! A change of a record takes this way:
@@ -24,18 +26,20 @@ mod cache;
 mod chains;
 mod collection;
 mod copies;
+mod divergence;
 mod hint_space;
 mod index;
 mod jobs;
 mod keyed_queue;
 mod loads;
 mod retries;
+mod sightings;
 mod slots;
 mod store_results;
 mod stores;
 mod turns;
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -51,11 +55,13 @@ use crate::effect::{Column, LoadId, StoreId, StoreWrite};
 use cache::RowCache;
 use chains::Chains;
 use copies::Copies;
+use divergence::Divergence;
 use hint_space::HintSpace;
 use index::Index;
 use keyed_queue::HashKey;
 use loads::Loads;
 use retries::Retries;
+use sightings::Sightings;
 use slots::Slots;
 use stores::Stores;
 
@@ -64,6 +70,7 @@ pub(crate) use chains::Attempt;
 pub(crate) use copies::{
     Garbage, NotesWait, PAGE_BYTES, PAGE_ROWS, ReportVerdict, Role, Standing, shows_all,
 };
+pub(crate) use divergence::ComparedPage;
 pub use hint_space::HintCount;
 pub(crate) use index::IndexPage;
 pub(crate) use jobs::{
@@ -208,6 +215,8 @@ pub(crate) struct Replica {
     pub(crate) chains: Chains,
     index: Index,
     retries: Retries,
+    pub(crate) sightings: Sightings,
+    pub(crate) divergence: Divergence,
     hints: HintSpace,
     collection: collection::Round,
     pub(crate) clock: HybridClock,
@@ -232,6 +241,7 @@ impl Replica {
     ) -> Self {
         let hash_key = HashKey::derive(&config.cluster_secret);
         let puts_max = config.retries_remembered_max;
+        let partitions: Vec<PartitionId> = standings.iter().map(|(id, _)| *id).collect();
         let mut replica = Self {
             slots: Slots::new(config.bytes_in_flight_max),
             stores: Stores::new(puts_max),
@@ -241,6 +251,8 @@ impl Replica {
             chains: Chains::new(hash_key, config.formats.in_use),
             index: Index::recover(config.formats.in_use, recovered),
             retries: Retries::new(puts_max, config.timing.retry_window, hash_key),
+            sightings: Sightings::new(now.monotonic, BTreeMap::new()),
+            divergence: Divergence::default(),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
             collection: collection::Round::default(),
             clock: HybridClock::new(),
@@ -250,6 +262,9 @@ impl Replica {
             effects: Effects::new(),
         };
         replica.recover(now, recovered, counters);
+        let held = |id| Some((id, replica.copies.incorporated(id)?.clone()));
+        replica.sightings =
+            Sightings::new(now.monotonic, partitions.into_iter().filter_map(held).collect());
         replica
     }
 

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 /// The latency bound of requests that are slower than the histograms' last bucket.
 pub const UNBOUNDED: u64 = u64::MAX;
 
+/// The most divergent keys that a member names. Escaped, each may take 7 KiB of its figures.
+pub const DIVERGENT_KEYS_MAX: usize = 10;
+
 /// The figures of one member. Maps are keyed by the ids of other members. Times are ages in
 /// seconds, so that they do not depend on the members' clocks.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -42,6 +45,8 @@ pub struct Figures {
     pub unsettled_partitions: Backlog,
     /// By how much the member's oldest settled point is older than its settling period.
     pub settling_overdue_seconds: u64,
+    /// The first keys of which another replica holds another value under the same dot, as `bucket/key`.
+    pub divergent_keys: Vec<String>,
     /// What the member sees of each zone, by the zone's name.
     pub zones: BTreeMap<String, ZoneView>,
     pub free_bytes: Option<u64>,

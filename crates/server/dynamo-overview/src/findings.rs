@@ -3,6 +3,8 @@
 //! The rules about requests that cannot succeed are in `serving.rs`, those about missing nodes in
 //! `absence.rs`, and those about SLAs in `slas.rs`.
 
+use std::collections::BTreeSet;
+
 use dynamo_membership::MemberStatus;
 use dynamo_membership::gossip::MEMBERS_JOINED_MAX;
 use serde::Serialize;
@@ -10,7 +12,7 @@ use utoipa::ToSchema;
 
 use crate::advice::Command;
 use crate::facts::{Facts, Time};
-use crate::figures::Figures;
+use crate::figures::{DIVERGENT_KEYS_MAX, Figures};
 use crate::reach::Quorum;
 use crate::summary::{CUT_SECONDS, Presence, Summary};
 use crate::words::{clause, count, gigabytes, list, percent};
@@ -71,6 +73,7 @@ impl Judge<'_> {
             self.disk_failed(),
             self.disk_full(),
             self.puts_refused(),
+            self.values_diverge(),
             certificates::expired(self.facts),
             self.sla_missed(),
             self.network_cut(),
@@ -206,6 +209,26 @@ impl Judge<'_> {
             kind: "puts_refused",
             title: format!("{}: disks are too slow", clause(&names, "refuses puts", "refuse puts")),
             detail: "Write less, allow puts a longer timeout, or add nodes or faster disks.".into(),
+            since: None,
+            commands: Vec::new(),
+        })
+    }
+
+    fn values_diverge(&self) -> Option<Finding> {
+        let keys = self.facts.reports().flat_map(|(_, figures)| &figures.divergent_keys);
+        let keys: BTreeSet<&str> = keys.map(String::as_str).collect();
+        let named: Vec<&str> = keys.into_iter().take(DIVERGENT_KEYS_MAX).collect();
+        let further =
+            if named.len() == DIVERGENT_KEYS_MAX { " Then look for further keys." } else { "" };
+        (!named.is_empty()).then(|| Finding {
+            level: Level::Act,
+            kind: "values_diverge",
+            title: "Replicas hold different values under one version".into(),
+            detail: format!(
+                "No repair mends this. Get each key, and put the right value with that context, or \
+                 delete the key: {}.{further}",
+                named.join(", ")
+            ),
             since: None,
             commands: Vec::new(),
         })

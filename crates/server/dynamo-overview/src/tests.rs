@@ -34,6 +34,20 @@ fn in_a_healthy_cluster_any_node_may_stop() {
 }
 
 #[test]
+fn divergent_keys_are_named_once_and_only_the_first_ten() {
+    let verdict = |keys: usize| {
+        let keys: Vec<String> = (0..keys).map(|number| format!("carts/{number:02}")).collect();
+        six_nodes(|facts| {
+            (1..=2).for_each(|at| figures(facts, at).divergent_keys.clone_from(&keys))
+        })
+        .verdict
+    };
+    assert_eq!((verdict(2).level, verdict(2).kind), (Level::Act, "values_diverge"));
+    assert!(verdict(2).detail.ends_with("delete the key: carts/00, carts/01."));
+    assert!(verdict(11).detail.ends_with("carts/09. Then look for further keys."));
+}
+
+#[test]
 fn silent_members_make_keys_unreadable_only_once_their_links_are_gone() {
     for (unlinked, is_readable) in [(vec![], true), (vec![(2, 0), (3, 0)], false)] {
         let overview = six_nodes(|facts| {

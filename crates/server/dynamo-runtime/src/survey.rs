@@ -18,7 +18,7 @@ use dynamo_messages::{PeerMessage, Reply};
 use dynamo_overview::Overview;
 use dynamo_overview::advice::Tools;
 use dynamo_overview::facts::{Facts, Member, Needs, Time};
-use dynamo_overview::figures::{Figures, Traffic, UNBOUNDED};
+use dynamo_overview::figures::{DIVERGENT_KEYS_MAX, Figures, Traffic, UNBOUNDED};
 use dynamo_overview::words::natural_order;
 use dynamo_protocol::Node;
 use dynamo_service::SharedExpiries;
@@ -212,7 +212,9 @@ impl Survey {
         let overdue = shell.node.settled_age().saturating_sub(shell.node.settling_period());
         let endpoint = shell.peers.endpoint();
         let expiring = self.expiries.get().into_iter().flat_map(|all| all.near(shell.now.wall));
+        let divergent = shell.node.divergent_keys().take(DIVERGENT_KEYS_MAX);
         Figures {
+            divergent_keys: divergent.map(|(name, _)| name.to_string()).collect(),
             expiring_certificates: expiring
                 .map(|(name, left)| (name.into(), left.as_secs()))
                 .collect(),

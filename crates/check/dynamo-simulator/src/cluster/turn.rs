@@ -89,6 +89,7 @@ impl Cluster {
             effects.extend(core::iter::from_fn(|| machine.poll_effect()));
             self.observe_types(host);
             self.refuse_revoked(host);
+            self.check_divergent_keys(host);
             if !self.do_effects(host, &mut effects, &mut events) {
                 return;
             }
@@ -426,6 +427,9 @@ impl Cluster {
             }
             Column::Meta => return None,
         };
+        if let Some(stored) = stored.as_ref().filter(|_| column == Column::Objects) {
+            self.observer.note_dots(row, &stored.record);
+        }
         let Some(key) = self.key_of_row.get(&object).copied() else {
             let ((_, name), stored) = rows::parse_object_key(&object).zip(stored)?;
             self.observe_changing_record(&name, &stored.record);
@@ -448,6 +452,18 @@ impl Cluster {
             self.observer.holds(host, object, &stored.record);
         }
         Some(stored.record)
+    }
+
+    /// A node may call a key divergent only if two writes have really had one dot.
+    fn check_divergent_keys(&mut self, host: HostIndex) {
+        let Some(machine) = &self.hosts[host.index()].machine else { return };
+        let false_alarm =
+            machine.divergent_keys().find(|(name, _)| !self.observer.has_reused_dot(name));
+        if let Some((name, peer)) = false_alarm {
+            self.report_anomaly(format!(
+                "{host} wrongly finds that {peer} has another value of {name}"
+            ));
+        }
     }
 
     fn arm_timer(&mut self, host: HostIndex) {

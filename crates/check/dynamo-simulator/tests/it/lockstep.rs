@@ -7,6 +7,7 @@ pub(crate) mod buffered;
 mod cart;
 pub(crate) mod clock_histories;
 mod collection;
+mod divergence;
 mod expiry;
 mod explains;
 mod gets;

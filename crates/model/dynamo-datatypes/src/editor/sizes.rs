@@ -1,9 +1,11 @@
 //! What a state counts towards the size limit.
 //!
 //! Only what a client can see and remove counts: a counter once, however many runs have a share in
-//! it, and a removed counter not at all.
+//! it, and a removed counter not at all. The hidden shares have a bound of their own, which keeps the
+//! whole state small enough for a message.
 
 use bytes::Bytes;
+use dynamo_types::limits::OBJECT_BYTES_MAX;
 
 use super::Writer;
 use crate::contents::Kind;
@@ -17,8 +19,14 @@ const SHARE_BYTES: usize = 32;
 /// Removed counters may take this many times the limit. They pile up while nothing settles, and the
 /// state must stay small enough for a message.
 const REMOVED_LIMITS_MAX: usize = 4;
+/// No share or fold joins a counter if the state would grow beyond this size. The rest of an object is
+/// for what the sizes leave out, such as the marks that a delete adds.
+const WITH_FOLDS_BYTES_MAX: usize = OBJECT_BYTES_MAX - (1 << 20);
+/// The same for a share that folds no other. A fold takes room before it frees any, so 2 MiB stay
+/// reserved for folds.
+const WITH_SHARES_BYTES_MAX: usize = WITH_FOLDS_BYTES_MAX - (2 << 20);
 
-/// Sizes in bytes. Only `value` follows the changes of an update.
+/// Sizes in bytes. Only `value` and `all` follow the changes of an update.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Sizes {
     /// What counts towards the limit.
@@ -27,15 +35,23 @@ pub(super) struct Sizes {
     spare: usize,
     /// The shares of removed counters that cannot be forgotten yet.
     removed: usize,
+    /// All runs and parts that cannot be forgotten yet, hidden ones included.
+    all: usize,
 }
 
 impl Sizes {
     pub(super) fn of(state: &State, writer: &Writer<'_>) -> Self {
+        let sizes = Self::of_parts(state, writer);
+        let all = sizes.value + sizes.spare + sizes.removed + state.runs.len() * SHARE_BYTES;
+        Self { all, ..sizes }
+    }
+
+    fn of_parts(state: &State, writer: &Writer<'_>) -> Self {
         if let Some(index) = state.parts.index() {
             let due = state.parts.removed_and_due(writer.settled).into_iter();
             let due: usize = due.map(|id| size_of_counter(id.kind, &id.name)).sum();
             let removed = index.removed_bytes - due;
-            return Self { value: index.value_bytes, spare: index.spare_bytes, removed };
+            return Self { value: index.value_bytes, spare: index.spare_bytes, removed, all: 0 };
         }
         let (mut sizes, mut counted) = (Self::default(), None);
         for (id, part) in state.parts.iter() {
@@ -57,9 +73,30 @@ impl Sizes {
         sizes
     }
 
+    /// Follows the change of one part.
+    pub(super) fn replace_part(&mut self, id: &PartId, old: Option<&Part>, new: Option<&Part>) {
+        let [old, new] = [old, new].map(|part| part.map_or(0, |part| size_of_part(id, part)));
+        self.all = (self.all + new).saturating_sub(old);
+    }
+
+    /// Follows a change of all parts.
+    pub(super) fn recount_all(&mut self, state: &State) {
+        self.all = encoded_bytes(state);
+    }
+
+    /// Whether a counter may get one more share that folds no other.
+    pub(super) fn has_room_for_share(&self, kind: Kind, name: &[u8]) -> bool {
+        self.all + size_of_counter(kind, name) <= WITH_SHARES_BYTES_MAX
+    }
+
+    /// Whether a counter may get so many folds, and the share that takes their amounts.
+    pub(super) fn has_room_for_folds(&self, kind: Kind, name: &[u8], folds: usize) -> bool {
+        self.all + (folds + 1) * size_of_counter(kind, name) <= WITH_FOLDS_BYTES_MAX
+    }
+
     /// Whether even a counter with few shares should be folded.
     pub(super) fn is_crowded(&self, writer: &Writer<'_>) -> bool {
-        self.spare > writer.bytes_max / 2
+        self.spare > writer.bytes_max / 2 || self.spare > 0 && self.all > WITH_SHARES_BYTES_MAX / 2
     }
 
     /// Refuses a new counter while too many removed ones wait to be forgotten.
@@ -71,15 +108,18 @@ impl Sizes {
 
 /// About the length of a state's bytes.
 pub(crate) fn encoded_bytes(state: &State) -> usize {
-    let size = |(id, part): (&PartId, &Part)| match &part.body {
-        Body::Value(value) => size_of_value(id.kind, &id.name, value),
-        Body::Share(_) | Body::Fold(_) => size_of_counter(id.kind, &id.name),
-    };
     let parts = match state.parts.index() {
         Some(index) => index.value_bytes + index.spare_bytes + index.removed_bytes,
-        None => state.parts.iter().map(size).sum(),
+        None => state.parts.iter().map(|(id, part)| size_of_part(id, part)).sum(),
     };
     parts + (1 + state.runs.len() + state.deadlines.len()) * SHARE_BYTES
+}
+
+fn size_of_part(id: &PartId, part: &Part) -> usize {
+    match &part.body {
+        Body::Value(value) => size_of_value(id.kind, &id.name, value),
+        Body::Share(_) | Body::Fold(_) => size_of_counter(id.kind, &id.name),
+    }
 }
 
 /// What one member or field counts.

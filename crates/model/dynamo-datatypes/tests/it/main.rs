@@ -6,6 +6,7 @@
 mod bytes;
 mod collections;
 mod commands;
+mod hidden_shares;
 mod histories;
 #[cfg(planted_bugs)]
 mod planted_bugs;

@@ -32,6 +32,7 @@ use super::tables::{codec, messages, read_fields, structures, tuples};
 use super::values::{KeyDigest, OptionalTag};
 use super::variants::OptionalHint;
 use crate::client::*;
+use crate::comparison::{FINGERPRINTS_MAX, Fingerprint};
 use crate::linearizable::{Vote, Voted};
 use crate::listing::*;
 use crate::patches::VersionName;
@@ -44,7 +45,7 @@ pub(super) const FORWARD_REPLY: u8 = 6;
 /// The lowest kind of a reply to a client.
 pub(super) const FIRST_REPLY: u8 = 128;
 
-// Between nodes. Anti-entropy has the kinds 24 to 29.
+// Between nodes: the kinds below 64, and those from 192. Anti-entropy has the kinds 24 to 29.
 messages! {
     PeerMessage {
         1 "write" => Write(write: ReplicaWrite),
@@ -169,6 +170,16 @@ messages! {
             wall: WallTime,
             puts: List<RecentPut, RECENT_PUTS_MAX>,
         },
+        200 "compare values" => CompareValues {
+            operation: OperationId,
+            first: Position,
+            last: Position,
+            sum: u64,
+        },
+        201 "values compared" => ValuesCompared {
+            operation: OperationId,
+            fingerprints: List<Fingerprint, FINGERPRINTS_MAX>,
+        },
     } else |head| {
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),
@@ -258,6 +269,7 @@ structures! {
         after: Checkpoints,
         dots: DotSet,
     }
+    Fingerprint { name: u64, content: u64 }
     CheckpointName { process: ActorId, number: u64 }
     RecentPut { dot: Dot, sent_at: WallTime, acknowledged_at: Option<WallTime> }
     Revocation { key: KeyDigest, revoked_at: WallTime, holder: Text<HOLDER_BYTES_MAX> }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use dynamo_messages::*;
-use dynamo_types::{ActorId, Bucket, Durability, ObjectName, RegisterTag, RequestId};
-use dynamo_versioning::{Content, Dot, DotSet, Hlc, Record};
+use dynamo_types::{ActorId, Bucket, Durability, ObjectName, RegisterTag, RequestId, WallTime};
+use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling};
 
 use crate::samples::name;
 
@@ -41,7 +41,18 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         durability: Durability::Synced,
         remaining_ms: 5,
     };
+    let sibling = Sibling {
+        dot: VERSION,
+        hlc: Hlc(5),
+        content: Content::Value { bytes: "v".into(), content_type: Bytes::new() },
+        expires_at: Some(WallTime(6)),
+        request: RequestId(7),
+        digest: BodyDigest(8),
+    };
+    let value = Record::from_parts(record.context().clone(), Hlc(5), vec![sibling]).unwrap();
+    let pieces = vec![value.with_lifetime(VERSION, core::time::Duration::from_secs(2))];
     vec![
+        ("write_with_lifetime", PeerMessage::Write(ReplicaWrite { pieces, ..publication.clone() })),
         ("forward_to_home", forward),
         ("vote", PeerMessage::Vote(Vote::new(operation, ledger, register, record))),
         ("voted", PeerMessage::Voted(voted)),

@@ -6,6 +6,7 @@
 mod any_message;
 mod change_messages;
 mod clock_messages;
+mod comparison_messages;
 mod extended_messages;
 mod golden;
 mod junk;

@@ -205,6 +205,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         ("format_in_use", PeerMessage::FormatInUse { format: Format(0x0203) }),
     ];
     messages.extend(clock_messages::samples());
+    messages.extend(crate::comparison_messages::samples());
     messages.push((
         "forward_with_settings",
         PeerMessage::ForwardWithSettings {

@@ -8,20 +8,24 @@
 //!   [expiry: 8 bytes] request: 16 bytes  digest: 16 bytes
 //!   [content type: varint and bytes]     [value: varint and bytes]
 //!   [renewed version: an actor of 8 bytes and a counter as a varint]
+//!   [lifetime: microseconds as a varint]
 //!   [claim: a set of dots]
 //! ```
 //! Claims follow unless a single sibling claims the whole context. Flag 1 means a tombstone,
 //! without content type and value. Flag 2 means that there is an expiry. Flag 4, only beside
-//! flag 1, means a renewal. Fixed numbers are big-endian. Decoding slices the input and copies no value.
+//! flag 1, means a renewal. Flag 8, only beside flag 2 alone, means that there is a lifetime.
+//! Fixed numbers are big-endian. Decoding slices the input and copies no value.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::{ActorId, RequestId, WallTime, varint};
 use thiserror::Error;
 
-use super::{Record, RecordPartsError};
+use super::lifetimes::microseconds;
+use super::{Mark, Record, RecordPartsError};
 use crate::cursor::{Cursor, ReadFieldError};
 use crate::dot::Dot;
 use crate::dot_set::{DecodeDotSetError, DotSet};
@@ -32,6 +36,7 @@ const VERSION: u8 = 1;
 const TOMBSTONE: u8 = 1;
 const EXPIRES: u8 = 2;
 const RENEWS: u8 = 4;
+const HAS_LIFETIME: u8 = 8;
 
 /// The fewest bytes that a sibling can take, for bounding allocations by the input.
 const SIBLING_BYTES_MIN: usize = 50;
@@ -76,14 +81,14 @@ impl Record {
     pub fn encoded_len(&self) -> usize {
         let siblings: usize = self.siblings.iter().map(sibling_len).sum();
         let claims: usize = self.claims.iter().map(DotSet::encoded_len).sum();
-        let renewed: usize = self.renewals.values().map(|dot| 8 + varint::len(dot.counter)).sum();
+        let marks: usize = self.marks.values().map(mark_len).sum();
         1 + self.context.encoded_len()
             + size_of::<u64>()
             + varint::len(self.siblings.len() as u64)
             + 1
             + siblings
             + claims
-            + renewed
+            + marks
     }
 
     pub(crate) fn encode_into(&self, out: &mut Vec<u8>) {
@@ -93,7 +98,7 @@ impl Record {
         varint::write(out, self.siblings.len() as u64);
         out.push(u8::from(!self.claims.is_empty()));
         for (place, sibling) in self.siblings.iter().enumerate() {
-            encode_sibling(sibling, self.renews(sibling.dot), out);
+            encode_sibling(sibling, self.mark_of(sibling.dot), out);
             if let Some(claim) = self.claims.get(place) {
                 claim.encode(out);
             }
@@ -121,10 +126,10 @@ impl Record {
         };
         let most = cursor.rest().len() / SIBLING_BYTES_MIN;
         let mut siblings = Vec::with_capacity(usize::try_from(count).unwrap_or(most).min(most));
-        let (mut claims, mut renewals) = (Vec::new(), BTreeMap::new());
+        let (mut claims, mut marks) = (Vec::new(), BTreeMap::new());
         for _ in 0..count {
-            let (sibling, renews) = decode_sibling(bytes, &mut cursor)?;
-            renewals.extend(renews.map(|version| (sibling.dot, version)));
+            let (sibling, mark) = decode_sibling(bytes, &mut cursor)?;
+            marks.extend(mark.map(|mark| (sibling.dot, mark)));
             siblings.push(sibling);
             if has_claims {
                 claims.push(decode_set(&mut cursor)?);
@@ -135,7 +140,7 @@ impl Record {
         }
         match cursor.rest().len() {
             0 => Ok(Self {
-                renewals,
+                marks,
                 ..Self::from_canonical_parts(context, hlc_max, siblings, claims)?
             }),
             more => Err(DecodeRecordError::Trailing(more)),
@@ -161,12 +166,24 @@ fn sibling_len(sibling: &Sibling) -> usize {
     8 + varint::len(sibling.dot.counter) + 8 + 1 + expiry + 16 + 16 + content
 }
 
-fn encode_sibling(sibling: &Sibling, renews: Option<Dot>, out: &mut Vec<u8>) {
+fn mark_len(mark: &Mark) -> usize {
+    match *mark {
+        Mark::Renews(version) => 8 + varint::len(version.counter),
+        Mark::Lifetime(lifetime) => varint::len(microseconds(lifetime)),
+    }
+}
+
+fn encode_sibling(sibling: &Sibling, mark: Option<Mark>, out: &mut Vec<u8>) {
     encode_dot(sibling.dot, out);
     out.extend_from_slice(&sibling.hlc.0.to_be_bytes());
     let tombstone = if sibling.is_tombstone() { TOMBSTONE } else { 0 };
     let expires = if sibling.expires_at.is_some() { EXPIRES } else { 0 };
-    out.push(tombstone | expires | if renews.is_some() { RENEWS } else { 0 });
+    let marked = match mark {
+        None => 0,
+        Some(Mark::Renews(_)) => RENEWS,
+        Some(Mark::Lifetime(_)) => HAS_LIFETIME,
+    };
+    out.push(tombstone | expires | marked);
     if let Some(at) = sibling.expires_at {
         out.extend_from_slice(&at.0.to_be_bytes());
     }
@@ -178,8 +195,10 @@ fn encode_sibling(sibling: &Sibling, renews: Option<Dot>, out: &mut Vec<u8>) {
             out.extend_from_slice(field);
         }
     }
-    if let Some(version) = renews {
-        encode_dot(version, out);
+    match mark {
+        None => {}
+        Some(Mark::Renews(version)) => encode_dot(version, out),
+        Some(Mark::Lifetime(lifetime)) => varint::write(out, microseconds(lifetime)),
     }
 }
 
@@ -188,15 +207,16 @@ fn encode_dot(dot: Dot, out: &mut Vec<u8>) {
     varint::write(out, dot.counter);
 }
 
-/// A sibling, and the version that it renews.
 fn decode_sibling(
     bytes: &Bytes,
     cursor: &mut Cursor<'_>,
-) -> Result<(Sibling, Option<Dot>), DecodeRecordError> {
+) -> Result<(Sibling, Option<Mark>), DecodeRecordError> {
     let dot = decode_dot(cursor)?;
     let hlc = Hlc(cursor.u64()?);
     let flags = cursor.byte()?;
-    if flags & !(TOMBSTONE | EXPIRES | RENEWS) != 0 || flags & (TOMBSTONE | RENEWS) == RENEWS {
+    let has_lifetime = flags == EXPIRES | HAS_LIFETIME;
+    let is_unknown = flags & !(TOMBSTONE | EXPIRES | RENEWS) != 0 && !has_lifetime;
+    if is_unknown || flags & (TOMBSTONE | RENEWS) == RENEWS {
         return Err(DecodeRecordError::Flags(flags));
     }
     let expires_at = if flags & EXPIRES != 0 { Some(WallTime(cursor.u64()?)) } else { None };
@@ -208,8 +228,14 @@ fn decode_sibling(
         let content_type = slice(bytes, cursor)?;
         Content::Value { bytes: slice(bytes, cursor)?, content_type }
     };
-    let renews = if flags & RENEWS != 0 { Some(decode_dot(cursor)?) } else { None };
-    Ok((Sibling { dot, hlc, content, expires_at, request, digest }, renews))
+    let mark = if flags & RENEWS != 0 {
+        Some(Mark::Renews(decode_dot(cursor)?))
+    } else if has_lifetime {
+        Some(Mark::Lifetime(Duration::from_micros(cursor.varint()?)))
+    } else {
+        None
+    };
+    Ok((Sibling { dot, hlc, content, expires_at, request, digest }, mark))
 }
 
 fn decode_dot(cursor: &mut Cursor<'_>) -> Result<Dot, ReadFieldError> {

@@ -2,7 +2,7 @@
 
 use dynamo_types::WallTime;
 
-use super::Record;
+use super::{Mark, Record};
 use crate::dot::Dot;
 use crate::dot_set::DotSet;
 use crate::renew::later_expiry;
@@ -12,24 +12,24 @@ impl Record {
     /// The version that the sibling with this dot renews; `None` if that sibling is no renewal.
     #[must_use]
     pub fn renews(&self, dot: Dot) -> Option<Dot> {
-        self.renewals.get(&dot).copied()
+        self.mark_of(dot)?.renews()
     }
 
     /// The siblings that are renewals, each with the version that it renews. That version may have
     /// been replaced, or may not have arrived yet.
     pub fn renewals(&self) -> impl Iterator<Item = (&Sibling, Dot)> {
-        self.renewals.iter().filter_map(|(dot, version)| Some((self.sibling(*dot)?, *version)))
+        self.renewal_dots().filter_map(|(dot, version)| Some((self.sibling(dot)?, version)))
     }
 
     /// Whether a sibling is a renewal. Programs of formats 1 and 2 cannot read such a record.
     #[must_use]
     pub fn has_renewals(&self) -> bool {
-        !self.renewals.is_empty()
+        self.renewal_dots().next().is_some()
     }
 
     /// The siblings that puts and deletes have made: all but the renewals.
     pub fn writes(&self) -> impl Iterator<Item = &Sibling> {
-        self.siblings.iter().filter(|sibling| !self.renewals.contains_key(&sibling.dot))
+        self.siblings.iter().filter(|sibling| self.renews(sibling.dot).is_none())
     }
 
     /// When a sibling expires, if ever: the latest of its own expiry and those of its renewals.
@@ -57,8 +57,8 @@ impl Record {
     #[must_use]
     pub fn context_of_reader(&self) -> DotSet {
         let mut context = self.context.clone();
-        let early = self.renewals.iter().filter(|(_, version)| !self.covers(**version));
-        let early: DotSet = early.map(|(dot, _)| *dot).collect();
+        let early = self.renewal_dots().filter(|(_, version)| !self.covers(*version));
+        let early: DotSet = early.map(|(dot, _)| dot).collect();
         if !early.is_empty() {
             context.subtract(&self.claims_of(&early));
         }
@@ -75,12 +75,26 @@ impl Record {
     /// The renewals of `version`, and those of versions that are known but no longer held.
     pub(crate) fn outdated_renewals(&self, version: Dot, is_known: impl Fn(Dot) -> bool) -> DotSet {
         let is_outdated = |of: Dot| of == version || self.sibling(of).is_none() && is_known(of);
-        self.renewals.iter().filter(|(_, of)| is_outdated(**of)).map(|(dot, _)| *dot).collect()
+        self.renewal_dots().filter(|(_, of)| is_outdated(*of)).map(|(dot, _)| dot).collect()
     }
 
     /// Turns a tombstone that was just minted into a renewal of `version`.
     pub(crate) fn mark_renewal(&mut self, dot: Dot, version: Dot) {
         assert!(self.sibling(dot).is_some_and(Sibling::is_tombstone), "a renewal holds no value");
-        self.renewals.insert(dot, version);
+        self.marks.insert(dot, Mark::Renews(version));
+    }
+
+    /// The dot of each renewal, with the dot of the version that it renews.
+    fn renewal_dots(&self) -> impl Iterator<Item = (Dot, Dot)> {
+        self.marks.iter().filter_map(|(dot, mark)| Some((*dot, mark.renews()?)))
+    }
+}
+
+impl Mark {
+    fn renews(self) -> Option<Dot> {
+        match self {
+            Self::Renews(version) => Some(version),
+            Self::Lifetime(_) => None,
+        }
     }
 }

@@ -157,6 +157,20 @@ fn a_renewal_replaces_those_of_replaced_versions_even_in_a_shortened_context() {
 }
 
 #[test]
+fn a_lifetime_goes_wherever_its_value_goes_and_is_no_renewal() {
+    let (mut a, mut b, _) = pair();
+    let (put, lifetime) = (a.put(DotSet::new(), 10), core::time::Duration::from_micros(300));
+    b.receive(&put.write.with_lifetime(put.dot, lifetime));
+    let bytes = b.record().encode();
+    assert_eq!(bytes.len(), b.record().encoded_len());
+    let piece = Record::decode(&bytes).expect("a record").version(put.dot).expect("a sibling");
+    assert_eq!(piece.lifetime_of(put.dot), Some(lifetime));
+    assert!(!piece.has_renewals() && piece.writes().count() == 1);
+    b.put(b.record().context().clone(), 10);
+    assert!(!b.record().has_lifetimes());
+}
+
+#[test]
 fn a_value_with_the_flag_of_a_renewal_is_refused() {
     let (mut a, _, version) = pair();
     let mut bytes = a.renew(version, 50).encode().to_vec();

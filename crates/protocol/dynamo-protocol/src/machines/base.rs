@@ -58,6 +58,8 @@ pub(crate) enum ScanOwner {
     Exchanges,
     Transfers,
     Scrub,
+    /// The scan answers another replica's comparison of values.
+    Comparison,
     Sweep,
     /// The scan serves this step of the index's build or purge.
     Index(u64),

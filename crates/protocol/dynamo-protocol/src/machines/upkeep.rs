@@ -1,7 +1,8 @@
 //! Work that no client waits for, a little at a time: checkpoints, garbage collection, the scrub,
-//! the sweep and the index (Paper §6.5). The replica does the work; this machine says when, and reads
-//! the rows.
+//! the comparison of values, the sweep and the index (Paper §6.5). The replica does the work;
+//! this machine says when, and reads the rows.
 
+mod comparison;
 mod indexing;
 mod sweep;
 
@@ -11,13 +12,14 @@ use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::budget::Work;
 use dynamo_types::Instant;
 
-use crate::config::Timing;
+use crate::config::NodeConfig;
 use crate::machines::base::{Base, Page, ROWS_PER_UNIT, ScanOwner};
 use crate::machines::exchanges::{Exchanges, ExchangesState};
 use crate::machines::membership::MembershipState;
 use crate::machines::reports::ReportsState;
 use crate::registers::Registers;
 use crate::replica::{PAGE_BYTES, PAGE_ROWS};
+use comparison::Comparisons;
 use sweep::Sweep;
 
 #[derive(Debug)]
@@ -28,6 +30,7 @@ pub(crate) struct UpkeepState {
     scrub_at: Instant,
     /// Whether a page of the scrub is being read.
     is_scrubbing: bool,
+    comparisons: Comparisons,
     sweep: Sweep,
     /// No step of the index begins before this time.
     index_at: Instant,
@@ -43,12 +46,14 @@ pub(crate) struct Upkeep<'a> {
 }
 
 impl UpkeepState {
-    pub(crate) fn new(timing: &Timing, now: Instant) -> Self {
+    pub(crate) fn new(config: &NodeConfig, now: Instant) -> Self {
+        let timing = &config.timing;
         Self {
             checkpoint_at: now + timing.checkpoint_interval,
             tick_at: now + timing.background_interval,
             scrub_at: now,
             is_scrubbing: false,
+            comparisons: Comparisons::new(&config.cluster_secret),
             sweep: Sweep::new(now),
             index_at: now,
         }
@@ -105,6 +110,10 @@ impl Upkeep<'_> {
     /// Takes in a page of the scrub.
     pub(crate) fn page_scrubbed(&mut self, Page { rows, end, failed, .. }: Page<'_>) {
         self.state.is_scrubbing = false;
+        // Urgent pages follow each other too fast for another node to read them too.
+        if !failed && !self.base.replica.copies.scrub_is_urgent() {
+            self.compare_page(rows);
+        }
         let rebuilt = self.base.replica.scrubbed(rows, end, failed, &mut self.base.counters);
         if let Some(partition) = rebuilt {
             // The copy has its hash tree again, so the other members can compare with it now.

@@ -418,6 +418,13 @@ impl Node {
             PeerMessage::Repair(message) => {
                 self.exchanges().repair_event(AntiEntropyEvent::Received { from, message })
             }
+            PeerMessage::CompareValues { operation, first, last, sum } => {
+                self.upkeep().comparison_asked(from, operation, (first, last), sum);
+            }
+            PeerMessage::ValuesCompared { operation, fingerprints } => {
+                let Base { replica, counters, .. } = &mut self.base;
+                replica.divergence.answered(from, operation, &fingerprints, counters);
+            }
             PeerMessage::FormatInUse { format } => self.format_heard(format),
         }
     }
@@ -472,6 +479,7 @@ impl Node {
             Some(ScanOwner::Exchanges) => self.exchanges().leaf_scanned(page),
             Some(ScanOwner::Transfers) => self.transfers().orphans_scanned(page),
             Some(ScanOwner::Scrub) => self.upkeep().page_scrubbed(page),
+            Some(ScanOwner::Comparison) => self.upkeep().compared_page_read(page),
             Some(ScanOwner::Sweep) => self.upkeep().page_swept(page),
             Some(ScanOwner::Index(step)) => self.upkeep().index_page_read(step, page),
             None => self.base.counters.messages_refused += 1,

@@ -10,7 +10,7 @@ use dynamo_messages::{ClusterView, MemberView, RingView, TransfersView};
 use dynamo_register::Register;
 use dynamo_repair::anti_entropy::AntiEntropyCounters;
 use dynamo_ring::ReplicaSet;
-use dynamo_types::{Bucket, Format, NodeId, PartitionId, WallTime};
+use dynamo_types::{Bucket, Format, NodeId, ObjectName, PartitionId, WallTime};
 use dynamo_versioning::DotSet;
 
 use super::{Node, TradeOffs};
@@ -297,6 +297,16 @@ impl Node {
     pub fn forgotten_promises(&self) -> impl Iterator<Item = PartitionId> + '_ {
         let involved = self.registers.involving(self.base.here);
         involved.filter(|id| !self.registers.remembers_promises(*id))
+    }
+
+    /// The keys of which another replica holds another value under the same dot, each with that replica:
+    /// at most 1,000. No repair mends such a key, but any write that replaces its version does.
+    pub fn divergent_keys(&self) -> impl Iterator<Item = (&ObjectName, NodeId)> {
+        let keys = self.base.replica.divergence.keys();
+        keys.filter(|(position, key)| {
+            self.registers.are_holders(*position, [self.base.here, key.peer])
+        })
+        .map(|(_, key)| (&key.name, key.peer))
     }
 
     /// Partitions that this node has not compared with a connected replica since their link came up.

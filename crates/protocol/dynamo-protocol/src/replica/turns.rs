@@ -33,6 +33,7 @@ use super::chains::Chains;
 use super::copies::Copies;
 use super::hint_space::HintSpace;
 use super::retries::Retries;
+use super::sightings::Sightings;
 use super::slots::{Place, RowContent, SlotKey};
 use super::{Effects, Job, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
@@ -55,6 +56,7 @@ pub(super) struct Turn<'a> {
     copies: &'a mut Copies,
     chains: &'a mut Chains,
     retries: &'a mut Retries,
+    sightings: &'a mut Sightings,
     hints: &'a HintSpace,
     clock: &'a mut HybridClock,
     traces: Option<&'a mut Vec<TypeTrace>>,
@@ -99,8 +101,18 @@ impl<'a> Turn<'a> {
         key: &'a SlotKey,
         counters: &'a mut Counters,
     ) -> Self {
-        let Replica { copies, chains, retries, hints, clock, traces, interpreter, effects, .. } =
-            replica;
+        let Replica {
+            copies,
+            chains,
+            retries,
+            sightings,
+            hints,
+            clock,
+            traces,
+            interpreter,
+            effects,
+            ..
+        } = replica;
         Self {
             now,
             key,
@@ -120,6 +132,7 @@ impl<'a> Turn<'a> {
             copies,
             chains,
             retries,
+            sightings,
             hints,
             clock,
             traces: traces.as_mut(),

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use dynamo_membership::BucketRow;
 use dynamo_messages::patches::has_patchable;
 use dynamo_messages::{
-    EXTRAS_FROM, LINEARIZABLE_FROM, PATCHES_FROM, RENEWALS_FROM, REVOCATIONS_FROM, TYPES_FROM,
+    EXTRAS_FROM, LIFETIMES_FROM, LINEARIZABLE_FROM, PATCHES_FROM, RENEWALS_FROM, REVOCATIONS_FROM,
+    TYPES_FROM,
 };
 use dynamo_types::{Bucket, Format, NodeId};
 use dynamo_versioning::StoredRecord;
@@ -31,6 +32,11 @@ pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
             if bucket.is_typed() && record().is_some_and(|it| has_patchable(&bucket, &it)) =>
         {
             format.max(PATCHES_FROM)
+        }
+        Some(bucket)
+            if bucket.is_linearizable() && record().is_some_and(|it| it.has_lifetimes()) =>
+        {
+            format.max(LIFETIMES_FROM)
         }
         Some(bucket) if bucket.is_linearizable() => format.max(LINEARIZABLE_FROM),
         Some(bucket) if bucket.is_typed() => format.max(TYPES_FROM),

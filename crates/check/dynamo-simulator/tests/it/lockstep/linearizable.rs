@@ -11,6 +11,7 @@ mod conditions;
 mod costs;
 pub(crate) mod deletions;
 pub(crate) mod full_disks;
+mod lifetimes;
 pub(crate) mod refills;
 mod refusals;
 pub(crate) mod retries;

@@ -1,6 +1,7 @@
 //! Updates of typed values (protocol rule 10).
 
 mod collections;
+mod hidden_shares;
 pub(crate) mod scripts;
 pub(crate) mod starts;
 

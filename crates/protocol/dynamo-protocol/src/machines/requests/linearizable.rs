@@ -8,6 +8,7 @@
 //! | `home` | queues it there, takes over if necessary, and answers it in the end |
 //! | `reads` | finds the latest version of each key of a batch |
 //! | `run` | checks the request's condition, and makes its version and its reply |
+//! | `lifetimes` | says when a value ends, also if its home was unsure of the time |
 //! | `polls` | has a majority vote on the batch, and then store its versions in their records |
 //! | `full_disks` | remembers which replicas have no room for values |
 //! | `chores` | puts ledgers to rest, and deletes expired values |
@@ -19,6 +20,7 @@ mod checks;
 mod chores;
 mod full_disks;
 mod home;
+mod lifetimes;
 mod polls;
 mod reads;
 mod relay;

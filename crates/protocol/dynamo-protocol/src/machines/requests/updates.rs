@@ -36,7 +36,7 @@ use crate::trace::{CommandRun, TypeTrace};
 
 /// A round trip makes every reading of a clock uncertain. Up to this much lengthens no lifetime, so
 /// that a client sees the time to live that it has set.
-const DOUBT_IGNORED_MAX: Duration = Duration::from_millis(250);
+pub(super) const DOUBT_IGNORED_MAX: Duration = Duration::from_millis(250);
 
 /// What an update adds to a put.
 #[derive(Debug)]

@@ -158,6 +158,7 @@ impl Replica {
         if key.place == Place::Own {
             if applied {
                 self.copies.scrub_sees_store(&key, &before.stored.record, &after.stored.record);
+                self.divergence.stored(key.position, &after.stored.record);
                 if key.name.bucket.holds_ledgers() {
                     let partition = self.copies.partition_of(key.position);
                     self.copies.ledger_stored(partition, &after.stored.record, now.monotonic);

@@ -16,6 +16,12 @@ use crate::replica::slots::{Place, RowContent, SlotKey};
 use crate::replica::{LocalPut, PutRefusal, ReplicaEffect};
 use crate::trace::{CommandRun, TypeTrace};
 
+/// The longest state that is sure to pass the limit on an object, which counts its version too.
+const STATE_BYTES_MAX: usize = OBJECT_BYTES_MAX - 1024;
+
+/// What a state that had to shed shares leaves free for the next updates.
+const ROOM_AFTER_SHEDDING: usize = 1 << 20;
+
 /// An update that this node coordinates.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalUpdate {
@@ -79,6 +85,9 @@ impl Turn<'_> {
             .update((position, &update.name), &base, writer, &update.commands, is_wanted)
             .map_err(PutRefusal::UnreadableState)?;
 
+        let version =
+            version.map(|version| fitted(version, &update.commands, update.now)).transpose()?;
+
         let makes_version = version.is_some();
         if update.awaits_store && !makes_version {
             return Ok(false);
@@ -91,10 +100,6 @@ impl Turn<'_> {
         };
         if let Some(version) = version {
             (job.put.content, job.put.expires_at) = version;
-            if matches!(&job.put.content, Content::Value { bytes, .. } if bytes.len() > OBJECT_BYTES_MAX)
-            {
-                return Err(PutRefusal::MergedStateTooLarge);
-            }
             if planted(PlantedBug::DeleteForgetsState) {
                 forget_deleted_state(job);
             }
@@ -142,6 +147,31 @@ impl Turn<'_> {
             }
         }
         read
+    }
+}
+
+/// Refuses a version that no message could carry. A removal sheds the shares of removed counters instead,
+/// which are all that a deleted key holds (history 122).
+fn fitted(
+    (content, expires_at): (Content, Option<WallTime>),
+    commands: &[Command],
+    now: WallTime,
+) -> Result<(Content, Option<WallTime>), PutRefusal> {
+    let bytes = match &content {
+        Content::Value { bytes, .. } if bytes.len() > STATE_BYTES_MAX => bytes,
+        Content::Value { .. } | Content::Tombstone => return Ok((content, expires_at)),
+    };
+    let only_removes = commands.iter().all(|one| one.is_read() || one.is_removal());
+    if !only_removes && expires_at != Some(State::DELETED_AT) {
+        return Err(PutRefusal::MergedStateTooLarge);
+    }
+    let mut state = State::decode(bytes).map_err(PutRefusal::UnreadableState)?;
+    state.shed_removed_shares(bytes.len() - STATE_BYTES_MAX + ROOM_AFTER_SHEDDING);
+    match state.to_version(now) {
+        (Content::Value { bytes, .. }, _) if bytes.len() > STATE_BYTES_MAX => {
+            Err(PutRefusal::MergedStateTooLarge)
+        }
+        version => Ok(version),
     }
 }
 

@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use dynamo_datatypes::State;
 use dynamo_ledger::Report;
 use dynamo_messages::{KnownRequest, WriteOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -70,7 +71,12 @@ impl Turn<'_> {
                 }
             }
         };
-        if let Err(too_large) = check_object_size(&held.stored.record, &job.put) {
+        // The state of a deleted key takes the place of a tombstone, which always passes.
+        let is_deleted_state =
+            self.key.name.bucket.is_typed() && job.put.expires_at == Some(State::DELETED_AT);
+        if let Err(too_large) = check_object_size(&held.stored.record, &job.put)
+            && !is_deleted_state
+        {
             return self.effects.push_back(refused(PutRefusal::ObjectTooLarge(too_large)));
         }
         let settled =
@@ -152,6 +158,7 @@ impl Turn<'_> {
         for piece in &job.pieces {
             self.clock.observe(piece.hlc_max());
             self.check_own_dots(piece.context());
+            self.sightings.note(now.monotonic, piece);
             if !hint && self.is_collectable_here(held, piece) {
                 self.counters.versions_obsolete += piece.siblings().len() as u64;
                 refused.extend(piece.dots());

@@ -2,26 +2,27 @@
 
 use alloc::string::String;
 use alloc::sync::Arc;
+use core::time::Duration;
 
 use dynamo_datatypes::{Command, CommandError, Outcome, State, Writer};
 use dynamo_ledger::latest;
 use dynamo_messages::{
-    Failure, Invalid, KnownRequest, ObjectReply, Precondition, Receipt, Reply, ReplyExtras, Updated,
+    Failure, Invalid, KnownRequest, ObjectReply, Precondition, Receipt, Reply, ReplyExtras,
+    SiblingReply, Updated,
 };
 use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Expiry, ObjectName, PartitionId, Position, RequestId, WallTime};
-use dynamo_versioning::{
-    BodyDigest, ClientContext, Content, Dot, DotSet, Hlc, Record, Sibling, later_expiry,
-};
+use dynamo_types::{Expiry, ObjectName, PartitionId, Position, RequestId};
+use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot, DotSet, Hlc, Record, Sibling};
 
+use super::lifetimes::{End, HomeTime};
 use super::reads::KeyState;
 use crate::machines::base::invalid;
 use crate::machines::requests::Requests;
 use crate::machines::requests::gets::sibling_reply;
 use crate::machines::requests::minting::request_id_reused;
 use crate::machines::requests::replication::Success;
-use crate::machines::requests::updates::{clock_doubt, lengthened, recalled, unreadable};
+use crate::machines::requests::updates::{lengthened, recalled, unreadable};
 
 /// Bytes of a typed value's state, which are more than its members count. With the rest of an entry
 /// they stay far below a frame.
@@ -144,10 +145,18 @@ impl Ran {
     }
 }
 
-/// The content of a new version, and when it expires.
-type Change = (Content, Option<WallTime>);
+/// The content of a new version, and when it ends.
+type Change = (Content, End);
 
-const DELETION: Change = (Content::Tombstone, None);
+const DELETION: Change = (Content::Tombstone, End { expires_at: None, lifetime: None });
+
+/// What a request finds.
+struct Present {
+    /// Holds the key's value, if any.
+    visible: Record,
+    end: End,
+    time: HomeTime,
+}
 
 /// The name and the timestamp that a request's version would get.
 #[derive(Clone, Copy)]
@@ -170,22 +179,22 @@ impl Requests<'_> {
         proposer.skip_used(key.record.context());
         let next = Next { dot: proposer.next_dot(), hlc };
 
-        let now = self.time.cluster_time().likely;
-        let latest = latest(&key.record).filter(|latest| key.record.is_alive(latest, now));
-        let visible = latest.and_then(|latest| key.record.version(latest.dot)).unwrap_or_default();
+        let present = self.present(partition, &key.record);
         let (ran, change) = match self.earlier_attempt(order, key) {
             Some(known) => (self.repeat(order, known, &key.record)?, None),
-            None => self.evaluate(order, &visible, next)?,
+            None => self.evaluate(order, &present, next)?,
         };
 
         // Once a client has seen a value expired, no home with a slower clock may show it again.
         let mut has_expired =
-            latest.is_none() && !key.record.siblings().iter().all(Sibling::is_tombstone);
+            present.visible.is_empty() && !key.record.siblings().iter().all(Sibling::is_tombstone);
         if planted(PlantedBug::ExpiresWithoutTombstone) {
             has_expired = false;
         }
         let identity = order.identity.filter(|_| change.is_some());
-        let Some((content, expires_at)) = change.or(has_expired.then_some(DELETION)) else {
+        let Some((content, End { expires_at, lifetime })) =
+            change.or(has_expired.then_some(DELETION))
+        else {
             return Ok(Some(ran));
         };
 
@@ -201,18 +210,33 @@ impl Requests<'_> {
             return Ok(None);
         }
         let sibling = Sibling { dot: next.dot, hlc, content, expires_at, request, digest };
-        key.record = home.proposer.write(&order.name, sibling, &key.record);
+        key.record = home.proposer.write_with_lifetime(&order.name, sibling, lifetime, &key.record);
+        self.base.replica.sightings.note(self.base.now.monotonic, &key.record);
         key.known.push(KnownRequest { request, digest, dot: next.dot });
         Ok(Some(ran))
     }
 
-    /// The result of a request, and the version that it needs. `visible` holds the key's value, if any.
+    fn present(&mut self, partition: PartitionId, record: &Record) -> Present {
+        let time = HomeTime::new(self.time.cluster_time(), self.membership.format());
+        let (now, sightings) = (self.base.now.monotonic, &mut self.base.replica.sightings);
+        let unexpired = latest(record).filter(|latest| record.is_alive(latest, time.likely()));
+        let living = unexpired.and_then(|value| {
+            let lifetime = sightings.lifetime_left(now, partition, record, value);
+            let end = End { expires_at: value.expires_at, lifetime };
+            record.version(value.dot).zip((lifetime != Some(Duration::ZERO)).then_some(end))
+        });
+        let (visible, end) = living.unwrap_or_default();
+        Present { visible, end, time }
+    }
+
+    /// The result of a request, and the version that it needs.
     fn evaluate(
         &self,
         order: &Order,
-        visible: &Record,
+        present: &Present,
         next: Next,
     ) -> Result<(Ran, Option<Change>), Failure> {
+        let &Present { ref visible, end, time } = present;
         let value = visible.newest();
         let current = value.map(|value| value.dot);
         if !order.holds(current) {
@@ -220,8 +244,12 @@ impl Requests<'_> {
         }
         Ok(match &order.action {
             Action::Get => {
-                let siblings =
-                    value.and_then(|value| sibling_reply(visible, value)).into_iter().collect();
+                let shown = |reply| SiblingReply { expires_at: time.shown(end), ..reply };
+                let siblings = value
+                    .and_then(|value| sibling_reply(visible, value))
+                    .map(shown)
+                    .into_iter()
+                    .collect();
                 let context = self.context_of(&order.name, current);
                 (Ran::unchanged(Reply::Object(ObjectReply { siblings, context }), current), None)
             }
@@ -231,22 +259,21 @@ impl Requests<'_> {
             }
             Action::Put { content, expiry } => {
                 let usual = self.buckets.get(&order.name.bucket).settings.expiry.map(Expiry::After);
-                let expires_at =
-                    expiry.or(usual).and_then(|expiry| expiry.moment(self.base.now.wall));
-                (self.stored(order, Some(next.dot)), Some((content.clone(), expires_at)))
+                let end = time.of_put(expiry.or(usual).unwrap_or(Expiry::Never));
+                (self.stored(order, Some(next.dot)), Some((content.clone(), end)))
             }
             Action::Renew(expiry) => {
                 let Some(value) = value else {
                     return Ok((Ran::unchanged(Reply::NotRenewed { values: 0 }, None), None));
                 };
-                let expires_at = later_expiry(expiry.moment(self.base.now.wall), value.expires_at);
-                let change =
-                    (expires_at != value.expires_at).then(|| (value.content.clone(), expires_at));
+                let renewed = time.of_renewal(end, *expiry);
+                let expires_at = time.shown(renewed.unwrap_or(end));
+                let change = renewed.map(|end| (value.content.clone(), end));
                 let version = if change.is_some() { next.dot } else { value.dot };
                 (Ran::written(Success::Renewed { version, expires_at }, Some(version)), change)
             }
             Action::Update { commands, atomic } => {
-                self.run_commands(commands, *atomic, visible, next)?
+                self.run_commands(commands, *atomic, present, next)?
             }
         })
     }
@@ -255,43 +282,54 @@ impl Requests<'_> {
         &self,
         commands: &Arc<[Command]>,
         atomic: bool,
-        visible: &Record,
+        present: &Present,
         next: Next,
     ) -> Result<(Ran, Option<Change>), Failure> {
-        let time = self.time.cluster_time();
+        let &Present { ref visible, end, time } = present;
         let current = visible.dots().next();
         let unchanged = |outcomes| {
             Ok((Ran::unchanged(Reply::Updated(Updated::new(outcomes, None)), current), None))
         };
         let mut state = State::of_record(visible).map_err(unreadable)?;
+        if let Some(deadline) = time.shown(end).filter(|_| end.lifetime.is_some()) {
+            state.move_deadline(deadline);
+        }
         let interpreter = self.base.replica.interpreter.as_deref();
         if commands.iter().all(Command::is_read) {
-            return unchanged(state.read_with(time.likely, commands, interpreter));
+            return unchanged(state.read_with(time.likely(), commands, interpreter));
         }
         // No update is concurrent with this one, so it continues the last run, and the state need not
         // remember what it has removed.
         let mut settled = visible.context().clone();
         settled.insert(next.dot);
-        let mut writer = Writer::new(next.dot, next.hlc, time.likely);
+        let mut writer = Writer::new(next.dot, next.hlc, time.likely());
         writer.previous = current.filter(|dot| dot.actor == next.dot.actor);
         writer.settled = Some(&settled);
         writer.bytes_max =
             self.base.config.limits.value_bytes_max.min(LINEARIZABLE_VALUE_BYTES_MAX);
-        (writer.interpreter, writer.clock_doubt) = (interpreter, clock_doubt(time));
+        (writer.interpreter, writer.clock_doubt) = (interpreter, time.lengthening(end));
         let applied = state.update(writer, &lengthened(commands, writer.clock_doubt));
         let has_failed =
             applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Failed(_)));
         if !applied.has_changed || atomic && has_failed {
             return unchanged(applied.outcomes);
         }
-        let (change, version) = match state.to_version(time.likely) {
+        let (change, version) = match state.to_version(time.likely()) {
             (_, Some(State::DELETED_AT)) => (DELETION, None),
             (Content::Value { bytes, .. }, _) if bytes.len() > STATE_BYTES_MAX => {
                 let detail =
                     "this value has too many members for a linearizable bucket; remove some";
                 return Err(invalid(Invalid::ValueTooLarge, detail.into()));
             }
-            change => (change, Some(next.dot)),
+            (mut content, deadline) => {
+                let end = time.of_update(end, deadline, applied.has_set_lifetime);
+                // The stored state must not end before its version does.
+                if let Some(expires_at) = end.expires_at.filter(|at| Some(*at) != deadline) {
+                    state.move_deadline(expires_at);
+                    (content, _) = state.to_version(time.likely());
+                }
+                ((content, end), Some(next.dot))
+            }
         };
         let updated = Updated::new(applied.outcomes, None);
         Ok((Ran::written(Success::Updated(updated), version), Some(change)))
