@@ -240,6 +240,8 @@ markers! {
     LongLifeSeed = "seed with a long life", at_least 0;
     /// A cluster came to rest after an episode, and served every key.
     EpisodeHealed = "long life: episode healed", at_least 10000;
+    /// A member lost power while the cluster healed from an episode.
+    HealingDisturbed = "long life: healing disturbed", at_least 1000;
     /// A member left, and a new node took its place.
     RunningNodeReplaced = "long life: running node replaced", at_least 2000;
     /// A dead member was removed, and a new node took its place.

@@ -33,6 +33,9 @@ pub(crate) const MEMBERS_MAX: u8 = 4;
 /// How often each member is replaced at most.
 pub(crate) const GENERATIONS_MAX: u8 = 3;
 
+/// In the other seeds, nothing happens while the cluster heals.
+const SEEDS_PER_DISTURBED: u64 = 3;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the operator waits for anything: dozens of rounds of anti-entropy.
 const WAIT_MAX: Duration = Duration::from_secs(90);
@@ -199,6 +202,7 @@ impl Life<'_> {
             Episode::ChangeSettings => self.change_settings(host)?,
             Episode::Idle => self.pass_up_to(Duration::from_secs(10)),
         }
+        self.disturb()?;
         self.use_busy_keys()?;
         self.await_rest()?;
         self.check_members()?;
@@ -209,6 +213,24 @@ impl Life<'_> {
             self.stop(returned);
         }
         self.cluster.markers.hit(Marker::EpisodeHealed);
+        Ok(())
+    }
+
+    /// In some seeds, refills and transfers meet faults that harm no disk: the network is harsh, and a
+    /// member loses power. Disks are copied in the middle of that work too.
+    fn disturb(&mut self) -> Result<(), Failure> {
+        if self.cluster.options.seed % SEEDS_PER_DISTURBED != 1 || self.random.chance(400) {
+            return Ok(());
+        }
+        self.cluster.markers.hit(Marker::HealingDisturbed);
+        self.cluster.network.begin_storm();
+        self.pass_up_to(Duration::from_secs(4));
+        self.take_images();
+        let host = self.any_member();
+        self.crash_under_load(host)?;
+        self.start(host);
+        self.pass_up_to(Duration::from_secs(1));
+        self.cluster.network.heal(self.cluster.now, &mut self.cluster.queue);
         Ok(())
     }
 

@@ -29,6 +29,7 @@ impl Life<'_> {
         let join = ClusterChange::Join { node: self.id_of(new) };
         self.commit(&[join, ClusterChange::Leave { node: self.id_of(old) }])?;
         self.members.push(new);
+        self.disturb()?;
         self.use_busy_keys()?;
         self.note_removal(old)?;
         self.stop(old);
