@@ -178,7 +178,8 @@ impl Transfers<'_> {
             self.registers.acceptor(id).rolled_back();
         }
         self.set_standing(id, is_forced && !held);
-        if has_missed_transfer {
+        // A forced plan may have named this node while it was away. Its other partitions are intact then.
+        if has_missed_transfer && !is_forced {
             self.base.replica.notice_loss(&mut self.base.counters);
         }
         self.placement.forget_fallbacks_of(id);

@@ -30,7 +30,7 @@ impl TransferFacts<'_> {
     }
 
     /// Whether this node has become a lone replica by a transfer of which its disk knows nothing. A node
-    /// syncs its role before it copies any data, so the disk is empty or old, whatever the shell has said.
+    /// syncs its role before it copies any data, so it lacks the copy, whatever the shell has said.
     pub(super) fn has_missed_own_transfer(&self, id: PartitionId, before: &Register) -> bool {
         let epoch = self.registers.register(id).epoch;
         let is_just_forced = epoch.force != before.epoch.force
