@@ -51,7 +51,8 @@ impl MemberStatus {
 pub struct Stamp {
     /// Greater than the lamport of every stamp that the author knew.
     pub lamport: u64,
-    /// The node that set them, plus the number of [announcements](Members::announce) since.
+    /// Breaks ties: the id of the node that set them, plus 1 for each [announcement](Members::announce)
+    /// since. So it need not be the id of a node.
     pub author: NodeId,
 }
 

@@ -32,7 +32,7 @@ use crate::machines::buckets::{Buckets, BucketsState};
 use crate::machines::exchanges::{Exchanges, ExchangesState};
 use crate::machines::handoff::{Handoff, HandoffState};
 use crate::machines::holder::{Holder, HolderState};
-use crate::machines::membership::{Membership, MembershipState, removed};
+use crate::machines::membership::{Membership, MembershipState, Screened, UNCONFIRMED, removed};
 use crate::machines::placement::PlacementState;
 use crate::machines::reports::{Reports, ReportsState};
 use crate::machines::requests::{Requests, RequestsState};
@@ -178,11 +178,13 @@ impl Node {
                 self.membership.forget_format(node);
                 self.peer_lost(node);
             }
-            Event::Received { from, envelope } => {
-                if let Some(envelope) = self.membership().screen(from, envelope) {
-                    self.envelope_received(from, envelope);
+            Event::Received { from, envelope } => match self.membership().screen(from, envelope) {
+                Screened::Passed(envelope) => self.envelope_received(from, envelope),
+                Screened::Withheld => {}
+                Screened::Refused(operation) => {
+                    self.requests().refuse_forwarded(from, operation, UNCONFIRMED);
                 }
-            }
+            },
             Event::Datagram { from, bytes } => self.swim_event(SwimEvent::Datagram { from, bytes }),
             Event::LoopLag(lag) => self.swim_event(SwimEvent::LoopLag(lag)),
             Event::Stopping => self.swim_event(SwimEvent::Stopping),

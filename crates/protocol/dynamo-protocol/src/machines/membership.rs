@@ -36,6 +36,7 @@ use inquiry::Inquiries;
 use liveness::Detector;
 
 pub use formats::FormatWait;
+pub(crate) use inquiry::{Screened, UNCONFIRMED};
 
 #[derive(Debug)]
 pub(crate) struct MembershipState {
@@ -45,7 +46,8 @@ pub(crate) struct MembershipState {
     told: Members,
     /// Whether the disk refused the members' row, so that it has to be stored again.
     is_unsaved: bool,
-    /// Nodes that have a link and are not members. Bounded by `UNKNOWN_NODES_MAX`.
+    /// Nodes that have a link and are not members. Bounded by `UNKNOWN_NODES_MAX`, beside
+    /// those that an inquiry awaits.
     unknown_nodes: BTreeSet<NodeId>,
     /// Whether a member has shown this process that it counts this node among the members.
     is_acknowledged: bool,

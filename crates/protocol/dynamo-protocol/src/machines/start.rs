@@ -231,8 +231,9 @@ impl Start<'_> {
         // What the inquiry releases needs the last ticks to complete the briefings.
         let awaits_inquiry = self.membership.is_in_first_inquiry()
             && (self.membership.awaits_members() || !self.state.briefings.is_empty());
-        if !awaits_inquiry || self.state.ticks + 1 < WAIT_TICKS_MAX - GRACE_TICKS {
-            self.state.ticks += 1;
+        self.state.ticks += 1;
+        if awaits_inquiry {
+            self.state.ticks = self.state.ticks.min(WAIT_TICKS_MAX - GRACE_TICKS - 1);
         }
         if self.state.ticks.is_multiple_of(REPEAT_TICKS) {
             for (node, briefing) in &self.state.briefings {

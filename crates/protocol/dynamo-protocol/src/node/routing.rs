@@ -193,7 +193,7 @@ impl Node {
     }
 
     pub(super) fn envelope_received(&mut self, from: NodeId, envelope: Envelope) {
-        if !self.membership.is_removed(from) && !self.membership.is_unconfirmed(from) {
+        if !self.membership.is_removed(from) && !self.membership.holds_testimony_of(from) {
             self.base.replica.clock.observe(envelope.hlc);
         }
         let comparison = self.start().compare(&envelope.message);

@@ -223,6 +223,18 @@ fn history_111_a_new_node_that_finds_only_a_removed_one_waits_for_the_members() 
 }
 
 #[test]
+fn history_111_a_new_node_dials_the_members_that_a_peer_names_before_it_believes_that_peer() {
+    let mut script = without_first_members(Programs::New);
+    script.restart(node(7));
+    connect(&mut script, node(7), &[node(4)]);
+    script.wait(MINUTE);
+    for other in [5, 6] {
+        assert!(script.node(node(7)).members().get(id(other)).is_none());
+        assert!(script.seen().told.contains_key(&(node(7), id(other))));
+    }
+}
+
+#[test]
 fn a_node_without_a_database_believes_its_only_peer_in_the_end() {
     let mut script = Script::lockstep(3, 3);
     script.request(node(2), set(Profile::Timestamp));

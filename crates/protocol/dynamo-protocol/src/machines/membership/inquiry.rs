@@ -2,8 +2,8 @@
 //! any of them (protocol rule 14, history 111).
 //!
 //! A removed node may never learn of its removal, and then behaves like a member. Only a third node can
-//! tell. So an inquiry begins with a process's first link, and with each link that opens while a
-//! majority of the members is out of reach. Until it ends, the node keeps each new peer's news about the
+//! tell. So an inquiry begins with a process's first link, and with each link that opens while the node
+//! reaches no majority of the members. Until it ends, the node keeps each new peer's news about the
 //! members apart, and holds that peer's other messages back:
 //!
 //! | [`Claim`] of a message | it waits |
@@ -17,21 +17,22 @@
 //! all members that they know may be removed ones. A new node also waits for half of the members, however
 //! long that takes: they do not know it, so their silence shows nothing.
 //!
-//! The node then merges the news of the least accused peers first, so that it ignores the removed ones
-//! by their turn.
+//! The node then merges the news of the least accused peers first. When the turn of a removed peer comes,
+//! the node knows of that removal, and ignores the peer's news.
 
 use alloc::borrow::Cow;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::time::Duration;
 
 use dynamo_membership::{MemberStatus, Members};
-use dynamo_messages::{Envelope, Needs, PeerMessage};
+use dynamo_messages::{Envelope, Failure, Needs, OperationId, PeerMessage};
 use dynamo_types::{Instant, NodeId};
 
 use super::{Membership, MembershipState};
 use crate::config::Recovered;
+use crate::effect::Effect;
 
 /// A node dials all members that it knows at once, so the running ones connect within this time.
 const GRACE: Duration = Duration::from_millis(500);
@@ -42,6 +43,10 @@ const HELD_MAX: usize = 1024;
 
 /// A request for a vote may carry megabytes, so it is held only among this many first messages.
 const HELD_VOTES_MAX: usize = 32;
+
+/// The refusal of a forwarded write that rests on the word of an unconfirmed peer. The sender tries its
+/// next coordinator.
+pub(crate) const UNCONFIRMED: Failure = Failure::NotEnoughReplicas { reached: 0, needed: 1 };
 
 #[derive(Debug)]
 pub(super) struct Inquiries {
@@ -54,7 +59,7 @@ pub(super) struct Inquiries {
     awaits_dials: bool,
     /// Whether the genesis does not name this node, and it knows no more than the genesis.
     is_new: bool,
-    /// Whether testimony has waited for the whole grace.
+    /// Whether an inquiry has lasted for the whole grace.
     has_given_grace: bool,
 }
 
@@ -66,6 +71,10 @@ struct Inquiry {
     holds_testimony: bool,
     /// Whether some peer knows more about the members than this node.
     has_news: bool,
+    /// The members whose word the inquiry waits for, by the news so far.
+    awaited: BTreeSet<NodeId>,
+    /// Whether this node is joining, by the same news.
+    is_joining: bool,
     has_all_answers: bool,
     /// Whether this node is new and joining, and most members have not connected.
     lacks_witnesses: bool,
@@ -85,6 +94,17 @@ pub(crate) struct Released {
     pub(crate) messages: Vec<(NodeId, Envelope)>,
     /// Whether time has passed since the inquiry began.
     pub(crate) is_late: bool,
+}
+
+/// What becomes of a message during an inquiry.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is looked at once and never kept")]
+pub(crate) enum Screened {
+    Passed(Envelope),
+    /// The message waits, or counts as lost.
+    Withheld,
+    /// The message forwards this operation, whose sender should try another coordinator.
+    Refused(OperationId),
 }
 
 /// How far a message asks its receiver to rely on the sender.
@@ -107,14 +127,9 @@ impl Claim {
             | PeerMessage::ReadSince { .. }
             | PeerMessage::Scan(_)
             | PeerMessage::ScanBucket(_)
-            | PeerMessage::AskCensus { .. }
+            | PeerMessage::AskCensus { .. } => Self::Data,
             // A starting node refuses these at once, so that the sender can try another coordinator.
-            | PeerMessage::Forward { .. }
-            | PeerMessage::ForwardExtended { .. }
-            | PeerMessage::ForwardUpdate { .. }
-            | PeerMessage::ForwardWithSettings { .. }
-            | PeerMessage::ForwardUpdateWithSettings { .. }
-            | PeerMessage::ForwardToHome { .. } => Self::Data,
+            _ if forwarded_operation(message).is_some() => Self::Data,
             // Without entries, it only asks whether a piece of a large message has arrived.
             PeerMessage::Buckets { entries, .. } if entries.is_empty() => Self::Data,
             PeerMessage::Buckets { .. }
@@ -184,6 +199,17 @@ impl MembershipState {
         self.inquiries.open.as_ref().is_some_and(|inquiry| inquiry.peers.contains_key(&node))
     }
 
+    /// Whether an inquiry holds back the testimony of this peer.
+    pub(crate) fn holds_testimony_of(&self, node: NodeId) -> bool {
+        self.is_unconfirmed(node)
+            && self.inquiries.open.as_ref().is_some_and(|it| it.holds_testimony)
+    }
+
+    /// Whether an inquiry waits for this node, which the news of a peer may name as a member.
+    pub(super) fn is_awaited(&self, node: NodeId) -> bool {
+        self.inquiries.open.as_ref().is_some_and(|inquiry| inquiry.awaited.contains(&node))
+    }
+
     /// Whether the first inquiry of this process is under way.
     pub(crate) fn is_in_first_inquiry(&self) -> bool {
         self.inquiries.is_first && self.inquiries.open.is_some()
@@ -208,23 +234,29 @@ impl Membership<'_> {
         if !is_in_doubt || self.state.is_removed(node) {
             return;
         }
+        let is_first_link = inquiries.open.is_none();
         let inquiry = self.state.inquiries.open.get_or_insert(Inquiry {
             began: self.base.now.monotonic,
             peers: BTreeMap::new(),
             holds_testimony: self.base.is_starting,
             has_news: false,
+            awaited: BTreeSet::new(),
+            is_joining: false,
             has_all_answers: false,
             lacks_witnesses: false,
         });
         inquiry.peers.entry(node).or_default().held.clear();
+        if is_first_link {
+            self.choose_awaited();
+        }
         self.count_answers();
     }
 
-    /// Whether the members without a link are a majority, which could have removed any other member.
+    /// Whether this node reaches no majority of the members. It may then have missed a removal.
     fn lacks_majority(&self) -> bool {
         let (reached, absent): (Vec<_>, Vec<_>) =
             voters(self.state.members()).partition(|node| self.base.is_reachable(*node));
-        absent.len() > reached.len()
+        absent.len() >= reached.len()
     }
 
     /// A link has closed. What the peer has said about the members still counts.
@@ -233,29 +265,36 @@ impl Membership<'_> {
         inquiry.peers.entry(node).and_modify(|peer| peer.held.clear());
     }
 
-    /// Returns a message unless it has to wait for the inquiry.
-    pub(crate) fn screen(&mut self, from: NodeId, envelope: Envelope) -> Option<Envelope> {
+    /// Decides whether a message has to wait for the inquiry.
+    pub(crate) fn screen(&mut self, from: NodeId, envelope: Envelope) -> Screened {
         let format = self.state.format();
-        let Some(inquiry) = &mut self.state.inquiries.open else { return Some(envelope) };
-        let Some(peer) = inquiry.peers.get_mut(&from) else { return Some(envelope) };
+        let Some(inquiry) = &mut self.state.inquiries.open else {
+            return Screened::Passed(envelope);
+        };
+        let Some(peer) = inquiry.peers.get_mut(&from) else { return Screened::Passed(envelope) };
         let message = &envelope.message;
         let raises_format = matches!(message.needs(), Needs::Cluster(needed) if needed > format);
         let held_max = match Claim::of(message) {
-            _ if matches!(message, PeerMessage::Gossip { .. }) => return Some(envelope),
+            _ if matches!(message, PeerMessage::Gossip { .. }) => {
+                return Screened::Passed(envelope);
+            }
             Claim::Decision => HELD_MAX,
             // Nothing undoes a raise. These messages may be large, and their senders try again.
-            Claim::Data | Claim::Testimony if raises_format => 0,
+            Claim::Data | Claim::Testimony if raises_format => match forwarded_operation(message) {
+                Some(operation) => return Screened::Refused(operation),
+                None => 0,
+            },
             Claim::Testimony if inquiry.holds_testimony => {
                 if matches!(message, PeerMessage::Vote(_)) { HELD_VOTES_MAX } else { HELD_MAX }
             }
-            Claim::Data | Claim::Testimony => return Some(envelope),
+            Claim::Data | Claim::Testimony => return Screened::Passed(envelope),
         };
         if peer.held.len() < held_max {
             peer.held.push(envelope);
         } else {
             self.base.counters.messages_refused += 1;
         }
-        None
+        Screened::Withheld
     }
 
     /// Answers the gossip of an unconfirmed peer, and keeps its news apart.
@@ -266,27 +305,47 @@ impl Membership<'_> {
             inquiry.has_news = true;
             inquiry.holds_testimony |= self.base.is_starting;
         }
-        inquiry.peers.entry(from).or_default().news.get_or_insert_default().merge(&news);
+        // Most peers tell the same, and a merge of hundreds of lists for each would take seconds.
+        let is_told = inquiry.peers.values().any(|peer| peer.news.as_ref() == Some(&news));
+        let kept = inquiry.peers.entry(from).or_default().news.get_or_insert_default();
+        if kept.merge(&news) && !is_told {
+            self.choose_awaited();
+        }
         self.count_answers();
     }
 
-    /// Checks whether all new peers have answered, and all members that the node will know afterwards.
-    fn count_answers(&mut self) {
+    /// Works out the members that the node will know after the inquiry. The shell dials those that are
+    /// new to it, because they may not know this node.
+    fn choose_awaited(&mut self) {
         let Some(inquiry) = &mut self.state.inquiries.open else { return };
-        let mut members = Cow::Borrowed(self.state.gossip.members());
+        let known = self.state.gossip.members();
+        let mut members = Cow::Borrowed(known);
         for (node, news) in inquiry.news_by_credit() {
             if members.get(node).is_none_or(|peer| peer.status != MemberStatus::Removed) {
                 members.to_mut().merge(news);
             }
         }
-        let (met, absent): (Vec<_>, Vec<_>) = voters(&members)
-            .partition(|node| inquiry.peers.contains_key(node) || self.base.is_reachable(*node));
-        inquiry.has_all_answers =
-            absent.is_empty() && inquiry.peers.values().all(|peer| peer.news.is_some());
-        let is_joining =
+        let awaited: BTreeSet<NodeId> = voters(&members).collect();
+        for &node in awaited.difference(&inquiry.awaited).filter(|node| known.get(**node).is_none())
+        {
+            let member = members.get(node).expect("a voter is a member").clone();
+            self.base.emit(Effect::MemberChanged { node, member });
+        }
+        inquiry.is_joining =
             members.get(self.base.here).map(|own| own.status) == Some(MemberStatus::Joining);
-        inquiry.lacks_witnesses =
-            self.state.inquiries.is_new && is_joining && absent.len() > met.len();
+        inquiry.awaited = awaited;
+    }
+
+    /// Checks whether all new peers have answered, and all awaited members have connected.
+    fn count_answers(&mut self) {
+        let Some(inquiry) = &mut self.state.inquiries.open else { return };
+        let is_met =
+            |node: &&NodeId| inquiry.peers.contains_key(node) || self.base.is_reachable(**node);
+        let met = inquiry.awaited.iter().filter(is_met).count();
+        let absent = inquiry.awaited.len() - met;
+        inquiry.has_all_answers =
+            absent == 0 && inquiry.peers.values().all(|peer| peer.news.is_some());
+        inquiry.lacks_witnesses = self.state.inquiries.is_new && inquiry.is_joining && absent > met;
     }
 
     /// Ends the inquiry or its wait for testimony, if that is due.
@@ -323,7 +382,7 @@ impl Membership<'_> {
 
 impl Inquiry {
     /// The peers that have news, beginning with those that the fewest others call removed. Two peers
-    /// accuse each other only if both sides of a split were forced. The one with more news then wins.
+    /// accuse each other only if operators have removed each at the other. The one with more news then wins.
     fn news_by_credit(&self) -> Vec<(NodeId, &Members)> {
         let all = self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.news.as_ref()?)));
         let all: Vec<_> = all.filter(|(_, news)| news.iter().next().is_some()).collect();
@@ -334,6 +393,19 @@ impl Inquiry {
         let mut ranked = all.clone();
         ranked.sort_by_cached_key(|(node, news)| (accusers(*node), Reverse(news.iter().count())));
         ranked
+    }
+}
+
+/// The operation that a message forwards, if it does.
+fn forwarded_operation(message: &PeerMessage) -> Option<OperationId> {
+    match message {
+        PeerMessage::Forward { operation, .. }
+        | PeerMessage::ForwardExtended { operation, .. }
+        | PeerMessage::ForwardUpdate { operation, .. }
+        | PeerMessage::ForwardWithSettings { operation, .. }
+        | PeerMessage::ForwardUpdateWithSettings { operation, .. }
+        | PeerMessage::ForwardToHome { operation, .. } => Some(*operation),
+        _ => None,
     }
 }
 

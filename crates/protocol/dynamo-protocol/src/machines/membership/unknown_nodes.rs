@@ -20,7 +20,7 @@ impl MembershipState {
         if self.is_removed(node) {
             return true;
         }
-        let has_room = self.unknown_nodes.len() < UNKNOWN_NODES_MAX;
+        let has_room = self.unknown_nodes.len() < UNKNOWN_NODES_MAX || self.is_awaited(node);
         if has_room {
             self.unknown_nodes.insert(node);
         }

@@ -30,6 +30,7 @@ use super::{Origin, Requests};
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::buckets::{Buckets, reply_of};
+use crate::machines::membership::UNCONFIRMED;
 
 /// Answers that may wait for newer settings. Beyond that the oldest is dropped, as if it had been
 /// lost on its way.
@@ -177,7 +178,7 @@ impl Requests<'_> {
         let (sent, own) = (BucketRow::decode(&row), self.buckets.table().row(bucket));
         if self.membership.is_unconfirmed(from) && sent.as_ref().is_ok_and(|it| it.supersedes(&own))
         {
-            return Err(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
+            return Err(UNCONFIRMED);
         }
         // Nearly always this node has the same row, and a merge would compute three hashes.
         if sent != Ok(own) {
