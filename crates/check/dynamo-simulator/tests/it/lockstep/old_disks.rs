@@ -99,6 +99,7 @@ fn history_105_a_disk_that_returns_amid_the_refill_of_its_successor_is_noticed()
     script.wait(MINUTE);
     assert_eq!(script.incomplete_partitions(a), shared_with(&away));
     script.restore(a);
+    script.await_start(a);
     assert_eq!(script.counters(a).rollbacks_noticed, 1);
 }
 
