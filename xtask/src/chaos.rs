@@ -1,6 +1,6 @@
-//! `cargo xtask chaos`: builds `dynamo-node` and `chaos`, and runs scenarios.
+//! `cargo xtask chaos`: builds `dynamo-node`, `dynamo` and `chaos`, and runs scenarios.
 //!
-//! Both are built in the development profile unless told otherwise: every assertion and overflow
+//! They are built in the development profile unless told otherwise: every assertion and overflow
 //! check is left on, and CI has compiled most of it for the tests by then. The scenario `upgrade` also
 //! runs programs of the last release.
 
@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::passed::Passed;
-use crate::programs::{self, CHAOS, DEV, NODE, Program, RELEASE};
+use crate::programs::{self, CHAOS, COMMAND, DEV, NODE, Program, RELEASE};
 use crate::release;
 use crate::workspace::{Workspace, must_succeed};
 
@@ -31,7 +31,8 @@ fn upgrades(passed: &Passed) -> bool {
 
 fn run_scenarios(workspace: &Workspace, mut passed: Passed, with_release: bool) -> Result<()> {
     let profile = passed.take("--profile").unwrap_or_else(|| DEV.to_owned());
-    let needed: &[Program] = if passed.asks_for_help() { &[CHAOS] } else { &[NODE, CHAOS] };
+    let needed: &[Program] =
+        if passed.asks_for_help() { &[CHAOS] } else { &[NODE, COMMAND, CHAOS] };
     let programs = programs::build(workspace, needed, &profile)?;
     let chaos = || Command::new(programs.join("chaos"));
     if !passed.asks_for_help() {

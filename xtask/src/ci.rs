@@ -209,7 +209,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         partial_step("image", inputs(&[NODE, COMMAND], &["LICENSE", image::DEPLOY]), image),
         step("soak", inputs(&[NODE, CHAOS], &[]), soak::run_briefly),
         partial_step("drill", inputs(&[NODE, COMMAND, CHAOS], &[]), drill::run_one),
-        step("chaos", inputs(&[NODE, CHAOS], &[]), chaos::run_without_upgrade),
+        step("chaos", inputs(&[NODE, COMMAND, CHAOS], &[]), chaos::run_without_upgrade),
         partial_step("upgrade", inputs(&[NODE, CHAOS], &[]), move |it| upgrade(it, end)),
     ])
 }

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 use crate::process::{Process, Signal};
 use crate::{NodeProgram, Ports};
@@ -85,11 +85,26 @@ impl Cluster {
     /// Makes the files of one more node, which neither runs nor has joined. Returns its number.
     pub fn add(&mut self) -> Result<usize> {
         let number = self.nodes.len() + 1;
-        let (name, quic, http) = (node_name(number), self.quic(number), self.http(number));
-        let line = format!("add-node --name {name} --address {quic} --http-address {http}");
-        self.program.make(&line, &self.directory)?;
-        self.nodes.push(Node::new(&self.program));
+        self.add_as(number, number)?;
         Ok(number)
+    }
+
+    /// Like [`Self::add`], with the name of `number` and the addresses of `ports_of`. The number is
+    /// the next one, or that of a stopped node. Of that node's files, only the log stays.
+    pub fn add_as(&mut self, number: usize, ports_of: usize) -> Result<()> {
+        let (name, quic, http) = (node_name(number), self.quic(ports_of), self.http(ports_of));
+        let line = format!("add-node --name {name} --address {quic} --http-address {http}");
+        if number == self.nodes.len() + 1 {
+            self.program.make(&line, &self.directory)?;
+            self.nodes.push(Node::new(&self.program));
+            return Ok(());
+        }
+        ensure!(self.process(number).is_none(), "{name} still runs");
+        let kept_log = self.directory.join(format!("{name}.log"));
+        fs_err::rename(self.log(number), &kept_log)?;
+        fs_err::remove_dir_all(self.directory.join(name))?;
+        self.program.make(&line, &self.directory)?;
+        Ok(fs_err::rename(kept_log, self.log(number))?)
     }
 
     /// The numbers of all nodes, running or not.

@@ -2,6 +2,7 @@
 //!
 //! Nodes have the indexes of the checker's histories here, which count from 0.
 
+mod additions;
 mod files;
 mod releases;
 
@@ -93,7 +94,7 @@ pub struct Secrets {
     pub secret: [u8; 32],
     /// The key that opens the contexts of replies.
     pub context_key: ContextKey,
-    /// The nodes' identities, in order.
+    /// The identities of the nodes that `init` made, in order.
     pub nodes: Vec<NodeId>,
 }
 

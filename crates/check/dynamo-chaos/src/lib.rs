@@ -14,7 +14,7 @@
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
-//! - `restarts`, `linearizable`: the scenarios of these names, likewise.
+//! - `restarts`, `linearizable`, `long_life`: the scenarios of these names, likewise.
 //! - `starts`: tells clients when a node listens.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
@@ -38,6 +38,7 @@ pub mod drill;
 pub mod health;
 pub mod http;
 mod linearizable;
+mod long_life;
 pub mod nemesis;
 pub mod network;
 pub mod observations;

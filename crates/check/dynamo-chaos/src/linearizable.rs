@@ -11,14 +11,14 @@
 //! - `history`: keys, calls and their judgement. `clients`: chooses the requests. `caller`: sends
 //!   and records them.
 
-mod caller;
-mod clients;
-mod history;
+pub(crate) mod caller;
+pub(crate) mod clients;
+pub(crate) mod history;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
 use futures_util::future::try_join_all;
@@ -30,7 +30,7 @@ use crate::nemesis::{Journal, NetworkNemesis, ResizeNemesis};
 use crate::run::{self, RunOptions, RunReport};
 use crate::scenario::NetworkFault;
 use crate::verdict::{Judgement, Verdict};
-use caller::{Caller, Request};
+use caller::{Request, ask_until_answered};
 use clients::Clients;
 use history::{History, Kind, NO_MAJORITY};
 
@@ -51,8 +51,6 @@ const DEATHS_IN_SHORT_RUN_MAX: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The pause before a failed request is followed by another.
 const ASK_EVERY: Duration = Duration::from_millis(100);
-/// The client number of the run's own requests.
-const PROBER: u32 = 99;
 
 /// Runs all steps, even if they take longer than the time of the options.
 pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
@@ -209,11 +207,8 @@ impl Run<'_> {
             let key = &self.history.keys()[index];
             let mut random = Stream::new(seed, &key.name.to_string());
             let node = *random.pick(&entries);
-            let mut caller = Caller::new(PROBER, &self.history, &self.cluster);
-            let attempt =
-                async || Ok(caller.call(node, index, request(key.kind, &mut random)).await?);
-            let answered = self.cluster.retry(deadline, ASK_EVERY, attempt).await;
-            answered.with_context(|| format!("{node} does not serve {}", key.name))
+            let next = || request(key.kind, &mut random);
+            ask_until_answered((&self.cluster, node), (&self.history, index), deadline, next).await
         };
         try_join_all((0..self.history.keys().len()).map(ask)).await.map(drop)
     }

@@ -34,7 +34,7 @@ use crate::session::{Session, Way};
 use crate::starts::Protocol;
 use crate::verdict::{self, Judgement, Verdict};
 use crate::workload::Workload;
-use crate::{linearizable, restarts, typed};
+use crate::{linearizable, long_life, restarts, typed};
 
 /// How many clients use HTTP.
 const HTTP_CLIENTS: u16 = 6;
@@ -56,7 +56,7 @@ pub struct RunOptions {
     pub seed: u64,
     /// How long clients work under faults.
     pub time: Duration,
-    /// The `dynamo-node` program.
+    /// The `dynamo-node` program. The scenario `long-life` also runs the `dynamo` beside it.
     pub program: PathBuf,
     /// The directory with the programs of the last release. Only scenarios that upgrade need it.
     pub old_programs: Option<PathBuf>,
@@ -70,6 +70,8 @@ pub struct RunOptions {
     pub restarts: u8,
     /// The database of the Redis clients in the scenario `linearizable`.
     pub redis_database: u32,
+    /// Whether the scenario `long-life` has its full size.
+    pub full: bool,
 }
 
 /// The result of a run.
@@ -107,6 +109,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     }
     if options.scenario.procedure == Some(Procedure::Linearizable) {
         return Box::pin(linearizable::run(options)).await;
+    }
+    if options.scenario.is_long_life() {
+        return Box::pin(long_life::run(options)).await;
     }
     let clock = RunClock::start();
     let journal = Journal::new(clock);

@@ -73,6 +73,8 @@ pub enum Procedure {
     Restarts,
     /// Clients use linearizable buckets during a join, the faults, single deaths and a leave.
     Linearizable,
+    /// An operator replaces all nodes, and disks are lost and set back, one after the other.
+    LongLife,
 }
 
 const MIXED_PROCESS: [ProcessFault; 4] =
@@ -89,7 +91,7 @@ const MIXED_NETWORK: [NetworkFault; 8] = [
 ];
 
 /// All scenarios.
-pub const ALL: [Scenario; 13] = [
+pub const ALL: [Scenario; 14] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
@@ -180,6 +182,13 @@ pub const ALL: [Scenario; 13] = [
         procedure: Some(Procedure::LoseDisks),
     },
     Scenario {
+        name: "long-life",
+        about: "all nodes are replaced as the manual says, and disks are lost and set back",
+        process: &[],
+        network: &[],
+        procedure: Some(Procedure::LongLife),
+    },
+    Scenario {
         name: "upgrade",
         about: "nodes change one by one from the last release to this program, back, and again",
         process: &[],
@@ -193,6 +202,12 @@ impl Scenario {
     #[must_use]
     pub fn upgrades(&self) -> bool {
         self.procedure == Some(Procedure::Upgrade)
+    }
+
+    /// Whether this is the scenario `long-life`.
+    #[must_use]
+    pub fn is_long_life(&self) -> bool {
+        self.procedure == Some(Procedure::LongLife)
     }
 
     /// Whether the members change.

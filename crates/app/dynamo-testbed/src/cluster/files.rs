@@ -78,12 +78,20 @@ impl Cluster {
 
     /// Lets every node write its addresses to a file once it listens, for [`Self::listening`].
     pub fn turn_on_ready_files(&self) -> Result<()> {
-        for config in self.numbers().map(|number| self.config(number)) {
-            // A key of the top level must stand before the first section.
-            let text = fs_err::read_to_string(&config)?;
-            fs_err::write(&config, format!("ready_file = \"{READY_FILE}\"\n{text}"))?;
-        }
-        Ok(())
+        self.numbers().try_for_each(|number| self.turn_on_ready_file(number))
+    }
+
+    /// Like [`Self::turn_on_ready_files`], for one node.
+    pub fn turn_on_ready_file(&self, number: usize) -> Result<()> {
+        self.add_setting(number, "ready_file", READY_FILE)
+    }
+
+    /// Adds a setting of the top level to a node's configuration file.
+    pub fn add_setting(&self, number: usize, key: &str, value: impl Into<Value>) -> Result<()> {
+        // Such a key must stand before the first section.
+        let (config, value) = (self.config(number), value.into());
+        let text = fs_err::read_to_string(&config)?;
+        Ok(fs_err::write(&config, format!("{key} = {value}\n{text}"))?)
     }
 
     /// Where a node listens since its last launch; none until it does. Needs

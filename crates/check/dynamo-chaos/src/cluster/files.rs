@@ -50,6 +50,15 @@ pub(super) fn write_client(nodes: &Cluster, node: HostIndex, front: SocketAddr) 
     Ok(path)
 }
 
+/// Replaces the seeds in the operator's `client.toml`, and returns the path of that file.
+pub(super) fn set_client_seeds(nodes: &Cluster, seeds: Vec<String>) -> Result<PathBuf> {
+    let path = nodes.directory().join("client/client.toml");
+    let mut config = read_table(&path)?;
+    config.insert("seeds".to_owned(), seeds.into());
+    write(&path, config.to_string())?;
+    Ok(path)
+}
+
 /// Replaces each node's address in the genesis file by that of the proxy, and lets the node
 /// listen elsewhere. Nodes without knobs keep the default settings.
 pub(super) fn redirect(nodes: &Cluster, fronts: &[SocketAddr], knobs: &[NodeKnobs]) -> Result<()> {

@@ -16,6 +16,8 @@ const STOP_WITHIN: Duration = Duration::from_secs(30);
 const END_WITHIN: Duration = Duration::from_secs(30);
 /// The log of programs other than the node's own that were started for a node.
 const OTHER_LOG: &str = "log-of-others";
+/// The log of the operator's commands, in the cluster's directory.
+const OPERATOR_LOG: &str = "log-of-operator";
 
 impl Cluster {
     /// Sets the program that a node runs from its next start on.
@@ -31,6 +33,7 @@ impl Cluster {
         if !self.is_up(node) {
             return Ok(());
         }
+        self.redis.forget(node);
         let process = self.nodes.terminate(number(node))?;
         let status = process.end_within(STOP_WITHIN).await;
         let status = status.with_context(|| format!("{node} does not stop after SIGTERM"))?;
@@ -65,15 +68,38 @@ impl Cluster {
     ) -> Result<String> {
         let config = files::write_client(&self.nodes, node, self.advertised(node))?;
         let log = self.nodes.file(number(node), OTHER_LOG);
-        let mut dynamo = confined(program);
-        dynamo.env("RUST_BACKTRACE", "1");
-        dynamo.arg("--config").arg(config).args(arguments).stdout(Stdio::piped());
-        let process = Process::start(&mut dynamo, &log)?;
-        let status = process.end_within(within).await;
-        let failed = || format!("`dynamo {}`, asking {node}, fails", arguments.join(" "));
-        let status = status.with_context(failed)?;
-        ensure!(status.success(), "{} with {status}\n{}", failed(), log_end(&log));
-        let output = process.child().stdout.take().expect("the output is piped");
-        std::io::read_to_string(output).with_context(failed)
+        let output = run_dynamo(program, (&config, &log), arguments, within).await;
+        output.with_context(|| format!("asking {node}"))
     }
+
+    /// Like [`Self::run_command`], with the operator's `client.toml`, whose seeds are the members.
+    pub(crate) async fn operate(
+        &self,
+        program: &Path,
+        arguments: &[&str],
+        within: Duration,
+    ) -> Result<String> {
+        let seeds = self.members.iter().map(|node| self.advertised(*node).to_string());
+        let config = files::set_client_seeds(&self.nodes, seeds.collect())?;
+        let log = self.nodes.directory().join(OPERATOR_LOG);
+        run_dynamo(program, (&config, &log), arguments, within).await
+    }
+}
+
+async fn run_dynamo(
+    program: &Path,
+    (config, log): (&Path, &Path),
+    arguments: &[&str],
+    within: Duration,
+) -> Result<String> {
+    let mut dynamo = confined(program);
+    dynamo.env("RUST_BACKTRACE", "1");
+    dynamo.arg("--config").arg(config).args(arguments).stdout(Stdio::piped());
+    let process = Process::start(&mut dynamo, log)?;
+    let status = process.end_within(within).await;
+    let failed = || format!("`dynamo {}` fails", arguments.join(" "));
+    let status = status.with_context(failed)?;
+    ensure!(status.success(), "{} with {status}\n{}", failed(), log_end(log));
+    let output = process.child().stdout.take().expect("the output is piped");
+    std::io::read_to_string(output).with_context(failed)
 }

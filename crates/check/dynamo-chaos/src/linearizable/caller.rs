@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use dynamo_checker::evidence::CLOCK_SKEW_MAX;
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::linearizability::{Action, Call, Condition, End, Life, Shown};
 use dynamo_types::Instant;
 use dynamo_versioning::Dot;
 use redis::{Cmd, Value};
+use tokio::time::Instant as Deadline;
 
+use super::ASK_EVERY;
 use super::history::{Failure, History};
 use crate::cluster::{Addresses, Cluster};
 use crate::http::{Answer, HttpClient, NoAnswer, Precondition, Versioned};
@@ -18,11 +21,13 @@ use crate::typed::connection::{Connection, is_refusal};
 
 /// Longer than a node's timeout of two seconds, so that the nodes' errors are seen.
 const HTTP_PATIENCE: Duration = Duration::from_secs(3);
+/// The client number of the run's own requests.
+const PROBER: u32 = 99;
 const RELEASE_SCRIPT: &str = r#"if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end"#;
 
 /// Values are numbers, and no two requests write the same one.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Request {
+pub(crate) enum Request {
     Get,
     /// A put, or a delete if there is no value.
     Change(Option<u64>, Option<Precondition>),
@@ -30,7 +35,7 @@ pub(super) enum Request {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Command {
+pub(crate) enum Command {
     Get,
     /// `SET NX PX`.
     Acquire(u64, Duration),
@@ -141,6 +146,19 @@ impl Caller {
     }
 }
 
+/// Sends new requests for a key to one node, until one is answered or the deadline has passed.
+pub(crate) async fn ask_until_answered(
+    (cluster, node): (&Cluster, HostIndex),
+    (history, key): (&History, usize),
+    deadline: Deadline,
+    mut request: impl FnMut() -> Request,
+) -> anyhow::Result<()> {
+    let mut caller = Caller::new(PROBER, history, cluster);
+    let attempt = async || Ok(caller.call(node, key, request()).await?);
+    let answered = cluster.retry(deadline, ASK_EVERY, attempt).await;
+    answered.with_context(|| format!("{node} does not serve {}", history.keys()[key].name))
+}
+
 impl Request {
     fn meaning(self, invoked: Instant) -> (Action, Condition) {
         match self {
@@ -201,7 +219,7 @@ impl Command {
 }
 
 /// Classifies an error of either protocol, whose text begins with the name of its problem.
-fn failure(text: String) -> Failure {
+pub(crate) fn failure(text: String) -> Failure {
     if is_refusal(&text) {
         Failure::Refused(text)
     } else if text.starts_with("outcome-unknown") {
@@ -211,7 +229,7 @@ fn failure(text: String) -> Failure {
     }
 }
 
-fn number(value: &[u8]) -> Result<u64, Failure> {
+pub(crate) fn number(value: &[u8]) -> Result<u64, Failure> {
     let text = String::from_utf8_lossy(value);
     text.parse().map_err(|_| Failure::Odd(format!("no client wrote the value {text:?}")))
 }

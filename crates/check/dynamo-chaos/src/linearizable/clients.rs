@@ -30,7 +30,7 @@ const BUSY_KEYS: usize = 9;
 const SHORT_LEASE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 const LONG_LEASE: Duration = Duration::from_secs(30);
 
-pub(super) struct Clients {
+pub(crate) struct Clients {
     stop: watch::Sender<bool>,
     tasks: JoinSet<()>,
 }
@@ -46,7 +46,7 @@ struct Client {
 }
 
 impl Clients {
-    pub(super) fn start(history: &History, cluster: &Cluster, seed: u64) -> Self {
+    pub(crate) fn start(history: &History, cluster: &Cluster, seed: u64) -> Self {
         let ((stop, stopped), mut tasks) = (watch::channel(false), JoinSet::new());
         let places =
             nodes().flat_map(|node| (0..=CLIENTS_PER_NODE).map(move |place| (node, place)));
@@ -69,7 +69,7 @@ impl Clients {
     }
 
     /// Waits for the visits in progress.
-    pub(super) async fn stop(mut self) -> Result<()> {
+    pub(crate) async fn stop(mut self) -> Result<()> {
         self.stop.send_replace(true);
         while let Some(ended) = self.tasks.join_next().await {
             ended.context("a client broke off")?;
@@ -144,7 +144,7 @@ impl Client {
     }
 }
 
-pub(super) fn read(kind: Kind) -> Request {
+pub(crate) fn read(kind: Kind) -> Request {
     match kind {
         Kind::Object => Request::Get,
         Kind::Lock | Kind::Counter => Request::Redis(Command::Get),

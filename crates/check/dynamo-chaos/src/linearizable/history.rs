@@ -29,20 +29,20 @@ const READS: &str = "reads";
 
 /// How clients use a key: objects over HTTP, the others over Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Object,
     Lock,
     Counter,
 }
 
-pub(super) struct Key {
-    pub(super) name: ObjectName,
-    pub(super) kind: Kind,
+pub(crate) struct Key {
+    pub(crate) name: ObjectName,
+    pub(crate) kind: Kind,
 }
 
 /// Why a call has no answer.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// The request was certainly not applied.
     #[error("{0}")]
     Refused(String),
@@ -55,8 +55,8 @@ pub(super) enum Failure {
 
 /// Clones share the calls. The length of a run bounds their number.
 #[derive(Clone)]
-pub(super) struct History {
-    pub(super) clock: RunClock,
+pub(crate) struct History {
+    pub(crate) clock: RunClock,
     pub(super) redis_database: u32,
     keys: Arc<[Key]>,
     recorded: Arc<Mutex<Recorded>>,
@@ -74,6 +74,11 @@ struct Recorded {
 impl History {
     /// An empty history of some locks and counters, and of one object in each partition.
     pub(super) fn new(clock: RunClock, redis_database: u32) -> Result<Self> {
+        Self::with_objects(clock, redis_database, PARTITIONS as usize)
+    }
+
+    /// Like [`Self::new`], with at most this many objects.
+    pub(crate) fn with_objects(clock: RunClock, redis_database: u32, most: usize) -> Result<Self> {
         let typed = Bucket::of_redis_database(redis_database)
             .with_context(|| format!("there is no Redis database {redis_database}"))?;
         let (objects, count) = (Bucket::parse(OBJECTS)?, PartitionCount::new(PARTITIONS)?);
@@ -87,12 +92,17 @@ impl History {
         };
         let locks = (0..LOCKS).map(|number| key(&typed, Kind::Lock, number));
         let counters = (0..COUNTERS).map(|number| key(&typed, Kind::Counter, number));
-        let keys = locks.chain(counters).chain(count.partitions().filter_map(object_in)).collect();
-        Ok(Self { clock, redis_database, keys, recorded: Arc::default() })
+        let objects = count.partitions().filter_map(object_in).take(most);
+        Ok(Self::of_keys(clock, redis_database, locks.chain(counters).chain(objects).collect()))
     }
 
-    /// The locks, the counters, and then the objects.
-    pub(super) fn keys(&self) -> &[Key] {
+    /// An empty history of these keys.
+    pub(crate) fn of_keys(clock: RunClock, redis_database: u32, keys: Vec<Key>) -> Self {
+        Self { clock, redis_database, keys: keys.into(), recorded: Arc::default() }
+    }
+
+    /// In [`Self::new`]: the locks, the counters, and then the objects.
+    pub(crate) fn keys(&self) -> &[Key] {
         &self.keys
     }
 
@@ -106,14 +116,14 @@ impl History {
     }
 
     /// Records a call whose outcome stays unknown until [`Self::end`] gets the returned place.
-    pub(super) fn begin(&self, node: HostIndex, key: usize, call: Call) -> (usize, usize) {
+    pub(crate) fn begin(&self, node: HostIndex, key: usize, call: Call) -> (usize, usize) {
         let mut recorded = self.lock();
         let calls = recorded.calls.entry(key).or_default();
         calls.push((call, format!("via {node}")));
         (key, calls.len() - 1)
     }
 
-    pub(super) fn end(&self, (key, place): (usize, usize), result: &Result<End, Failure>) {
+    pub(crate) fn end(&self, (key, place): (usize, usize), result: &Result<End, Failure>) {
         let Recorded { calls, facts, requests, first_odd_answer } = &mut *self.lock();
         let (call, note) = &mut calls.entry(key).or_default()[place];
         let (column, fact) = match result {
@@ -142,7 +152,7 @@ impl History {
     }
 
     /// How many calls were answered, were refused, and have an unknown outcome.
-    pub(super) fn requests(&self) -> [u64; 3] {
+    pub(crate) fn requests(&self) -> [u64; 3] {
         self.lock().requests
     }
 
@@ -152,22 +162,32 @@ impl History {
 
     /// An outcome that no call has had. Without it, a linearizable history proves too little.
     pub(super) fn missing_fact(&self) -> Option<&'static str> {
+        self.missing_answer().or((self.count(NO_MAJORITY) == 0).then_some(NO_MAJORITY))
+    }
+
+    /// Like [`Self::missing_fact`], for a run in which no majority is ever lost.
+    pub(crate) fn missing_answer(&self) -> Option<&'static str> {
         let releases = self.has_release_script().then_some(RELEASES);
         let conditions = [SWAPS, CREATIONS, ACQUISITIONS].into_iter().chain(releases).flatten();
-        conditions.chain([INCREMENTS, READS, NO_MAJORITY]).find(|fact| self.count(fact) == 0)
+        conditions.chain([INCREMENTS, READS]).find(|fact| self.count(fact) == 0)
     }
 
     pub(super) fn judge(&self) -> Judgement {
+        self.judge_as("linearizable")
+    }
+
+    /// Demands that each key's history is linearizable, in the name of this check.
+    pub(crate) fn judge_as(&self, check: &'static str) -> Judgement {
         let recorded = self.lock();
         let mut judgement = Judgement { verdict: Verdict::Held, checked: recorded.facts.clone() };
         for (key, calls) in &recorded.calls {
             let calls: Vec<Call> = calls.iter().map(|(call, _)| *call).collect();
             match linearizability::check(&calls) {
-                Ok(answered) => *judgement.checked.entry("linearizable").or_default() += answered,
+                Ok(answered) => *judgement.checked.entry(check).or_default() += answered,
                 Err(finding) => {
                     let detail = format!("{}: {finding}", self.keys[*key].name);
                     judgement = judgement.and(match finding {
-                        Finding::NotLinearizable(_) => run::broken("linearizable", &detail),
+                        Finding::NotLinearizable(_) => run::broken(check, &detail),
                         _ => run::unknown(&detail),
                     });
                 }

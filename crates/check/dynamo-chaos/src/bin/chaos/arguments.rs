@@ -17,6 +17,9 @@ use dynamo_types::limits::LINEARIZABLE_REDIS_DATABASES_FROM as REDIS_DATABASE;
 /// key, and in twenty minutes the busiest key gets some thirty thousand. To test for longer, run
 /// more seeds.
 const SECONDS_MAX: u64 = 1200;
+/// With `--full`, the episodes begin within this time, so that the last one ends within half an hour.
+const FULL_SECONDS: u64 = 1740;
+const SECONDS: u64 = 30;
 /// By default, a rolling restart stops each of its three nodes once.
 const RESTARTS: u8 = 3;
 /// `cargo xtask paper` also runs the experiments of `dynamo-experiments`.
@@ -57,7 +60,7 @@ pub(crate) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The `dynamo-node` program. `cargo xtask` builds it, and also the last release.
+    /// The `dynamo-node` program, with `dynamo` beside it. `cargo xtask` builds both, and also the last release.
     #[arg(long, value_name = "PROGRAM")]
     pub(crate) node: PathBuf,
     /// The directory with `dynamo-node` and `dynamo` of the last release. Without it, `all` leaves out
@@ -67,13 +70,17 @@ pub(crate) struct Arguments {
     /// Where the files of clusters go.
     #[arg(long, value_name = "DIRECTORY", default_value = "target/chaos")]
     pub(crate) dir: PathBuf,
-    /// Which scenario, or `all` in turn.
+    /// Which scenario, or `all`: `long-life` beside the others, which run in turn.
     #[arg(long, value_name = "NAME|all", default_value = "all", value_parser = scenarios)]
     pub(crate) scenario: Scenarios,
     /// How long clients work under faults, in each scenario. An upgrade takes about a minute even if
-    /// this is less.
-    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(5..=SECONDS_MAX))]
-    seconds: u64,
+    /// this is less. `long-life` spreads its episodes over this time [default: 30; with --full, 1740].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(5..=SECONDS_MAX))]
+    seconds: Option<u64>,
+    /// Play `long-life` with 1,024 partitions, default settings and three generations of nodes. Other
+    /// scenarios stay as they are.
+    #[arg(long)]
+    pub(crate) full: bool,
     /// Decides the faults and the clients' choices, but not their timing.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
@@ -119,16 +126,21 @@ fn database(text: &str) -> Result<u32, &'static str> {
 }
 
 impl Arguments {
-    pub(crate) fn time(&self) -> Duration {
-        Duration::from_secs(self.seconds)
+    pub(crate) fn time(&self, scenario: &Scenario) -> Duration {
+        let default = if self.full && scenario.is_long_life() { FULL_SECONDS } else { SECONDS };
+        Duration::from_secs(self.seconds.unwrap_or(default))
     }
 
     /// The command that runs one of these scenarios again.
     pub(crate) fn again(&self, scenario: &Scenario) -> String {
-        let mut command = format!(
-            "cargo xtask chaos --scenario {} --seed {} --seconds {}",
-            scenario.name, self.seed, self.seconds
-        );
+        let mut command =
+            format!("cargo xtask chaos --scenario {} --seed {}", scenario.name, self.seed);
+        if let Some(seconds) = self.seconds {
+            command.push_str(&format!(" --seconds {seconds}"));
+        }
+        if self.full {
+            command.push_str(" --full");
+        }
         if self.wipe {
             command.push_str(" --wipe");
         }

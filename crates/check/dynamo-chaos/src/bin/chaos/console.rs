@@ -15,14 +15,15 @@ pub(crate) fn complain(what: &str) {
 }
 
 /// Prints what a run did, and its result.
-pub(crate) fn report(arguments: &Arguments, report: &RunReport) {
+pub(crate) fn report(arguments: &Arguments, scenario: &Scenario, report: &RunReport) {
     if arguments.verbose {
         report.journal.iter().for_each(|line| println!("  {line}"));
     }
     let faults: Vec<String> =
         report.faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
     let seconds = report.worked.as_secs_f64();
-    println!("  seed {}, {seconds:.0} s of faults: {}", arguments.seed, faults.join(", "));
+    let (name, seed) = (scenario.name, arguments.seed);
+    println!("  {name}, seed {seed}, {seconds:.0} s of faults: {}", faults.join(", "));
     let network = &report.network;
     // A scenario without the proxy has no such figures.
     if network.bytes > 0 {

@@ -21,6 +21,7 @@ use dynamo_chaos::drill::{self, DrillOptions};
 use dynamo_chaos::network;
 use dynamo_chaos::paper::{self, PaperOptions};
 use dynamo_chaos::run::{self, RunOptions};
+use dynamo_chaos::scenario::Scenario;
 use dynamo_chaos::soak::{self, SoakOptions};
 use dynamo_chaos::verdict::Verdict;
 use tokio::runtime::Builder;
@@ -33,7 +34,7 @@ const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
     // The kernel kills each node when the thread that started it ends. Nodes are therefore started
-    // only on this thread, never in spawned tasks.
+    // only on a thread that lasts for the whole run, never in spawned tasks.
     let CommandLine { command, scenarios } = CommandLine::parse();
     if let Some(Command::Soak(options)) = &command {
         return run_on(Builder::new_current_thread(), run_soak(options));
@@ -50,7 +51,7 @@ fn main() -> ExitCode {
         return run_on(Builder::new_multi_thread(), run_drill(&options));
     }
     let arguments = scenarios.expect("clap demands --node without a subcommand");
-    run_on(Builder::new_current_thread(), run_all(&arguments))
+    run_scenarios(&arguments)
 }
 
 /// Runs until the work ends or a signal interrupts it.
@@ -141,17 +142,30 @@ async fn run_paper(options: &PaperOptions) -> Result<ExitCode> {
     paper::run(options, &directory.path).await.map(|()| ExitCode::SUCCESS)
 }
 
-/// Runs the requested scenarios, and stops at the first that fails.
-async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
+/// Runs the requested scenarios.
+///
+/// `long-life` mostly waits, demands no latency, and has addresses of its own. So it runs beside the
+/// others. It gets its own thread, because its blocking steps would hold up their proxy.
+fn run_scenarios(arguments: &Arguments) -> ExitCode {
+    let (beside, in_turn): (Vec<Scenario>, Vec<Scenario>) =
+        arguments.scenario.0.iter().copied().partition(Scenario::is_long_life);
+    let run = |scenarios| run_on(Builder::new_current_thread(), run_in_turn(arguments, scenarios));
+    std::thread::scope(|scope| {
+        let beside = scope.spawn(|| run(&beside));
+        let codes = [run(&in_turn), beside.join().unwrap_or(ExitCode::FAILURE)];
+        codes.into_iter().find(|code| *code != ExitCode::SUCCESS).unwrap_or(ExitCode::SUCCESS)
+    })
+}
+
+/// Runs scenarios, and stops at the first that fails.
+async fn run_in_turn(arguments: &Arguments, scenarios: &[Scenario]) -> Result<ExitCode> {
     let absolute = |path: &PathBuf| {
         path.canonicalize().with_context(|| format!("there is no {}", path.display()))
     };
-    let node = absolute(&arguments.node)?;
-    let old_programs = arguments.old.as_ref().map(absolute).transpose()?;
     let mut checked: BTreeMap<&'static str, u64> = BTreeMap::new();
-    for scenario in &arguments.scenario.0 {
+    for scenario in scenarios {
         let is_one_of_all = arguments.scenario.0.len() > 1;
-        if scenario.upgrades() && old_programs.is_none() && is_one_of_all {
+        if scenario.upgrades() && arguments.old.is_none() && is_one_of_all {
             println!("{}: left out, because --old is not set", scenario.name);
             continue;
         }
@@ -160,14 +174,15 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
         let options = RunOptions {
             scenario: *scenario,
             seed: arguments.seed,
-            time: arguments.time(),
-            program: node.clone(),
-            old_programs: old_programs.clone(),
+            time: arguments.time(scenario),
+            program: absolute(&arguments.node)?,
+            old_programs: arguments.old.as_ref().map(absolute).transpose()?,
             directory: directory.path.clone(),
             wipes: arguments.wipe,
             convergence: arguments.converge,
             restarts: arguments.restarts,
             redis_database: arguments.redis_database,
+            full: arguments.full,
         };
         println!("{}: {}", scenario.name, scenario.about);
         let report = run::run(&options).await;
@@ -177,7 +192,9 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
         let report = report.with_context(|| {
             format!("{}; files in {}", arguments.again(scenario), directory.path.display())
         })?;
-        console::report(arguments, &report);
+        // The lines of two reports must not mix.
+        let _whole = std::io::stdout().lock();
+        console::report(arguments, scenario, &report);
         if !held {
             console::failure(arguments, scenario, &report, &directory.path);
             return Ok(ExitCode::FAILURE);
@@ -187,7 +204,7 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
         }
     }
     if let Some((name, _)) = checked.iter().find(|(_, facts)| **facts == 0)
-        && arguments.scenario.0.len() > 1
+        && scenarios.len() > 1
     {
         console::complain(&format!("{name} found nothing to look at in any scenario"));
         return Ok(ExitCode::FAILURE);

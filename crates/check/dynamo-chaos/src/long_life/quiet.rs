@@ -1,0 +1,82 @@
+//! The keys that are written once, and checked after every later episode.
+//!
+//! Each episode adds a few, so that every image and every removed node misses some writes and some
+//! deletes in partitions that no busy key keeps awake.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use dynamo_simulator::random::Stream;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::time::timeout_at;
+
+use super::PATIENCE;
+use super::histories::Histories;
+use super::plain::PlainClient;
+use crate::clock;
+use crate::cluster::Cluster;
+use crate::http::Precondition;
+use crate::linearizable::caller::{Command, Request, ask_until_answered};
+use crate::linearizable::clients::read;
+use crate::linearizable::history::Kind;
+
+/// Longer than any run.
+const LEASE: Duration = Duration::from_secs(86_400);
+/// More requests at once would be no light load.
+const VISITS_AT_ONCE_MAX: usize = 8;
+
+pub(super) struct QuietKeys {
+    /// The clients of the plain keys that are in use. As many locks are held.
+    clients: Vec<PlainClient>,
+    /// The plain keys from this one on were put by the last visit.
+    recent: usize,
+    random: Stream,
+}
+
+impl QuietKeys {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { clients: Vec::new(), recent: 0, random: Stream::new(seed, "quiet keys") }
+    }
+
+    /// Reads every key in use, lets a rival try each lock, and then writes `more` keys of each kind.
+    /// Deletes every other plain key that the last visit has put.
+    pub(super) async fn visit(
+        &mut self,
+        cluster: &Cluster,
+        histories: &Histories,
+        more: usize,
+    ) -> Result<()> {
+        let (used, seed) = (self.clients.len(), self.random.bits());
+        let recent = std::mem::replace(&mut self.recent, used);
+        let client = |key| PlainClient::new(&histories.quiet_plain, key, cluster, seed);
+        self.clients.extend((used..used + more).map(client));
+        let (members, deadline) = (cluster.members(), clock::now() + PATIENCE);
+        let visit = async |(key, client): (usize, &mut PlainClient)| {
+            let mut random = Stream::new(seed, &format!("lock {key}"));
+            let (member, lock) = ((cluster, *random.pick(&members)), (&histories.held_locks, key));
+            let kind = histories.held_locks.keys()[key].kind;
+            ask_until_answered(member, lock, deadline, || acquire(kind, random.bits())).await?;
+            ask_until_answered(member, lock, deadline, || read(kind)).await?;
+            let plain = async {
+                client.read().await;
+                if key >= used {
+                    client.put().await;
+                } else if key >= recent && key % 2 == 0 {
+                    client.delete().await;
+                }
+            };
+            let name = &histories.quiet_plain.keys()[key].name;
+            timeout_at(deadline, plain).await.with_context(|| format!("no node serves {name}"))
+        };
+        let visits = stream::iter(self.clients.iter_mut().enumerate()).map(visit);
+        visits.buffer_unordered(VISITS_AT_ONCE_MAX).try_collect().await
+    }
+}
+
+fn acquire(kind: Kind, holder: u64) -> Request {
+    if kind == Kind::Object {
+        Request::Change(Some(holder), Some(Precondition::Absent))
+    } else {
+        Request::Redis(Command::Acquire(holder, LEASE))
+    }
+}
