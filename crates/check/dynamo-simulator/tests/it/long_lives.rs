@@ -58,3 +58,8 @@ fn seed_54_a_new_address_undoes_no_committed_weight() {
 fn seed_35_a_first_node_that_has_given_all_partitions_away_has_caught_up() {
     holds(35);
 }
+
+#[test]
+fn seed_1216_a_recovery_ends_in_the_turn_of_a_checkpoint() {
+    holds(1216);
+}

@@ -130,7 +130,7 @@ impl Stores {
 
     /// The name of the batch's checkpoints, if it has any.
     pub(super) fn checkpoint_name(&self) -> Option<CheckpointName> {
-        self.batch.dependents.checkpoints.first().map(CheckpointTaken::name)
+        self.batch.dependents.checkpoints.last().map(CheckpointTaken::name)
     }
 
     /// Whether the batch stores a checkpoint or deletes journal rows.

@@ -66,6 +66,27 @@ fn history_100_nor_one_that_was_set_back_and_refilled() {
 }
 
 #[test]
+fn a_generation_that_begins_in_the_turn_of_a_checkpoint_outlives_a_restart() {
+    let mut script = Script::lockstep_with(3, 3, |options| {
+        options.timing.checkpoint_interval = options.timing.background_interval;
+    });
+    let [a, b, c] = [1, 2, 3].map(node);
+    write_all(&mut script, c, "first");
+    script.back_up(b);
+    script.lose_disks(&[a]);
+    script.wait(SECOND / 1000);
+    assert!(script.wait_for(MINUTE, SECOND / 1000, |script| script.incomplete_partitions(a) == 0));
+    // The next tick takes a checkpoint of this write, and then ends the recovery.
+    script.write(a, "k", "v", &[]);
+    script.wait(MINUTE);
+
+    script.restart(a);
+    script.restore(b);
+    script.wait(MINUTE);
+    assert_eq!([a, b].map(|at| script.counters(at).rollbacks_noticed), [0, 1]);
+}
+
+#[test]
 fn a_disk_that_returns_after_its_successor_was_refilled_is_noticed() {
     let mut script = Script::lockstep(3, 3);
     let [a, _, c] = [1, 2, 3].map(node);

@@ -56,8 +56,10 @@ impl Copies {
     }
 
     fn checkpoint_partition(&mut self, id: PartitionId, stores: &mut Stores) {
-        // All checkpoints of one batch share a name.
-        let name = stores.checkpoint_name().unwrap_or_else(|| {
+        // All checkpoints of one batch share a name, unless a generation has begun since. The row of
+        // names must then say so: these checkpoints drop the adopted names that the generation outranks.
+        let is_current = |name: &_| rows::generation_of(*name) == self.names.generation();
+        let name = stores.checkpoint_name().filter(is_current).unwrap_or_else(|| {
             let name = self.names.take();
             stores.add_write(StoreWrite::meta(rows::names_key(), self.names.encode()));
             name
