@@ -38,6 +38,8 @@ pub struct Applied {
     pub has_changed: bool,
     /// Whether the update has set the key's deadline by a lifetime, which counts from [`Writer::now`].
     pub has_set_lifetime: bool,
+    /// The deadline that this lifetime has replaced on the condition that it ends later.
+    pub outlasted: Option<WallTime>,
 }
 
 impl State {
@@ -67,9 +69,9 @@ impl State {
         // Such a state would pass for one that knows the key.
         let is_blind = writer.is_partial && editor.view().state.runs.is_empty();
         let must_store = writer.stores_unchanged && !must_wait && !has_failed && !is_blind;
-        let has_set_lifetime = editor.has_set_lifetime();
+        let (has_set_lifetime, outlasted) = (editor.has_set_lifetime(), editor.outlasted);
         let (has_changed, journal, beginning) = editor.finish(must_store);
-        (Applied { outcomes, has_changed, has_set_lifetime }, journal, beginning)
+        (Applied { outcomes, has_changed, has_set_lifetime, outlasted }, journal, beginning)
     }
 
     /// Answers commands without changing the state.
@@ -91,11 +93,23 @@ impl State {
         commands: &[Command],
         interpreter: Option<&dyn Interpreter>,
     ) -> Vec<Outcome> {
+        self.read_with_countdown(now, None, commands, interpreter)
+    }
+
+    /// Like [`read_with`](Self::read_with), for a key that may have a [countdown](Writer::countdown).
+    #[must_use]
+    pub fn read_with_countdown(
+        &self,
+        now: WallTime,
+        countdown: Option<(WallTime, Duration)>,
+        commands: &[Command],
+        interpreter: Option<&dyn Interpreter>,
+    ) -> Vec<Outcome> {
         let mut state = self.readable(now);
         if state.parts.repays_index(commands.len()) {
             state.to_mut().parts.build_index();
         }
-        let view = View { state: &state, now };
+        let view = View { state: &state, now, countdown };
         let is_repeat = !commands.iter().all(Command::is_read);
         if !is_repeat && scripting::must_wait(commands, interpreter) {
             return all_postponed(commands);

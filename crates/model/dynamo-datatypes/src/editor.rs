@@ -66,6 +66,11 @@ pub struct Writer<'a> {
     pub interpreter: Option<&'a dyn Interpreter>,
     /// By how much `now` may be behind. It [lengthens](crate::Command::lengthen) the calls of scripts.
     pub clock_doubt: Duration,
+    /// The key's deadline and what is left of its lifetime, if the caller counts that lifetime itself.
+    /// The time to live is then at most that long.
+    pub countdown: Option<(WallTime, Duration)>,
+    /// Whether the caller will also count a lifetime that the update sets, without `clock_doubt`.
+    pub counts_lifetimes: bool,
 }
 
 impl Writer<'_> {
@@ -86,6 +91,8 @@ impl Writer<'_> {
             stores_unchanged: false,
             interpreter: None,
             clock_doubt: Duration::ZERO,
+            countdown: None,
+            counts_lifetimes: false,
         }
     }
 
@@ -103,6 +110,8 @@ pub(crate) struct Editor<'a> {
     has_changed: bool,
     /// The deadline that a command has set last, if it has named a lifetime.
     end_of_lifetime: Option<WallTime>,
+    /// See [`Applied::outlasted`](crate::Applied::outlasted).
+    pub(crate) outlasted: Option<WallTime>,
     /// Whether an increment has ended the settled folds of all counters.
     has_ended_folds: bool,
     journal: Journal,
@@ -116,6 +125,8 @@ pub(crate) struct Savepoint {
     sizes: Sizes,
     has_changed: bool,
     end_of_lifetime: Option<WallTime>,
+    outlasted: Option<WallTime>,
+    has_ended_folds: bool,
 }
 
 impl<'a> Editor<'a> {
@@ -145,6 +156,7 @@ impl<'a> Editor<'a> {
             sizes,
             has_changed: false,
             end_of_lifetime: None,
+            outlasted: None,
             has_ended_folds: false,
             journal,
             beginning,
@@ -161,7 +173,11 @@ impl<'a> Editor<'a> {
     }
 
     pub(crate) fn view(&self) -> View<'_> {
-        View { state: self.state, now: self.writer.now }
+        let Writer { now, clock_doubt, countdown, counts_lifetimes, .. } = self.writer;
+        let new = self.end_of_lifetime.filter(|_| counts_lifetimes).map(|end| {
+            (end, Duration::from_micros(end.0.saturating_sub(now.0)).saturating_sub(clock_doubt))
+        });
+        View { state: self.state, now, countdown: new.or(countdown) }
     }
 
     pub(crate) fn savepoint(&self) -> Savepoint {
@@ -171,6 +187,8 @@ impl<'a> Editor<'a> {
             sizes: self.sizes,
             has_changed: self.has_changed,
             end_of_lifetime: self.end_of_lifetime,
+            outlasted: self.outlasted,
+            has_ended_folds: self.has_ended_folds,
         }
     }
 
@@ -178,11 +196,13 @@ impl<'a> Editor<'a> {
     pub(crate) fn roll_back(&mut self, savepoint: Savepoint) {
         self.journal.roll_back(self.state, savepoint.moment);
         (self.sizes, self.has_changed) = (savepoint.sizes, savepoint.has_changed);
-        self.end_of_lifetime = savepoint.end_of_lifetime;
+        (self.end_of_lifetime, self.outlasted) = (savepoint.end_of_lifetime, savepoint.outlasted);
+        self.has_ended_folds = savepoint.has_ended_folds;
     }
 
     /// Notes the expiry by which a command has just set the key's deadline.
     pub(crate) fn note_expiry(&mut self, expiry: Expiry) {
+        self.outlasted = None;
         self.end_of_lifetime =
             matches!(expiry, Expiry::After(_)).then(|| self.view().moment(expiry));
     }

@@ -23,7 +23,7 @@ impl State {
     #[must_use]
     pub fn confirm(&self, now: WallTime, commands: &[Command]) -> Vec<Outcome> {
         let mut outcomes = self.read(now, commands);
-        let view = View { state: &self.visible(now), now };
+        let view = View { state: &self.visible(now), now, countdown: None };
         let is_alone = commands.iter().filter(|command| !command.is_read()).count() == 1;
         let has_guards = commands.iter().any(|command| matches!(command, Command::If { .. }));
         let (mut is_overwritten, mut is_renewed) = (false, false);

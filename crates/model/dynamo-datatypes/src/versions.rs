@@ -72,7 +72,7 @@ impl State {
 
     /// The content type and the expiry of this state's version.
     pub(crate) fn heading(&self, now: WallTime) -> (Bytes, Option<WallTime>) {
-        let summary = View { state: &self.readable(now), now }.summary();
+        let summary = View { state: &self.readable(now), now, countdown: None }.summary();
         let content_type = summary.map_or("", |summary| summary.kind.content_type());
         let content_type = Bytes::from_static(content_type.as_bytes());
         let expires_at = summary.map_or(Some(Self::DELETED_AT), |summary| summary.expires_at);

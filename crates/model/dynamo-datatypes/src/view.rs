@@ -30,6 +30,8 @@ const LOOKUPS_MIN: usize = 4;
 pub(crate) struct View<'a> {
     pub(crate) state: &'a State,
     pub(crate) now: WallTime,
+    /// See [`Writer::countdown`](crate::Writer::countdown).
+    pub(crate) countdown: Option<(WallTime, Duration)>,
 }
 
 impl State {
@@ -149,7 +151,10 @@ impl<'a> View<'a> {
         let expires_at = Some(self.deadline()).filter(|deadline| *deadline != NEVER);
         let left =
             |at: WallTime| Duration::from_millis((at.0 / 1000).saturating_sub(self.now.0 / 1000));
-        Some(Summary { kind: self.kind()?, expires_at, expires_in: expires_at.map(left) })
+        let countdown = self.countdown.filter(|(deadline, _)| Some(*deadline) == expires_at);
+        let most = countdown.map_or(Duration::MAX, |(_, left)| left);
+        let expires_in = expires_at.map(|at| left(at).min(most));
+        Some(Summary { kind: self.kind()?, expires_at, expires_in })
     }
 
     pub(crate) fn snapshot(self) -> Option<Snapshot> {

@@ -144,8 +144,10 @@ impl Editor<'_> {
         let holds =
             view.exists() && allows(only_if, old != NEVER) && outranks(comparison, &new, &old);
         if holds {
+            let outlasted = if self.has_set_lifetime() { self.outlasted } else { Some(old) };
             self.expire(new);
             self.note_expiry(expiry);
+            self.outlasted = outlasted.filter(|_| comparison == Some(Comparison::Greater));
         }
         Ok(holds)
     }

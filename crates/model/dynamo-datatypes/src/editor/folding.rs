@@ -13,6 +13,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::Dot;
 
 use super::Editor;
+use super::sizes::size_of_counter;
 use crate::contents::Kind;
 use crate::outcome::CommandError;
 use crate::state::{Body, Fold, Part, PartId, Tag};
@@ -49,8 +50,9 @@ impl Editor<'_> {
         let idle = || groups.iter().filter(|(share, _)| self.is_idle(**share)).map(|(_, it)| it);
         let folds = idle().filter(|group| group.sum != 0).count();
         let repays = idle().any(|group| group.sum != 0 || !group.has_unsettled_fold);
+        let bytes = (1 + folds.min(1)) * size_of_counter(kind, name);
         let has_room = self.sizes.has_room_for_share(kind, name)
-            || repays && self.sizes.has_room_for_folds(kind, name, folds.min(1));
+            || repays && self.sizes.has_room_to_fold(self.state, &self.writer, bytes);
         if has_room { Ok(()) } else { Err(CommandError::TooLarge) }
     }
 
@@ -59,7 +61,7 @@ impl Editor<'_> {
         let groups = self.groups(own.kind, &own.name, generation, Some(own.tag));
         let is_crowded =
             groups.len() > self.writer.folds_above || self.sizes.is_crowded(&self.writer);
-        let mut copied = 0i128;
+        let (mut copied, bytes) = (0i128, size_of_counter(own.kind, &own.name));
         for (share, Group { parts, sum, mut has_unsettled_fold }) in groups {
             if planted(PlantedBug::FoldEndsUnsettled) {
                 has_unsettled_fold = false;
@@ -71,7 +73,7 @@ impl Editor<'_> {
                 parts.iter().for_each(|id| self.remove_part(id));
             } else if sum != 0
                 && is_crowded
-                && self.sizes.has_room_for_folds(own.kind, &own.name, 1)
+                && self.sizes.has_room_to_fold(self.state, &self.writer, 2 * bytes)
             {
                 copied = copied.wrapping_add(sum);
                 if planted(PlantedBug::FoldInOneStep) {
@@ -80,6 +82,7 @@ impl Editor<'_> {
                 }
                 let fold = Fold { share, amount: sum.wrapping_neg(), update: self.writer.dot };
                 self.add(own.kind, own.name.clone(), generation, Body::Fold(fold));
+                self.sizes.add_fold(bytes);
             }
         }
         copied

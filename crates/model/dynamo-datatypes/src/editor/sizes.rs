@@ -22,11 +22,14 @@ const REMOVED_LIMITS_MAX: usize = 4;
 /// No share or fold joins a counter if the state would grow beyond this size. The rest of an object is
 /// for what the sizes leave out, such as the marks that a delete adds.
 const WITH_FOLDS_BYTES_MAX: usize = OBJECT_BYTES_MAX - (1 << 20);
-/// The same for a share that folds no other. A fold takes room before it frees any, so 2 MiB stay
-/// reserved for folds.
+/// A share that folds no other joins a counter only up to this size. A fold takes room before it frees
+/// any, so 2 MiB stay reserved for folds.
 const WITH_SHARES_BYTES_MAX: usize = WITH_FOLDS_BYTES_MAX - (2 << 20);
+/// What clients can see may pass both bounds by itself. So this much of hidden shares is always allowed,
+/// and so is this much of unsettled folds while the state fits an object.
+const ALLOWANCE_BYTES: usize = 128 << 10;
 
-/// Sizes in bytes. Only `value` and `all` follow the changes of an update.
+/// Sizes in bytes. `spare` and `removed` do not follow the changes of an update.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Sizes {
     /// What counts towards the limit.
@@ -37,6 +40,8 @@ pub(super) struct Sizes {
     removed: usize,
     /// All runs and parts that cannot be forgotten yet, hidden ones included.
     all: usize,
+    /// The folds that have not settled. They are counted only when a state is too large for more.
+    unsettled_folds: Option<usize>,
 }
 
 impl Sizes {
@@ -51,7 +56,12 @@ impl Sizes {
             let due = state.parts.removed_and_due(writer.settled).into_iter();
             let due: usize = due.map(|id| size_of_counter(id.kind, &id.name)).sum();
             let removed = index.removed_bytes - due;
-            return Self { value: index.value_bytes, spare: index.spare_bytes, removed, all: 0 };
+            return Self {
+                value: index.value_bytes,
+                spare: index.spare_bytes,
+                removed,
+                ..Self::default()
+            };
         }
         let (mut sizes, mut counted) = (Self::default(), None);
         for (id, part) in state.parts.iter() {
@@ -86,12 +96,31 @@ impl Sizes {
 
     /// Whether a counter may get one more share that folds no other.
     pub(super) fn has_room_for_share(&self, kind: Kind, name: &[u8]) -> bool {
-        self.all + size_of_counter(kind, name) <= WITH_SHARES_BYTES_MAX
+        let all = self.all + size_of_counter(kind, name);
+        all <= WITH_SHARES_BYTES_MAX || all.saturating_sub(self.value) <= ALLOWANCE_BYTES
     }
 
-    /// Whether a counter may get so many folds, and the share that takes their amounts.
-    pub(super) fn has_room_for_folds(&self, kind: Kind, name: &[u8], folds: usize) -> bool {
-        self.all + (folds + 1) * size_of_counter(kind, name) <= WITH_FOLDS_BYTES_MAX
+    /// Whether a state may grow by this many bytes in order to fold a share.
+    pub(super) fn has_room_to_fold(
+        &mut self,
+        state: &State,
+        writer: &Writer<'_>,
+        bytes: usize,
+    ) -> bool {
+        let count = || {
+            let is_unsettled = |part: &Part| matches!(part.body, Body::Fold(fold) if !writer.has_settled(fold.update));
+            let folds = state.parts.iter().filter(|(_, part)| is_unsettled(part));
+            folds.map(|(id, part)| size_of_part(id, part)).sum()
+        };
+        let all = self.all + bytes;
+        all <= WITH_FOLDS_BYTES_MAX
+            || all <= OBJECT_BYTES_MAX
+                && *self.unsettled_folds.get_or_insert_with(count) < ALLOWANCE_BYTES
+    }
+
+    /// Follows the addition of a fold.
+    pub(super) fn add_fold(&mut self, bytes: usize) {
+        self.unsettled_folds = self.unsettled_folds.map(|earlier| earlier + bytes);
     }
 
     /// Whether even a counter with few shares should be folded.

@@ -13,7 +13,8 @@
 //!
 //! The waits count ticks and not time, so that a paused process does not take its pause for the
 //! silence of its peers. A long pause costs a process its links, so the start then begins again.
-//! The node does not wait once more for members that it has tried in vain: they get only the grace.
+//! The node does not wait once more for members that it has tried in vain: they get only the time
+//! to dial again.
 
 mod briefing;
 mod held;
@@ -41,6 +42,10 @@ const TICK: Duration = Duration::from_millis(100);
 /// How long the node waits for the remaining members after a majority has briefed it. All members are
 /// dialled at once, so a running one connects within a few round trips of the others.
 const GRACE_TICKS: u32 = 5;
+
+/// After a pause, the grace for members that were tried in vain begins at this tick, and so ends after
+/// 1.3 seconds. A member that has returned may need 1.2 seconds to dial again.
+const REDIAL_TICKS: u32 = 7;
 
 /// The longest wait. It covers two lost packets of a handshake, and the first question to the seeds.
 const WAIT_TICKS_MAX: u32 = 30;
@@ -274,9 +279,10 @@ impl Start<'_> {
         let others = self.membership.other_members().count();
         let briefed = self.membership.other_members().filter(|n| briefed_by.contains(n)).count();
         let is_given_up = |node: &NodeId| {
-            tried_in_vain
-                .get(node)
-                .is_some_and(|earlier| earlier.saturating_add(*ticks) >= WAIT_TICKS_MAX)
+            *ticks >= REDIAL_TICKS
+                && tried_in_vain
+                    .get(node)
+                    .is_some_and(|earlier| earlier.saturating_add(*ticks) >= WAIT_TICKS_MAX)
         };
         let given_up = self.membership.other_members().filter(is_given_up).count();
         if 2 * (briefed + 1) > others + 1 || briefed + given_up == others {

@@ -15,8 +15,8 @@ use dynamo_versioning::{Dot, Record};
 use crate::counters::Counters;
 use crate::rows;
 
-/// The most keys that a node remembers, of about a kilobyte at most. The scrub finds further ones once
-/// these are mended.
+/// The most keys that a node remembers, each of about a kilobyte at most. The scrub finds further ones
+/// once these are mended.
 const KEYS_MAX: usize = 1000;
 
 /// The most pages that wait for an answer. A peer that is slower than so many pages is busy, and the

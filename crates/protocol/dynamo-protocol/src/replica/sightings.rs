@@ -3,13 +3,13 @@
 //! A value was written before anybody saw it. So its lifetime is over once that much time has passed
 //! since a sighting, whatever the wall clocks show.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 
 use dynamo_types::{Instant, PartitionId};
 use dynamo_versioning::{Dot, DotSet, Hlc, Record, Sibling};
 
-/// The most sightings, of about 50 bytes each. Beyond that the oldest is forgotten, and the lifetime of
+/// The most sightings, of about 80 bytes each. Beyond that the earliest is forgotten, and the lifetime of
 /// its value begins again at the next one.
 const SIGHTINGS_MAX: usize = 1 << 16;
 
@@ -20,11 +20,13 @@ pub(crate) struct Sightings {
     at_start: BTreeMap<PartitionId, DotSet>,
     /// The timestamp tells a version from an undecided one that had the same number.
     later: BTreeMap<(Hlc, Dot), Instant>,
+    /// The keys of `later`, in the order of their sightings.
+    order: VecDeque<(Hlc, Dot)>,
 }
 
 impl Sightings {
     pub(super) fn new(started_at: Instant, at_start: BTreeMap<PartitionId, DotSet>) -> Self {
-        Self { started_at, at_start, later: BTreeMap::new() }
+        Self { started_at, at_start, later: BTreeMap::new(), order: VecDeque::new() }
     }
 
     /// Notes the values of a record that have a lifetime.
@@ -49,9 +51,15 @@ impl Sightings {
     }
 
     fn first_seen(&mut self, now: Instant, sibling: &Sibling) -> Instant {
-        let seen_at = *self.later.entry((sibling.hlc, sibling.dot)).or_insert(now);
-        if self.later.len() > SIGHTINGS_MAX {
-            self.later.pop_first();
+        let version = (sibling.hlc, sibling.dot);
+        let seen_at = *self.later.entry(version).or_insert_with(|| {
+            self.order.push_back(version);
+            now
+        });
+        if self.order.len() > SIGHTINGS_MAX
+            && let Some(earliest) = self.order.pop_front()
+        {
+            self.later.remove(&earliest);
         }
         seen_at
     }

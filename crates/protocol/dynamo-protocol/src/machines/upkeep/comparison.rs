@@ -28,7 +28,7 @@ use crate::rows;
 /// interval of the scrub.
 const ANSWERS_MAX: usize = 4;
 
-/// A fingerprint covers so many bytes at the end of a value, where its patches are. The digest of the
+/// A fingerprint covers this many bytes at the end of a value, where its patches are. The digest of the
 /// write's body stands for the rest, so that large values do not hold the node's thread.
 const HASHED_BYTES_MAX: usize = 256;
 

@@ -140,6 +140,43 @@ fn a_doubt_shortens_no_deadline_that_was_named_or_set_earlier() {
 }
 
 #[test]
+fn a_lock_in_doubt_shows_and_compares_no_moment_before_its_end() {
+    for error in ERRORS {
+        let (mut rig, [a, ..]) = in_doubt(error);
+        rig.write(a, update("set", set_with(Expiry::After(LIFE))));
+        // The right clock is that of b.
+        let time = rig.script.node(a).cluster_time();
+        let now = if error > 0 { time.likely } else { time.latest };
+        let soon = Expiry::After(LIFE / 4).moment(now).unwrap();
+
+        let reply = rig.send(a, patient(update("set", Command::Read)));
+        let Outcome::Snapshot(Some(snapshot)) = outcome(&reply) else { panic!("{reply:?}") };
+        assert!(snapshot.expires_at > Some(soon), "off by {error}");
+        for (comparison, passes) in [(Comparison::Greater, false), (Comparison::Less, true)] {
+            let (expiry, comparison) = (Expiry::At(soon), Some(comparison));
+            let expire = Command::Expire { expiry, only_if: None, comparison };
+            let reply = rig.send(a, patient(update("set", expire)));
+            assert_eq!(outcome(&reply), Outcome::Flag(passes), "{comparison:?}, off by {error}");
+        }
+    }
+}
+
+#[test]
+fn a_lifetime_in_doubt_replaces_a_distant_deadline() {
+    for error in ERRORS {
+        let (mut rig, [a, ..]) = in_doubt(error);
+        let now = rig.script.node(a).cluster_time().latest;
+        let distant = Expiry::After(86_400 * SECOND).moment(now).unwrap();
+        rig.write(a, update("set", set_with(Expiry::At(distant))));
+        rig.write(a, update("set", set_with(Expiry::After(2 * SECOND))));
+        let left = time_to_live(&mut rig, a, "set").unwrap();
+        assert!(SECOND < left && left <= 2 * SECOND, "off by {error}: {left:?}");
+        rig.script.wait(3 * SECOND);
+        assert_eq!(time_to_live(&mut rig, a, "set"), None, "off by {error}");
+    }
+}
+
+#[test]
 fn no_lifetime_is_stored_while_the_clocks_agree_or_before_format_5() {
     for (programs, error) in [(Programs::New, None), (Programs::Old(Format(4)), Some(3600))] {
         let (mut rig, hosts @ [a, _, c]) = Rig::with(|options| options.programs = programs);

@@ -194,9 +194,9 @@ fn puts_between_stalls(script: &mut Script, stalls: usize) -> usize {
         script.pause(node(1));
         script.wait(SECOND * 22 / 10);
         script.resume(node(1));
-        script.wait(SECOND / 2);
-        assert!(script.node(node(1)).is_starting(), "a peer may have returned meanwhile");
-        script.wait(SECOND);
+        script.wait(SECOND * 12 / 10);
+        assert!(script.node(node(1)).is_starting(), "a peer that has returned may still dial");
+        script.wait(SECOND * 3 / 10);
         if !script.node(node(1)).is_starting() {
             stored +=
                 usize::from(is_stored(&put_with_w(script, node(1), &stall.to_string(), "v", 1)));

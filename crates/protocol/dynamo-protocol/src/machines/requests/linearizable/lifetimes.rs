@@ -6,6 +6,7 @@
 
 use core::time::Duration;
 
+use dynamo_datatypes::Applied;
 use dynamo_membership::ClusterTime;
 use dynamo_messages::LIFETIMES_FROM;
 use dynamo_types::{Expiry, Format, WallTime};
@@ -24,11 +25,6 @@ pub(super) struct End {
 impl End {
     fn at(expires_at: Option<WallTime>) -> Self {
         Self { expires_at, lifetime: None }
-    }
-
-    /// The expiry, if it alone decides.
-    fn fixed(self) -> Option<WallTime> {
-        self.expires_at.filter(|_| self.lifetime.is_none())
     }
 }
 
@@ -51,9 +47,15 @@ impl HomeTime {
         self.time.likely
     }
 
-    /// The expiry that clients and commands see.
+    pub(super) fn stores_lifetimes(self) -> bool {
+        self.stores_lifetimes
+    }
+
+    /// The expiry that clients and commands see. It is the latest possible one, because they may store
+    /// it, or compare it with a moment of their own.
     pub(super) fn shown(self, end: End) -> Option<WallTime> {
-        let by_lifetime = end.lifetime.map(|left| after(self.time.likely, left));
+        let by_lifetime =
+            end.lifetime.map(|left| after(self.time.likely, left.saturating_add(self.doubt())));
         end.expires_at.map(|at| by_lifetime.map_or(at, |other| at.min(other)))
     }
 
@@ -80,29 +82,20 @@ impl HomeTime {
         (expires_at != old.expires_at || lives_longer).then_some(End { expires_at, lifetime })
     }
 
-    /// What to add to the lifetimes in commands. A stored lifetime makes that needless, unless a command
-    /// may compare its deadline with a fixed one.
-    pub(super) fn lengthening(self, old: End) -> Duration {
-        if self.stores_lifetimes && old.fixed().is_none() {
-            Duration::ZERO
-        } else {
-            clock_doubt(self.time)
-        }
+    /// What to add to a lifetime, so that it counts from the latest possible time.
+    pub(super) fn doubt(self) -> Duration {
+        clock_doubt(self.time)
     }
 
-    /// The end of a value to which commands have left this deadline.
-    pub(super) fn of_update(
-        self,
-        old: End,
-        deadline: Option<WallTime>,
-        has_set_lifetime: bool,
-    ) -> End {
+    /// The end of a value whose deadline the commands have set or kept.
+    pub(super) fn of_update(self, old: End, deadline: Option<WallTime>, applied: &Applied) -> End {
         match deadline.filter(|_| self.stores_lifetimes) {
-            Some(deadline) if has_set_lifetime => {
-                let asked =
-                    between(self.time.likely, deadline).saturating_sub(self.lengthening(old));
+            Some(deadline) if applied.has_set_lifetime => {
+                let asked = between(self.time.likely, deadline).saturating_sub(self.doubt());
                 // `EXPIRE GT` may have passed only because its lifetime was lengthened.
-                let lifetime = asked.max(self.longest(End::at(old.fixed())));
+                let is_old = applied.outlasted == self.shown(old);
+                let outlasted = if is_old { old } else { End::at(applied.outlasted) };
+                let lifetime = asked.max(self.longest(outlasted));
                 let expires_at = Some(after(self.time.latest, asked).max(deadline));
                 End { expires_at, lifetime: Some(lifetime) }
             }

@@ -291,12 +291,18 @@ impl Requests<'_> {
             Ok((Ran::unchanged(Reply::Updated(Updated::new(outcomes, None)), current), None))
         };
         let mut state = State::of_record(visible).map_err(unreadable)?;
-        if let Some(deadline) = time.shown(end).filter(|_| end.lifetime.is_some()) {
+        let countdown = time.shown(end).zip(end.lifetime);
+        if let Some((deadline, _)) = countdown {
             state.move_deadline(deadline);
         }
         let interpreter = self.base.replica.interpreter.as_deref();
         if commands.iter().all(Command::is_read) {
-            return unchanged(state.read_with(time.likely(), commands, interpreter));
+            return unchanged(state.read_with_countdown(
+                time.likely(),
+                countdown,
+                commands,
+                interpreter,
+            ));
         }
         // No update is concurrent with this one, so it continues the last run, and the state need not
         // remember what it has removed.
@@ -307,7 +313,8 @@ impl Requests<'_> {
         writer.settled = Some(&settled);
         writer.bytes_max =
             self.base.config.limits.value_bytes_max.min(LINEARIZABLE_VALUE_BYTES_MAX);
-        (writer.interpreter, writer.clock_doubt) = (interpreter, time.lengthening(end));
+        (writer.interpreter, writer.clock_doubt) = (interpreter, time.doubt());
+        (writer.countdown, writer.counts_lifetimes) = (countdown, time.stores_lifetimes());
         let applied = state.update(writer, &lengthened(commands, writer.clock_doubt));
         let has_failed =
             applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Failed(_)));
@@ -322,7 +329,7 @@ impl Requests<'_> {
                 return Err(invalid(Invalid::ValueTooLarge, detail.into()));
             }
             (mut content, deadline) => {
-                let end = time.of_update(end, deadline, applied.has_set_lifetime);
+                let end = time.of_update(end, deadline, &applied);
                 // The stored state must not end before its version does.
                 if let Some(expires_at) = end.expires_at.filter(|at| Some(*at) != deadline) {
                     state.move_deadline(expires_at);
