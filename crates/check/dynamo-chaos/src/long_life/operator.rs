@@ -349,14 +349,14 @@ impl Operator {
         Ok(self.listed().await?.into_iter().find(|it| it.name == name(node)).map(|it| it.state))
     }
 
-    /// The nodes that `dynamo cluster` lists, without the removed ones. Fails unless a member answers.
+    /// The nodes that `dynamo cluster` lists, without the removed ones.
     async fn listed(&self) -> Result<Vec<Listed>> {
         let view: Value = serde_json::from_str(&self.dynamo(&["cluster", "--json"]).await?)?;
         let mut listed = Vec::<Listed>::deserialize(&view["members"])?;
+        // A new node may answer, and for its first seconds it knows only the genesis file.
+        let is_current = self.ids.iter().all(|id| listed.iter().any(|it| it.id == *id));
+        ensure!(is_current, "`dynamo cluster` lacks earlier members: {listed:?}");
         listed.retain(|member| member.state != "removed");
-        // For its first seconds, a new node lists only itself and the members of the genesis file.
-        let has_answered = |it: &Listed| view["answered_by"] == it.id && it.state != "joining";
-        ensure!(listed.iter().any(has_answered), "no member has answered `dynamo cluster`");
         Ok(listed)
     }
 
