@@ -179,6 +179,9 @@ impl Cluster {
                 self.await_rest(TRANSFERS_WITHIN);
             }
         }
+        if self.force_lone_replicas() {
+            self.await_rest(TRANSFERS_WITHIN);
+        }
         let sets: Vec<Vec<HostIndex>> = self
             .keys
             .iter()
@@ -201,6 +204,24 @@ impl Cluster {
         self.advance_to(self.now + STUCK_AFTER);
         let &(_, host) = self.evidence.lost_disks.last().expect("disks were lost");
         self.force(host);
+    }
+
+    /// A lone replica that has lost its disk refuses until an operator forces (protocol rule 14). Returns
+    /// whether there was one.
+    pub(super) fn force_lone_replicas(&mut self) -> bool {
+        if self.options.replication.get() > 1 || self.evidence.lost_disks.is_empty() {
+            return false;
+        }
+        let mut has_forced = false;
+        for host in self.serving_hosts() {
+            let machine = self.hosts[host.index()].machine.as_ref();
+            if machine.is_some_and(|node| node.forgotten_promises().next().is_some()) {
+                self.advance_to(self.now + STUCK_AFTER);
+                self.force(host);
+                has_forced = true;
+            }
+        }
+        has_forced
     }
 
     fn await_rest(&mut self, within: Duration) {

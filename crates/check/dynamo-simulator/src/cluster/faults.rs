@@ -431,6 +431,7 @@ impl Cluster {
             self.restart(host);
         }
         self.advance_to(settled + SETTLING);
+        self.force_lone_replicas();
         if self.clients_work {
             self.heal_under_load();
         }
