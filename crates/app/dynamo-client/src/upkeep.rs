@@ -23,6 +23,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 const REDIAL_INTERVAL: Duration = Duration::from_millis(500);
 /// The state of a member that was removed for good.
 const REMOVED: &str = "removed";
+const JOINING: &str = "joining";
 
 /// How often a client that connects asks its nodes again, if no further one connects.
 pub(crate) const ASK_AGAIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -64,6 +65,12 @@ impl Cluster {
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
         self.members.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&node)
+    }
+
+    /// Whether a member has finished joining. A new node may still know no more than the genesis.
+    pub(crate) fn has_joined(&self, node: NodeId) -> bool {
+        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        members.get(&node).is_some_and(|member| member.state != JOINING)
     }
 
     pub(crate) fn is_in_zone(&self, node: NodeId, zone: &str) -> bool {
@@ -160,8 +167,9 @@ impl Upkeep {
     /// else from another node. Returns `None` if the client has learned nothing.
     pub(crate) async fn refresh(&self) -> Option<Informant> {
         let mut candidates = self.connections.candidates();
-        candidates
-            .sort_by_key(|candidate| (!self.cluster.is_member(candidate.node), candidate.cost));
+        candidates.sort_by_key(|&Candidate { node, cost, .. }| {
+            (!self.cluster.has_joined(node), !self.cluster.is_member(node), cost)
+        });
         let mut informant = None;
         for Candidate { node, .. } in candidates {
             let Some(link) = self.connections.link(node) else { continue };

@@ -224,9 +224,15 @@ impl Client {
             || preferred.is_some() && !candidates.iter().any(is_preferred)
         {
             candidates = self.inner.connections.candidates();
-            // A seed may be a removed node that still runs. It is idle, so it would win by cost.
-            let is_member = |candidate: &Candidate| self.inner.cluster.is_member(candidate.node);
-            if candidates.iter().any(is_member) {
+            // A new node, or a removed seed that still runs, is idle and would win by cost. Either may
+            // know little of the cluster.
+            let cluster = &self.inner.cluster;
+            let is_member = |candidate: &Candidate| cluster.is_member(candidate.node);
+            let is_best =
+                |candidate: &Candidate| cluster.has_joined(candidate.node) && fresh(candidate);
+            if candidates.iter().any(is_best) {
+                candidates.retain(|candidate| is_best(candidate) || is_preferred(candidate));
+            } else if candidates.iter().any(is_member) {
                 candidates.retain(|candidate| is_member(candidate) || is_preferred(candidate));
             }
         }

@@ -91,6 +91,13 @@ impl FakeCluster {
         state.last_views.insert(node, (view, ring));
     }
 
+    /// Lists a member as joining.
+    pub(crate) fn list_as_joining(&self, node: NodeId) {
+        let mut state = self.state.lock().unwrap();
+        let (view, _) = state.view.as_mut().unwrap();
+        view.members.iter_mut().find(|it| it.node == node).unwrap().state = "joining".into();
+    }
+
     fn start_node(&mut self, node: NodeId, listen: SocketAddr) {
         let state = self.state.clone();
         let script = move |request| state.lock().unwrap().behave(node, &request);

@@ -186,6 +186,19 @@ async fn a_client_that_reaches_only_a_removed_node_keeps_trying_its_seeds() {
 }
 
 #[tokio::test]
+async fn a_joining_node_is_not_asked_about_the_cluster_while_a_member_answers() {
+    for joining in [1, 2].map(NodeId) {
+        let cluster = FakeCluster::start(2, healthy);
+        cluster.list_as_joining(joining);
+        let client = Client::connect(cluster.config()).await.unwrap();
+        until("both nodes are connected", || client.connected_nodes().len() == 2).await;
+        for _ in 0..20 {
+            assert_ne!(client.cluster().await.unwrap().answered_by, joining);
+        }
+    }
+}
+
+#[tokio::test]
 async fn connecting_fails_if_no_seed_answers() {
     let cluster = FakeCluster::start(1, healthy);
     let mut config = cluster.config();

@@ -269,7 +269,7 @@ fn history_21_a_member_that_forgot_its_votes_waits_for_the_next_epoch() {
 
 #[test]
 fn history_103_a_lone_replica_that_forgot_its_votes_waits_for_a_forced_epoch() {
-    let alone = |node| Register::first(ReplicaSet::new([NodeId(node)]).unwrap());
+    let alone = |node| Register::first(ReplicaSet::new(&[NodeId(node)]).unwrap());
     let forgetful = |register| Acceptor::after_rollback(NodeId(0), AcceptorState::new(register));
     let force = |register: Register| {
         Register::force(&[register], register.current, &[].into()).unwrap().register
