@@ -51,6 +51,7 @@ struct Member {
     zone: String,
     /// Whether the node that listed the member can reach it.
     reachable: bool,
+    has_joined: bool,
 }
 
 impl Cluster {
@@ -70,7 +71,7 @@ impl Cluster {
     /// Whether a member has finished joining. A new node may still know no more than the genesis.
     pub(crate) fn has_joined(&self, node: NodeId) -> bool {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
-        members.get(&node).is_some_and(|member| member.state != JOINING)
+        members.get(&node).is_some_and(|member| member.has_joined)
     }
 
     pub(crate) fn is_in_zone(&self, node: NodeId, zone: &str) -> bool {
@@ -87,7 +88,9 @@ impl Cluster {
         let member = |member: MemberView| {
             // A node may not list itself as reachable, but it has just answered.
             let reachable = member.reachable || member.node == view.answered_by;
-            (member.node, Member { address: member.address, zone: member.zone, reachable })
+            let (address, zone, has_joined) =
+                (member.address, member.zone, member.state != JOINING);
+            (member.node, Member { address, zone, reachable, has_joined })
         };
         let members = present.map(member).collect();
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
