@@ -99,6 +99,7 @@ fn a_first_member_may_stop_after_the_wait_and_a_new_node_takes_its_name_and_addr
     change(&cluster, 2, &json!([{ "join": "node-1" }]));
     until("it has its share", || has_state(2, "member"));
     dynamo(&cluster, ["cluster", "wait", "--timeout", "60s"]);
+    cluster.wait_ready(1);
     check(&cluster, 1, "k");
 }
 

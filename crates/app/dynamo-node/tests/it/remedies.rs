@@ -226,7 +226,9 @@ impl Operator {
         self.cluster.run(number);
         self.cluster.wait(number, "listening", |_| true);
         let nodes = self.overview()["nodes"].take();
-        let running = nodes.as_array().unwrap().iter().filter(|node| node["presence"] == "up");
+        // A joining node lists no later nodes while it reaches fewer than half of the members.
+        let is_running = |node: &&Value| node["presence"] == "up" && node["state"] != "joining";
+        let running = nodes.as_array().unwrap().iter().filter(is_running);
         for name in running.map(|node| node["name"].as_str().unwrap()) {
             let at = name["node-".len()..].parse().unwrap();
             until("the new node is known", || self.cluster.member(at, number)["reachable"] == true);

@@ -147,8 +147,9 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::List,
         default: "",
         reason: "Up to 64 further QUIC addresses, `host:port`, at which the node looks for \
-                 members. They are needed only if all nodes get new addresses at once. The list \
-                 may include the node itself.",
+                 members. A node needs them if the first members have left or moved. The list may \
+                 include the node itself. A cluster's only first member must make its first start \
+                 without them, or it takes its empty disk for a lost one.",
         apply: |s, g| g.hosts_and_ports().map(|v| s.seeds = v),
     },
     Setting {
@@ -568,9 +569,9 @@ pub static SETTINGS: &[Setting] = &[
         key: "timing.scrub_interval",
         kind: Kind::Duration,
         default: "1s",
-        reason: "How often the node reads a page of 1,024 rows and compares it with its hash tree. \
-                 A million rows take a quarter of an hour. The sweep for expired records pauses for \
-                 at most ten times as long.",
+        reason: "How often the node reads a page of 1,024 rows and compares it with its hash tree \
+                 and another replica. A million rows take a quarter of an hour. The sweep for \
+                 expired records pauses for at most ten times as long.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.timing.scrub_interval = v),
     },
     Setting {

@@ -152,14 +152,19 @@ fn compacts(directory: &Path, column: ColumnSpec) -> Option<bool> {
 fn a_new_column_is_compacted_only_while_the_disk_has_room() {
     let Some(disk) = Small::mount("size=64m") else { return };
     let options = disk.options(0);
-    let engine = RocksDbEngine::open(&options).unwrap();
+    let mut engine = RocksDbEngine::open(&options).unwrap();
+    // An empty database needs no room to compact.
+    (0..4000).for_each(|number| replace(&engine, number, Some(value(number, 3000))).unwrap());
+    // After two starts no log and no obsolete file is left, so no space returns by itself.
+    for _ in 0..2 {
+        wait_for_compaction(&engine);
+        drop(engine);
+        engine = RocksDbEngine::open(&options).unwrap();
+    }
     let compacts = |column| compacts(&options.directory, column);
     engine.create_column(THIRD).unwrap();
     wait_until("a new column is compacted", || compacts(THIRD) == Some(true));
 
-    // An empty database needs no room to compact.
-    (0..4000).for_each(|number| replace(&engine, number, Some(value(number, 3000))).unwrap());
-    wait_for_compaction(&engine);
     let ballast = disk.leave_free(1 << 20);
     wait_until("compaction pauses", || engine.backlog().is_compaction_paused);
     engine.create_column(CREATED).unwrap();
