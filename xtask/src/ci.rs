@@ -30,8 +30,9 @@ pub(crate) use report::journal;
 /// seeds that once found a bug are named tests, and run in the step `test`.
 const RUNS: u64 = 3_000;
 const RUNS_QUICK: u64 = 200;
-/// The seeds of one check. Even a machine that has no time left plays the first of these checks.
-const RUNS_AT_ONCE: u64 = 500;
+/// The seeds of one check. A fifth of them have a long life, and the rest must suffice to judge how often
+/// rare paths occur. Even a machine that has no time left plays the first of these checks.
+const RUNS_AT_ONCE: u64 = 1_000;
 /// Each planted bug must be found within so many seeds, or the checks have lost their teeth.
 const PLANTED_WITHIN: u64 = 200;
 const SIMULATOR: &str = "dynamo-simulator";

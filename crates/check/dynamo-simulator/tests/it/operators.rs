@@ -193,7 +193,8 @@ fn a_refill_that_a_force_interrupts_waits_for_no_round_of_anti_entropy() {
     put_all(&mut script, &hosts, &keys);
     script.slow_disk(hosts[0], 30);
     script.lose_disks(&hosts[1..]);
-    let are_back = |script: &Script| hosts.iter().all(|host| script.runs(*host));
+    let is_ready = |script: &Script, host| script.runs(host) && !script.node(host).is_starting();
+    let are_back = |script: &Script| hosts.iter().all(|host| is_ready(script, *host));
     assert!(script.wait_for(AT_REST, milliseconds(100), are_back));
     script.wait(Duration::from_secs(2));
     assert!(script.incomplete_partitions(hosts[1]) > 0);
