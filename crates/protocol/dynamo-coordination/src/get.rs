@@ -190,7 +190,9 @@ impl Get {
                     }
                 }
                 if self.stand_in_at.is_some_and(|at| now >= at) {
-                    self.give_up_unanswered_checks();
+                    if !self.awaits_last_explanation() {
+                        self.give_up_unanswered_checks();
+                    }
                     self.give_up_unanswered_fetches();
                     self.stand_in_at = None;
                     let answered = self.answers.whole().count() - self.owing_values().count();

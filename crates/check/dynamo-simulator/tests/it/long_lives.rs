@@ -63,3 +63,8 @@ fn seed_35_a_first_node_that_has_given_all_partitions_away_has_caught_up() {
 fn seed_1216_a_recovery_ends_in_the_turn_of_a_checkpoint() {
     holds(1216);
 }
+
+#[test]
+fn seed_3264_a_get_waits_for_the_only_replica_that_has_collected_a_delete() {
+    holds(3264);
+}

@@ -116,6 +116,16 @@ impl Get {
         self.checks.collected.extend(collected);
     }
 
+    /// Whether the answers show a collected version, and only the replicas that have collected it are left
+    /// to say what replaced it. To give up on them would fail the get.
+    pub(super) fn awaits_last_explanation(&self) -> bool {
+        let owed = &self.checks.to_leave_out;
+        let is_shown = |dot: &Dot| self.answers.merged().sibling(*dot).is_some();
+        self.next >= self.plan.replicas.len()
+            && self.waiting.iter().all(|node| owed.contains_key(node))
+            && owed.values().flatten().any(is_shown)
+    }
+
     /// Gives up on replicas that have not replied to a collection check, if enough other replicas
     /// have answered.
     pub(super) fn give_up_unanswered_checks(&mut self) {

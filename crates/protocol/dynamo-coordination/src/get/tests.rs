@@ -458,6 +458,27 @@ fn a_collected_version_stays_hidden_after_the_reporting_replica_is_lost() {
     assert_eq!(end[0], GetEffect::Failed { reached: 0, needed: 2 });
 }
 
+#[test]
+fn a_slow_replica_is_awaited_if_no_other_can_say_what_replaced_a_collected_version() {
+    for answers_in_time in [true, false] {
+        let mut get = Get::new(plan(2, 3), Instant::ZERO);
+        effects(&mut get);
+        answer(&mut get, A, whole(record(&[1], b"deleted")));
+        answer(&mut get, B, ReadOutcome::Missing);
+        assert_eq!(asks(&vetted(&mut get, B, vec![Dot::new(ActorId(9), 1)])), [B]);
+        answer(&mut get, C, whole(record(&[1], b"deleted")));
+        get.handle_timeout(plan(2, 3).stand_in_at);
+        assert_eq!(effects(&mut get), []);
+        if answers_in_time {
+            let end = answer(&mut get, B, ReadOutcome::Missing);
+            assert!(answered(&end).expect("all have answered").siblings().is_empty());
+        } else {
+            get.handle_timeout(plan(2, 3).deadline);
+            assert_eq!(effects(&mut get)[0], GetEffect::Failed { reached: 0, needed: 2 });
+        }
+    }
+}
+
 /// Otherwise the get would take A's reply about the first version for a reply about both.
 #[test]
 fn a_replica_is_asked_one_question_at_a_time() {
