@@ -6,6 +6,7 @@ use std::process::Command;
 
 use crate::cluster::{Cluster, errors, until};
 use crate::http_client::{get, request};
+use crate::large_keys::wait_connected;
 
 /// Starts a node from a shell that runs `prelude` first, and waits until the node serves.
 fn run_after(cluster: &mut Cluster, number: usize, prelude: &str) {
@@ -70,7 +71,7 @@ fn a_full_disk_refuses_puts_and_accepts_deletes_and_settings() {
         assert!(cluster.terminate(number).success());
         run_after(&mut cluster, number, "export DYNAMO_STORAGE_FREE_BYTES_MIN=1024TiB");
     }
-    cluster.wait(1, "connected", |ready| ready.json()["unreachable"] == serde_json::json!([]));
+    (1..=3).for_each(|number| wait_connected(&mut cluster, number, 0));
 
     for (sibling, afterwards) in siblings.iter().zip([200, 404]) {
         let context = [("dynamo-context", sibling.header("dynamo-context").unwrap())];

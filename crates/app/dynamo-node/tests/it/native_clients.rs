@@ -20,6 +20,7 @@ use dynamo_versioning::Content;
 use crate::cluster::{Cluster, errors, run, try_get, until};
 use crate::hints::{PATIENT, replicas_of};
 use crate::http_client::request;
+use crate::large_keys::wait_connected;
 use crate::{large_keys, metrics};
 
 fn bind(cluster: &Cluster, identity: Identity, fingerprint: Vec<u8>) -> (Endpoint, Events) {
@@ -308,7 +309,7 @@ async fn a_full_disk_accepts_deletes_that_arrive_together_with_puts() {
         command.env("DYNAMO_STORAGE_FREE_BYTES_MIN", "1024TiB");
         cluster.run_command(number, command);
     }
-    cluster.wait(1, "connected", |ready| ready.json()["unreachable"] == serde_json::json!([]));
+    (1..=3).for_each(|number| wait_connected(&mut cluster, number, 0));
     let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
     // Bring the rows into the caches, so that a delete loads its row in the same turn as a put.
     for id in 0..20 {
