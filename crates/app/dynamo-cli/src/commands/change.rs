@@ -12,7 +12,10 @@ use super::names::{called, find, is_removed};
 use crate::arguments::{
     ChangeArguments, ClusterCommand, CommitArguments, ForceArguments, JsonArguments, PlanArguments,
 };
-use crate::output;
+use crate::{clock, output};
+
+/// A node refuses to force for nine seconds after a member has connected. Twice that lets several start.
+const START_MAX: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(client: &Client, command: ClusterCommand) -> anyhow::Result<ExitCode> {
     match command {
@@ -91,7 +94,7 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
     let ForceArguments { given_up, yes, json } = arguments;
     let view = client.cluster().await?;
     if !yes {
-        let plan = with_advice(client.force_moves(given_up.clone(), false).await)?;
+        let plan = force_when_started(client, &given_up, false).await?;
         show(&plan, &view)?;
         if given_up.is_empty() {
             confirm("force the stuck partitions, without giving up a node?").await?;
@@ -104,8 +107,28 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
         }
         confirm_reachable(&given_up, &view).await?;
     }
-    let done = client.force_moves(given_up, true).await;
-    committed(&with_advice(done)?, &view, json)
+    committed(&force_when_started(client, &given_up, true).await?, &view, json)
+}
+
+/// Repeats a force while the node refuses it because other members are starting.
+async fn force_when_started(
+    client: &Client,
+    given_up: &[String],
+    commit: bool,
+) -> anyhow::Result<PlanView> {
+    let began = clock::now();
+    loop {
+        match client.force_moves(given_up.to_vec(), commit).await {
+            Err(ChangeError::Overloaded { retry_after }) if clock::now() - began < START_MAX => {
+                tokio::time::sleep(retry_after.min(START_MAX)).await;
+            }
+            Err(ChangeError::Overloaded { .. }) => bail!(
+                "cannot force: the node is overloaded, or a member keeps restarting or losing its \
+                 link; `dynamo cluster health` shows which; stop that member, or try again"
+            ),
+            done => return with_advice(done),
+        }
+    }
 }
 
 /// If the outcome is unknown, advises the user how to find out what happened.

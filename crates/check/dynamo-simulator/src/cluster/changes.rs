@@ -5,7 +5,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::MemberStatus;
-use dynamo_messages::{ClusterChange, Reply, Request};
+use dynamo_messages::{ClusterChange, Failure, Reply, Request};
 use dynamo_protocol::{MemberInfo, rows};
 use dynamo_register::{AcceptorState, Epoch};
 use dynamo_ring::ReplicaSet;
@@ -237,9 +237,23 @@ impl Cluster {
         let serving = self.serving_hosts();
         let removed = self.host_indices().filter(|other| !serving.contains(other));
         let given_up = removed.map(|other| format!("{:016x}", self.hosts[other.index()].id.0));
-        let request = Request::ForceMoves { given_up: given_up.collect(), commit: true };
-        let reply = self.ask_one(host, request);
+        let reply = self.ask_to_force(host, given_up.collect());
         self.trace.line(self.now, || format!("OPERATOR forces at {host}: {reply:?}"));
+    }
+
+    /// Forces as `dynamo cluster force` does: again and again for up to 20 seconds, while members are
+    /// starting.
+    pub(crate) fn ask_to_force(&mut self, host: HostIndex, given_up: Vec<String>) -> Option<Reply> {
+        let (request, until) =
+            (Request::ForceMoves { given_up, commit: true }, self.now + Duration::from_secs(20));
+        loop {
+            match self.ask_one(host, request.clone()) {
+                Some(Reply::Failed(Failure::Overloaded { .. })) if self.now < until => {
+                    self.advance_to(self.now + Duration::from_secs(1));
+                }
+                reply => return reply,
+            }
+        }
     }
 
     /// Commits an empty change at a node that serves, so that the cluster transfers what is still

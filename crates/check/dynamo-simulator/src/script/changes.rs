@@ -35,11 +35,18 @@ impl Script {
         self.request(at, Request::CancelMoves)
     }
 
-    /// Forces the transfers through without the nodes that are given up.
+    /// Forces the transfers through without the nodes that are given up. Like the command, it waits
+    /// while members are starting.
+    ///
+    /// # Panics
+    /// If the node does not answer.
     pub fn force(&mut self, at: HostIndex, given_up: &[HostIndex]) -> Reply {
         self.cancelled = false;
         let given_up = given_up.iter().map(|host| node_name(*host)).collect();
-        self.request(at, Request::ForceMoves { given_up, commit: true })
+        if self.cluster.options.lockstep {
+            return self.request(at, Request::ForceMoves { given_up, commit: true });
+        }
+        self.cluster.ask_to_force(at, given_up).expect("a live node answers")
     }
 
     /// The transfers under way, as a node knows them.

@@ -43,6 +43,31 @@ pub(crate) fn one_force_at_any_node_mends_two_lost_disks_at_once() {
     }
 }
 
+/// The nodes that have joined since the genesis do not even know each other at first.
+#[test]
+fn one_force_suffices_while_the_nodes_with_lost_disks_are_still_starting() {
+    for joined in [0, 2] {
+        let mut script = Script::with_spares(3, joined);
+        let (hosts, keys) = (script.hosts(), keys("k", 40));
+        let first = hosts[0];
+        script.wait(SETTLED);
+        committed(&script.change(first, &Vec::from_iter(hosts[3..].iter().copied().map(join))));
+        script.await_rest(AT_REST);
+        put_all(&mut script, &hosts, &keys);
+        script.wait(SETTLED);
+        let lost = &hosts[hosts.len() - 2..];
+        script.lose_disks(lost);
+        let are_back = |script: &Script| hosts.iter().all(|host| script.runs(*host));
+        assert!(script.wait_for(AT_REST, milliseconds(100), are_back));
+        script.wait(Duration::from_secs(1));
+        assert!(lost.iter().any(|host| script.node(*host).is_starting()));
+        committed(&script.force(first, &[]));
+        let is_filled = |it: &Script| hosts.iter().all(|at| it.incomplete_partitions(*at) == 0);
+        assert!(script.wait_for(AT_REST, milliseconds(100), is_filled));
+        all_are_there(&mut script, &keys);
+    }
+}
+
 #[test]
 fn force_changes_nothing_while_a_majority_remembers_its_votes() {
     let mut script = Script::new(3);
@@ -193,13 +218,12 @@ fn a_refill_that_a_force_interrupts_waits_for_no_round_of_anti_entropy() {
     put_all(&mut script, &hosts, &keys);
     script.slow_disk(hosts[0], 30);
     script.lose_disks(&hosts[1..]);
-    let is_ready = |script: &Script, host| script.runs(host) && !script.node(host).is_starting();
-    let are_back = |script: &Script| hosts.iter().all(|host| is_ready(script, *host));
+    let are_back = |script: &Script| hosts.iter().all(|host| script.runs(*host));
     assert!(script.wait_for(AT_REST, milliseconds(100), are_back));
     script.wait(Duration::from_secs(2));
     assert!(script.incomplete_partitions(hosts[1]) > 0);
-    let forced_at = script.elapsed();
     committed(&script.force(hosts[0], &[]));
+    let forced_at = script.elapsed();
     let is_filled = |script: &Script| hosts.iter().all(|at| script.incomplete_partitions(*at) == 0);
     for key in keys.iter().cycle() {
         if is_filled(&script) || script.elapsed() > forced_at + AT_REST {

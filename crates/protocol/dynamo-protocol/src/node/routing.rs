@@ -36,9 +36,11 @@ impl Node {
 
     /// Serves the requests that have waited, once the node has tried its peers.
     pub(super) fn end_start_if_due(&mut self) {
+        let was_starting = self.base.is_starting;
         let released = self.start().end_if_due();
-        if !self.base.is_starting {
+        if was_starting && !self.base.is_starting {
             self.base.replica.copies.note_peers_tried();
+            self.transfers().ask_forgotten_registers();
         }
         for (client, request) in released {
             self.serve(client, request);

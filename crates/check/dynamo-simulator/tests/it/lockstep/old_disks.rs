@@ -186,3 +186,23 @@ fn a_refilled_node_stops_asking_about_the_quiet_partitions_of_other_nodes() {
     script.force(a, &[]);
     assert_eq!(script.counters(a).moves_forced, 0, "no partition needs force");
 }
+
+/// History 106.
+#[test]
+fn former_replicas_without_disks_cannot_tell_a_node_in_which_epoch_it_has_voted() {
+    let mut script = with_spares(2);
+    let [a, b, c, d, e] = [1, 2, 3, 4, 5].map(node);
+    committed(&script.change(a, &[script::join(d), script::join(e)]));
+    script.await_rest(5 * MINUTE);
+    let mut moved = script.partitions();
+    moved.retain(|id| [d, e].iter().all(|host| script.replica_set(d, *id).contains(host)));
+    let epochs = |script: &Script| -> Vec<_> {
+        moved.iter().map(|id| script.register(d, *id).cleaned().epoch.number).collect()
+    };
+    let before = epochs(&script);
+    assert!(!before.is_empty());
+    script.lose_disks(&[a, b, c]);
+    script.wait(MINUTE);
+    let after = epochs(&script);
+    assert!(before.iter().zip(&after).all(|(old, new)| new > old), "{before:?}, {after:?}");
+}

@@ -61,6 +61,8 @@ pub(super) struct Inquiries {
     is_new: bool,
     /// Whether an inquiry has lasted for the whole grace.
     has_given_grace: bool,
+    /// When each link opened. The shell bounds the links.
+    linked_at: BTreeMap<NodeId, Instant>,
 }
 
 #[derive(Debug)]
@@ -154,6 +156,7 @@ impl Inquiries {
             awaits_dials: recovered.incomplete && recovered.meta.is_empty(),
             is_new,
             has_given_grace: false,
+            linked_at: BTreeMap::new(),
         }
     }
 
@@ -220,6 +223,14 @@ impl MembershipState {
         self.inquiries.open.as_ref().is_some_and(|inquiry| inquiry.has_news)
     }
 
+    /// The members that have connected so lately that they may still be starting: an inquiry takes the
+    /// dial time, and the rest of a start less than half of that.
+    pub(crate) fn may_be_starting(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        let Inquiries { linked_at, dial_time, .. } = &self.inquiries;
+        let young = linked_at.iter().filter(move |(_, at)| now < **at + *dial_time * 3 / 2);
+        young.map(|(node, _)| *node).filter(|node| self.is_member(*node) && !self.is_removed(*node))
+    }
+
     /// Whether an inquiry has already waited half a second for the members without a link.
     pub(crate) fn has_given_grace(&self) -> bool {
         self.inquiries.has_given_grace
@@ -229,6 +240,7 @@ impl MembershipState {
 impl Membership<'_> {
     /// A link has opened. Call this before the node counts as connected.
     pub(crate) fn inquire(&mut self, node: NodeId) {
+        self.state.inquiries.linked_at.insert(node, self.base.now.monotonic);
         let inquiries = &self.state.inquiries;
         let is_in_doubt = inquiries.open.is_some() || inquiries.is_first || self.lacks_majority();
         if !is_in_doubt || self.state.is_removed(node) {
@@ -261,6 +273,7 @@ impl Membership<'_> {
 
     /// A link has closed. What the peer has said about the members still counts.
     pub(crate) fn drop_held(&mut self, node: NodeId) {
+        self.state.inquiries.linked_at.remove(&node);
         let Some(inquiry) = &mut self.state.inquiries.open else { return };
         inquiry.peers.entry(node).and_modify(|peer| peer.held.clear());
     }
@@ -306,7 +319,9 @@ impl Membership<'_> {
             inquiry.holds_testimony |= self.base.is_starting;
         }
         // Most peers tell the same, and a merge of hundreds of lists for each would take seconds.
-        let is_told = inquiry.peers.values().any(|peer| peer.news.as_ref() == Some(&news));
+        // The same news from a peer that is not awaited may have been ignored.
+        let has_told = |node| inquiry.peers.get(node)?.news.as_ref().filter(|told| **told == news);
+        let is_told = inquiry.awaited.iter().find_map(has_told).is_some();
         let kept = inquiry.peers.entry(from).or_default().news.get_or_insert_default();
         if kept.merge(&news) && !is_told {
             self.choose_awaited();

@@ -41,9 +41,10 @@ impl Transfers<'_> {
     }
 
     /// A node that has forgotten its promises needs the configuration from a majority of members.
-    /// This counts one of them.
+    /// This counts one of them, once the start has ended. Before that the node may know only a former
+    /// replica set, whose members can have lost their disks too (history 106).
     fn told_register(&mut self, id: PartitionId, from: NodeId, register: &Register) {
-        if !self.registers.remembers_promises(id) {
+        if !self.registers.remembers_promises(id) && !self.base.is_starting {
             self.registers.acceptor(id).told(from, register);
             self.note_answer_to_lone_replica(id, from);
             self.drive_acceptor(id);

@@ -94,6 +94,11 @@ impl TransferFacts<'_> {
     pub(crate) fn forced_plan(&self, given_up: &[String], commit: bool) -> Result<Commit, Failure> {
         self.defer_to_holders()?;
         let gone = self.named(given_up)?;
+        // A starting node may not have said yet that it has forgotten its promises. If it has, it would
+        // abstain from the forced epoch, which for all it knows began before its loss.
+        if self.membership.may_be_starting(self.base.now.monotonic).any(|it| !gone.contains(&it)) {
+            return Err(Failure::Overloaded { retry_after_ms: 1_000 });
+        }
         let settled = self.registers.settled();
         let after = self.remaining(&gone);
         let all_gone = gone.iter().copied().chain(removed(self.membership.members())).collect();
