@@ -383,6 +383,7 @@ impl Requests<'_> {
             return self.keep(id, Operation::Put(put));
         }
         if goes_on && !is_same {
+            self.end(id);
             return self.replicate_again(*put);
         }
         put.machine.handle(PutEvent::Answered { from, outcome: WriteOutcome::Stale });
