@@ -20,9 +20,9 @@ use crate::{crates, programs, release, setup, tools};
 /// The tool must understand the toolchain's JSON. This version reads that of Rust 1.95.
 const TOOL_VERSION: &str = "0.48.0";
 
-/// The exhaustive types that may grow: their library, their names, and the lints that they are exempt
+/// The exhaustive types that may change: their library, their names, and the lints that they are exempt
 /// from. `docs/internals/changing-formats.md` says how to extend any other type.
-const GROWING_TYPES: [(&str, &[&str], &[&str]); 7] = [
+const CHANGING_TYPES: [(&str, &[&str], &[&str]); 8] = [
     // The released docs tell programs to expect new messages and counters.
     ("dynamo-messages", &["PeerMessage", "Reply", "Request"], NEW_VARIANT),
     ("dynamo-protocol", &["Counters"], NEW_FIELD),
@@ -32,6 +32,8 @@ const GROWING_TYPES: [(&str, &[&str], &[&str]); 7] = [
     ("dynamo-repair", &["AntiEntropyEvent", "HandoffEvent", "Work"], NEW_VARIANT),
     ("dynamo-coordination", &["GetPlan"], NEW_FIELD),
     ("dynamo-types", &["Finder", "PlantedBug"], NEW_VARIANT),
+    // Only the checks of this workspace name a planted bug.
+    ("dynamo-types", &["PlantedBug"], &["enum_variant_missing"]),
 ];
 
 /// The lint that a new field of a struct triggers.
@@ -118,10 +120,10 @@ struct Finding {
 
 impl Finding {
     fn is_exempt(&self, library: &str) -> bool {
-        // In the lints of growth, the first capitalised word is the type.
+        // In the exempt lints, the first capitalised word is the type.
         let name =
             self.item.split([' ', '.', ':']).find(|word| word.starts_with(char::is_uppercase));
-        GROWING_TYPES.iter().any(|(of, types, lints)| {
+        CHANGING_TYPES.iter().any(|(of, types, lints)| {
             *of == library
                 && name.is_some_and(|name| types.contains(&name))
                 && lints.contains(&self.lint.as_str())
@@ -209,6 +211,21 @@ Failed in:
   field NodeConfig.new in a.rs:2
 ";
         assert_eq!(breaks("dynamo-protocol", report), ["field NodeConfig.new in a.rs:2"]);
+    }
+
+    #[test]
+    fn only_planted_bugs_may_lose_a_variant() {
+        let report = "
+--- failure enum_variant_missing: pub enum variant removed or renamed ---
+
+Failed in:
+  variant PlantedBug::Old, previously in file a.rs:1
+  variant Finder::Old, previously in file a.rs:2
+";
+        assert_eq!(
+            breaks("dynamo-types", report),
+            ["variant Finder::Old, previously in file a.rs:2"]
+        );
     }
 
     #[test]

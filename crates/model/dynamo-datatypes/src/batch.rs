@@ -8,7 +8,6 @@ use core::time::Duration;
 
 use dynamo_types::WallTime;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::command::{Access, Command, Condition};
 use crate::editor::journal::{Journal, Moment};
@@ -117,9 +116,6 @@ impl State {
         let mut outcomes = run_all(commands, |command, done| match command {
             // The present value cannot tell which of two transactions with the same writes has won.
             Command::If { condition: Condition::Unchanged(_), .. } if is_repeat => {
-                if planted(PlantedBug::RepeatedWatchSucceeds) {
-                    return Ok(Outcome::Flag(true));
-                }
                 Err(CommandError::ResultLost)
             }
             // The earlier attempt has changed what the condition looked at.

@@ -7,7 +7,6 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::Expiry;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::contents::{Contents, Kind, Score};
 use crate::scripts::Script;
@@ -373,9 +372,6 @@ impl Command {
     #[must_use]
     pub fn is_idempotent(&self) -> bool {
         if let Self::Script(script) = self {
-            if planted(PlantedBug::ScriptRunsTwice) {
-                return true;
-            }
             return script.is_read;
         }
         !matches!(

@@ -85,9 +85,6 @@ impl DotClock {
     /// incomplete at the same time would accept a version that all of them had collected, if a late
     /// message brought it.
     pub fn include_horizon(&mut self) {
-        if planted(PlantedBug::CollectedForgotten) {
-            return;
-        }
         self.dots.union_with(&self.horizon);
     }
 

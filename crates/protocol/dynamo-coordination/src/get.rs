@@ -31,7 +31,6 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use dynamo_messages::{PiecePlace, ReadOutcome};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
 use dynamo_versioning::Record;
 use smallvec::SmallVec;
@@ -359,12 +358,9 @@ impl Get {
 
     /// Whether the get is now content with the answers that it has.
     fn may_degrade(&self) -> bool {
-        let Some(DegradedGet { waits_until, mut needs_replica }) = self.degraded else {
+        let Some(DegradedGet { waits_until, needs_replica }) = self.degraded else {
             return false;
         };
-        if planted(PlantedBug::DegradedDeleteTrustsHints) {
-            needs_replica = false;
-        }
         let has_all_answers = self.waiting.is_empty() && self.next >= self.candidates();
         (has_all_answers || waits_until.is_none())
             && self.answers.whole().any(|answer| !needs_replica || !self.is_fallback(answer.node))

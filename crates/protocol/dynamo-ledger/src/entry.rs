@@ -2,7 +2,6 @@
 
 use alloc::vec::Vec;
 
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, ObjectName};
 use dynamo_versioning::{Content, Dot, DotSet, Record, Sibling};
 
@@ -150,9 +149,6 @@ impl Version {
 /// forced plan gave up. The numbers after that plan are the higher ones, whatever the clocks showed.
 #[must_use]
 pub fn latest(record: &Record) -> Option<&Sibling> {
-    if planted(PlantedBug::LatestByTimestamp) {
-        return record.newest();
-    }
     record.siblings().iter().max_by_key(|sibling| (sibling.dot.counter, sibling.dot.actor))
 }
 

@@ -129,9 +129,6 @@ impl Proposer {
         if planted(PlantedBug::BallotNamesNode) {
             (ballot.counter, ballot.process) = (next, ActorId(self.node.0));
         }
-        if planted(PlantedBug::BallotIgnoresForce) {
-            ballot.force = ForcedPlan::NONE;
-        }
         (self.rank, self.force) = (Rank { ballot, step: 0 }, force);
         (self.entry, self.decided) = (None, 0);
         // A promise holds no entry, so it may replace only promises: those since the last own entry.
@@ -163,9 +160,6 @@ impl Proposer {
     pub fn resign(&mut self, round: &Round) {
         self.rival = self.rival.max(round.rival);
         (self.entry, self.decided) = (None, 0);
-        if planted(PlantedBug::OutbidMeansFailed) {
-            self.open = None;
-        }
     }
 
     /// A number that differs between proposals and between homes.
@@ -284,11 +278,7 @@ impl Proposer {
     /// ledger to rest.
     pub fn propose_entry(&mut self, now: Hlc) -> Round {
         self.rank.step += 1;
-        let mut bytes = self.entry().encode(self.rank);
-        if planted(PlantedBug::OverwritesUnpublished) {
-            let versions = self.entry().versions[self.decided..].to_vec();
-            bytes = Entry { versions, ..self.entry().clone() }.encode(self.rank);
-        }
+        let bytes = self.entry().encode(self.rank);
         // The entry outranks all that the voters knew, and all that this process has ever proposed.
         let mut replaced = self.seen.clone();
         replaced.insert_interval(self.process, 0, self.minted);
@@ -316,10 +306,7 @@ impl Proposer {
     }
 
     /// The entry with which a takeover goes on.
-    fn adopt(&self, mut found: Option<Entry>) -> Entry {
-        if planted(PlantedBug::ForceKeepsSeries) {
-            found.iter_mut().for_each(|entry| entry.series.force = self.force);
-        }
+    fn adopt(&self, found: Option<Entry>) -> Entry {
         let (floor, versions) = match found {
             Some(entry) if entry.series.force == self.force => return entry,
             // The replicas that were given up may have continued the series.

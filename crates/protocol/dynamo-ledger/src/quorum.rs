@@ -35,10 +35,7 @@ impl Quorum {
     }
 
     /// Counts a replica that has synced what it was sent.
-    pub fn stored(&mut self, node: NodeId, mut is_complete: bool) {
-        if planted(PlantedBug::IncompleteCopyCounts) {
-            is_complete = true;
-        }
+    pub fn stored(&mut self, node: NodeId, is_complete: bool) {
         self.note(node, if is_complete { Answer::Complete } else { Answer::Incomplete });
     }
 

@@ -27,7 +27,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -245,11 +244,9 @@ impl Gossip {
             GossipMessage::Entries { mut entries, wanted } => {
                 // A removed node may learn about the members, but has no say in them (history 91).
                 let status = self.members.get(from).map(|member| member.status);
-                let mut has_say = status != Some(MemberStatus::Removed);
-                if planted(PlantedBug::RemovedNodeGossips) {
-                    has_say = true;
+                if status == Some(MemberStatus::Removed) {
+                    entries.clear();
                 }
-                entries.retain(|_| has_say);
                 let checked = check_plausible(&entries, &self.members)
                     .and_then(|()| self.check_room(from, &entries));
                 match checked {

@@ -15,7 +15,6 @@ use dynamo_register::requests::{holds_leftovers, read_set, write_sets};
 use dynamo_register::{Acceptor, AcceptorState, Memory, Register, Stage};
 use dynamo_ring::{Layout, ReplicaSet};
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
     NodeId, ObjectName, PartitionCount, PartitionId, Position, RegisterTag, Replication,
 };
@@ -243,11 +242,7 @@ impl Registers {
         } else if register.current.contains(self.here) || register.is_decided() {
             Role::Member
         } else {
-            let mut needed = register.majority();
-            if planted(PlantedBug::JoinerCompleteAtOnce) {
-                needed = 0;
-            }
-            Role::Joiner { sources: register.current.iter().collect(), needed }
+            Role::Joiner { sources: register.current.iter().collect(), needed: register.majority() }
         };
         Standing {
             tag: Some(self.tag(id)),

@@ -330,10 +330,7 @@ impl Driver {
             }
             self.enter(self.known.at(Stage::Committed));
         }
-        let mut is_handed_over = self.missing_comparisons().is_empty();
-        if planted(PlantedBug::LeaverWipedAfterOne) {
-            is_handed_over |= !self.compared.is_empty();
-        }
+        let is_handed_over = self.missing_comparisons().is_empty();
         if self.known.stage() == Some(Stage::Committed) && is_handed_over {
             self.enter(self.known.cleaned());
         }

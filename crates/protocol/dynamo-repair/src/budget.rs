@@ -326,13 +326,10 @@ impl Budget {
 
     /// The rate, in parts of a unit a nanosecond.
     fn rate(&self, work: Work) -> u64 {
-        let mut share = match work {
+        let share = match work {
             Work::Transfer => self.share.max(TRANSFER_SHARE_MIN),
             Work::Exchange | Work::Upkeep => self.share,
         };
-        if planted(PlantedBug::TransfersWithoutFloor) {
-            share = self.share;
-        }
         (u64::from(self.config.units_per_second) * u64::from(share) / 100).max(1)
     }
 

@@ -9,7 +9,6 @@ use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 
 use dynamo_types::Instant;
-use dynamo_types::planted::{PlantedBug, planted};
 
 /// Messages to one peer, in order. The answer to each message repeats its key.
 #[derive(Debug)]
@@ -46,11 +45,7 @@ impl<K: Ord, M> SendWindow<K, M> {
     /// any length.
     pub fn poll(&mut self, now: Instant) -> Option<M> {
         let (_, bytes, _) = self.waiting.front()?;
-        let mut has_room =
-            self.under_way_bytes == 0 || self.under_way_bytes + bytes <= self.bytes_max;
-        if planted(PlantedBug::SentWithoutWindow) {
-            has_room = true;
-        }
+        let has_room = self.under_way_bytes == 0 || self.under_way_bytes + bytes <= self.bytes_max;
         if !has_room {
             return None;
         }

@@ -2,8 +2,7 @@
 //! whatever was still on its way by then.
 //!
 //! Each history needs a coincidence that random runs do not meet: a late hint, a lost write and a
-//! collection in the one harmful order. Leaving out the rule behind it must break the history, and
-//! a build with planted bugs checks this (`planted_bugs.rs`).
+//! collection in the one harmful order.
 
 use core::time::Duration;
 
@@ -50,8 +49,7 @@ fn holders(script: &Script, replicas: &[HostIndex]) -> usize {
 /// time the fallback wakes up, only the replicas' horizons remember the delete. Then the target is
 /// unreachable again, and a read asks the fallback in its place.
 #[test]
-pub(crate) fn history_13_a_hint_is_not_shown_after_its_delete_was_collected() -> Result<(), String>
-{
+fn history_13_a_hint_is_not_shown_after_its_delete_was_collected() -> Result<(), String> {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let replicas = &hosts[..3];
@@ -92,8 +90,7 @@ pub(crate) fn history_2_a_tombstone_stays_while_what_it_replaced_is_on_its_way()
 /// A replica incorporates a delete into its clock, and loses it before syncing it. Had
 /// the replica reported that clock earlier, the others would have collected the delete.
 #[test]
-pub(crate) fn history_12_a_delete_that_one_replica_may_lose_is_not_collected() -> Result<(), String>
-{
+fn history_12_a_delete_that_one_replica_may_lose_is_not_collected() -> Result<(), String> {
     let mut script = Script::new(4);
     script.buffer_writes();
     let hosts = script.replicas_first(KEY);
@@ -128,7 +125,7 @@ pub(crate) fn history_12_a_delete_that_one_replica_may_lose_is_not_collected() -
 /// All replicas lose a row of another key at once, and therefore forget their clocks. Only their
 /// horizons still know what they had collected, and a fallback still keeps an older hint.
 #[test]
-pub(crate) fn damage_to_all_copies_at_once_brings_no_collected_value_back() -> Result<(), String> {
+fn damage_to_all_copies_at_once_brings_no_collected_value_back() -> Result<(), String> {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let replicas = &hosts[..3];

@@ -29,8 +29,8 @@ fn the_second_value_is_deleted_for_good(mut script: Script, at: HostIndex) {
     assert_eq!(script.holders(KEY), []);
 }
 
-#[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_47_a_tombstone_over_what_a_fallback_replaced_is_collected() {
+#[test]
+fn history_47_a_tombstone_over_what_a_fallback_replaced_is_collected() {
     let (mut script, member, fallback, first) = put_at_a_lone_fallback();
     stored(&script.mutate(fallback, KEY, Some("second"), &[&first], one_copy()));
     // The next process has another actor, and knows of the first put only from the hint's row.
@@ -40,8 +40,8 @@ pub(crate) fn history_47_a_tombstone_over_what_a_fallback_replaced_is_collected(
     the_second_value_is_deleted_for_good(script, member);
 }
 
-#[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_47_a_tombstone_over_a_hint_that_came_late_is_collected() {
+#[test]
+fn history_47_a_tombstone_over_a_hint_that_came_late_is_collected() {
     let (mut script, member, fallback, first) = put_at_a_lone_fallback();
     script.write(member, KEY, "second", &[&first]);
     script.isolate(fallback, false);
@@ -49,8 +49,8 @@ pub(crate) fn history_47_a_tombstone_over_a_hint_that_came_late_is_collected() {
 }
 
 /// The fallback leaves while all members are away, and three other fallbacks could take its hint.
-#[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_47_a_leaving_fallback_waits_to_name_what_it_replaced() {
+#[test]
+fn history_47_a_leaving_fallback_waits_to_name_what_it_replaced() {
     let mut script = Script::new(7);
     let hosts = script.replicas_first(KEY);
     let (members, fallback) = (&hosts[..3], hosts[3]);
@@ -74,8 +74,8 @@ pub(crate) fn history_47_a_leaving_fallback_waits_to_name_what_it_replaced() {
     the_second_value_is_deleted_for_good(script, members[0]);
 }
 
-#[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_42_a_value_that_lost_against_a_delete_is_collected() {
+#[test]
+fn history_42_a_value_that_lost_against_a_delete_is_collected() {
     let mut script = Script::new(3);
     script.set_profile(Profile::Timestamp);
     let [one, other, _] = script.hosts()[..] else { panic!("three nodes") };

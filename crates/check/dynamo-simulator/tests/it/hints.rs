@@ -42,7 +42,7 @@ fn is_kept(script: &mut Script) {
 /// Two of three replicas are away, and no other node can keep a hint for them. The leaving node
 /// keeps its hint, although the third replica could take the version.
 #[test]
-pub(crate) fn history_35_a_hint_is_not_left_to_a_replica_that_has_the_version() {
+fn history_35_a_hint_is_not_left_to_a_replica_that_has_the_version() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
     let (taker, away, leaver) = (hosts[0], &hosts[1..3], hosts[3]);

@@ -17,12 +17,12 @@ const NEW: HostIndex = HostIndex(3);
 
 /// The new node gets 600 records. At the minimum share, they alone would take six seconds.
 #[test]
-pub(crate) fn a_transfer_keeps_its_minimum_rate() -> Result<(), String> {
+fn a_transfer_keeps_its_minimum_rate() -> Result<(), String> {
     joins_within(&mut Script::overloaded(8), 800, milliseconds(1_000))
 }
 
 #[test]
-pub(crate) fn an_empty_copy_is_filled_from_one_leaf() -> Result<(), String> {
+fn an_empty_copy_is_filled_from_one_leaf() -> Result<(), String> {
     let mut script = Script::overloaded(8);
     joins_within(&mut script, 800, AT_REST)?;
     match script.node(NEW).anti_entropy().leaves {
@@ -33,7 +33,7 @@ pub(crate) fn an_empty_copy_is_filled_from_one_leaf() -> Result<(), String> {
 
 /// The slow member refuses exchanges until it has stored each new configuration.
 #[test]
-pub(crate) fn a_refused_transfer_asks_again_soon() -> Result<(), String> {
+fn a_refused_transfer_asks_again_soon() -> Result<(), String> {
     let mut script = Script::overloaded(128);
     script.slow_disk(MEMBERS[1], 20);
     joins_within(&mut script, 100, milliseconds(2_500))?;
@@ -43,7 +43,7 @@ pub(crate) fn a_refused_transfer_asks_again_soon() -> Result<(), String> {
 
 /// Repairs get one session at a time. Transfers need several, so that they share the slow syncs.
 #[test]
-pub(crate) fn transfers_have_sessions_of_their_own() -> Result<(), String> {
+fn transfers_have_sessions_of_their_own() -> Result<(), String> {
     let mut script = Script::overloaded(128);
     script.slow_disk(NEW, 50);
     joins_within(&mut script, 400, milliseconds(3_000))

@@ -19,8 +19,7 @@ const REPAIRED: Duration = Duration::from_secs(60);
 /// returns all three values, also those that hold none and get 48 MiB over one lane. A delete
 /// removes them all.
 #[test]
-pub(crate) fn history_30_an_object_larger_than_a_lane_is_read_and_deleted_everywhere()
--> Result<(), String> {
+fn history_30_an_object_larger_than_a_lane_is_read_and_deleted_everywhere() -> Result<(), String> {
     let mut script = Script::with_limited_lanes(5);
     let hosts = script.replicas_first(KEY);
     let replicas = &hosts[..3];

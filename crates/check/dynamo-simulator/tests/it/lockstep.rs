@@ -1,21 +1,21 @@
 //! Histories in lockstep: no time passes unless a test waits, so it can hold single messages, loads
 //! and stores. Begin with [`cart`].
 
-pub(crate) mod bucket_removals;
+mod bucket_removals;
 mod buckets;
-pub(crate) mod buffered;
+mod buffered;
 mod cart;
-pub(crate) mod clock_histories;
+mod clock_histories;
 mod collection;
 mod divergence;
 mod expiry;
 mod explains;
 mod gets;
 mod hints;
-pub(crate) mod journal_histories;
+mod journal_histories;
 mod known_requests;
 mod large;
-pub(crate) mod leaving;
+mod leaving;
 pub(crate) mod linearizable;
 mod listings;
 mod lone_replicas;
@@ -27,20 +27,20 @@ pub(crate) mod old_settings;
 mod outcomes;
 mod puts;
 mod record_cache;
-pub(crate) mod refills;
-pub(crate) mod renewals;
-pub(crate) mod reports;
+mod refills;
+mod renewals;
+mod reports;
 mod restarts;
-pub(crate) mod retry_histories;
-pub(crate) mod revocations;
+mod retry_histories;
+mod revocations;
 mod sampling;
-pub(crate) mod scrub;
-pub(crate) mod settled_point;
-pub(crate) mod sites;
+mod scrub;
+mod settled_point;
+mod sites;
 mod slow_disks;
 mod steering;
-pub(crate) mod stores;
-pub(crate) mod updates;
+mod stores;
+mod updates;
 mod version_skew;
 mod zones;
 

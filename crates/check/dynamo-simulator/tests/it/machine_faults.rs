@@ -7,8 +7,8 @@ use crate::steps::{AT_REST, COLLECTED, SETTLED, committed, shown, stored};
 
 const KEY: &str = "cart";
 
-#[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_31_a_reverted_machine_loses_no_later_write() {
+#[test]
+fn history_31_a_reverted_machine_loses_no_later_write() {
     let mut script = Script::new(3);
     let reverted = script.hosts()[0];
     script.take_snapshot(reverted);
@@ -26,8 +26,8 @@ pub(crate) fn history_31_a_reverted_machine_loses_no_later_write() {
 
 /// Two replicas lose their disks while the third is cut off. The two must not take each other's
 /// word that the key is missing.
-#[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn a_write_with_three_copies_survives_two_lost_disks() {
+#[test]
+fn a_write_with_three_copies_survives_two_lost_disks() {
     let mut script = Script::new(3);
     let [last, one, other] = script.hosts()[..] else { panic!("three nodes") };
     let all = Options { w: Some(3), ..Options::default() };

@@ -22,7 +22,7 @@ const KEY: &str = "cart";
 /// Afterwards, everything that either side acknowledged is there, and so is the data that only the
 /// given-up nodes had.
 #[test]
-pub(crate) fn history_21_double_force_then_heal() {
+fn history_21_double_force_then_heal() {
     for second_gives_up_more in [true, false] {
         let mut script = Script::new(7);
         let hosts = script.replicas_first(KEY);
@@ -137,7 +137,7 @@ fn data_of_given_up_nodes_is_accepted_though_the_horizon_of_a_damaged_survivor_s
 /// decide the transfer. After a force, the joining nodes hold the partition alone. They still know
 /// what was deleted, and refuse it from a removed node that was paused all the time.
 #[test]
-pub(crate) fn deletes_that_joining_nodes_copied_outlive_a_force() -> Result<(), String> {
+fn deletes_that_joining_nodes_copied_outlive_a_force() -> Result<(), String> {
     let mut script = Script::with_spares(3, 4);
     let hosts = script.replicas_first(KEY);
     let (asleep, successor, new) = (hosts[2], hosts[3], &hosts[4..]);
@@ -361,7 +361,7 @@ fn history_24_leaver_with_hints_for_a_dead_node() {
 /// A dead new member delays a leave. The transfers name the dead member, and the leave ends when it
 /// is replaced.
 #[test]
-pub(crate) fn history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced() {
+fn history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced() {
     let mut script = Script::with_spares(4, 2);
     let hosts = script.replicas_first(KEY);
     let (leaver, at) = (hosts[0], hosts[1]);
@@ -441,8 +441,8 @@ fn transfers_name_the_members_that_orphaned_data_waits_for() {
 
 /// A join is committed at a node that is cut off. The others, the joining node among them, make later
 /// plans of their own.
-#[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member() {
+#[test]
+fn history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member() {
     let mut script = Script::with_spares(4, 1);
     let [one, other, .., new] = script.hosts()[..] else { panic!("five nodes") };
     script.isolate(one, true);

@@ -12,7 +12,7 @@ use crate::steps::{AT_REST, SETTLED, all_are_there, committed, keys, millisecond
 use crate::steps::{shown, value_of};
 
 #[test]
-pub(crate) fn only_a_side_with_a_majority_of_the_members_removes_one() {
+fn only_a_side_with_a_majority_of_the_members_removes_one() {
     for (nodes, is_removed) in [(4, false), (5, true)] {
         let mut script = Script::new(nodes);
         let hosts = script.hosts();
@@ -27,7 +27,7 @@ pub(crate) fn only_a_side_with_a_majority_of_the_members_removes_one() {
 
 /// The node that has kept its disk sees no stuck transfer in most partitions.
 #[test]
-pub(crate) fn one_force_at_any_node_mends_two_lost_disks_at_once() {
+fn one_force_at_any_node_mends_two_lost_disks_at_once() {
     for at in 0..3 {
         let mut script = Script::new(3);
         let (hosts, keys) = (script.hosts(), keys("k", 40));

@@ -1,6 +1,5 @@
 //! Rare moments of a transfer that random seeds seldom meet: a node is stale exactly when it
-//! matters. Leaving out a rule must break one of these histories, and a build with planted bugs
-//! checks this (`planted_bugs.rs`).
+//! matters.
 
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{Options, Reply};
@@ -58,7 +57,7 @@ fn replace_two_of_three(phase: u64, leavers: [usize; 2]) -> (Script, Vec<HostInd
 /// A stale coordinator and a member of the old set that knows of the transfer are no quorum for a
 /// put.
 #[test]
-pub(crate) fn a_put_of_a_stale_coordinator_needs_both_sets() -> Result<(), String> {
+fn a_put_of_a_stale_coordinator_needs_both_sets() -> Result<(), String> {
     let mut stale = 0;
     for phase in 0..PHASES {
         let (mut script, hosts, context) = replace_two_of_three(phase, [0, 1]);
@@ -80,7 +79,7 @@ pub(crate) fn a_put_of_a_stale_coordinator_needs_both_sets() -> Result<(), Strin
 
 /// A stale coordinator and a leaving member are no quorum for a get.
 #[test]
-pub(crate) fn a_leaving_node_answers_no_get_of_a_stale_coordinator() -> Result<(), String> {
+fn a_leaving_node_answers_no_get_of_a_stale_coordinator() -> Result<(), String> {
     let mut stale = 0;
     for phase in 0..PHASES {
         let (mut script, hosts, context) = replace_two_of_three(phase, [1, 2]);
@@ -100,7 +99,7 @@ pub(crate) fn a_leaving_node_answers_no_get_of_a_stale_coordinator() -> Result<(
 /// A joining node must copy from a majority, because one member may have missed acknowledged
 /// writes.
 #[test]
-pub(crate) fn a_joiner_is_filled_by_a_majority() -> Result<(), String> {
+fn a_joiner_is_filled_by_a_majority() -> Result<(), String> {
     let mut script = Script::with_spares(3, 1);
     let hosts = script.replicas_first(KEY);
     let (first, leaver, missed, new) = (hosts[0], hosts[1], hosts[2], hosts[3]);
@@ -129,7 +128,7 @@ pub(crate) fn a_joiner_is_filled_by_a_majority() -> Result<(), String> {
 /// A write reached only one replica, which leaves. The other replicas have another version of the
 /// key.
 #[test]
-pub(crate) fn a_sibling_that_only_a_leaving_node_has_is_kept() -> Result<(), String> {
+fn a_sibling_that_only_a_leaving_node_has_is_kept() -> Result<(), String> {
     let mut script = Script::without_anti_entropy(4);
     let hosts = script.replicas_first(KEY);
     let (leaver, at, new) = (hosts[0], hosts[1], hosts[3]);
@@ -158,7 +157,7 @@ pub(crate) fn a_sibling_that_only_a_leaving_node_has_is_kept() -> Result<(), Str
 /// The joining node's own copy stands in for the dead member. It stays until that member has the
 /// value, although the transfer is cancelled.
 #[test]
-pub(crate) fn a_copy_stands_in_where_no_fallback_is_left() -> Result<(), String> {
+fn a_copy_stands_in_where_no_fallback_is_left() -> Result<(), String> {
     let mut script = Script::with_spares(3, 1);
     let hosts = script.replicas_first(KEY);
     let (at, dead, leaver, new) = (hosts[0], hosts[1], hosts[2], hosts[3]);

@@ -27,7 +27,7 @@ fn beside(script: &Script, fallback: HostIndex, zones: u8) -> (Vec<HostIndex>, V
 /// One replica is down, another misses the write, and the machine of the third is lost.
 /// By the usual order, the fallback would run on that machine too.
 #[test]
-pub(crate) fn history_39_a_lost_machine_takes_no_acknowledged_write() -> Result<(), String> {
+fn history_39_a_lost_machine_takes_no_acknowledged_write() -> Result<(), String> {
     let mut script = Script::in_zones(6, 3);
     let fallback = script.preference_list(KEY)[3];
     let (on_its_machine, others) = beside(&script, fallback, 3);
@@ -48,7 +48,7 @@ pub(crate) fn history_39_a_lost_machine_takes_no_acknowledged_write() -> Result<
 /// A fallback in another zone hands its hint over to the zone of the other copy, and
 /// that zone is lost.
 #[test]
-pub(crate) fn history_40_a_hint_counts_in_the_zone_that_it_goes_to() -> Result<(), String> {
+fn history_40_a_hint_counts_in_the_zone_that_it_goes_to() -> Result<(), String> {
     let mut script = Script::in_zones(4, 2);
     // The only fallback shares its zone with one replica, and the other two share theirs.
     let fallback = script.preference_list(KEY)[3];

@@ -4,7 +4,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_types::WallTime;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use super::{BATCH_BYTES_MAX, Done, answer, run_all, step};
 use crate::command::Command;
@@ -33,11 +32,7 @@ pub(super) fn edit(
         if !commands.iter().all(Command::is_read) {
             savepoint.get_or_insert_with(|| editor.savepoint());
         }
-        let mut doubt = writer.clock_doubt;
-        if planted(PlantedBug::ScriptLifetimeNotLengthened) {
-            doubt = Duration::ZERO;
-        }
-        commands.iter_mut().for_each(|command| command.lengthen(doubt));
+        commands.iter_mut().for_each(|command| command.lengthen(writer.clock_doubt));
         let outcomes =
             run_all(commands, |command, done| step(editor, allowed(script, command)?, done));
         lacks_data |= outcomes.contains(&Outcome::Failed(CommandError::Unavailable));
@@ -45,9 +40,6 @@ pub(super) fn edit(
     })?;
     // Whatever the script has made of that failure, another coordinator may be able to run it.
     let result = if lacks_data { Err(CommandError::Unavailable) } else { outcome_of(&run, done) };
-    if planted(PlantedBug::RefusedScriptKeepsWrites) {
-        return result;
-    }
     if let Some(savepoint) = savepoint.filter(|_| run.is_refused || result.is_err()) {
         editor.roll_back(savepoint);
     }

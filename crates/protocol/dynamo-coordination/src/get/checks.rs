@@ -12,7 +12,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use dynamo_types::NodeId;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::{Dot, Record};
 
 use super::{Get, GetEffect};
@@ -90,13 +89,10 @@ impl Get {
         !self.checks.are_under_way()
     }
 
-    pub(super) fn check_answered(&mut self, from: NodeId, mut collected: Vec<Dot>) {
+    pub(super) fn check_answered(&mut self, from: NodeId, collected: Vec<Dot>) {
         let checks = &mut self.checks;
         if !checks.is_owed_by(from) || checks.to_leave_out.contains_key(&from) {
             return;
-        }
-        if planted(PlantedBug::HintsReadWithoutAsking) {
-            collected.clear();
         }
         if collected.is_empty() {
             checks.owing.remove(&from);

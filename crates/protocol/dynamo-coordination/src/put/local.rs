@@ -43,9 +43,6 @@ impl LocalQuorum {
     /// Whether a majority of the replicas holds one of these copies itself. A hint does not count,
     /// because a local get asks no fallback.
     pub(super) fn holds(&self, copies: &[Copy]) -> bool {
-        if planted(PlantedBug::AnyCopyIsLocal) {
-            return copies.len() >= usize::from(self.needed());
-        }
         self.is_met_by(|replica| copies.iter().any(|copy| copy.placement.holder == replica))
     }
 }

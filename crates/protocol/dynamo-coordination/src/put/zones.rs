@@ -12,7 +12,6 @@ use alloc::vec::Vec;
 
 use dynamo_ring::Zone;
 use dynamo_types::NodeId;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use super::Placement;
 
@@ -39,9 +38,6 @@ impl Zones {
     /// The zone of a node, named by one of the nodes in it. An unknown node is a zone of its own.
     #[must_use]
     pub fn of(&self, node: NodeId) -> NodeId {
-        if planted(PlantedBug::EachNodeIsAZone) {
-            return node;
-        }
         self.zone_of.get(&node).copied().unwrap_or(node)
     }
 
@@ -69,12 +65,7 @@ impl Zones {
     /// are handed over. The copies are for different members.
     #[must_use]
     pub fn zones_to_lose(&self, copies: impl IntoIterator<Item = Placement>) -> usize {
-        let zones_of = |copy: Placement| {
-            if planted(PlantedBug::HintsStayInTheirZone) {
-                return [self.of(copy.holder); 2];
-            }
-            [self.of(copy.holder), self.of(copy.member)]
-        };
+        let zones_of = |copy: Placement| [self.of(copy.holder), self.of(copy.member)];
         fewest_to_lose(&copies.into_iter().map(zones_of).collect::<Vec<_>>())
     }
 }

@@ -212,9 +212,6 @@ impl Buckets<'_> {
     /// Stores all settings if the disk has refused some. Gossip would not bring them again, because
     /// it compares the tables in memory.
     pub(crate) fn store_refused_buckets(&mut self) {
-        if planted(PlantedBug::RefusedSettingsForgotten) {
-            return;
-        }
         if core::mem::take(&mut self.state.is_unstored) {
             let rows = self.state.table.rows().map(|(bucket, entry)| row(bucket, entry));
             let writes = rows.chain(self.forgotten_row()).collect();

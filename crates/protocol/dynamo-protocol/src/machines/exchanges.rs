@@ -12,7 +12,6 @@ use dynamo_repair::anti_entropy::{
     LeafItem, ReadId, StateToken,
 };
 use dynamo_repair::budget::Work;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{Dot, Record, StoredRecord};
 
@@ -320,11 +319,7 @@ impl Exchanges<'_> {
                 let bytes = pieces.iter().map(Record::encoded_len).sum();
                 self.base.spend(work, units_of_record(bytes));
                 // Only renewals and typed values depend on versions that a replica may collect.
-                let mut is_needed =
-                    name.bucket.is_typed() || pieces.iter().any(Record::has_renewals);
-                if planted(PlantedBug::SettlesPastRefusal) {
-                    is_needed = false;
-                }
+                let is_needed = name.bucket.is_typed() || pieces.iter().any(Record::has_renewals);
                 let needed_by = is_needed.then(|| self.registers.partition_of_object(&name));
                 let reply_to = ReplyTo::State { token: token.0, collected: Vec::new(), needed_by };
                 // The write is synced: the exchange may end only when the state is on disk.

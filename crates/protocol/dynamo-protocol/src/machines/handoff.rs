@@ -209,10 +209,7 @@ impl Handoff<'_> {
                 // The scan may reach into a partition whose hints have to wait.
                 Some(_) if self.copies_for_hint(target, partition).is_none() => {}
                 Some(hint) => {
-                    let mut replaced = hint.replaced();
-                    if planted(PlantedBug::ReplacedNotNamed) {
-                        replaced = DotSet::default();
-                    }
+                    let replaced = hint.replaced();
                     if !replaced.is_empty() {
                         // Rerouting comes back to a skipped hint only if its target is away.
                         if !self.base.is_reachable(target) && !self.can_name_replaced(partition) {
@@ -280,11 +277,7 @@ impl Handoff<'_> {
         if waits {
             return None;
         }
-        let mut members = self.registers.holders(partition);
-        if planted(PlantedBug::HintsTakenByOne) {
-            members = self.base.ranked(members.into_iter());
-            members.truncate(1);
-        }
+        let members = self.registers.holders(partition);
         // Only a leaving node passes hints to other fallbacks. It considers all of them, because
         // any one may be full.
         let most = if leaves { usize::MAX } else { 0 };
@@ -323,9 +316,6 @@ impl Handoff<'_> {
     /// Whether a member can be reached. Until then a hint with replaced versions waits: only its
     /// row knows them, and no other fallback can take them in.
     fn can_name_replaced(&self, partition: PartitionId) -> bool {
-        if planted(PlantedBug::ReplacedLostOnTheWay) {
-            return true;
-        }
         self.registers.holders(partition).into_iter().any(|member| self.base.is_reachable(member))
     }
 

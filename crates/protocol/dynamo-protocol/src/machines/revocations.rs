@@ -15,7 +15,6 @@ use dynamo_messages::revocation::HOLDER_BYTES_MAX;
 use dynamo_messages::{
     Failure, Invalid, OperationId, PeerMessage, REVOCATIONS_FROM, Reply, Revocation,
 };
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
 
 use crate::config::Recovered;
@@ -156,9 +155,6 @@ impl Revocations<'_> {
     }
 
     pub(crate) fn send_fingerprint(&mut self, to: NodeId) {
-        if planted(PlantedBug::RevocationsSentOnce) {
-            return;
-        }
         // An empty list is silent, so a cluster of an older format sends nothing.
         if self.state.list.iter().len() > 0 {
             let fingerprint = self.state.list.fingerprint();
@@ -192,10 +188,7 @@ impl Revocations<'_> {
     }
 
     /// The disk has synced or refused the row.
-    pub(crate) fn saved(&mut self, awaited_by: Option<(NodeId, OperationId)>, mut stored: bool) {
-        if planted(PlantedBug::RevocationConfirmedUnstored) {
-            stored = true;
-        }
+    pub(crate) fn saved(&mut self, awaited_by: Option<(NodeId, OperationId)>, stored: bool) {
         self.state.is_unsaved |= !stored;
         match awaited_by.filter(|_| stored) {
             Some((node, operation)) if node == self.base.here => self.confirmed(node, operation),

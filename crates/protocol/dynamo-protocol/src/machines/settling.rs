@@ -9,7 +9,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::{PeerMessage, RENEWALS_FROM};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId, RegisterTag, WallTime};
 use dynamo_versioning::DotSet;
 
@@ -109,10 +108,7 @@ impl Settling<'_> {
 
     fn advance_points(&mut self) {
         let members = self.placement.admitted_members(self.membership, self.registers);
-        let mut have_all_stayed = members.into_iter().all(|node| self.has_stayed(node));
-        if planted(PlantedBug::DistantRenewalIgnored) {
-            have_all_stayed = true;
-        }
+        let have_all_stayed = members.into_iter().all(|node| self.has_stayed(node));
         let before = self.base.replica.copies.settled_as_of();
         let partitions: Vec<PartitionId> =
             self.base.replica.copies.own_partitions().iter().copied().collect();

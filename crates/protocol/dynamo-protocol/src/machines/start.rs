@@ -24,7 +24,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::{Failure, PeerMessage, Reply, Request};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
 
 use crate::event::ClientId;
@@ -137,17 +136,11 @@ impl Start<'_> {
         if now < due + LONG_PAUSE || self.state.paused_at == Some(due) {
             return;
         }
-        if planted(PlantedBug::ResumedNodeAnswersAlone) {
-            return;
-        }
         let held = core::mem::take(&mut self.state.held);
         let tried_in_vain = self.unlinked_members();
         *self.state =
             StartState { held, paused_at: Some(due), tried_in_vain, ..StartState::new(now) };
         self.base.is_starting = true;
-        if planted(PlantedBug::BacklogBriefs) {
-            self.ask_after_pause();
-        }
     }
 
     /// The members without a link, each with the ticks for which this node has tried it. A node that

@@ -9,7 +9,6 @@ use core::time::Duration;
 
 use dynamo_membership::{ClockOffset, ClusterClock, ClusterTime};
 use dynamo_messages::PeerMessage;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
 
 use crate::config::Recovered;
@@ -179,10 +178,7 @@ impl Time<'_> {
         let is_needed = Duration::from_micros(latest.0.saturating_sub(own.0))
             > ClockOffset::TOLERATED
             && self.membership.format() >= TimeRow::KNOWN_FROM;
-        let mut time = is_needed.then_some(latest);
-        if planted(PlantedBug::TimeNotStored) {
-            time = None;
-        }
+        let time = is_needed.then_some(latest);
         let is_near =
             |a: WallTime, b: WallTime| Duration::from_micros(a.0.abs_diff(b.0)) < STORE_EVERY;
         let write = match (self.state.stored_time, time) {

@@ -7,7 +7,6 @@ use dynamo_messages::{
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bytes, NodeId, Position};
 
 use super::Node;
@@ -69,9 +68,6 @@ impl Node {
     /// Whether this node is removed, and must send the client elsewhere (history 91). It still
     /// describes the members, and refuses changes of them with the reason.
     fn is_barred(&self, request: &Request) -> bool {
-        if planted(PlantedBug::RemovedNodeServes) {
-            return false;
-        }
         let is_about_members = || {
             matches!(
                 request,
@@ -172,9 +168,6 @@ impl Node {
 
     /// The facts for a plan, unless this node may make none.
     fn planner(&self) -> Result<TransferFacts<'_>, Failure> {
-        if planted(PlantedBug::RemovedNodeDecides) {
-            return Ok(self.transfer_facts());
-        }
         if self.membership.is_removed(self.base.here) {
             let detail = "this node was removed, and the members ignore its plans: ask a member";
             return Err(invalid(Invalid::Change, detail.into()));

@@ -12,7 +12,6 @@ use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use dynamo_messages::KnownRequest;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Position, RequestId};
 
 use super::keyed_queue::{HashKey, KeyedQueue};
@@ -78,11 +77,7 @@ impl Retries {
     pub(super) fn forget(&mut self, position: Position, put: &KnownRequest) {
         let key = (put.request, position);
         let Some(known) = self.known.get(&key) else { return };
-        let mut has_stored_copy = known.is_stored;
-        if planted(PlantedBug::RefusedCopyForgetsPut) {
-            has_stored_copy = false;
-        }
-        if known.put.dot == put.dot && !has_stored_copy {
+        if known.put.dot == put.dot && !known.is_stored {
             self.known.forget_key(&key);
         }
     }

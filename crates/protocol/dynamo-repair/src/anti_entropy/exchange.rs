@@ -19,7 +19,6 @@ use alloc::vec::Vec;
 
 use dynamo_messages::repair::{StateMessage, StateRecord};
 use dynamo_types::ObjectName;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::{Dot, DotSet, Record};
 
 use super::finding::{Differing, HeldBy, NameKey, Sides};
@@ -227,9 +226,6 @@ impl Exchange {
         }
         if let Some(mut theirs) = self.listed.remove(&name) {
             record = record.filter(|record| theirs.merge(record));
-            if planted(PlantedBug::LeaverKeepsWhatBothHold) {
-                record = None;
-            }
         }
         let pieces: Vec<Record> = record.into_iter().flat_map(Record::pieces).collect();
         if pieces.is_empty() {

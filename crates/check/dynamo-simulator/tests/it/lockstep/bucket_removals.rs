@@ -51,7 +51,7 @@ fn history_60_removed_settings_do_not_return_and_can_be_set_again() {
 }
 
 #[test]
-pub(crate) fn history_60_a_removal_is_forgotten_only_after_every_member_has_it() {
+fn history_60_a_removal_is_forgotten_only_after_every_member_has_it() {
     let mut script = removed_without_node_3();
     // Thousands of later removals, which arrive together to save time.
     let mut table = script.node(node(1)).buckets().clone();

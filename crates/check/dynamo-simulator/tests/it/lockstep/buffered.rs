@@ -46,7 +46,7 @@ fn writes_of_the_same_key_go_on_during_a_sync() {
 }
 
 #[test]
-pub(crate) fn a_copy_is_called_synced_only_after_a_sync_that_began_after_its_store() {
+fn a_copy_is_called_synced_only_after_a_sync_that_began_after_its_store() {
     let (mut script, coordinator, syncing) = with_hanging_syncs();
     let [first, second] = ["a", "b"].map(|value| ask_all_replicas(&mut script, coordinator, value));
     let answers = |script: &Script| [first, second].map(|asked| synced_copies(script, asked));

@@ -80,7 +80,7 @@ fn history_46_a_session_made_by_a_slow_clock_alone_after_a_restart_is_there() {
 
 /// Seeds 13784 and 17436: the node has no journal row that would tell it the time.
 #[test]
-pub(crate) fn history_46_an_idle_node_with_a_slow_clock_recalls_the_time() {
+fn history_46_an_idle_node_with_a_slow_clock_recalls_the_time() {
     let (script, slow) = cluster_with_a_slow_clock();
     a_session_made_alone_is_there(script, slow);
 }

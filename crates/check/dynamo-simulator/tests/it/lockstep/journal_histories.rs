@@ -81,7 +81,7 @@ fn history_32_a_retry_of_a_put_that_was_deleted_and_collected_is_stored() {
 
 /// The clocks of all nodes are a day ahead for the time of one put, or from then on (seed 62380).
 #[test]
-pub(crate) fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put() {
+fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put() {
     for (restarts, stays_ahead) in [(false, false), (true, false), (true, true)] {
         let mut script = Script::lockstep(3, 3);
         let first = script.mutation("k", Some("old"), &[]);
@@ -150,7 +150,7 @@ fn history_34_a_restart_replays_journal_rows_written_after_the_journal_was_empty
 
 /// The nodes of these tests remember 1,000 puts. Each put here has a journal row of its own.
 #[test]
-pub(crate) fn the_journal_holds_the_remembered_puts_and_no_more() {
+fn the_journal_holds_the_remembered_puts_and_no_more() {
     let mut script = Script::lockstep(1, 1);
     let mut context = String::new();
     for _ in 0..500 {

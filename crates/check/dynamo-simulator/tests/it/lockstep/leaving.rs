@@ -88,7 +88,7 @@ fn where_copies_count_by_zone_a_leaving_node_keeps_its_hint_in_the_zone() {
 
 /// Seed 75511.
 #[test]
-pub(crate) fn a_removed_node_refuses_changes_of_the_members() {
+fn a_removed_node_refuses_changes_of_the_members() {
     let mut script = Script::lockstep(4, 3);
     leave(&mut script, node(4));
     script.wait(Duration::from_secs(60));
@@ -109,7 +109,7 @@ pub(crate) fn a_removed_node_refuses_changes_of_the_members() {
 }
 
 #[test]
-pub(crate) fn history_92_an_empty_disk_that_gets_the_target_layout_first_undoes_no_join() {
+fn history_92_an_empty_disk_that_gets_the_target_layout_first_undoes_no_join() {
     let mut script = Script::lockstep_with(4, 3, |options| options.founders = 3);
     let (wiped, peer, joiner) = (node(1), node(2), node(4));
     script.wait(Duration::from_secs(3));

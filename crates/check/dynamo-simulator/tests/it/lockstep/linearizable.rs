@@ -3,18 +3,18 @@
 //! The clusters have one partition. Its replicas are a, b and c in the ring's order, so a is the home.
 //! Cutting a from b makes b a second home, and c then votes for both.
 //!
-//! A history that catches a planted bug returns a [`Verdict`]. It panics if its situation does not occur,
-//! so a bug counts as caught only if it breaks a promise.
+//! A history returns a broken promise as its [`Verdict`], and panics if its situation does not occur.
+//! So a planted bug counts as caught only if it breaks a promise.
 
-pub(crate) mod buckets;
+mod buckets;
 mod conditions;
 mod costs;
-pub(crate) mod deletions;
-pub(crate) mod full_disks;
+mod deletions;
+mod full_disks;
 mod lifetimes;
-pub(crate) mod refills;
+mod refills;
 mod refusals;
-pub(crate) mod retries;
+mod retries;
 mod rig;
 pub(crate) mod rivals;
 pub(crate) mod takeovers;

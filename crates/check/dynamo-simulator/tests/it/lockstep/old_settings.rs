@@ -24,7 +24,7 @@ fn change_behind(script: &mut Script, stale: HostIndex, old: BucketSettings, new
 }
 
 #[test]
-pub(crate) fn history_28_no_attempt_is_acknowledged_with_an_old_expiry() {
+fn history_28_no_attempt_is_acknowledged_with_an_old_expiry() {
     let lifetimes = [None, Some(MINUTE), Some(DAY)];
     for (old, new) in lifetimes.into_iter().flat_map(|old| lifetimes.map(|new| (old, new))) {
         let mut script = Script::lockstep(3, 3);
@@ -70,7 +70,7 @@ fn history_28_a_buffered_put_is_synced_once_its_coordinator_learns_better() {
 
 /// With N = 1, no answer of another holder could tell the coordinator.
 #[test]
-pub(crate) fn history_28_a_forwarded_put_brings_the_settings_of_its_entry_node() {
+fn history_28_a_forwarded_put_brings_the_settings_of_its_entry_node() {
     for programs in [Programs::New, Programs::Old(Format(3))] {
         let mut script = Script::lockstep_with(3, 1, |options| options.programs = programs);
         let (replicas, others) = script.replicas_of("k");

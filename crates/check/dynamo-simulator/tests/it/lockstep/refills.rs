@@ -20,7 +20,7 @@ fn cluster(spares: u8) -> Script {
 }
 
 #[test]
-pub(crate) fn history_49_a_refill_counts_only_in_an_epoch_after_the_loss() {
+fn history_49_a_refill_counts_only_in_an_epoch_after_the_loss() {
     let mut script = cluster(0);
     let [a, b, c] = [1, 2, 3].map(node);
     script.faults().held_disks.insert(a);
@@ -44,7 +44,7 @@ pub(crate) fn history_49_a_refill_counts_only_in_an_epoch_after_the_loss() {
 }
 
 #[test]
-pub(crate) fn history_50_a_refill_asks_the_successor_of_a_member_that_left() {
+fn history_50_a_refill_asks_the_successor_of_a_member_that_left() {
     let mut script = cluster(1);
     let [a, b, c, j] = [1, 2, 3, 4].map(node);
     script.faults().silent_links.insert((a, c));

@@ -85,7 +85,7 @@ fn a_renewal_needs_exactly_one_value_a_millisecond_and_format_3() {
 }
 
 #[test]
-pub(crate) fn history_66_a_renewal_loses_against_a_concurrent_delete_or_put() {
+fn history_66_a_renewal_loses_against_a_concurrent_delete_or_put() {
     for profile in [Profile::BusinessLogic, Profile::Timestamp] {
         for value in [None, Some("new")] {
             let mut script = Script::lockstep(3, 3);

@@ -13,7 +13,7 @@ const LONG: Duration = Duration::from_secs(60);
 /// Nodes 2 and 3 report that they have durably stored a delete, node 3 later than node 2. In
 /// between, an older report of node 2 arrives.
 #[test]
-pub(crate) fn a_report_that_was_overtaken_does_not_count() {
+fn a_report_that_was_overtaken_does_not_count() {
     let mut script = Script::lockstep(3, 3);
     script.faults().held_reports.extend([(node(2), node(1)), (node(3), node(1))]);
     let context = script.write(node(1), "k", "v", &[]);
@@ -38,7 +38,7 @@ pub(crate) fn a_report_that_was_overtaken_does_not_count() {
 /// A value was deleted and the delete collected everywhere. Then a disk goes back to a state from
 /// before the delete.
 #[test]
-pub(crate) fn history_11_a_disk_that_was_set_back_is_noticed_and_filled_again() {
+fn history_11_a_disk_that_was_set_back_is_noticed_and_filled_again() {
     let mut script = Script::lockstep(3, 3);
     let context = script.write(node(1), "gone", "old", &[]);
     script.wait(LONG);

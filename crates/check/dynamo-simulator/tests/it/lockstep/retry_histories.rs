@@ -86,7 +86,7 @@ fn history_41_a_retry_that_finds_no_room_has_an_unknown_outcome_while_a_node_is_
 
 /// The only node with the first attempt connects while the others' answers are under way (seed 7007).
 #[test]
-pub(crate) fn history_41_a_node_that_returns_during_the_questions_is_asked_too() {
+fn history_41_a_node_that_returns_during_the_questions_is_asked_too() {
     let (mut script, retry, first, others) = stored_by_one();
     script.isolate(first, true);
     for _ in 0..4 {
@@ -125,7 +125,7 @@ fn stored_by_a_fallback(fallback: usize, siblings: usize) -> (Script, Mutation, 
 }
 
 #[test]
-pub(crate) fn history_41_a_retry_at_a_full_key_finds_the_attempt_at_a_distant_fallback() {
+fn history_41_a_retry_at_a_full_key_finds_the_attempt_at_a_distant_fallback() {
     for fallback in 0..FALLBACKS {
         let (mut script, retry, at) = stored_by_a_fallback(fallback, 4);
         stored(&script.request(at, Request::Mutate(retry)));
@@ -140,7 +140,7 @@ pub(crate) fn history_41_a_retry_at_a_full_key_finds_the_attempt_at_a_distant_fa
 }
 
 #[test]
-pub(crate) fn history_41_full_disks_do_not_rule_out_an_attempt_at_a_distant_fallback() {
+fn history_41_full_disks_do_not_rule_out_an_attempt_at_a_distant_fallback() {
     for fallback in 0..FALLBACKS {
         let (mut script, retry, at) = stored_by_a_fallback(fallback, 1);
         script.faults().full_disks.extend((1..=8).map(node));
@@ -152,7 +152,7 @@ pub(crate) fn history_41_full_disks_do_not_rule_out_an_attempt_at_a_distant_fall
 
 /// Each retry asks the fallback to stand in for further replicas, and its full disk refuses that.
 #[test]
-pub(crate) fn history_41_a_fallback_remembers_its_hint_when_a_second_copy_is_refused() {
+fn history_41_a_fallback_remembers_its_hint_when_a_second_copy_is_refused() {
     let mut script = Script::lockstep(4, 3);
     let (replicas, fallbacks) = script.replicas_of("k");
     script.isolate(fallbacks[0], true);
@@ -171,7 +171,7 @@ pub(crate) fn history_41_a_fallback_remembers_its_hint_when_a_second_copy_is_ref
 }
 
 #[test]
-pub(crate) fn history_41_a_failed_disk_may_hold_the_first_attempt() {
+fn history_41_a_failed_disk_may_hold_the_first_attempt() {
     let mut script = Script::lockstep(1, 1);
     script.faults().failing_disks.insert(node(1));
     let put = script.mutation("k", Some("v"), &[]);

@@ -48,7 +48,7 @@ fn knows(script: &Script, at: HostIndex, number: u64) -> bool {
 }
 
 #[test]
-pub(crate) fn history_90_a_revocation_reaches_a_member_that_was_away() {
+fn history_90_a_revocation_reaches_a_member_that_was_away() {
     let mut script = Script::lockstep(3, 3);
     script.isolate(node(3), true);
     assert_eq!(unconfirmed(&mut script, node(1), 100), 1);
@@ -85,7 +85,7 @@ fn gossip_makes_up_for_lost_messages_and_lost_disks_and_then_falls_silent() {
 }
 
 #[test]
-pub(crate) fn a_full_disk_confirms_no_revocation_and_stores_it_later() {
+fn a_full_disk_confirms_no_revocation_and_stores_it_later() {
     let mut script = Script::lockstep(3, 3);
     script.faults().full_disks.insert(node(2));
     assert_eq!(unconfirmed(&mut script, node(1), 100), 1);
@@ -148,7 +148,7 @@ fn correction(known: &Members, changed: Members, from: NodeId) -> PeerMessage {
 }
 
 #[test]
-pub(crate) fn history_91_members_ignore_what_a_removed_node_decides() {
+fn history_91_members_ignore_what_a_removed_node_decides() {
     let mut script = with_a_removed_node();
     let known = script.node(node(1)).members().clone();
     let mut changed = known.clone();
@@ -186,7 +186,7 @@ fn a_removed_node_does_not_move_the_clocks_of_members() {
 }
 
 #[test]
-pub(crate) fn history_91_a_removed_node_sends_clients_elsewhere() {
+fn history_91_a_removed_node_sends_clients_elsewhere() {
     let mut script = with_a_removed_node();
     for request in [
         Request::Get { name: name("k"), options: <_>::default() },

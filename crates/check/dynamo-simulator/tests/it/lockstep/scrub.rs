@@ -34,7 +34,7 @@ fn assert_counts_its_disk(script: &Script, at: HostIndex) {
 }
 
 #[test]
-pub(crate) fn a_rebuild_ends_although_a_key_is_written_during_every_page() {
+fn a_rebuild_ends_although_a_key_is_written_during_every_page() {
     let (mut script, mut keys) = filled();
     let (at, damaged) = (node(3), keys[0].0.clone());
     script.faults().held_pages.insert(at);
@@ -54,7 +54,7 @@ pub(crate) fn a_rebuild_ends_although_a_key_is_written_during_every_page() {
 
 /// Rows change and appear before, within and behind every page, and while their stores wait.
 #[test]
-pub(crate) fn the_scrub_keeps_a_right_tree_right_under_steady_writes() {
+fn the_scrub_keeps_a_right_tree_right_under_steady_writes() {
     let (mut script, mut keys) = filled();
     let at = node(3);
     script.faults().held_pages.insert(at);

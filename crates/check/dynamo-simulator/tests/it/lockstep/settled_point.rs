@@ -43,7 +43,7 @@ fn assert_survives(mut script: Script, replicas: &[HostIndex], heal: impl FnOnce
 }
 
 #[test]
-pub(crate) fn history_63_a_replica_that_is_cut_off_keeps_a_value_that_others_renew() {
+fn history_63_a_replica_that_is_cut_off_keeps_a_value_that_others_renew() {
     let (mut script, replicas, _) = cluster();
     script.isolate(replicas[2], true);
     renew_for(&mut script, replicas[0], HOUR, 2);
@@ -51,7 +51,7 @@ pub(crate) fn history_63_a_replica_that_is_cut_off_keeps_a_value_that_others_ren
 }
 
 #[test]
-pub(crate) fn history_64_a_point_waits_for_an_exchange_with_every_replica() {
+fn history_64_a_point_waits_for_an_exchange_with_every_replica() {
     let (mut script, replicas, _) = cluster();
     let silent = script.hosts().into_iter().map(|to| (replicas[2], to));
     script.faults().silent_links.extend(silent);
@@ -60,7 +60,7 @@ pub(crate) fn history_64_a_point_waits_for_an_exchange_with_every_replica() {
 }
 
 #[test]
-pub(crate) fn history_65_a_point_waits_for_a_fallback_with_a_renewal() {
+fn history_65_a_point_waits_for_a_fallback_with_a_renewal() {
     let (mut script, replicas, others) = cluster();
     // No replica stores the renewal, so fallbacks stand in.
     script.faults().full_disks.extend(&replicas);
@@ -82,7 +82,7 @@ fn a_refused_value_stops_no_point_so_expiry_can_free_a_full_disk() {
 }
 
 #[test]
-pub(crate) fn a_refused_renewal_stops_the_point_of_the_full_disk_alone() {
+fn a_refused_renewal_stops_the_point_of_the_full_disk_alone() {
     let (mut script, replicas, _) = cluster();
     script.faults().full_disks.insert(replicas[2]);
     renew_for(&mut script, replicas[0], HOUR, 2);
@@ -96,7 +96,7 @@ pub(crate) fn a_refused_renewal_stops_the_point_of_the_full_disk_alone() {
 }
 
 #[test]
-pub(crate) fn a_replica_whose_point_stalls_adopts_that_of_another() {
+fn a_replica_whose_point_stalls_adopts_that_of_another() {
     let (mut script, replicas, others) = cluster();
     script.cut(replicas[0], others[0], true);
     script.wait(3 * MINUTE);

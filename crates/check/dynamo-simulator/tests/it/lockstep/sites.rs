@@ -121,7 +121,7 @@ fn every_node_of_a_silenced_site_serves_at_once_and_the_others_catch_up() {
 }
 
 #[test]
-pub(crate) fn history_61_a_put_that_another_site_coordinates_is_not_local() {
+fn history_61_a_put_that_another_site_coordinates_is_not_local() {
     let mut cluster = InSites::new(THREE_SITES, local());
     let (replicas, others) = cluster.first_site();
     cluster.script.isolate(replicas[0], true);
@@ -130,7 +130,7 @@ pub(crate) fn history_61_a_put_that_another_site_coordinates_is_not_local() {
 }
 
 #[test]
-pub(crate) fn r_and_w_apply_if_a_replica_of_the_site_stays_silent_or_refuses() {
+fn r_and_w_apply_if_a_replica_of_the_site_stays_silent_or_refuses() {
     let mut cluster = InSites::new(TWO_SITES, local());
     let (replicas, _) = cluster.first_site();
     cluster.script.faults().full_disks.insert(replicas[1]);
@@ -176,7 +176,7 @@ fn a_site_serves_degraded_unless_the_request_names_its_quorum() {
 }
 
 #[test]
-pub(crate) fn history_25_a_degraded_delete_needs_a_replica_and_a_get_only_a_hint() {
+fn history_25_a_degraded_delete_needs_a_replica_and_a_get_only_a_hint() {
     let mut cluster = InSites::new(THREE_SITES, serving(local()));
     let (replicas, others) = cluster.first_site();
     assert_eq!(cluster.put(replicas[0], Some("old"), false), Some((Local, true)));

@@ -91,7 +91,7 @@ fn the_loads_of_exchanges_and_collection_are_told_apart_from_those_of_requests()
 
 /// Seed 51077: after a restart, the node used the default settings until it met another node.
 #[test]
-pub(crate) fn settings_that_a_full_disk_refused_are_stored_once_it_has_room() {
+fn settings_that_a_full_disk_refused_are_stored_once_it_has_room() {
     let bucket = Bucket::new("sessions").unwrap();
     let settings = settings_of(Profile::Timestamp);
     for coordinator in [node(1), node(3)] {

@@ -2,8 +2,8 @@
 
 mod collections;
 mod hidden_shares;
-pub(crate) mod scripts;
-pub(crate) mod starts;
+mod scripts;
+mod starts;
 
 use core::time::Duration;
 
@@ -343,7 +343,7 @@ fn deadline_is_not_early(wrap: fn(Command) -> Command) {
 }
 
 #[test]
-pub(crate) fn history_70_a_run_ends_at_a_store_that_failed() {
+fn history_70_a_run_ends_at_a_store_that_failed() {
     let mut cluster = Typed::new(3);
     let home = cluster.replicas[0];
     cluster.run(home, INCR);
@@ -359,7 +359,7 @@ pub(crate) fn history_70_a_run_ends_at_a_store_that_failed() {
 
 /// The delete is at all replicas long before the concurrent addition, which has copied the member.
 #[test]
-pub(crate) fn history_71_a_delete_remembers_the_members_that_it_removed() {
+fn history_71_a_delete_remembers_the_members_that_it_removed() {
     let mut cluster = Typed::new(5);
     let (replicas, others) = (cluster.replicas.clone(), cluster.others.clone());
     cluster.run(replicas[0], add("a"));
@@ -376,7 +376,7 @@ pub(crate) fn history_71_a_delete_remembers_the_members_that_it_removed() {
 }
 
 #[test]
-pub(crate) fn history_72_an_incomplete_copy_builds_on_no_deleted_member() {
+fn history_72_an_incomplete_copy_builds_on_no_deleted_member() {
     let one_partition = PartitionCount::new(1).unwrap();
     let script = Script::lockstep_with(3, 3, |options| options.partitions = one_partition);
     let mut cluster = Typed::of(script);
@@ -403,7 +403,7 @@ pub(crate) fn history_72_an_incomplete_copy_builds_on_no_deleted_member() {
 
 /// The first attempt reaches the home only after the retry has been applied without it.
 #[test]
-pub(crate) fn history_73_a_slow_coordinator_does_not_repeat_its_successor() {
+fn history_73_a_slow_coordinator_does_not_repeat_its_successor() {
     let mut cluster = Typed::new(3);
     let [home, second, _] = cluster.three();
     let first = cluster.update(&[INCR]);
@@ -419,7 +419,7 @@ pub(crate) fn history_73_a_slow_coordinator_does_not_repeat_its_successor() {
 
 /// The home applies the increment, but nobody hears from it.
 #[test]
-pub(crate) fn history_74_an_increment_in_doubt_is_not_forwarded_again() {
+fn history_74_an_increment_in_doubt_is_not_forwarded_again() {
     let mut cluster = Typed::new(3);
     let [home, second, third] = cluster.three();
     cluster.script.faults().silent_links.extend([(home, second), (home, third)]);
@@ -502,7 +502,7 @@ fn two_claims(full_disks: usize) -> (Typed, [Asked; 2]) {
 }
 
 #[test]
-pub(crate) fn history_75_a_condition_does_not_lose_against_a_refused_write() {
+fn history_75_a_condition_does_not_lose_against_a_refused_write() {
     let (mut cluster, asked) = two_claims(3);
     for reply in asked.map(|asked| cluster.script.answer(asked).unwrap()) {
         assert!(matches!(reply, Reply::Failed(_)), "{reply:?}");
@@ -520,7 +520,7 @@ fn history_75_a_condition_loses_against_a_write_that_any_two_disks_have() {
 
 /// An increment waits at the old home while the next replica set is decided.
 #[test]
-pub(crate) fn history_76_a_former_home_passes_its_updates_on() {
+fn history_76_a_former_home_passes_its_updates_on() {
     for enters_at_home in [true, false] {
         let mut script = Script::lockstep_with(4, 3, |options| {
             (options.founders, options.partitions) = (3, PartitionCount::new(1).unwrap());
@@ -550,7 +550,7 @@ pub(crate) fn history_76_a_former_home_passes_its_updates_on() {
 
 /// Two keys of one partition take turns at a fallback that reaches no replica.
 #[test]
-pub(crate) fn the_hint_of_a_busy_key_stays_small_and_its_delete_is_collected() {
+fn the_hint_of_a_busy_key_stays_small_and_its_delete_is_collected() {
     let one_partition = PartitionCount::new(1).unwrap();
     let script = Script::lockstep_with(4, 3, |options| options.partitions = one_partition);
     let mut cluster = Typed::of(script);

@@ -127,7 +127,7 @@ mistakes! {
     RollbackSeenByClock,
     /// An incomplete member learns the others' horizons, but not whose reports these rest on.
     ReportsNotTakenOver,
-    /// `report_before_sync`: the live clock is reported.
+    /// The live clock is reported.
     ReportBeforeSync,
     /// A process starts with an empty clock.
     ClockLostAtRestart,

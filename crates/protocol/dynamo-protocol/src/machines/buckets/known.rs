@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::Format;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use super::{Buckets, BucketsState};
 use crate::config::Recovered;
@@ -39,9 +38,6 @@ impl Known {
 
 impl BucketsState {
     pub(crate) fn has_cluster_settings(&self) -> bool {
-        if planted(PlantedBug::EmptyDiskServesDegraded) {
-            return true;
-        }
         self.known > Known::Never
     }
 

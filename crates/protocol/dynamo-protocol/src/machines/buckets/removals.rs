@@ -10,7 +10,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_membership::BucketRow;
 use dynamo_messages::{Failure, Invalid, PeerMessage};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, NodeId};
 
 use super::Buckets;
@@ -56,10 +55,7 @@ impl Buckets<'_> {
         bucket: &Bucket,
         others: &[NodeId],
     ) -> Result<BucketRow, Failure> {
-        let mut known_to_all = self.state.known_removals.by_all(others);
-        if planted(PlantedBug::RemovalForgottenEarly) {
-            known_to_all = u64::MAX;
-        }
+        let known_to_all = self.state.known_removals.by_all(others);
         if let Some(up_to) = self.state.table.forgettable(known_to_all) {
             self.forget_removals(up_to);
             for member in others {

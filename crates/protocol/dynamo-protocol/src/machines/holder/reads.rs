@@ -105,9 +105,6 @@ impl Holder<'_> {
     /// The replicas for which this node may keep hints of a key. `None` if this node is itself a
     /// replica.
     fn hints_to_look_for(&self, partition: PartitionId) -> Option<FoundHints> {
-        if planted(PlantedBug::FormerMemberAnswers) {
-            return None;
-        }
         if self.registers.is_involved(partition, self.base.here) {
             return None;
         }
@@ -254,9 +251,6 @@ impl Holder<'_> {
 
     /// Whether the asker acts under another partition configuration than this node.
     fn is_read_stale(&self, read: &PendingRead) -> bool {
-        if planted(PlantedBug::FormerMemberAnswers) {
-            return false;
-        }
         let own = self.registers.tag(read.partition);
         read.question.register.is_some_and(|sent| requests::is_stale(own, sent))
     }
@@ -268,20 +262,13 @@ impl Holder<'_> {
     /// Whether this node can say that a version is missing: its copy is complete, and it remembers
     /// its promises for the partition.
     fn is_complete_for(&self, partition: PartitionId) -> bool {
-        let mut is_complete = self.base.replica.copies.is_complete(partition)
+        self.base.replica.copies.is_complete(partition)
             && self.registers.remembers_promises(partition)
-            && !self.may_be_set_back(partition);
-        if planted(PlantedBug::FormerMemberAnswers) {
-            is_complete |= !self.registers.is_involved(partition, self.base.here);
-        }
-        is_complete
+            && !self.may_be_set_back(partition)
     }
 
     /// Whether this node's copy must stay out of reads until its disk has been checked.
     pub(super) fn may_be_set_back(&self, partition: PartitionId) -> bool {
-        if planted(PlantedBug::UncheckedCopyAnswers) {
-            return false;
-        }
         if planted(PlantedBug::StartAnswersAlone) {
             return false;
         }
@@ -307,13 +294,10 @@ impl Holder<'_> {
             .question
             .known
             .and_then(|request| self.base.replica.known_request(position, request));
-        let mut is_in_doubt = read
+        let is_in_doubt = read
             .question
             .known
             .is_some_and(|request| self.base.replica.is_in_doubt(position, request));
-        if planted(PlantedBug::FailedDiskDeniesAttempt) {
-            is_in_doubt = false;
-        }
         if is_in_doubt {
             outcomes = smallvec![ReadOutcome::Unsure];
         }

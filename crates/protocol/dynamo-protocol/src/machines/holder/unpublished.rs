@@ -10,7 +10,6 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use dynamo_ledger::{LedgerNames, Version, unpublished_versions};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
@@ -40,10 +39,7 @@ pub(super) struct LedgerWalk {
 impl Holder<'_> {
     /// Begins a walk over linearizable buckets.
     pub(super) fn begin_walk_once_published(&mut self, walk: Walk, first: Wait, remaining_ms: u32) {
-        let mut awaited = self.base.replica.copies.awaited_publications();
-        if planted(PlantedBug::ListsBeforePublication) {
-            awaited.clear();
-        }
+        let awaited = self.base.replica.copies.awaited_publications();
         let patience = self.base.now.monotonic + self.base.config.timing.hop_timeout;
         let until = self.base.deadline_in(remaining_ms / 4).min(patience);
         self.hold_or_begin(HeldWalk { walk, first, awaited, until });
@@ -65,11 +61,7 @@ impl Holder<'_> {
         }
         let HeldWalk { walk, first, awaited, .. } = held;
         let lacking = awaited.iter().filter(|awaited| !has_arrived(awaited)).map(|(id, _)| *id);
-        let mut partitions: BTreeSet<PartitionId> =
-            lacking.chain(copies.inherited_ledgers()).collect();
-        if planted(PlantedBug::ListsWithoutLedgers) {
-            partitions.clear();
-        }
+        let partitions: BTreeSet<PartitionId> = lacking.chain(copies.inherited_ledgers()).collect();
         if partitions.is_empty() {
             return self.begin_walk(walk, first);
         }

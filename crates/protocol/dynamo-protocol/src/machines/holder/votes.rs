@@ -16,7 +16,7 @@ use crate::replica::{IncomingWrite, Job, PendingVote, Place, ReplyTo};
 impl Holder<'_> {
     /// Passes the proposal of a home, which may be this node, to the ledger's slot.
     pub(crate) fn vote_received(&mut self, home: NodeId, vote: Vote) {
-        let Vote { operation, name, mut register, ledger, .. } = vote;
+        let Vote { operation, name, register, ledger, .. } = vote;
         if !name.bucket.holds_ledgers() {
             self.base.counters.messages_refused += 1;
             return;
@@ -31,9 +31,6 @@ impl Holder<'_> {
         };
         if planted(PlantedBug::AnswersBeforeSync) {
             durability = Durability::Buffered;
-        }
-        if planted(PlantedBug::TakesStaleTag) {
-            register = self.registers.tag(partition);
         }
         let answer = Voted::new(operation, WriteOutcome::Overloaded);
         let reply_to = ReplyTo::Vote(Box::new(PendingVote { home, partition, answer }));

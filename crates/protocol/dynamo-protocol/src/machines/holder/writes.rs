@@ -5,7 +5,6 @@ use dynamo_messages::{
     OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, VersionName, WriteOutcome,
 };
 use dynamo_register::requests;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, Durability, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
@@ -48,7 +47,7 @@ impl Holder<'_> {
         &mut self,
         from: NodeId,
         position: Position,
-        mut write: ReplicaWrite,
+        write: ReplicaWrite,
         is_shared: bool,
     ) {
         let partition = self.registers.partition_of(position);
@@ -63,16 +62,7 @@ impl Holder<'_> {
             None => ReplyTo::Nobody,
         };
         let tag = self.registers.tag(partition);
-        if planted(PlantedBug::TakesStaleTag) {
-            write.register = write
-                .register
-                .map(|sent| if write.name.bucket.is_linearizable() { tag } else { sent });
-        }
-        let mut is_stale = write.register.is_some_and(|sent| requests::is_stale(tag, sent));
-        if planted(PlantedBug::StaleWritesTaken) {
-            is_stale = false;
-        }
-        if is_stale {
+        if write.register.is_some_and(|sent| requests::is_stale(tag, sent)) {
             // Answers take this lane too, so the sender learns the configuration before it reads
             // the answer.
             self.base.send(from, Lane::Foreground(0), self.registers.announcement(partition));

@@ -12,7 +12,6 @@ use dynamo_messages::{
     AskCollected, Failure, KnownRequest, ObjectReply, OperationId, Options, PeerMessage,
     ReadOutcome, ReplicaRead, ReplicaReadReply, Reply, SiblingReply,
 };
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{
     Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RequestId,
@@ -69,9 +68,6 @@ impl GetPurpose {
     /// The request whose earlier attempts the replicas shall report. A coordinator that was paused
     /// would otherwise repeat what its successor has done.
     fn request(&self) -> Option<RequestId> {
-        if planted(PlantedBug::GetIgnoresRequestId) {
-            return None;
-        }
         match self {
             Self::Batch(read) => read.retried(),
             Self::Answer(_) | Self::Commands(..) | Self::Write(_) => {
@@ -333,12 +329,9 @@ impl Requests<'_> {
         &mut self,
         id: OperationId,
         from: NodeId,
-        mut collected: Vec<Dot>,
+        collected: Vec<Dot>,
     ) {
         let Some(mut get) = self.take_get(id) else { return };
-        if planted(PlantedBug::SkipsCollectionCheck) {
-            collected.retain(|_| !get.query.name.bucket.is_linearizable());
-        }
         self.base.counters.versions_left_out += collected.len() as u64;
         get.machine.handle(self.base.now.monotonic, GetEvent::Vetted { from, collected });
         self.drive_get(id, get);

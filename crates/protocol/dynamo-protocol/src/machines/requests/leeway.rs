@@ -5,7 +5,6 @@ use core::time::Duration;
 
 use dynamo_coordination::put::LocalQuorum;
 use dynamo_messages::{Options, Reply, ReplyExtras, Updated};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Degraded, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
 
 use super::{Origin, Requests};
@@ -82,9 +81,6 @@ impl Requests<'_> {
         origin: Origin,
         scope: Option<QuorumScope>,
     ) -> Option<QuorumScope> {
-        if planted(PlantedBug::LocalAtCoordinator) {
-            return scope;
-        }
         match origin {
             Origin::Peer { node, .. } if !self.is_in_own_zone(node) => Some(QuorumScope::Any),
             Origin::Peer { .. } | Origin::Client(_) | Origin::Forward(_) | Origin::Deletion(_) => {

@@ -12,7 +12,6 @@ use dynamo_coordination::get::INLINE_VALUE_BYTES;
 use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, KnownRequestPlan};
 use dynamo_coordination::put::{Copy, Placement};
 use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, Expiry, NodeId, QuorumScope, Reconciliation};
 use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
@@ -47,9 +46,6 @@ impl Requests<'_> {
         }
         intent.earlier.lacks_answers = true;
         intent.earlier.has_unasked = self.members_beyond(&members, &stand_ins).next().is_some();
-        if planted(PlantedBug::UnaskedNodesIgnored) {
-            intent.earlier.has_unasked = false;
-        }
         // If a member is known to be down, its fallback may answer for it. Otherwise two dead
         // members would make every retry fail.
         let is_whole = members.len() == usize::from(n.get());

@@ -1,7 +1,6 @@
 //! Renewals: the coordinator reads the key, and mints a version that lets the value live longer.
 
 use dynamo_messages::{Failure, Options, RENEWALS_FROM, Reply};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, ObjectName, QuorumScope};
 use dynamo_versioning::{Record, View, later_expiry};
 
@@ -46,11 +45,6 @@ impl Requests<'_> {
         intent.context.hlc_max = record.hlc_max();
         // Two attempts do no harm, so each makes a version of its own.
         intent.request = self.new_request_id();
-        if planted(PlantedBug::RenewalCopiesValue) {
-            let content = read.sibling(version.dot).unwrap_or(version).content.clone();
-            intent.write = Write::Put { content, expiry: Some(expiry) };
-            intent.context.dots = record.context().clone();
-        }
         self.mint(intent);
     }
 }

@@ -12,7 +12,6 @@ use dynamo_messages::{
     Failure, HintFor, OperationId, Receipt, ReplicaWrite, ReplicaWriteReply, Reply, Updated,
     WriteOutcome,
 };
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet, WallTime};
 use dynamo_versioning::{Applied, ClientContext, Dot, Record};
@@ -369,10 +368,7 @@ impl Requests<'_> {
     /// say nothing about the new replica sets (protocol rule 8).
     fn put_was_stale(&mut self, id: OperationId, mut put: Box<PutOperation>, from: NodeId) {
         let partition = self.registers.partition_of(put.position);
-        let mut is_same = self.was_stale(from, partition, put.register);
-        if planted(PlantedBug::PutKeepsItsSets) {
-            (is_same, put.register) = (true, self.registers.tag(partition));
-        }
+        let is_same = self.was_stale(from, partition, put.register);
         let goes_on = put.resent < STALE_MAX && !put.machine.is_decided();
         if goes_on && is_same && from != self.base.here {
             put.resent += 1;

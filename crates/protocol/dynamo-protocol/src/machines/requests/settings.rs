@@ -21,7 +21,6 @@ use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{
     EXTRAS_FROM, Failure, OperationId, PeerMessage, ReplicaReadReply, ReplicaWriteReply,
 };
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId};
 
 use super::gets::Query;
@@ -155,9 +154,6 @@ impl Requests<'_> {
         lane: Lane,
         bucket: &Bucket,
     ) -> Option<Bytes> {
-        if planted(PlantedBug::ForwardDropsSettings) {
-            return None;
-        }
         let row = Some(self.buckets.table().row(bucket)).filter(|row| row.entry.version > 0)?;
         if self.membership.format() >= FORWARDED_SETTINGS_FROM {
             return Some(row.encode());

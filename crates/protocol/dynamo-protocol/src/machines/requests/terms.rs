@@ -84,9 +84,6 @@ impl Requests<'_> {
         let Some(version) = version.filter(|_| terms.has_expiry_of_bucket) else {
             return Some(terms);
         };
-        if planted(PlantedBug::RetryAcknowledgesOldExpiry) {
-            return Some(terms);
-        }
         let fits = match (version.expires_at, terms.expiry) {
             (None, None) => true,
             (None, Some(_)) | (Some(_), None) => false,

@@ -17,7 +17,6 @@ use dynamo_messages::{
     Failure, Invalid, OperationId, Options, Reply, Request, SCRIPTS_FROM, TYPES_FROM, Update,
     Updated,
 };
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
     BucketSettings, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
     WallTime,
@@ -181,9 +180,6 @@ impl Requests<'_> {
     /// The key's new home, if this node has just lost that role and shall pass the update on
     /// (history 76).
     fn successor_for(&mut self, intent: &WriteIntent) -> Option<NodeId> {
-        if planted(PlantedBug::FormerHomeGoesOn) {
-            return None;
-        }
         let partition = self.registers.partition_of(intent.position);
         let successor = self.preference().successor(partition)?;
         // After another attempt, this node is a substitute for the home. Under a local quorum, it

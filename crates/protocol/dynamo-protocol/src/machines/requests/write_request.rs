@@ -94,10 +94,7 @@ impl WriteRequest {
     }
 
     /// The next attempt. Its coordinator learns whether an earlier one is `in_doubt`.
-    pub(super) fn attempt(&self, retry: bool, mut in_doubt: bool) -> Self {
-        if planted(PlantedBug::IncrementForwardedAgain) {
-            in_doubt = false;
-        }
+    pub(super) fn attempt(&self, retry: bool, in_doubt: bool) -> Self {
         let mut attempt = self.clone();
         match &mut attempt {
             Self::Mutation { mutation, .. } => mutation.retry = retry,

@@ -7,7 +7,6 @@
 use alloc::collections::BTreeSet;
 
 use dynamo_register::Register;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
@@ -50,9 +49,6 @@ impl TransferFacts<'_> {
     fn has_forgotten(&self, id: PartitionId, node: NodeId) -> bool {
         if node == self.base.here {
             return !self.registers.remembers_promises(id);
-        }
-        if planted(PlantedBug::ForceOverlooksForgetful) {
-            return false;
         }
         let patience = self.base.config.timing.move_interval * EVIDENCE_INTERVALS;
         let asked = self.state.asked_at.get(&id).and_then(|asked| asked.get(&node));

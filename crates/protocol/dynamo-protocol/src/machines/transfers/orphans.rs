@@ -19,7 +19,6 @@ use bytes::Bytes;
 use dynamo_coordination::put::Placement;
 use dynamo_messages::{LeftOverView, OperationId, WriteOutcome};
 use dynamo_repair::budget::Work;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers, TransfersState};
@@ -133,10 +132,6 @@ impl Transfers<'_> {
     /// Reachable members that have not taken everything, best first. `None` if every member has.
     fn still_to_take(&self, id: PartitionId) -> Option<Vec<NodeId>> {
         let mut untaken = self.facts().untaken(id);
-        if planted(PlantedBug::LeftoversTakenByOne) {
-            let nobody_has_taken = untaken.len() == self.registers.read_set(id).len();
-            untaken.retain(|_| nobody_has_taken);
-        }
         if untaken.is_empty() {
             return None;
         }
@@ -199,7 +194,7 @@ impl Transfers<'_> {
     }
 
     /// Takes in a page of orphaned data.
-    pub(crate) fn orphans_scanned(&mut self, Page { scan, mut rows, end, failed }: Page<'_>) {
+    pub(crate) fn orphans_scanned(&mut self, Page { scan, rows, end, failed }: Page<'_>) {
         let Some(mut offer) = self.state.offer.take_if(|offer| offer.scan == Some(scan)) else {
             // The offer was given up meanwhile.
             self.base.counters.messages_refused += 1;
@@ -213,9 +208,6 @@ impl Transfers<'_> {
         offer.scan = None;
         offer.is_last = end;
         offer.reached = rows.last().map(|row| row.key.clone());
-        if planted(PlantedBug::LeftoversNotOffered) {
-            rows = &[];
-        }
         for row in rows {
             let name = rows::parse_object_key(&row.key).map(|(_, name)| name);
             let (Some(name), Some(stored)) = (name, row.stored()) else {

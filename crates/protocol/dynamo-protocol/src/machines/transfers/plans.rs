@@ -13,7 +13,6 @@ use dynamo_messages::{
 };
 use dynamo_register::{Register, Request, Stage};
 use dynamo_ring::{Layout, Preview, ReplicaSet, RingMember, rebalance};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
@@ -172,9 +171,6 @@ impl TransferFacts<'_> {
     /// Refuses to remove members unless this node reaches a majority of them. Otherwise the two
     /// sides of a network partition could remove each other.
     fn check_side(&self, gone: &BTreeSet<NodeId>) -> Result<(), Failure> {
-        if planted(PlantedBug::MinorityRemoves) {
-            return Ok(());
-        }
         let members = self.placement.admitted_members(self.membership, self.registers);
         let reached = members.iter().filter(|node| self.base.is_reachable(**node)).count();
         if members.is_disjoint(gone) || reached > members.len() / 2 {
@@ -319,11 +315,8 @@ impl Transfers<'_> {
         let sets = self.placement.target()?.sets.as_ref()?;
         // The layout may arrive before the members that it names, above all on an empty disk. A plan
         // without them would undo their joins (history 92).
-        let mut lacks_members =
+        let lacks_members =
             sets.iter().flatten().any(|node| self.membership.status_of(node).is_none());
-        if planted(PlantedBug::PlansWithoutUnknownMembers) {
-            lacks_members = false;
-        }
         let is_out =
             |node| self.membership.status_of(node).is_none_or(|is| is >= MemberStatus::Leaving);
         let active =

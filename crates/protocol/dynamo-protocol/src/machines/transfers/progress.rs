@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 use dynamo_messages::PeerMessage;
 use dynamo_register::{Register, Stage};
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId, RegisterTag};
 
 use super::{TransferFacts, Transfers};
@@ -63,8 +62,7 @@ impl Transfers<'_> {
 
     /// This node now has everything that another member of the partition had.
     pub(crate) fn caught_up_with(&mut self, id: PartitionId, member: NodeId) {
-        let awaited = self.facts().awaited(id);
-        if !awaited.contains(&member) {
+        if !self.facts().awaited(id).contains(&member) {
             return;
         }
         let tag = self.registers.tag(id);
@@ -74,9 +72,6 @@ impl Transfers<'_> {
             (*under, *of) = (tag, BTreeSet::new());
         }
         of.insert(member);
-        if planted(PlantedBug::JoinerCompleteAtOnce) {
-            of.extend(awaited);
-        }
         self.tell_progress(id);
     }
 
@@ -186,11 +181,8 @@ impl Transfers<'_> {
         self.state.handed_over.remove(&id);
         let here = self.base.here;
         if *after == before.cleaned() && !after.everyone().contains(&here) {
-            let missing = after.current.iter().filter(|node| !handed_to.contains(node));
-            let mut missing: BTreeSet<NodeId> = missing.collect();
-            if planted(PlantedBug::LeaverWipedAfterOne) {
-                missing.clear();
-            }
+            let missing: BTreeSet<NodeId> =
+                after.current.iter().filter(|node| !handed_to.contains(node)).collect();
             if missing.is_empty() {
                 self.state.handed_over.insert(id);
             } else {

@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 use dynamo_membership::{MemberStatus, Members, WantedLayout};
 use dynamo_messages::{Failure, PeerMessage, Reply};
 use dynamo_types::NodeId;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use super::Transfers;
 use crate::effect::{Lane, StoreWrite};
@@ -42,9 +41,6 @@ impl Transfers<'_> {
     /// network partition, and only a cancel withdraws an admission (history 48). These nodes get
     /// their share with the next plan.
     pub(crate) fn admissions_to_keep(&self, next: &WantedLayout) -> Option<Members> {
-        if planted(PlantedBug::AdmissionLostWithPlan) {
-            return None;
-        }
         let present = self.placement.target().filter(|present| present.stamp > next.cancelled)?;
         let mut members = self.membership.members().clone();
         for (node, member) in self.membership.members().iter() {

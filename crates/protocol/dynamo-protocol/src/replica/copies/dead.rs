@@ -4,7 +4,6 @@
 use alloc::vec::Vec;
 
 use dynamo_ledger::latest;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, ObjectName, PartitionId, Position, Reconciliation};
 use dynamo_versioning::{
     Dot, DotClock, DotSet, Record, Sibling, StoredRecord, collectable, replace_lost,
@@ -68,11 +67,8 @@ impl Copies {
         record: &Record,
     ) -> bool {
         let Some(partition) = self.partitions.get(id) else { return false };
-        let mut is_stable_enough =
+        let is_stable_enough =
             !record.has_renewals() && record.siblings().iter().all(Sibling::is_tombstone);
-        if planted(PlantedBug::CollectsUnsettled) {
-            is_stable_enough = true;
-        }
         if is_stable_enough {
             return collectable(record, self.expired_by, &partition.stable);
         }
@@ -215,9 +211,6 @@ impl Copies {
         bucket: &Bucket,
         stored: &mut StoredRecord,
     ) -> Option<Dot> {
-        if planted(PlantedBug::LostValuesStay) {
-            return None;
-        }
         let partition = self.partitions.get_mut(id);
         if !self.last_write_wins.contains(bucket) || !partition.standing.holds {
             return None;
@@ -229,9 +222,6 @@ impl Copies {
 /// Whether an expired value stays until a home has replaced it. If one replica removed it by its own
 /// clock, a later home with a slower clock could show it again (protocol rule 12).
 fn expires_by_vote(bucket: &Bucket) -> bool {
-    if planted(PlantedBug::CollectsWithoutTombstone) {
-        return false;
-    }
     bucket.is_linearizable()
 }
 

@@ -11,7 +11,6 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Position};
 use dynamo_versioning::{Dot, DotMint, DotSet};
 
@@ -85,9 +84,6 @@ impl DotBlocks {
         context: &DotSet,
         now: Instant,
     ) {
-        if planted(PlantedBug::FallbackScattersDots) {
-            return;
-        }
         let size = match self.by_key.get_mut(&key).filter(|block| block.is_current(shared)) {
             Some(block) if block.has_room(shared) => {
                 block.used_at = now;

@@ -10,7 +10,6 @@
 use alloc::vec::Vec;
 
 use dynamo_messages::ClockReport;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, NodeId, PartitionId};
 
 use super::Copies;
@@ -36,9 +35,6 @@ impl Copies {
 
     /// Whether a member has said that it knows this complete copy by no checkpoint.
     fn is_unknown_to(&self, id: PartitionId, member: NodeId) -> bool {
-        if planted(PlantedBug::DiskStaysUnknown) {
-            return false;
-        }
         let names = self.partitions.get(id).and_then(|partition| partition.known_by.get(&member));
         names.is_some_and(Vec::is_empty) && self.is_complete(id)
     }

@@ -11,7 +11,6 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::PartitionId;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use super::Copies;
 use super::partition::Partition;
@@ -26,9 +25,6 @@ impl Partition {
 
     /// The mark to store with each linearizable row. A new row hides the loss from the next process.
     pub(super) fn lost_votes_mark(&self, id: PartitionId) -> Option<StoreWrite> {
-        if planted(PlantedBug::RestartForgetsLostVotes) {
-            return None;
-        }
         self.lost_votes_under.map(|_| StoreWrite::meta(rows::lost_votes_key(id), Bytes::new()))
     }
 }
@@ -41,9 +37,6 @@ impl Copies {
 
     /// Notes that a copy lacks votes or publications. The caller makes it incomplete.
     pub(super) fn lose_votes(&mut self, id: PartitionId) {
-        if planted(PlantedBug::DamageKeepsVotes) {
-            return;
-        }
         if self.is_own(id) {
             let partition = self.partitions.get_mut(id);
             partition.lost_votes_under = partition.standing.tag;

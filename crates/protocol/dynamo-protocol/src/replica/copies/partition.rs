@@ -309,9 +309,6 @@ impl Partition {
                 learned
             }
         };
-        if planted(PlantedBug::ForceForgetsDeletes) {
-            learned = DotClock::new();
-        }
         // Collected versions stay collected, because shortened contexts rely on the horizon.
         learned.horizon.union_with(&self.clock.horizon);
         self.durable = None;
@@ -363,17 +360,11 @@ impl Partition {
         incomplete.has_exchanged |= incomplete.waiting.contains(&with);
         // A put may have counted a copy that this node has lost since, and its other copy may reach
         // a disk only after this exchange. The next epoch ends all such puts (history 49).
-        let mut takes_part = self.standing.remembers_promises && !awaits_next_configuration;
-        if planted(PlantedBug::RefillsInOldEpoch) {
-            takes_part = true;
-        }
+        let takes_part = self.standing.remembers_promises && !awaits_next_configuration;
         // While this node joins, it relies on a majority of complete copies. An exchange with an
         // incomplete one does not count.
         if takes_part && (!from_incomplete || incomplete.spared == 0) {
             incomplete.waiting.remove(&with);
-        }
-        if planted(PlantedBug::RefilledFromOne) {
-            incomplete.waiting.clear();
         }
         self.end_incomplete()
     }
@@ -401,10 +392,7 @@ impl Partition {
         // An awaited member may have handed the only copy of a write to its successor, or to a
         // member that this copy has already asked (history 50). This node may hear that the member
         // is removed before it hears of the new epoch, so either news counts.
-        let mut begins_again = before.epoch != self.standing.epoch || before.members != *others;
-        if planted(PlantedBug::RefillSkipsNewMembers) {
-            begins_again = false;
-        }
+        let begins_again = before.epoch != self.standing.epoch || before.members != *others;
         let Some(incomplete) = &mut self.incomplete else { return false };
         match self.standing.role {
             // A joining node needs a majority of the current set, even if members of that set were

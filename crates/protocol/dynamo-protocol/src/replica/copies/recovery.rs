@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Now, PartitionId, WallTime};
 
 use super::partition::CopySize;
@@ -206,10 +205,7 @@ impl Replica {
 /// A running node deletes rows after the retry window. So a longer step between two rows means that
 /// a clock was wrong or the node was down, and such a step does not count (history 33). Smaller jumps
 /// may have been corrected since, so no row counts as older than the clock says now.
-fn journal_ages(now: WallTime, recovered: &Recovered, mut window: Duration) -> Vec<Duration> {
-    if planted(PlantedBug::JumpsAgeJournal) {
-        window = Duration::MAX;
-    }
+fn journal_ages(now: WallTime, recovered: &Recovered, window: Duration) -> Vec<Duration> {
     let mut ages = alloc::vec![Duration::ZERO; recovered.meta.len()];
     let (mut later, mut sum) = (now, Duration::ZERO);
     for ((key, value), age) in recovered.meta.iter().zip(&mut ages).rev() {

@@ -14,7 +14,6 @@
 use alloc::vec::Vec;
 
 use dynamo_messages::{ClockReport, KnownBy};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::DotSet;
 
@@ -54,11 +53,7 @@ impl Copies {
             return None;
         }
         let durable = partition.durable.as_ref()?;
-        let mut dots = durable.dots.clone();
-        if planted(PlantedBug::ReportBeforeSync) {
-            dots = partition.clock.dots.clone();
-        }
-        Some((durable.checkpoint, dots))
+        Some((durable.checkpoint, durable.dots.clone()))
     }
 
     /// Whether a report still describes what this node reports.
@@ -131,11 +126,7 @@ impl Replica {
         self.copies.check_own_dots(report.partition, &report.dots, &mut self.effects);
         let kept =
             self.copies.partitions.get_mut(report.partition).reports.entry(from).or_default();
-        let mut is_news = shows_all(report, &kept.checkpoints);
-        if planted(PlantedBug::OvertakenReportCounts) {
-            is_news = true;
-        }
-        if is_news {
+        if shows_all(report, &kept.checkpoints) {
             kept.checkpoints = Vec::from([report.checkpoint]);
             ReportVerdict::News
         } else if let [later] = kept.checkpoints[..]

@@ -68,8 +68,5 @@ fn end_process(effects: &mut Effects) {
     if planted(PlantedBug::ActorReusedAfterRestart) {
         return; // With this bug, every restart looks like a reverted machine.
     }
-    if planted(PlantedBug::RevertedProcessGoesOn) {
-        return;
-    }
     effects.push_back(ReplicaEffect::MemoryReverted);
 }

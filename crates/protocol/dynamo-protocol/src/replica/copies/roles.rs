@@ -18,7 +18,6 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use dynamo_register::{Epoch, requests};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::{DotClock, DotSet, Record};
 
@@ -113,16 +112,13 @@ impl Copies {
             return false;
         }
         let Some(partition) = self.partitions.get(id) else { return true };
-        let mut is_other = match register {
+        let is_other = match register {
             Some(register) => {
                 partition.standing.tag.is_none_or(|own| requests::is_stale(own, register))
             }
             // Delayed messages belong to the nodes that hold the partition from now on.
             None => !partition.standing.holds,
         };
-        if planted(PlantedBug::StaleWritesTaken) {
-            is_other &= register.is_none();
-        }
         !self.is_own(id) || is_other
     }
 

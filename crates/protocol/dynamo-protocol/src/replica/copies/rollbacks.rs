@@ -12,7 +12,6 @@
 use alloc::vec::Vec;
 
 use dynamo_messages::KnownBy;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, Format, NodeId, PartitionId};
 
 use super::Copies;
@@ -98,19 +97,12 @@ impl Copies {
     /// know it. One of them would know if its disk had been set back.
     pub(in crate::replica) fn is_checked_by_majority(&self, id: PartitionId) -> bool {
         self.partitions.get(id).is_some_and(|Partition { standing, .. }| {
-            let mut checks = self.rollback_checks(id, &standing.members);
-            if planted(PlantedBug::OneRollbackCheckSuffices) {
-                checks *= standing.members.len();
-            }
-            checks >= standing.majority_with
+            self.rollback_checks(id, &standing.members) >= standing.majority_with
         })
     }
 
     /// Whether these names show a loss that this node has not noticed yet.
     pub(super) fn shows_new_loss(&self, id: PartitionId, names: &[CheckpointName]) -> bool {
-        if planted(PlantedBug::RollbackUnnoticed) {
-            return false;
-        }
         !self.disk.is_recovering && self.foreign_names(id, names).next().is_some()
     }
 

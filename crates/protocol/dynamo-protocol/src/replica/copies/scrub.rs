@@ -21,7 +21,6 @@ use alloc::collections::BTreeSet;
 
 use bytes::Bytes;
 use dynamo_merkle::{NodePath, Sum};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{PartitionId, Position};
 use dynamo_versioning::Record;
 
@@ -210,13 +209,6 @@ impl Replica {
             return None;
         }
         self.copies.note_rows_being_stored(&mut cursor, &self.slots);
-        if planted(PlantedBug::WritesVoidScrubPage) {
-            // The first write voids the page.
-            if cursor.has_written_rows() {
-                self.copies.read_again(cursor);
-                return None;
-            }
-        }
         if !self.scrub_rows(&mut cursor, page, end, counters) {
             self.copies.scrub.cursor = Some(cursor);
             return None;

@@ -8,7 +8,6 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
 
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId, WallTime};
 use dynamo_versioning::DotSet;
 
@@ -46,9 +45,6 @@ struct Note {
 
 impl Note {
     fn is_settled_by(&self, exchanged: Option<Instant>) -> bool {
-        if planted(PlantedBug::SettlesWithoutExchange) {
-            return self.ripe_at.is_some();
-        }
         self.ripe_at.is_some() && exchanged > self.ripe_at
     }
 }
@@ -213,9 +209,6 @@ impl Copies {
         now: Instant,
         (dots, time): (&DotSet, WallTime),
     ) {
-        if planted(PlantedBug::SettledPointNotAdopted) {
-            return;
-        }
         let age = Duration::from_micros(self.expired_by.0.saturating_sub(time.0));
         let partition = self.partitions.get_mut(id);
         if partition.is_complete() && partition.standing.others.contains(&from) {

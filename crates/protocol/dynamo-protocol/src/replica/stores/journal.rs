@@ -94,10 +94,7 @@ impl Journal {
             return None;
         }
         let expired = self.rows.partition_point(|row| row.until < now);
-        let mut count = expired.max(self.surplus_rows);
-        if planted(PlantedBug::JournalGrowsWithRate) {
-            count = expired;
-        }
+        let count = expired.max(self.surplus_rows);
         let end = self.rows.get(count.checked_sub(1)?)?.number + 1;
         if planted(PlantedBug::JournalTrimmedFromZero) {
             return Some(0..end);

@@ -9,7 +9,6 @@ use core::time::Duration;
 
 use dynamo_messages::WriteOutcome;
 use dynamo_types::Instant;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::effect::StoreId;
 use crate::event::StoreResult;
@@ -81,12 +80,9 @@ impl LateSyncs {
 
     /// Ends the running sync. Returns the writes that waited for it, and their outcome.
     pub(super) fn ended(&mut self, result: StoreResult) -> (Vec<ReplyTo>, WriteOutcome) {
-        let LateSync { began, mut covered, .. } = self.running.take().expect("a late sync runs");
+        let LateSync { began, covered, .. } = self.running.take().expect("a late sync runs");
         if covered.len() + self.waiting.len() > 1 {
             self.not_before = Some(began + PERIOD);
-        }
-        if planted(PlantedBug::SyncCoversLaterWrites) {
-            covered.append(&mut self.waiting);
         }
         let outcome = match result {
             StoreResult::Applied { synced } => WriteOutcome::Stored { synced },

@@ -6,7 +6,6 @@ use core::time::Duration;
 
 use dynamo_datatypes::{Applied, Command, Outcome, State, Writer};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, ObjectName, WallTime};
 use dynamo_versioning::{Content, Dot, DotMint, Record};
 
@@ -100,9 +99,6 @@ impl Turn<'_> {
         };
         if let Some(version) = version {
             (job.put.content, job.put.expires_at) = version;
-            if planted(PlantedBug::DeleteForgetsState) {
-                forget_deleted_state(job);
-            }
             // Without this, each update would bring back what a replica has cut from its context.
             let history =
                 self.copies.settled_history(id, place, &held.stored.record, base.context());
@@ -128,10 +124,7 @@ impl Turn<'_> {
     }
 
     /// The versions that an update builds on.
-    fn base_of(&mut self, row: &Record, mut read: Record, mut is_complete: bool) -> Record {
-        if planted(PlantedBug::UpdateTrustsAnyRow) {
-            is_complete = true;
-        }
+    fn base_of(&mut self, row: &Record, mut read: Record, is_complete: bool) -> Record {
         let partition = self.copies.partition(self.partition);
         if is_complete {
             // The get may be older than a collection here.
@@ -181,16 +174,5 @@ fn last_own_write(held: &RowContent, place: Place, mint: &DotMint) -> Option<Dot
         Place::Own => held.stored.own.filter(|own| own.actor == mint.actor())?.counter,
         Place::Hint(_) => held.minted.last_interval(mint.actor())?.1,
     };
-    let mut floor = mint.floor();
-    if planted(PlantedBug::RunContinuesBelowFloor) {
-        floor = 0;
-    }
-    (counter > floor).then(|| Dot::new(mint.actor(), counter))
-}
-
-/// The planted bug that stores an absent key as a tombstone.
-fn forget_deleted_state(job: &mut LocalPut) {
-    if job.put.expires_at == Some(State::DELETED_AT) {
-        (job.put.content, job.put.expires_at) = (Content::Tombstone, None);
-    }
+    (counter > mint.floor()).then(|| Dot::new(mint.actor(), counter))
 }

@@ -57,9 +57,6 @@ impl Turn<'_> {
                 // Outcomes without a version rest on the record alone, and every disk may yet refuse
                 // it (history 75).
                 update.awaits_store = self.result.changed;
-                if planted(PlantedBug::AnswersFromUnstoredRecord) {
-                    update.awaits_store = false;
-                }
                 let again = update.awaits_store.then(|| PutKind::Update(update.clone()));
                 match (self.run_commands(held, *update, &mut job), again) {
                     (Ok(true), _) => None,
@@ -152,9 +149,6 @@ impl Turn<'_> {
             needed_by
                 .take_if(|_| job.pieces.iter().all(|piece| replaces(piece, &held.stored.record)));
         }
-        if planted(PlantedBug::LedgerStaysBehind) {
-            job.pieces.retain(|_| job.register.is_some() || !self.key.name.bucket.holds_ledgers());
-        }
         for piece in &job.pieces {
             self.clock.observe(piece.hlc_max());
             self.check_own_dots(piece.context());
@@ -169,10 +163,7 @@ impl Turn<'_> {
             }
             let own = self.copies.partition(partition);
             let live = own.clock();
-            let mut clock = if hint { &nothing } else { own.judges_by() };
-            if planted(PlantedBug::IgnoresHorizon) {
-                clock = if self.key.name.bucket.is_linearizable() { &nothing } else { clock };
-            }
+            let clock = if hint { &nothing } else { own.judges_by() };
             let collected = collected_of(&held.stored.record, clock, piece.dots());
             let received = match &job.state_of {
                 Some(sender) => receive_state(&mut held.stored, piece, clock, sender),
@@ -182,11 +173,7 @@ impl Turn<'_> {
             // A version that arrives after its replacement changes no record. The clock needs its
             // dot all the same, or the key could never be collected (history 47).
             let is_late = |dot: &Dot| !live.includes(*dot) && held.stored.record.covers(*dot);
-            let mut has_late_version = !hint && received.obsolete.iter().any(is_late);
-            if planted(PlantedBug::LateVersionsStayOpen) {
-                has_late_version = false;
-            }
-            self.result.changed |= has_late_version;
+            self.result.changed |= !hint && received.obsolete.iter().any(is_late);
             self.result.lost |= !received.lost.is_empty();
             let is_here = |dot: &Dot| held.stored.record.sibling(*dot).is_some();
             refused.extend(collected.into_iter().filter(|dot| !is_here(dot)));

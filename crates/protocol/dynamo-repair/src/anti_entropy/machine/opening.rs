@@ -6,7 +6,6 @@ use core::time::Duration;
 use dynamo_merkle::Sum;
 use dynamo_messages::repair::{Answer, Opening, Refusal, SessionId};
 use dynamo_messages::{KnownBy, RepairMessage};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId};
 use rand_core::Rng;
 
@@ -143,10 +142,7 @@ impl AntiEntropy {
         }
         // An empty copy lacks every record. Small leaves would narrow nothing down, and each costs
         // four scans and five messages.
-        let mut knows_size = !state.incomplete && state.records > 0;
-        if planted(PlantedBug::TreeNotFolded) {
-            knows_size = false;
-        }
+        let knows_size = !state.incomplete && state.records > 0;
         if opening.root == Sum::EMPTY && knows_size {
             mine.tree = mine.tree.fold(folded_depth(&state));
         }
@@ -218,9 +214,6 @@ impl AntiEntropy {
 
     fn initiators_max(&self, cause: Cause) -> usize {
         let allowed = part_of(self.config.sessions_max, self.budget);
-        if planted(PlantedBug::TransfersLimitedAsRepairs) {
-            return allowed;
-        }
         match cause {
             Cause::Transfer => allowed.max(TRANSFER_SESSIONS_MIN).min(self.config.sessions_max),
             Cause::Repair => allowed,

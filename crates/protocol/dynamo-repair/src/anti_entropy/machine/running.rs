@@ -5,7 +5,6 @@ use core::time::Duration;
 
 use dynamo_messages::RepairMessage;
 use dynamo_messages::repair::{Refusal, StateMessage};
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId};
 use dynamo_versioning::Dot;
 
@@ -176,10 +175,7 @@ impl AntiEntropy {
         self.counters.leaves_unresolved += u64::from(outcome.unresolved);
         let recovers = local.is_incomplete(partition);
         let retry = local.now + self.config.retry + self.random_up_to(self.config.retry);
-        let mut is_transfer = session.cause == Cause::Transfer;
-        if planted(PlantedBug::RefusedTransferWaits) {
-            is_transfer = false;
-        }
+        let is_transfer = session.cause == Cause::Transfer;
         match ending {
             // This node is a former member. It has handed over its copy, but did not ask for the
             // other side's records, so nothing is verified.

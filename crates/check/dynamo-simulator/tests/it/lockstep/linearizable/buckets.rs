@@ -16,7 +16,7 @@ fn listed(reply: &Reply) -> Vec<Key> {
 }
 
 #[test]
-pub(crate) fn a_listing_waits_for_the_publication_of_an_acknowledged_delete() -> Verdict {
+fn a_listing_waits_for_the_publication_of_an_acknowledged_delete() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     rig.write(a, put("deleted", "v"));
     rig.hold(Writes, a, &[b, c]);
@@ -32,7 +32,7 @@ pub(crate) fn a_listing_waits_for_the_publication_of_an_acknowledged_delete() ->
 }
 
 #[test]
-pub(crate) fn a_listing_shows_a_key_whose_publication_never_comes() -> Verdict {
+fn a_listing_shows_a_key_whose_publication_never_comes() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     rig.decide_unpublished(a, c);
     rig.script.isolate(a, true);

@@ -17,7 +17,7 @@ fn set_clocks_back(rig: &mut Rig) {
 }
 
 #[test]
-pub(crate) fn a_value_that_a_client_saw_expired_stays_away_when_clocks_go_back() -> Verdict {
+fn a_value_that_a_client_saw_expired_stays_away_when_clocks_go_back() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     // No scrub finds the value before the client does.
     rig.script.faults().held_pages.extend([a, b, c]);
@@ -31,7 +31,7 @@ pub(crate) fn a_value_that_a_client_saw_expired_stays_away_when_clocks_go_back()
 }
 
 #[test]
-pub(crate) fn no_replica_drops_an_expired_value_without_a_vote() -> Verdict {
+fn no_replica_drops_an_expired_value_without_a_vote() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     // Only the scrub of a finds the value.
     rig.script.faults().held_pages.extend([b, c]);
@@ -46,7 +46,7 @@ pub(crate) fn no_replica_drops_an_expired_value_without_a_vote() -> Verdict {
 }
 
 #[test]
-pub(crate) fn a_late_publication_does_not_bring_a_collected_key_back() -> Verdict {
+fn a_late_publication_does_not_bring_a_collected_key_back() -> Verdict {
     let (mut rig, [a, b, _]) = Rig::new();
     rig.write(a, put(KEY, "v"));
     let mut sent = rig.script.seen().sent.iter();
@@ -64,7 +64,7 @@ pub(crate) fn a_late_publication_does_not_bring_a_collected_key_back() -> Verdic
 }
 
 #[test]
-pub(crate) fn an_outbid_home_does_not_publish_a_collected_version_to_an_empty_disk() -> Verdict {
+fn an_outbid_home_does_not_publish_a_collected_version_to_an_empty_disk() -> Verdict {
     let (mut rig, [a, b]) = Rig::new();
     rig.lose(Writes, a, &[b]);
     rig.write(a, put(KEY, "v"));
@@ -87,7 +87,7 @@ pub(crate) fn an_outbid_home_does_not_publish_a_collected_version_to_an_empty_di
 }
 
 #[test]
-pub(crate) fn a_delete_that_is_collected_during_the_read_of_a_home_counts() -> Verdict {
+fn a_delete_that_is_collected_during_the_read_of_a_home_counts() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::with(|options| options.timing.request_timeout = 2 * MINUTE);
     rig.write(a, put(KEY, "v"));
     rig.block(&[Exchanges]);
@@ -110,7 +110,7 @@ pub(crate) fn a_delete_that_is_collected_during_the_read_of_a_home_counts() -> V
 }
 
 #[test]
-pub(crate) fn a_deleted_key_leaves_the_records_and_the_ledgers() -> Verdict {
+fn a_deleted_key_leaves_the_records_and_the_ledgers() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     rig.write(a, put(KEY, "v"));
     rig.delete(a, KEY);

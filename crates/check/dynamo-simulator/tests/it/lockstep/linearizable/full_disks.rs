@@ -68,8 +68,7 @@ fn a_bucket_whose_only_value_full_disks_refuse_is_found_and_deleted() -> Verdict
 }
 
 #[test]
-pub(crate) fn each_node_acknowledges_one_value_on_full_disks_however_many_partitions_it_has()
--> Verdict {
+fn each_node_acknowledges_one_value_on_full_disks_however_many_partitions_it_has() -> Verdict {
     let (mut rig, hosts @ [a, ..]) =
         Rig::with::<3>(|options| options.partitions = PartitionCount::new(16).unwrap());
     rig.script

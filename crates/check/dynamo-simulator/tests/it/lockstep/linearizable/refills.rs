@@ -37,7 +37,7 @@ fn shows_after_refill(rig: &mut Rig, refilled: HostIndex, without: HostIndex) ->
 }
 
 #[test]
-pub(crate) fn an_empty_disk_makes_no_majority_with_a_replica_that_missed_the_vote() -> Verdict {
+fn an_empty_disk_makes_no_majority_with_a_replica_that_missed_the_vote() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     rig.decide_unpublished(a, c);
     lose_disk(&mut rig, c);
@@ -50,17 +50,17 @@ pub(crate) fn an_empty_disk_makes_no_majority_with_a_replica_that_missed_the_vot
 }
 
 #[test]
-pub(crate) fn a_round_that_counts_the_vote_of_a_lost_disk_is_not_forgotten() -> Verdict {
+fn a_round_that_counts_the_vote_of_a_lost_disk_is_not_forgotten() -> Verdict {
     a_round_outlasts_the_refill(lose_disk)
 }
 
 #[test]
-pub(crate) fn a_round_that_counts_the_vote_of_a_damaged_ledger_is_not_forgotten() -> Verdict {
+fn a_round_that_counts_the_vote_of_a_damaged_ledger_is_not_forgotten() -> Verdict {
     a_round_outlasts_the_refill(damage_ledger)
 }
 
 #[test]
-pub(crate) fn a_restart_does_not_hide_that_a_ledger_was_damaged() -> Verdict {
+fn a_restart_does_not_hide_that_a_ledger_was_damaged() -> Verdict {
     a_round_outlasts_the_refill(|rig, at| {
         let sent = rig.script.seen().sent.iter();
         let mut proposals =
@@ -113,7 +113,7 @@ fn a_round_outlasts_the_refill(lose_vote: fn(&mut Rig, HostIndex)) -> Verdict {
 }
 
 #[test]
-pub(crate) fn a_refill_gets_a_lost_vote_from_the_successor_of_the_other_voter() -> Verdict {
+fn a_refill_gets_a_lost_vote_from_the_successor_of_the_other_voter() -> Verdict {
     let (mut rig, [a, b, c, j]) = Rig::new();
     rig.decide_unpublished(a, b);
     lose_disk(&mut rig, b);
@@ -199,7 +199,7 @@ fn a_dead_replica_is_replaced_although_a_source_loses_its_ledger_during_the_tran
 }
 
 #[test]
-pub(crate) fn an_old_disk_has_no_vote_until_a_majority_has_checked_it() -> Verdict {
+fn an_old_disk_has_no_vote_until_a_majority_has_checked_it() -> Verdict {
     let (mut rig, [a, b, c, d, e]) = Rig::with(|options| {
         (options.founders, options.replication) = (5, Replication::new(5).unwrap());
     });
@@ -251,7 +251,7 @@ fn history_101_an_old_disk_that_one_partition_reveals_votes_in_none() {
 }
 
 #[test]
-pub(crate) fn a_lone_replica_forgets_deleted_keys_after_it_has_lost_a_row() -> Verdict {
+fn a_lone_replica_forgets_deleted_keys_after_it_has_lost_a_row() -> Verdict {
     let (mut rig, [a]) = Rig::new();
     let lost = rig.write(a, put("k", "v"));
     rig.await_rest();

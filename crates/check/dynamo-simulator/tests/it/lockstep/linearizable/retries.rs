@@ -17,7 +17,7 @@ fn retry_of(request: &Request) -> Request {
 }
 
 #[test]
-pub(crate) fn a_write_in_doubt_goes_to_no_second_home() -> Verdict {
+fn a_write_in_doubt_goes_to_no_second_home() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     rig.block(&[Exchanges]);
     // Without the publication, b could not recognise the request.

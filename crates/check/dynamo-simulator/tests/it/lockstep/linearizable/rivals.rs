@@ -51,7 +51,7 @@ pub(crate) fn an_adopted_entry_is_decided_again_before_it_counts() -> Verdict {
 }
 
 #[test]
-pub(crate) fn an_outbid_home_learns_that_its_batch_has_won() -> Verdict {
+fn an_outbid_home_learns_that_its_batch_has_won() -> Verdict {
     let (mut rig, [a, b, c]) = two_homes();
     rig.lose(Votes, c, &[a]);
     let asked = rig.ask(a, put("k", "first"));
@@ -76,7 +76,7 @@ fn an_outbid_home_runs_a_lost_batch_again() {
 }
 
 #[test]
-pub(crate) fn two_homes_whose_proposals_alternate_both_make_progress() -> Verdict {
+fn two_homes_whose_proposals_alternate_both_make_progress() -> Verdict {
     let (mut rig, [a, b, c]) = two_homes();
     let asked = [b, a].map(|home| {
         rig.hold(Proposals, home, &[c]);

@@ -26,7 +26,7 @@ pub(crate) fn a_vote_outlives_a_power_cut() -> Verdict {
 }
 
 #[test]
-pub(crate) fn an_entry_carries_the_unpublished_versions_of_the_one_before() -> Verdict {
+fn an_entry_carries_the_unpublished_versions_of_the_one_before() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     rig.decide_unpublished(a, c);
     rig.allow(&[Proposals]);
@@ -37,7 +37,7 @@ pub(crate) fn an_entry_carries_the_unpublished_versions_of_the_one_before() -> V
 }
 
 #[test]
-pub(crate) fn a_successor_that_missed_a_publication_reads_from_a_majority() -> Verdict {
+fn a_successor_that_missed_a_publication_reads_from_a_majority() -> Verdict {
     let (mut rig, [a, b, _]) = Rig::new();
     let old = rig.write(a, put("k", "old"));
     rig.block(&[Exchanges]);

@@ -21,7 +21,7 @@ fn create_in_old_set(rig: &mut Rig, a: HostIndex, b: HostIndex) -> Option<&'stat
 }
 
 #[test]
-pub(crate) fn an_unpublished_entry_moves_with_its_partition() -> Verdict {
+fn an_unpublished_entry_moves_with_its_partition() -> Verdict {
     let (mut rig, [a, b, c, j]) = Rig::new();
     rig.decide_unpublished(a, b);
     committed(&rig.script.change(b, &[join(j), leave(a)]));
@@ -58,7 +58,7 @@ pub(crate) fn a_round_during_a_transfer_needs_a_majority_of_both_sets() -> Verdi
 }
 
 #[test]
-pub(crate) fn a_home_that_missed_a_transfer_gets_no_vote() -> Verdict {
+fn a_home_that_missed_a_transfer_gets_no_vote() -> Verdict {
     let (mut rig, [a, b, c, j]) = Rig::new();
     rig.lead(a);
     let old = rig.script.register(a, PARTITION);
@@ -78,7 +78,7 @@ pub(crate) fn a_home_that_missed_a_transfer_gets_no_vote() -> Verdict {
 }
 
 #[test]
-pub(crate) fn a_version_that_a_forced_plan_gave_up_matches_no_later_one() -> Verdict {
+fn a_version_that_a_forced_plan_gave_up_matches_no_later_one() -> Verdict {
     let (mut rig, [a, b, c, d, e]) = Rig::with(|options| options.founders = 5);
     rig.write(a, put("k", "kept"));
     rig.script.split(&[a, b], true);
@@ -95,7 +95,7 @@ pub(crate) fn a_version_that_a_forced_plan_gave_up_matches_no_later_one() -> Ver
 }
 
 #[test]
-pub(crate) fn replicas_that_were_given_up_take_back_no_later_write_and_no_token() -> Verdict {
+fn replicas_that_were_given_up_take_back_no_later_write_and_no_token() -> Verdict {
     let (mut rig, [a, b, c, d, e]) = Rig::with(|options| options.founders = 5);
     rig.write(a, put("k", "kept"));
     rig.script.split(&[a, b], true);

@@ -17,7 +17,7 @@ fn the_home_runs_the_scripts_of_all_nodes_in_one_order() {
 }
 
 #[test]
-pub(crate) fn a_script_in_doubt_is_not_forwarded_again() {
+fn a_script_in_doubt_is_not_forwarded_again() {
     let mut cluster = Typed::new(3);
     let [home, second, third] = cluster.three();
     cluster.script.faults().silent_links.extend([(home, second), (home, third)]);
@@ -29,7 +29,7 @@ pub(crate) fn a_script_in_doubt_is_not_forwarded_again() {
 }
 
 #[test]
-pub(crate) fn a_refused_script_leaves_only_the_writes_around_it() {
+fn a_refused_script_leaves_only_the_writes_around_it() {
     let mut cluster = Typed::new(3);
     let [home, second, _] = cluster.three();
     let reply = cluster.reply(
@@ -43,7 +43,7 @@ pub(crate) fn a_refused_script_leaves_only_the_writes_around_it() {
 }
 
 #[test]
-pub(crate) fn a_script_sets_no_early_deadline_at_a_node_that_knows_only_an_old_time() {
+fn a_script_sets_no_early_deadline_at_a_node_that_knows_only_an_old_time() {
     deadline_is_not_early(|expire| script(&[expire]));
 }
 
@@ -62,7 +62,7 @@ fn a_script_that_would_remove_what_it_cannot_see_changes_nothing() {
 }
 
 #[test]
-pub(crate) fn of_two_transactions_that_watch_one_value_only_one_succeeds_also_in_a_retry() {
+fn of_two_transactions_that_watch_one_value_only_one_succeeds_also_in_a_retry() {
     let mut cluster = Typed::new(3);
     let [home, second, _] = cluster.three();
     let Outcome::Value(Some(digest)) = cluster.run(second, Command::Digest) else {

@@ -59,7 +59,7 @@ fn history_80_a_restarted_node_answers_from_a_quorum_in_every_format_with_typed_
 }
 
 #[test]
-pub(crate) fn history_80_a_node_that_was_paused_tries_its_peers_again() {
+fn history_80_a_node_that_was_paused_tries_its_peers_again() {
     let mut cluster = Typed::new(3);
     let [home, second, _] = cluster.three();
     cluster.run(home, INCR);
@@ -71,7 +71,7 @@ pub(crate) fn history_80_a_node_that_was_paused_tries_its_peers_again() {
 }
 
 #[test]
-pub(crate) fn history_80_answers_from_before_a_pause_brief_nobody() {
+fn history_80_answers_from_before_a_pause_brief_nobody() {
     let (paused, one_way) = (node(1), SECOND / 50);
     let mut script = Script::lockstep_with(3, 3, |of| {
         (of.network.delay_min, of.network.delay_max) = (one_way, one_way);
@@ -106,7 +106,7 @@ fn history_81_an_old_disk_lends_no_deleted_member_to_the_first_update() {
 
 /// The old disk reaches only a node that is no replica, and so cannot notice the rollback.
 #[test]
-pub(crate) fn history_81_an_unchecked_copy_answers_no_read_of_a_peer() {
+fn history_81_an_unchecked_copy_answers_no_read_of_a_peer() {
     let mut cluster = Typed::new(4);
     let home = cluster.with_deleted_set_on_old_disk();
     let ([_, second, third], asker) = (cluster.three(), cluster.others[0]);
@@ -240,7 +240,7 @@ fn history_120_a_survivor_is_briefed_by_peers_that_have_returned_during_its_paus
 }
 
 #[test]
-pub(crate) fn history_82_a_disk_without_the_settings_serves_nothing_degraded() {
+fn history_82_a_disk_without_the_settings_serves_nothing_degraded() {
     let mut cluster = Typed::new(3);
     let (bucket, settings) = (Bucket::redis(0), settings_of(Profile::BusinessLogic));
     let mut extras = RequestExtras::default();
@@ -258,7 +258,7 @@ pub(crate) fn history_82_a_disk_without_the_settings_serves_nothing_degraded() {
 }
 
 #[test]
-pub(crate) fn history_83_a_disk_that_is_lost_with_its_marker_hides_no_put() {
+fn history_83_a_disk_that_is_lost_with_its_marker_hides_no_put() {
     let mut script = Script::lockstep(3, 3);
     let [away, emptied, stale] = [1, 2, 3].map(node);
     script.isolate(stale, true);

@@ -4,7 +4,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_types::PartitionId;
-use dynamo_types::planted::{PlantedBug, planted};
 
 use super::run::{Action, Order};
 use crate::machines::requests::Requests;
@@ -36,9 +35,6 @@ impl Requests<'_> {
 
     /// Has each quiet ledger's entry decided and published, and then replaced by an empty one.
     fn finish_ledgers(&mut self) {
-        if planted(PlantedBug::NeverFinishes) {
-            return;
-        }
         let now = self.base.now.monotonic;
         let ledgers = self.base.replica.copies.chores.unfinished();
         let due = ledgers.filter_map(|(partition, touched_at)| {

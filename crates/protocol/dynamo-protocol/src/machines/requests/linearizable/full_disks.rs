@@ -7,7 +7,6 @@
 use alloc::collections::BTreeMap;
 
 use dynamo_messages::WriteOutcome;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 
 use super::chores::REST_AFTER;
@@ -48,12 +47,7 @@ impl Requests<'_> {
     /// Whether full disks would keep a new value of this partition from being published.
     pub(super) fn lacks_space(&self, partition: PartitionId) -> bool {
         let FullDisks(refusals) = &self.state.homes.full_disks;
-        let counts = |refusal: &Refusal| {
-            if planted(PlantedBug::FullDisksPerPartition) {
-                return self.registers.partition_of_object(&refusal.name) == partition;
-            }
-            self.base.now.monotonic < refusal.counts_until
-        };
+        let counts = |refusal: &Refusal| self.base.now.monotonic < refusal.counts_until;
         let is_full = |node: NodeId| refusals.get(&node).is_some_and(counts);
         !refusals.is_empty()
             && self.registers.write_sets(partition).iter().any(|set| {

@@ -219,9 +219,6 @@ impl Requests<'_> {
             let round = home.proposer.propose_entry(now);
             self.begin_vote(partition, round);
         } else {
-            if planted(PlantedBug::PublishesWithoutRound) {
-                self.publish(partition);
-            }
             self.begin_batch(partition);
         }
     }
@@ -326,9 +323,6 @@ impl Requests<'_> {
     pub(super) fn round_outbid(&mut self, partition: PartitionId, round: &Round) {
         self.base.counters.ledger_ballots_outbid += 1;
         self.resign(partition, round);
-        if planted(PlantedBug::NoPause) {
-            return;
-        }
         let hop_timeout = self.base.config.timing.hop_timeout;
         let home = self.home(partition);
         let least = (home.round_time * PAUSE_ROUNDS).max(PAUSE_MIN).min(hop_timeout);

@@ -15,7 +15,6 @@ use alloc::vec::Vec;
 use dynamo_messages::{
     Failure, KnownRequest, OperationId, Options, PiecePlace, ReadOutcome, ReplicaRead,
 };
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::Record;
 
@@ -158,9 +157,6 @@ impl Requests<'_> {
         if let Some(used) = copies.incorporated(partition) {
             self.state.homes.existing(partition).proposer.skip_used(used);
         }
-        if planted(PlantedBug::LoneReplicaKeepsSeries) {
-            return;
-        }
         // No other replica can bring a lone one the numbers that it lacks. Every later tombstone of the
         // series would cover them, and could never be collected.
         let is_lone = self.majority() == 1 && self.registers.holders(partition) == [self.base.here];
@@ -172,9 +168,6 @@ impl Requests<'_> {
     fn has_all_published(&mut self, partition: PartitionId) -> bool {
         if !self.base.replica.copies.is_complete(partition) {
             return false;
-        }
-        if planted(PlantedBug::TrustsOwnRow) {
-            return true;
         }
         let published = self.home(partition).proposer.published_dots();
         self.base.replica.copies.has_incorporated(partition, &published)

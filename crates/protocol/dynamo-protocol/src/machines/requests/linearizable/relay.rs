@@ -11,7 +11,6 @@ use dynamo_datatypes::Command;
 use dynamo_messages::{
     Failure, Invalid, Mutation, OperationId, PeerMessage, Reply, Request, Update,
 };
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::Content;
@@ -43,9 +42,6 @@ pub(in crate::machines::requests) struct Relay {
 
 impl Relay {
     fn may_run_twice(&self) -> bool {
-        if planted(PlantedBug::ForwardsAgain) {
-            return true;
-        }
         self.access == Access::Read
     }
 }

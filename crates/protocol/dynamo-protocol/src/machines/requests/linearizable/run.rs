@@ -11,7 +11,6 @@ use dynamo_messages::{
     SiblingReply, Updated,
 };
 use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot, DotSet, Hlc, Record, Sibling};
 
@@ -186,11 +185,8 @@ impl Requests<'_> {
         };
 
         // Once a client has seen a value expired, no home with a slower clock may show it again.
-        let mut has_expired =
+        let has_expired =
             present.visible.is_empty() && !key.record.siblings().iter().all(Sibling::is_tombstone);
-        if planted(PlantedBug::ExpiresWithoutTombstone) {
-            has_expired = false;
-        }
         let identity = order.identity.filter(|_| change.is_some());
         let Some((content, End { expires_at, lifetime })) =
             change.or(has_expired.then_some(DELETION))

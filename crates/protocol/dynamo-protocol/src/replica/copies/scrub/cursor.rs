@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_merkle::{Sum, TreeKey};
 use dynamo_types::PartitionId;
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::Record;
 
 use crate::event::ScannedRow;
@@ -87,9 +86,6 @@ impl Cursor {
 
     /// Follows a store of a row that is already counted in the present leaf.
     pub(super) fn replace(&mut self, before: Tally, after: Tally) {
-        if planted(PlantedBug::ScrubMissesPassedRow) {
-            return;
-        }
         self.counted.add(after);
         let Tally { sum, size } = &mut self.counted;
         *sum = sum.minus(before.sum);
@@ -104,17 +100,10 @@ impl Cursor {
 
     /// Notes what a row holds, whatever the page that is being read will show of it.
     pub(super) fn note_written(&mut self, row: Bytes, tally: Tally) {
-        if planted(PlantedBug::ScrubTrustsWrittenRow) {
-            return;
-        }
         self.written.insert(row, tally);
         if self.written.len() > WRITTEN_MAX {
             self.written.pop_last();
         }
-    }
-
-    pub(super) fn has_written_rows(&self) -> bool {
-        !self.written.is_empty()
     }
 
     /// Prepares to read the present page again. Returns how often that has happened.
