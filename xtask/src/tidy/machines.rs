@@ -54,6 +54,11 @@ fn check_fields(tree: &Tree, machine: &str) -> Vec<Finding> {
     let name = struct_name(machine) + "State";
     let tokens = tree.tokens(&path);
     let Some(&start) = find(tokens, &format!("struct {name}")).first() else {
+        // A machine that remembers nothing borrows no state.
+        let exists = !find(tokens, &format!("struct {}", struct_name(machine))).is_empty();
+        if exists && find(tokens, "state :").is_empty() {
+            return Vec::new();
+        }
         return vec![Finding::new(path, format!("keep the machine's state in `struct {name}`"))];
     };
     let opening = (start..tokens.len()).find(|at| matches!(text_at(tokens, *at), "{" | "(" | ";"));

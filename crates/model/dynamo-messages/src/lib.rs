@@ -19,6 +19,7 @@ extern crate alloc;
 pub mod client;
 pub mod comparison;
 pub mod encoding;
+mod forwarded;
 pub mod linearizable;
 pub mod listing;
 pub mod needs;
@@ -45,6 +46,7 @@ pub use encoding::{
     BULK_ID_BIT, ClientFrame, DecodeError, FieldError, decode_client, decode_peer, encode_client,
     encode_peer,
 };
+pub use forwarded::Forwarded;
 pub use linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM, Precondition, Vote, Voted};
 pub use listing::{BucketScan, BucketScanReply, BucketSize, CensusReply};
 pub use needs::Needs;

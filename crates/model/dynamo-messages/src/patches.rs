@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use dynamo_datatypes::State;
-use dynamo_types::{Bucket, Format};
+use dynamo_types::{Bucket, BucketKind, Format};
 use dynamo_versioning::{Content, Dot, Hlc, Record, Sibling};
 
 /// The format that introduced [patchable](State::is_patchable) values, and their messages.
@@ -29,7 +29,13 @@ impl VersionName {
 /// Whether a bucket's values may be patchable. The first byte of any other value means nothing.
 #[must_use]
 pub fn takes_patches(bucket: &Bucket) -> bool {
-    bucket.is_typed() && !bucket.is_linearizable()
+    match bucket.kind() {
+        BucketKind::Typed => true,
+        BucketKind::Plain
+        | BucketKind::Linearizable
+        | BucketKind::LinearizableTyped
+        | BucketKind::Ledgers => false,
+    }
 }
 
 /// Whether any version of a record is patchable.

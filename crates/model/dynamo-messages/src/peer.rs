@@ -696,23 +696,3 @@ pub struct ReplicaScanReply {
     /// Whether the replica could scan. If not, the answer does not count.
     pub complete: bool,
 }
-
-impl PeerMessage {
-    /// The operation and the object of a forwarded request; `None` for all other messages.
-    #[must_use]
-    pub fn forwarded(&self) -> Option<(OperationId, &ObjectName)> {
-        match self {
-            Self::Forward { operation, mutation, .. }
-            | Self::ForwardExtended { operation, mutation, .. }
-            | Self::ForwardWithSettings { operation, mutation, .. } => {
-                Some((*operation, &mutation.name))
-            }
-            Self::ForwardUpdate { operation, update, .. }
-            | Self::ForwardUpdateWithSettings { operation, update, .. } => {
-                Some((*operation, &update.name))
-            }
-            Self::ForwardToHome { operation, request, .. } => Some((*operation, request.object()?)),
-            _ => None,
-        }
-    }
-}

@@ -48,7 +48,7 @@ pub use expiry::Expiry;
 pub use format::Format;
 pub use identity::{ActorId, ClusterId, NodeId, ParseIdError, RequestId};
 pub use limits::Limits;
-pub use name::{Bucket, BucketError, Key, KeyError, ObjectName};
+pub use name::{Bucket, BucketError, BucketKind, Key, KeyError, ObjectName};
 pub use policy::{BucketPolicy, Degraded, QuorumMet, QuorumScope};
 pub use position::{PartitionCount, PartitionCountError, PartitionId, Position};
 pub use quorum::{Quorum, QuorumError, Replication, ReplicationError};

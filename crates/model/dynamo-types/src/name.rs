@@ -24,6 +24,25 @@ const LEDGERS: &[u8] = b"::ledgers";
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bucket(Bytes);
 
+/// What a bucket holds, and who orders its writes.
+///
+/// **Internal:** a release may add a kind. The workspace matches it without a wildcard, so that the
+/// compiler lists the decisions that a new kind needs.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BucketKind {
+    /// `carts`: always writable, with siblings or a last write that wins.
+    Plain,
+    /// `@carts`: always writable, with values that merge.
+    Typed,
+    /// `:locks`: a majority decides each request.
+    Linearizable,
+    /// `@:locks`: a majority decides each request for a typed value.
+    LinearizableTyped,
+    /// The hidden bucket of [`Bucket::ledgers`].
+    Ledgers,
+}
+
 /// Why a text cannot name a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BucketError {
@@ -91,11 +110,25 @@ impl Bucket {
         Self(Bytes::from_static(LEDGERS))
     }
 
+    /// The kind that the name's first characters give the bucket.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn kind(&self) -> BucketKind {
+        match self.0[..] {
+            [b':', b':', ..] => BucketKind::Ledgers,
+            [b':', ..] => BucketKind::Linearizable,
+            [b'@', b':', ..] => BucketKind::LinearizableTyped,
+            [b'@', ..] => BucketKind::Typed,
+            _ => BucketKind::Plain,
+        }
+    }
+
     /// Whether this is the bucket of [`ledgers`](Self::ledgers).
     #[must_use]
     #[inline]
     pub fn holds_ledgers(&self) -> bool {
-        self.0 == LEDGERS
+        self.kind() == BucketKind::Ledgers
     }
 
     /// Whether a majority of the replicas decides on each request of the bucket. The bucket of
@@ -103,7 +136,10 @@ impl Bucket {
     #[must_use]
     #[inline]
     pub fn is_linearizable(&self) -> bool {
-        self.0[usize::from(self.is_typed())..].starts_with(LINEARIZABLE_PREFIX)
+        match self.kind() {
+            BucketKind::Linearizable | BucketKind::LinearizableTyped | BucketKind::Ledgers => true,
+            BucketKind::Plain | BucketKind::Typed => false,
+        }
     }
 
     /// The bucket that Redis clients choose with `SELECT`: `@redis-0` to `@redis-15` for the databases
@@ -127,7 +163,10 @@ impl Bucket {
     #[must_use]
     #[inline]
     pub fn is_typed(&self) -> bool {
-        self.0.starts_with(TYPED_PREFIX)
+        match self.kind() {
+            BucketKind::Typed | BucketKind::LinearizableTyped => true,
+            BucketKind::Plain | BucketKind::Linearizable | BucketKind::Ledgers => false,
+        }
     }
 
     /// Whether this is an always-writable bucket that Redis clients could choose.

@@ -2,7 +2,7 @@
 //!
 //! Each machine has two structs. `HandoffState` holds what the machine remembers, in private fields.
 //! `Handoff<'_>` lasts for one call: it borrows that state, and the other machines that the work
-//! needs. So its fields list all that the machine can read or change.
+//! needs. So its fields list all that the machine can read or change. `checks` alone remembers nothing.
 //!
 //! **A machine may use only the machines that stand before it in this file.** If a later machine
 //! must react, the earlier one returns the news, and the node passes it on. `cargo xtask tidy`
@@ -47,8 +47,17 @@ pub(crate) mod settling;
 /// Samples the requests of buckets with an SLA.
 pub(crate) mod sampling;
 
-/// Coordinates the requests of clients.
+/// Checks each request before it begins.
+pub(crate) mod checks;
+
+/// Orders the requests for the keys of linearizable buckets.
+pub(crate) mod homes;
+
+/// Coordinates the requests for the keys of all other buckets, and changes of settings.
 pub(crate) mod requests;
+
+/// Coordinates listings, censuses, deletions of whole buckets, and explanations.
+pub(crate) mod listings;
 
 /// Changes replica sets, and transfers partitions.
 pub(crate) mod transfers;

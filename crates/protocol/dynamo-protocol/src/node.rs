@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_membership::{DecodeGossipError, SwimEvent};
-use dynamo_messages::{Mutation, Options};
+use dynamo_messages::{Mutation, Options, Reply};
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, Instant, NodeId, Now, ObjectName};
@@ -27,11 +27,15 @@ use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::effect::{Effect, StoreId};
 use crate::event::Event;
+use crate::machines::base::replies::Origin;
 use crate::machines::base::{Base, Page};
 use crate::machines::buckets::{Buckets, BucketsState};
+use crate::machines::checks::Checks;
 use crate::machines::exchanges::{Exchanges, ExchangesState};
 use crate::machines::handoff::{Handoff, HandoffState};
 use crate::machines::holder::{Holder, HolderState};
+use crate::machines::homes::{Homes, HomesState};
+use crate::machines::listings::{Listings, ListingsState};
 use crate::machines::membership::{Membership, MembershipState, Screened, UNCONFIRMED, removed};
 use crate::machines::placement::PlacementState;
 use crate::machines::reports::{Reports, ReportsState};
@@ -90,7 +94,9 @@ pub struct Node {
     exchanges: ExchangesState,
     settling: SettlingState,
     sampling: SamplingState,
+    homes: HomesState,
     requests: RequestsState,
+    listings: ListingsState,
     transfers: TransfersState,
     upkeep: UpkeepState,
 }
@@ -144,7 +150,9 @@ impl Node {
             exchanges: ExchangesState::new(&config, rng.next_u64()),
             settling: SettlingState::new(now.monotonic),
             sampling: SamplingState::default(),
-            requests: RequestsState::new(&config, actor),
+            homes: HomesState::new(config.layout.partition_count(), actor),
+            requests: RequestsState::new(),
+            listings: ListingsState::new(),
             transfers: TransfersState::new(&config, recovered, now.monotonic),
             upkeep: UpkeepState::new(&config, now.monotonic),
             base: Base::new(config, now, counters, replica, next_operation),
@@ -182,7 +190,9 @@ impl Node {
                 Screened::Passed(envelope) => self.envelope_received(from, envelope),
                 Screened::Withheld => {}
                 Screened::Refused(operation) => {
-                    self.requests().refuse_forwarded(from, operation, UNCONFIRMED);
+                    self.base.request_began();
+                    self.base
+                        .answer(Origin::Peer { node: from, operation }, Reply::Failed(UNCONFIRMED));
                 }
             },
             Event::Datagram { from, bytes } => self.swim_event(SwimEvent::Datagram { from, bytes }),
@@ -222,8 +232,8 @@ impl Node {
             self.background_tick();
             self.settle();
         }
-        while let Some(operation) = self.requests.due(now.monotonic) {
-            self.requests().operation_timeout(operation);
+        while let Some(operation) = self.base.operations.due(now.monotonic) {
+            self.operation_timeout(operation);
             self.settle();
         }
         self.handoff().handoff_timeout();
@@ -247,7 +257,7 @@ impl Node {
             self.start.poll_timeout(),
             self.handoff.poll_timeout(),
             self.exchanges.poll_timeout(),
-            self.requests.poll_timeout(),
+            self.base.operations.poll_timeout(),
         ];
         let regular =
             [self.time.poll_timeout(), self.transfers.poll_timeout(), self.upkeep.poll_timeout()];
@@ -263,7 +273,7 @@ impl Node {
             self.reports().send_reports();
             self.settle();
             // Homes run last, so that all requests of the turn share their rounds.
-            while self.requests().run_homes() {
+            while self.run_homes() {
                 self.settle();
             }
             self.base.replica.flush(self.base.now);
@@ -403,12 +413,12 @@ impl Node {
         }
         let format = self.membership.format();
         self.bucket_settings().store_settings_known(format);
-        self.base.prune_send_windows(|id| self.handoff.awaits(id) || self.transfers.awaits(id));
+        self.base.prune_send_windows();
         self.reports().end_recovery();
         self.settling().tick();
         self.sampling().tick();
         self.holder().begin_held_walks();
-        self.requests().do_chores();
+        self.homes().maintain();
         self.upkeep().collect_and_scrub();
     }
 
@@ -473,6 +483,26 @@ impl Node {
         Sampling { state, base, membership, registers, buckets, time, holder }
     }
 
+    fn checks(&self) -> Checks<'_> {
+        let Self { base, membership, registers, placement, .. } = self;
+        Checks { base, membership, registers, placement }
+    }
+
+    fn homes(&mut self) -> Homes<'_> {
+        let Self {
+            homes: state,
+            base,
+            membership,
+            registers,
+            buckets,
+            time,
+            holder,
+            exchanges,
+            ..
+        } = self;
+        Homes { state, base, membership, registers, buckets, time, holder, exchanges }
+    }
+
     fn requests(&mut self) -> Requests<'_> {
         let Self {
             requests: state,
@@ -499,6 +529,21 @@ impl Node {
             exchanges,
             sampling,
         }
+    }
+
+    fn listings(&mut self) -> Listings<'_> {
+        let Self {
+            listings: state,
+            base,
+            membership,
+            registers,
+            buckets,
+            time,
+            holder,
+            exchanges,
+            ..
+        } = self;
+        Listings { state, base, membership, registers, buckets, time, holder, exchanges }
     }
 
     fn transfers(&mut self) -> Transfers<'_> {

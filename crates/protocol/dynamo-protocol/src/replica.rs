@@ -13,7 +13,7 @@
 //! | [`retries`], [`hint_space`] | the recent puts, and the room for hints |
 //! | [`sightings`] | the moments from which the lifetimes of linearizable values count |
 //! | [`divergence`] | the keys of which another replica holds another value under the same dot |
-//! | [`collection`] | the pace of garbage collection |
+//! | [`garbage`] | the pace of garbage collection |
 //!
 //! A change of a record takes this way:
 //!
@@ -24,9 +24,9 @@
 
 mod cache;
 mod chains;
-mod collection;
 mod copies;
 mod divergence;
+mod garbage;
 mod hint_space;
 mod index;
 mod jobs;
@@ -218,7 +218,7 @@ pub(crate) struct Replica {
     pub(crate) sightings: Sightings,
     pub(crate) divergence: Divergence,
     hints: HintSpace,
-    collection: collection::Round,
+    garbage: garbage::Round,
     pub(crate) clock: HybridClock,
     /// Takes the place of the limit on values, for collections.
     pub(crate) collection_bytes_max: Option<usize>,
@@ -254,7 +254,7 @@ impl Replica {
             sightings: Sightings::new(now.monotonic, BTreeMap::new()),
             divergence: Divergence::default(),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
-            collection: collection::Round::default(),
+            garbage: garbage::Round::default(),
             clock: HybridClock::new(),
             collection_bytes_max: None,
             traces: None,

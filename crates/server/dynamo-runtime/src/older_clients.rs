@@ -7,7 +7,7 @@
 use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::{EXTRAS_FROM, LINEARIZABLE_FROM, Reply, ReplyExtras, Request, TYPES_FROM};
 use dynamo_types::limits::BUCKET_BYTES_MAX;
-use dynamo_types::{Bucket, Format};
+use dynamo_types::{Bucket, BucketKind, Format};
 
 use crate::native::overloaded;
 
@@ -28,8 +28,11 @@ pub(crate) fn adapt_reply(reply: Reply, client: Format) -> Reply {
     if client >= LINEARIZABLE_FROM {
         return reply;
     }
-    let is_known =
-        |bucket: &Bucket| !bucket.is_linearizable() && (client >= TYPES_FROM || !bucket.is_typed());
+    let is_known = |bucket: &Bucket| match bucket.kind() {
+        BucketKind::Plain => true,
+        BucketKind::Typed => client >= TYPES_FROM,
+        BucketKind::Linearizable | BucketKind::LinearizableTyped | BucketKind::Ledgers => false,
+    };
     let (mut reply, mut extras) = reply.into_parts();
     match &mut reply {
         // The client would take a page without keys for the end of the bucket.

@@ -1,7 +1,9 @@
-//! What every machine works with: the replica, the health of peers, the outbox of effects, and the
-//! budget of background work.
+//! What every machine works with: the replica, the health of peers, the operations under way, the outbox
+//! of effects, and the budget of background work.
 
 mod budget;
+mod operations;
+pub(crate) mod replies;
 mod send_windows;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -13,17 +15,22 @@ use bytes::Bytes;
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{Envelope, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
-use dynamo_types::{Instant, NodeId, Now, PartitionId, Position};
+use dynamo_types::small_map::SmallMap;
+use dynamo_types::{Instant, NodeId, Now, PartitionId, Position, RegisterTag, RequestId};
+use dynamo_versioning::ContextKey;
 
 use crate::config::NodeConfig;
 use crate::counters::Counters;
 use crate::effect::{Column, Effect, Lane, ScanId};
-use crate::event::{ClientId, ScannedRow};
+use crate::event::ScannedRow;
+use crate::registers::Registers;
 use crate::replica::Replica;
 use budget::BackgroundBudget;
+use operations::Operations;
 use send_windows::SendWindows;
 
 pub(crate) use budget::{RECONFIGURATION_UNITS, ROWS_PER_UNIT, SESSION_UNITS, units_of_record};
+pub(crate) use operations::{Owner, Table, take_by_kind};
 pub(crate) use send_windows::{Outcomes, ReplyHeader};
 
 /// The parts of a node that all machines share.
@@ -37,6 +44,9 @@ pub(crate) struct Base {
     pub(crate) counters: Counters,
     pub(crate) replica: Replica,
     pub(crate) health: PeerHealth,
+    pub(crate) operations: Operations,
+    /// Seals and opens the contexts of clients.
+    pub(crate) context_key: ContextKey,
     /// Whether this process has yet to try its peers (protocol rule 11). Only `start` changes it.
     pub(crate) is_starting: bool,
     effects: VecDeque<Effect>,
@@ -45,8 +55,10 @@ pub(crate) struct Base {
     next_operation: u64,
     /// The scans under way. Each owner bounds its own.
     scans: BTreeMap<ScanId, ScanOwner>,
-    /// Client requests and forwarded puts under way.
+    /// Client requests and forwarded requests under way.
     requests: usize,
+    /// Replies that `Node` has yet to pass to `listings`, which bounds its deletes.
+    answered_deletes: VecDeque<(OperationId, Reply)>,
 }
 
 /// The machine that waits for the rows of a scan.
@@ -88,6 +100,8 @@ impl Base {
             counters,
             replica,
             health: PeerHealth::new(),
+            operations: Operations::default(),
+            context_key: ContextKey::derive(&config.cluster_secret),
             is_starting: true,
             effects: VecDeque::new(),
             send_windows: SendWindows::default(),
@@ -95,6 +109,7 @@ impl Base {
             next_operation,
             scans: BTreeMap::new(),
             requests: 0,
+            answered_deletes: VecDeque::new(),
             config,
         }
     }
@@ -156,6 +171,12 @@ impl Base {
         OperationId(self.next_operation)
     }
 
+    /// An id for a write that this node makes itself. Operation ids begin at a random number in each
+    /// process, and never repeat in it.
+    pub(crate) fn new_request_id(&mut self) -> RequestId {
+        RequestId(u128::from(self.here.0) << 64 | u128::from(self.new_operation().0))
+    }
+
     /// Queues an effect for the shell.
     pub(crate) fn emit(&mut self, effect: Effect) {
         self.effects.push_back(effect);
@@ -207,34 +228,41 @@ impl Base {
         self.scans.remove(&scan)
     }
 
-    /// Counts a client's request or a forwarded put as under way, until its reply.
-    pub(crate) fn request_began(&mut self) {
-        self.requests += 1;
-    }
-
     /// Whether this node is starting, and no other replica has checked its disk for a rollback yet.
     pub(crate) fn awaits_rollback_check(&self, partition: PartitionId) -> bool {
         self.is_starting && self.replica.copies.lacks_rollback_check(partition)
     }
 
-    pub(crate) fn requests_under_way(&self) -> usize {
-        self.requests
-    }
-
-    /// Ends a client's request.
-    pub(crate) fn reply(&mut self, client: ClientId, reply: Reply) {
-        self.requests = self.requests.saturating_sub(1);
-        if let Reply::Failed(Failure::Invalid { reason, .. }) = &reply {
-            self.counters.requests_refused_invalid += 1;
-            self.counters.contexts_refused += u64::from(*reason == Invalid::Context);
+    /// A node refused a message because it uses another partition configuration than `sent`. It has
+    /// already told its own. If this node still uses `sent`, then `sent` is the newer one, and this
+    /// node sends it to the other. Returns whether this node still uses `sent`.
+    pub(crate) fn was_stale(
+        &mut self,
+        registers: &Registers,
+        from: NodeId,
+        id: PartitionId,
+        sent: RegisterTag,
+    ) -> bool {
+        self.counters.requests_stale += 1;
+        let is_same = registers.tag(id) == sent;
+        if is_same && from != self.here {
+            // Send it on every foreground lane, so that it arrives before the resend.
+            for lane in 0..Lane::FOREGROUND {
+                self.send(from, Lane::Foreground(lane), registers.announcement(id));
+            }
         }
-        self.emit(Effect::Reply { client, reply });
+        is_same
     }
 
-    /// Ends a put that another node has forwarded.
-    pub(crate) fn reply_to_forward(&mut self, node: NodeId, operation: OperationId, reply: Reply) {
-        self.requests = self.requests.saturating_sub(1);
-        self.send(node, Lane::Foreground(0), PeerMessage::ForwardReply { operation, reply });
+    /// Notes replicas that did not answer in time, so that they are asked less for a while. A
+    /// replica that was asked only just now is not late: the operation did not need its answer.
+    pub(crate) fn note_silent(&mut self, asked: &SmallMap<NodeId, Instant>) {
+        let now = self.now.monotonic;
+        for (&node, &at) in asked.iter() {
+            if now.saturating_since(at) >= PeerHealth::TIMEOUT_LATENCY {
+                self.health.request_timed_out(node, now);
+            }
+        }
     }
 }
 

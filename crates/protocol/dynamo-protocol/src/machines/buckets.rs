@@ -12,9 +12,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
+use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply, ReplyExtras};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, Quorum, Replication};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Format, NodeId, Quorum, Replication};
 
 use crate::config::Recovered;
 use crate::effect::{Column, Lane, StoreWrite};
@@ -64,6 +65,24 @@ impl BucketsState {
 
     pub(crate) fn policy(&self, bucket: &Bucket) -> BucketPolicy {
         policy_of(bucket, &self.table.row(bucket))
+    }
+
+    /// The row that a forwarded request must carry, if its bucket has one. Under an older format, the row
+    /// goes ahead of the request on its lane instead.
+    pub(crate) fn row_to_forward(
+        &self,
+        base: &mut Base,
+        format: Format,
+        (to, lane): (NodeId, Lane),
+        bucket: &Bucket,
+    ) -> Option<Bytes> {
+        let row = Some(self.table.row(bucket)).filter(|row| row.entry.version > 0)?;
+        if format >= FORWARDED_SETTINGS_FROM {
+            return Some(row.encode());
+        }
+        let entries = Vec::from([(bucket.clone(), row.encode())]);
+        base.send(to, lane, PeerMessage::Buckets { acknowledge: None, entries });
+        None
     }
 
     /// r and w of a request: the request's own values, else the bucket's.

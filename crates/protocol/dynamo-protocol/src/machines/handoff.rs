@@ -35,7 +35,7 @@ use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{DotSet, Record};
 
 use crate::effect::Lane;
-use crate::machines::base::{Base, Page, ScanOwner, units_of_record};
+use crate::machines::base::{Base, Owner, Page, ScanOwner, units_of_record};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::{PlacementState, Preference};
 use crate::registers::Registers;
@@ -53,8 +53,6 @@ const REROUTE_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct HandoffState {
     machine: HintedHandoff,
     deliveries: BTreeMap<DeliveryId, Delivery>,
-    /// The delivery that each piece under way belongs to.
-    pieces: BTreeMap<OperationId, DeliveryId>,
     /// The replaced versions of hints that were read and not sent yet, by intended node and row.
     replaced: BTreeMap<(NodeId, Bytes), DotSet>,
     /// When to next offer the hints for unreachable nodes to other nodes.
@@ -92,16 +90,10 @@ impl HandoffState {
         Self {
             machine: HintedHandoff::new(HandoffConfig::default()),
             deliveries: BTreeMap::new(),
-            pieces: BTreeMap::new(),
             replaced: BTreeMap::new(),
             reroute_at: Instant::ZERO,
             refused_by_fallbacks: 0,
         }
-    }
-
-    /// Whether a piece of a hint was sent under this operation and is not confirmed.
-    pub(crate) fn awaits(&self, operation: OperationId) -> bool {
-        self.pieces.contains_key(&operation)
     }
 
     /// Looks for hints that other nodes can take in the next round, because a replica set has changed.
@@ -144,10 +136,11 @@ impl Handoff<'_> {
                 }
             }
         }
-        let machine = &self.state.machine;
-        let deliveries = &mut self.state.deliveries;
-        deliveries.retain(|delivery, _| machine.is_under_way(*delivery));
-        self.state.pieces.retain(|_, delivery| deliveries.contains_key(delivery));
+        let HandoffState { machine, deliveries, .. } = self.state;
+        for (_, ended) in deliveries.extract_if(.., |delivery, _| !machine.is_under_way(*delivery))
+        {
+            ended.open.into_keys().for_each(|piece| self.base.operations.end(piece));
+        }
     }
 
     /// Offers hints to other nodes where the intended one is away. A leaving node does so in every
@@ -254,7 +247,7 @@ impl Handoff<'_> {
                 open.insert(self.base.send_delayed(copy, &name, piece), copy);
             }
         }
-        self.state.pieces.extend(open.keys().map(|operation| (*operation, delivery)));
+        open.keys().for_each(|piece| self.base.operations.begin(*piece, Owner::Handoff(delivery)));
         self.state.deliveries.insert(delivery, Delivery { intended, name, record, open, unnamed });
     }
 
@@ -326,7 +319,7 @@ impl Handoff<'_> {
         let Some(of) = self.state.deliveries.get_mut(&delivery) else { return false };
         let Some((member, dots)) = of.unnamed.pop() else { return false };
         of.open.insert(operation, Placement::own(member));
-        self.state.pieces.insert(operation, delivery);
+        self.base.operations.begin(operation, Owner::Handoff(delivery));
         let name = of.name.clone();
         if member == self.base.here {
             let reply_to = ReplyTo::Local(operation);
@@ -341,33 +334,31 @@ impl Handoff<'_> {
         true
     }
 
-    /// A node answered a piece of a hint. Returns whether the operation belongs to a delivery.
+    /// A node answered a piece of a hint.
     pub(crate) fn hint_answered(
         &mut self,
+        delivery: DeliveryId,
         operation: OperationId,
         from: NodeId,
         outcome: WriteOutcome,
-    ) -> bool {
-        let Some(delivery) = self.state.pieces.get(&operation).copied() else {
-            return false;
-        };
+    ) {
         let Some(of) = self.state.deliveries.get_mut(&delivery) else {
-            return true;
+            return;
         };
         let Some(copy) = of.open.get(&operation).copied().filter(|copy| copy.holder == from) else {
-            return true;
+            return;
         };
         if outcome != (WriteOutcome::Stored { synced: true }) {
             self.state.refused_by_fallbacks += usize::from(copy.is_hint());
             self.handoff_event(HandoffEvent::Refused(delivery));
-            return true;
+            return;
         }
         of.open.remove(&operation);
-        self.state.pieces.remove(&operation);
+        self.base.operations.end(operation);
         let goes_on = !of.open.is_empty() || self.name_replaced(delivery);
         if goes_on {
             self.handoff_event(HandoffEvent::Progressed(delivery));
-            return true;
+            return;
         }
         if let Some(Delivery { intended, name, record, .. }) =
             self.state.deliveries.remove(&delivery)
@@ -380,6 +371,5 @@ impl Handoff<'_> {
             );
             self.handoff_event(HandoffEvent::Taken(delivery));
         }
-        true
     }
 }

@@ -2,7 +2,7 @@
 //! as a replica or as a fallback.
 //!
 //! Answers to other nodes leave from here. If this node is itself the coordinator, the answer is
-//! returned instead, and the node passes it to `requests`.
+//! returned instead, and the node passes it to the operation's owner.
 
 mod census;
 mod reads;

@@ -23,11 +23,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_messages::{Failure, PeerMessage, Reply, Request};
+use dynamo_messages::{PeerMessage, Reply, Request};
 use dynamo_types::{Instant, NodeId};
 
 use crate::event::ClientId;
 use crate::machines::base::Base;
+use crate::machines::base::replies::OVERLOADED;
 use crate::machines::buckets::BucketsState;
 use crate::machines::membership::MembershipState;
 use crate::registers::Registers;
@@ -56,9 +57,6 @@ const REPEAT_TICKS: u32 = 5;
 /// so after three seconds of silence. Up to one second of it may precede the pause, and a tenth of a
 /// second of the pause may precede the timer.
 const LONG_PAUSE: Duration = Duration::from_millis(1_900);
-
-/// The answer to a request that cannot wait any longer.
-const NOT_READY: Failure = Failure::Overloaded { retry_after_ms: 200 };
 
 #[derive(Debug)]
 pub(crate) struct StartState {
@@ -188,7 +186,7 @@ impl Start<'_> {
 
     fn refuse(&mut self, client: ClientId) {
         self.base.counters.requests_refused_at_start += 1;
-        self.base.reply(client, Reply::Failed(NOT_READY));
+        self.base.reply(client, Reply::Failed(OVERLOADED));
     }
 
     pub(crate) fn peer_connected(&mut self, node: NodeId) {

@@ -4,6 +4,8 @@
 //! [`ClusterClock`] knows the clocks of the members. Nothing else in the node looks at the shell's
 //! wall clock, except the failure detector, which needs a new number for each start.
 
+mod doubt;
+
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -21,6 +23,8 @@ use crate::registers::Registers;
 use crate::replica::MetaTag;
 use crate::rows;
 use crate::rows::{JournalRow, TimeRow};
+
+pub(crate) use doubt::{DOUBT_IGNORED_MAX, clock_doubt, lengthened};
 
 /// How often a node asks each member for its clock. If a clock is adjusted, all nodes know within
 /// this time.

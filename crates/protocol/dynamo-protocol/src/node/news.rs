@@ -10,6 +10,7 @@ use dynamo_types::{Format, NodeId};
 use super::Node;
 use crate::effect::Lane;
 use crate::event::ClientId;
+use crate::machines::base::Owner;
 use crate::machines::membership::GossipNews;
 
 impl Node {
@@ -52,7 +53,15 @@ impl Node {
         self.exchanges().repair_event(AntiEntropyEvent::PeerLost { node });
         self.settling().link_changed(node);
         self.reports().reports_lost(node);
-        self.requests().peer_lost(node);
+        self.requests().drop_gated(node);
+        for id in self.base.operations.timed() {
+            match self.base.operations.owner(id) {
+                Some(Owner::Homes) => self.homes().operation_lost_peer(id, node),
+                Some(Owner::Requests) => self.requests().operation_lost_peer(id, node),
+                Some(Owner::Listings) => self.listings().operation_lost_peer(id, node),
+                Some(Owner::Handoff(_) | Owner::Transfers) | None => {}
+            }
+        }
     }
 
     /// Takes in what an inquiry has held back, if that is due: first the members, then the messages.
@@ -189,7 +198,7 @@ impl Node {
         if !self.transfers().run_round() {
             return;
         }
-        let has_operations = self.requests.operations_under_way() > 0;
+        let has_operations = self.base.operations.waiting() > 0;
         if let Some(members) = self.transfers().advance_own_status(has_operations) {
             self.decide_members(members);
         }

@@ -1,20 +1,24 @@
 //! Routes clients' requests, other nodes' messages and the disk's results to the machines.
 
+use alloc::boxed::Box;
+
 use dynamo_membership::GossipEvent;
 use dynamo_messages::{
-    Envelope, Failure, Invalid, Needs, PATCHES_FROM, PeerMessage, ReplicaWriteReply, Reply,
-    Request, RequestExtras,
+    Envelope, Failure, Forwarded, Invalid, Needs, OperationId, PATCHES_FROM, PeerMessage, Reply,
+    Request, RequestExtras, WriteOutcome,
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
-use dynamo_types::{Bytes, NodeId, Position};
+use dynamo_types::{BucketKind, Bytes, Instant, NodeId, Position};
 
 use super::Node;
 use crate::effect::{Effect, Lane, LoadId};
 use crate::event::{ClientId, LoadedRow};
-use crate::machines::base::{Base, Page, ScanOwner, invalid};
-use crate::machines::holder::OwnReply;
-use crate::machines::requests::{ListPurpose, WriteRequest};
+use crate::machines::base::replies::{OVERLOADED, Origin};
+use crate::machines::base::{Base, Owner, Page, ScanOwner, invalid};
+use crate::machines::checks::KeyRequest;
+use crate::machines::holder::{OwnAnswer, OwnReply};
+use crate::machines::listings::ListPurpose;
 use crate::machines::transfers::{Commit, TransferFacts};
 use crate::replica::{CheckOrigin, LoadOwner, MetaTag, ReplicaEffect, ReplyTo};
 
@@ -91,41 +95,31 @@ impl Node {
         request: Request,
         extras: RequestExtras,
     ) -> Result<Option<Reply>, Failure> {
-        self.requests().check_linearizable(&request, extras)?;
-        self.requests().check_bucket_sort(&request)?;
-        let extras = self.requests().checked_extras(&request, extras)?;
-        if request.object().is_some_and(|name| name.bucket.is_linearizable()) {
-            self.requests().linearizable_requested(client, request.with(extras));
-            return Ok(None);
-        }
+        let extras = self.checks().options(&request, extras)?;
         match request {
-            Request::Get { name, options } => {
-                self.requests().get_requested(client, name, options, extras.quorum)
-            }
-            Request::Mutate(mutation) => self.requests().put_requested(client, mutation, extras),
-            Request::Renew { name, expiry, options } => {
-                self.requests().renewal_requested(client, name, expiry, options, extras.quorum)?;
+            Request::Get { .. }
+            | Request::Mutate(_)
+            | Request::Renew { .. }
+            | Request::Update(_) => {
+                self.begin_for_key(Origin::Client(client), request, extras)?;
             }
             Request::List { bucket, after, prefix, limit, options } => {
                 let after = after.map(|key| Position::of(&bucket, &key));
                 let purpose = ListPurpose::Answer(client);
-                self.requests().list_requested(purpose, bucket, after, prefix, limit, options)?;
+                self.listings().list_requested(purpose, bucket, after, prefix, limit, options)?;
             }
             Request::ListFrom { bucket, after, prefix, limit, options } => {
                 let purpose = ListPurpose::AnswerWithPosition(client);
-                self.requests().list_requested(purpose, bucket, after, prefix, limit, options)?;
-            }
-            Request::Update(update) => {
-                self.requests().update_requested(client, update, extras.quorum)?
+                self.listings().list_requested(purpose, bucket, after, prefix, limit, options)?;
             }
             Request::BucketSizes { after, options } => {
-                self.requests().bucket_sizes_requested(client, after, options)?;
+                self.listings().bucket_sizes_requested(client, after, options)?;
             }
             Request::DeleteKeys { bucket, after, options } => {
-                self.requests().delete_keys_requested(client, bucket, after, options)?;
+                self.listings().delete_keys_requested(client, bucket, after, options)?;
             }
             Request::Explain { name, timeout_ms } => {
-                self.requests().explain_requested(client, name, timeout_ms);
+                self.listings().explain_requested(client, name, timeout_ms)?;
             }
             Request::PutBucket { bucket, settings } => {
                 self.requests().put_bucket_requested(client, bucket, settings, extras.policy);
@@ -164,6 +158,55 @@ impl Node {
             }
         }
         Ok(None)
+    }
+
+    /// Checks and begins a get, put, delete, renewal or update that has not been forwarded.
+    fn begin_for_key(
+        &mut self,
+        origin: Origin,
+        request: Request,
+        extras: RequestExtras,
+    ) -> Result<(), Failure> {
+        let request = self.checks().key_request(request, extras)?;
+        let deadline = self.base.deadline(&request.options)?;
+        self.dispatch(origin, request, deadline);
+        Ok(())
+    }
+
+    fn begin_forwarded(
+        &mut self,
+        from: NodeId,
+        origin: Origin,
+        forwarded: Forwarded,
+    ) -> Result<(), Failure> {
+        let Forwarded { remaining_ms, request, extras, is_in_doubt, settings, .. } = forwarded;
+        if let Some((row, name)) = settings.zip(request.object()) {
+            self.requests().forwarded_settings_received(from, &name.bucket, row)?;
+        }
+        if self.base.requests_under_way() > self.base.config.requests_max {
+            self.base.counters.requests_refused_overload += 1;
+            return Err(OVERLOADED);
+        }
+        if self.base.is_starting {
+            // To hold the request would leave the sender in doubt. After this answer it tries the
+            // next coordinator at once, as it did while this node was away.
+            return Err(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
+        }
+        let request = KeyRequest { is_in_doubt, ..self.checks().key_request(request, extras)? };
+        self.dispatch(origin, request, self.base.deadline_in(remaining_ms));
+        Ok(())
+    }
+
+    fn dispatch(&mut self, origin: Origin, request: KeyRequest, deadline: Instant) {
+        match request.name.bucket.kind() {
+            BucketKind::Plain | BucketKind::Typed => {
+                self.requests().begin(origin, request, deadline)
+            }
+            BucketKind::Linearizable | BucketKind::LinearizableTyped => {
+                self.homes().begin(origin, request, deadline);
+            }
+            BucketKind::Ledgers => unreachable!("`checks` refuses every request for a ledger"),
+        }
     }
 
     /// The facts for a plan, unless this node may make none.
@@ -208,7 +251,12 @@ impl Node {
         }
         match message {
             PeerMessage::Write(write) => self.holder().replica_write_received(from, write),
-            PeerMessage::WriteReply(reply) => self.write_reply_received(from, reply),
+            PeerMessage::WriteReply(reply) => {
+                self.base.piece_answered(from, reply.operation);
+                if !self.write_answered(reply.operation, from, reply.outcome) {
+                    self.requests().write_reply_received(from, reply);
+                }
+            }
             PeerMessage::Patch { write, base } => self.holder().patch_received(from, write, base),
             PeerMessage::PatchRefused { operation } => {
                 self.requests().patch_refused(operation, from)
@@ -216,6 +264,11 @@ impl Node {
             PeerMessage::Read(read) => self.holder().replica_read_received(from, read, None),
             PeerMessage::ReadSince { read, base } => {
                 self.holder().replica_read_received(from, read, Some(base));
+            }
+            PeerMessage::ReadReply(reply)
+                if self.base.operations.owner(reply.operation) == Some(Owner::Listings) =>
+            {
+                self.listings().read_answered(reply.operation, from, reply.outcome);
             }
             PeerMessage::ReadReply(reply) => {
                 // This node may store the record, or pass it on.
@@ -228,91 +281,35 @@ impl Node {
             PeerMessage::ReadPatch { reply, base } => {
                 self.requests().read_patch_received(from, reply, base);
             }
-            PeerMessage::Forward { operation, remaining_ms, mutation } => {
-                let write = WriteRequest::of_forwarded(mutation, None);
-                self.requests().forward_received(from, operation, remaining_ms, write, None);
-            }
-            PeerMessage::ForwardExtended { operation, remaining_ms, mutation, extras } => {
-                let write = WriteRequest::of_forwarded(mutation, extras.expiry);
-                self.requests().forward_received(
-                    from,
-                    operation,
-                    remaining_ms,
-                    write,
-                    extras.quorum,
-                );
-            }
-            PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, is_in_doubt } => {
-                let write = WriteRequest::Update { update, is_in_doubt };
-                self.requests().forward_received(
-                    from,
-                    operation,
-                    remaining_ms,
-                    write,
-                    extras.quorum,
-                );
-            }
-            PeerMessage::ForwardWithSettings {
-                operation,
-                remaining_ms,
-                mutation,
-                extras,
-                settings,
-            } => {
-                let bucket = &mutation.name.bucket;
-                if let Err(why) =
-                    self.requests().forwarded_settings_received(from, bucket, settings)
-                {
-                    return self.requests().refuse_forwarded(from, operation, why);
+            PeerMessage::Forward { .. }
+            | PeerMessage::ForwardExtended { .. }
+            | PeerMessage::ForwardWithSettings { .. }
+            | PeerMessage::ForwardUpdate { .. }
+            | PeerMessage::ForwardUpdateWithSettings { .. }
+            | PeerMessage::ForwardToHome { .. } => {
+                let forwarded = Forwarded::of(message).expect("each of these forwards a request");
+                let origin = Origin::Peer { node: from, operation: forwarded.operation };
+                self.base.request_began();
+                if let Err(failure) = self.begin_forwarded(from, origin, forwarded) {
+                    self.base.answer(origin, Reply::Failed(failure));
                 }
-                let write = WriteRequest::of_forwarded(mutation, extras.expiry);
-                self.requests().forward_received(
-                    from,
-                    operation,
-                    remaining_ms,
-                    write,
-                    extras.quorum,
-                );
-            }
-            PeerMessage::ForwardUpdateWithSettings {
-                operation,
-                remaining_ms,
-                update,
-                extras,
-                is_in_doubt,
-                settings,
-            } => {
-                let bucket = &update.name.bucket;
-                if let Err(why) =
-                    self.requests().forwarded_settings_received(from, bucket, settings)
-                {
-                    return self.requests().refuse_forwarded(from, operation, why);
-                }
-                let write = WriteRequest::Update { update, is_in_doubt };
-                self.requests().forward_received(
-                    from,
-                    operation,
-                    remaining_ms,
-                    write,
-                    extras.quorum,
-                );
-            }
-            PeerMessage::ForwardToHome { operation, remaining_ms, request, settings } => {
-                self.requests().relayed_received(from, operation, remaining_ms, *request, settings);
             }
             PeerMessage::Vote(vote) => self.holder().vote_received(from, vote),
-            PeerMessage::Voted(answer) => self.requests().voted(from, &answer),
+            PeerMessage::Voted(answer) => self.homes().voted(from, &answer),
             PeerMessage::ForwardReply { operation, reply } => {
-                self.requests().forward_replied(operation, from, reply);
+                match self.base.operations.owner(operation) {
+                    Some(Owner::Homes) => self.homes().relay_replied(operation, from, reply),
+                    _ => self.requests().forward_replied(operation, from, reply),
+                }
             }
             PeerMessage::Scan(scan) => self.holder().replica_scan_received(from, scan),
-            PeerMessage::ScanReply(reply) => self.requests().scan_answered(from, reply),
+            PeerMessage::ScanReply(reply) => self.listings().scan_answered(from, reply),
             PeerMessage::ScanBucket(scan) => self.holder().bucket_scan_received(from, scan),
-            PeerMessage::BucketScanned(reply) => self.requests().bucket_scan_answered(from, reply),
+            PeerMessage::BucketScanned(reply) => self.listings().bucket_scan_answered(from, reply),
             PeerMessage::AskCensus { operation, after, remaining_ms } => {
                 self.holder().census_asked(from, operation, after, remaining_ms);
             }
-            PeerMessage::Census(reply) => self.requests().census_answered(from, reply),
+            PeerMessage::Census(reply) => self.listings().census_answered(from, reply),
             PeerMessage::Buckets { acknowledge, entries } => {
                 self.requests().settings_received(from, acknowledge, entries);
             }
@@ -424,15 +421,79 @@ impl Node {
         }
     }
 
-    /// A holder has answered the write of a hint, of orphaned data or of a put.
-    fn write_reply_received(&mut self, from: NodeId, reply: ReplicaWriteReply) {
-        let ReplicaWriteReply { operation, outcome, .. } = reply;
-        self.base.piece_answered(from, operation);
-        if !self.handoff().hint_answered(operation, from, outcome)
-            && !self.transfers().offer_answered(operation, from, outcome)
-        {
-            self.requests().write_reply_received(from, reply);
+    /// A holder, which may be this node, has answered a write. Returns false if that is one of a put, or
+    /// of an operation that has ended.
+    fn write_answered(&mut self, id: OperationId, from: NodeId, outcome: WriteOutcome) -> bool {
+        match self.base.operations.owner(id) {
+            Some(Owner::Handoff(delivery)) => {
+                self.handoff().hint_answered(delivery, id, from, outcome)
+            }
+            Some(Owner::Transfers) => self.transfers().offer_answered(id, from, outcome),
+            Some(Owner::Homes) => self.homes().publication_answered(id, from, outcome),
+            Some(Owner::Requests | Owner::Listings) | None => return false,
         }
+        true
+    }
+
+    fn own_read_answered(&mut self, answer: OwnAnswer) {
+        let (id, here) = (answer.operation, self.base.here);
+        match self.base.operations.owner(id) {
+            Some(Owner::Homes) => {
+                let failed = self.homes().own_row_read(answer);
+                failed.into_iter().for_each(|read| self.requests().read_for_home(read));
+            }
+            Some(Owner::Listings) => {
+                answer
+                    .outcomes
+                    .into_iter()
+                    .for_each(|it| self.listings().read_answered(id, here, it));
+            }
+            // The sample of a get may outlive the get.
+            _ => self.requests().own_read_answered(answer),
+        }
+    }
+
+    pub(super) fn operation_timeout(&mut self, id: OperationId) {
+        match self.base.operations.owner(id) {
+            Some(Owner::Requests) => self.requests().operation_timeout(id),
+            Some(Owner::Listings) => self.listings().operation_timeout(id),
+            Some(Owner::Homes) => {
+                let late = self.homes().operation_timeout(id);
+                late.into_iter().for_each(|read| self.requests().read_for_home(read));
+            }
+            Some(Owner::Handoff(_) | Owner::Transfers) | None => unreachable!("it has no timer"),
+        }
+    }
+
+    /// Takes the next step of each home that is ready. Returns false if none was.
+    pub(super) fn run_homes(&mut self) -> bool {
+        while let Some(found) = self.requests.poll_key_found() {
+            self.homes().key_found(found);
+        }
+        let ready = self.homes.take_ready();
+        for &partition in &ready {
+            for read in self.homes().step(partition) {
+                if let Some(read) = self.homes().read_own_row(Box::new(read)) {
+                    self.requests().read_for_home(read);
+                }
+            }
+        }
+        !ready.is_empty()
+    }
+
+    /// Passes on a delete that empties a bucket, or the reply to one. Returns false if there was neither.
+    fn continue_deletions(&mut self) -> bool {
+        if let Some((deletion, reply)) = self.base.poll_answered_delete() {
+            self.listings().delete_answered(deletion, reply);
+        } else if let Some((deletion, delete)) = self.listings.poll_delete() {
+            let origin = Origin::Deletion(deletion);
+            if let Err(failure) = self.begin_for_key(origin, delete, RequestExtras::default()) {
+                self.base.answer(origin, Reply::Failed(failure));
+            }
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Passes on a row, and the value that the cache has beside it.
@@ -441,7 +502,7 @@ impl Node {
         match replica.loads.ended(load) {
             Some(LoadOwner::Read) => {
                 if let Some(answer) = self.holder().read_loaded(load, row, value) {
-                    self.requests().own_read_answered(answer);
+                    self.own_read_answered(answer);
                 }
             }
             Some(LoadOwner::Walk) => {
@@ -458,8 +519,8 @@ impl Node {
     fn own_walk_ended(&mut self, reply: Option<OwnReply>) {
         let here = self.base.here;
         match reply {
-            Some(OwnReply::Scan(reply)) => self.requests().bucket_scan_answered(here, reply),
-            Some(OwnReply::Census(reply)) => self.requests().census_answered(here, reply),
+            Some(OwnReply::Scan(reply)) => self.listings().bucket_scan_answered(here, reply),
+            Some(OwnReply::Census(reply)) => self.listings().census_answered(here, reply),
             None => {}
         }
     }
@@ -481,8 +542,15 @@ impl Node {
         }
     }
 
-    /// Carries out the replica's effects until none is left.
+    /// Does what the machines have left to each other, until nothing is left.
     pub(super) fn settle(&mut self) {
+        self.carry_out_replica_effects();
+        while self.continue_deletions() {
+            self.carry_out_replica_effects();
+        }
+    }
+
+    fn carry_out_replica_effects(&mut self) {
         while let Some(effect) = self.base.replica.poll_effect() {
             match effect {
                 ReplicaEffect::Load { load, column, key } => {
@@ -514,7 +582,7 @@ impl Node {
                 ReplicaEffect::Answer { reply_to, outcome } => match reply_to {
                     ReplyTo::Local(operation) => {
                         let here = self.base.here;
-                        if !self.handoff().hint_answered(operation, here, outcome) {
+                        if !self.write_answered(operation, here, outcome) {
                             self.requests().write_answered(operation, here, outcome);
                         }
                     }
@@ -527,7 +595,7 @@ impl Node {
                     ReplyTo::Vote(vote) => {
                         let here = self.base.here;
                         if let Some(answer) = self.holder().answer_vote(*vote, outcome) {
-                            self.requests().voted(here, &answer);
+                            self.homes().voted(here, &answer);
                         }
                     }
                     ReplyTo::Nobody => {}

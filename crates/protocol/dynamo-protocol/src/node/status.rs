@@ -204,7 +204,7 @@ impl Node {
     /// Whether nothing is under way: no request, no store.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.requests.operations_under_way() == 0
+        self.base.operations.waiting() == 0
             && !self.start.holds_requests()
             && !self.base.has_effects()
             && self.base.replica.is_idle()
@@ -439,8 +439,9 @@ impl Node {
     /// Asserts what must always hold. The simulator calls this after every event.
     pub fn check_invariants(&self) {
         self.base.replica.check_invariants();
-        self.holder.check_invariants(self.requests.operations_under_way());
+        self.holder.check_invariants(self.base.operations.waiting());
         self.exchanges.check_invariants();
+        self.base.operations.check_invariants();
         self.requests.check_invariants();
     }
 }

@@ -7,7 +7,7 @@
 //! | [`roles`], [`completeness`], [`lost_votes`] | whether the copy counts |
 //! | [`reports`], [`rollbacks`], [`reverted`] | what the members know of each other's disks |
 //! | [`dead`], [`settled_point`], [`sweep`] | what may be collected |
-//! | [`chores`] | what the homes of linearizable buckets have left to do |
+//! | [`maintenance`] | what the homes of linearizable buckets have left to do |
 //! | [`checkpoints`], [`recovery`] | how this state survives a restart |
 //! | [`scrub`] | whether this state matches the rows |
 //!
@@ -15,13 +15,13 @@
 //! or the stores must follow is a method of `Replica` in one of these files.
 
 mod checkpoints;
-mod chores;
 mod completeness;
 mod dead;
 mod digests;
 mod dot_blocks;
 mod introductions;
 mod lost_votes;
+mod maintenance;
 mod partition;
 mod recovery;
 mod reports;
@@ -45,7 +45,7 @@ use super::slots::{Place, SlotKey};
 use crate::config::NodeConfig;
 use crate::effect::StoreWrite;
 use crate::rows::{self, CheckpointNames, JournalRow};
-use chores::Chores;
+use maintenance::Maintenance;
 use partition::{Partition, Partitions};
 use scrub::Scrub;
 
@@ -86,7 +86,7 @@ pub(crate) struct Copies {
     /// A version may be removed only if it expired by this time.
     expired_by: WallTime,
     scrub: Scrub,
-    pub(crate) chores: Chores,
+    pub(crate) maintenance: Maintenance,
 }
 
 impl Copies {
@@ -120,7 +120,7 @@ impl Copies {
             last_write_wins: BTreeSet::new(),
             expired_by: WallTime(0),
             scrub: Scrub::default(),
-            chores: Chores::default(),
+            maintenance: Maintenance::default(),
         }
     }
 

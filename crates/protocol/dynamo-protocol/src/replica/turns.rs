@@ -15,7 +15,7 @@
 //!
 //! Any other change is a new [`Job`], and the compiler names the matches that need an arm.
 
-mod collection;
+mod garbage;
 mod updates;
 mod writes;
 

@@ -7,7 +7,7 @@ use dynamo_messages::{
     EXTRAS_FROM, LIFETIMES_FROM, LINEARIZABLE_FROM, PATCHES_FROM, RENEWALS_FROM, REVOCATIONS_FROM,
     TYPES_FROM,
 };
-use dynamo_types::{Bucket, Format, NodeId};
+use dynamo_types::{Bucket, BucketKind, Format, NodeId};
 use dynamo_versioning::StoredRecord;
 
 use super::{
@@ -27,21 +27,16 @@ pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
         Column::Hints => Some(Hint::decode(value)?.stored.record),
         Column::Meta => None,
     };
-    Some(match bucket_of(column, key) {
-        Some(bucket)
-            if bucket.is_typed() && record().is_some_and(|it| has_patchable(&bucket, &it)) =>
-        {
-            format.max(PATCHES_FROM)
+    let Some(bucket) = bucket_of(column, key) else { return Some(format) };
+    Some(format.max(match bucket.kind() {
+        BucketKind::Plain => Format::FIRST,
+        BucketKind::Typed if record().is_some_and(|it| has_patchable(&bucket, &it)) => PATCHES_FROM,
+        BucketKind::Typed => TYPES_FROM,
+        BucketKind::Linearizable | BucketKind::LinearizableTyped | BucketKind::Ledgers => {
+            let has_lifetimes = record().is_some_and(|it| it.has_lifetimes());
+            if has_lifetimes { LIFETIMES_FROM } else { LINEARIZABLE_FROM }
         }
-        Some(bucket)
-            if bucket.is_linearizable() && record().is_some_and(|it| it.has_lifetimes()) =>
-        {
-            format.max(LIFETIMES_FROM)
-        }
-        Some(bucket) if bucket.is_linearizable() => format.max(LINEARIZABLE_FROM),
-        Some(bucket) if bucket.is_typed() => format.max(TYPES_FROM),
-        Some(_) | None => format,
-    })
+    }))
 }
 
 /// Whether a row holds an object, a hint or the settings of a typed bucket.

@@ -192,16 +192,15 @@ impl Base {
         answered.is_some()
     }
 
-    /// Drops pieces that nobody needs any more, and goes on where answers were lost. `is_awaited`
-    /// says whether the delivery of a hint or of orphaned data still waits for a piece.
-    pub(crate) fn prune_send_windows(&mut self, is_awaited: impl Fn(OperationId) -> bool) {
+    /// Drops pieces whose operations have ended, and goes on where answers were lost.
+    pub(crate) fn prune_send_windows(&mut self) {
         let now = self.now.monotonic;
         let SendWindows(mut windows) = core::mem::take(&mut self.send_windows);
         for window in windows.values_mut() {
             window.give_up_after(now, PATIENCE);
             window.retain_waiting(|operation, piece| match piece.until {
                 Some(until) => now < until,
-                None => is_awaited(*operation),
+                None => self.operations.owner(*operation).is_some(),
             });
         }
         windows.retain(|_, window| !window.is_empty());

@@ -131,7 +131,7 @@ impl Claim {
             | PeerMessage::ScanBucket(_)
             | PeerMessage::AskCensus { .. } => Self::Data,
             // A starting node refuses these at once, so that the sender can try another coordinator.
-            _ if forwarded_operation(message).is_some() => Self::Data,
+            _ if message.forwarded().is_some() => Self::Data,
             // Without entries, it only asks whether a piece of a large message has arrived.
             PeerMessage::Buckets { entries, .. } if entries.is_empty() => Self::Data,
             PeerMessage::Buckets { .. }
@@ -293,8 +293,8 @@ impl Membership<'_> {
             }
             Claim::Decision => HELD_MAX,
             // Nothing undoes a raise. These messages may be large, and their senders try again.
-            Claim::Data | Claim::Testimony if raises_format => match forwarded_operation(message) {
-                Some(operation) => return Screened::Refused(operation),
+            Claim::Data | Claim::Testimony if raises_format => match message.forwarded() {
+                Some((operation, _)) => return Screened::Refused(operation),
                 None => 0,
             },
             Claim::Testimony if inquiry.holds_testimony => {
@@ -408,19 +408,6 @@ impl Inquiry {
         let mut ranked = all.clone();
         ranked.sort_by_cached_key(|(node, news)| (accusers(*node), Reverse(news.iter().count())));
         ranked
-    }
-}
-
-/// The operation that a message forwards, if it does.
-fn forwarded_operation(message: &PeerMessage) -> Option<OperationId> {
-    match message {
-        PeerMessage::Forward { operation, .. }
-        | PeerMessage::ForwardExtended { operation, .. }
-        | PeerMessage::ForwardUpdate { operation, .. }
-        | PeerMessage::ForwardWithSettings { operation, .. }
-        | PeerMessage::ForwardUpdateWithSettings { operation, .. }
-        | PeerMessage::ForwardToHome { operation, .. } => Some(*operation),
-        _ => None,
     }
 }
 

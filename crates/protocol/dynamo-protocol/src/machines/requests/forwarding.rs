@@ -4,54 +4,54 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
-use dynamo_messages::{Failure, OperationId, Reply};
-use dynamo_types::{Instant, NodeId, Position, QuorumScope};
+use dynamo_messages::{OperationId, Reply};
+use dynamo_types::{Instant, NodeId};
 
+use super::Requests;
 use super::operations::{ForwardOperation, Operation};
-use super::write_request::WriteRequest;
-use super::writes::RETRY_AFTER_MS;
-use super::{Origin, Requests};
 use crate::machines::base::lane_of;
+use crate::machines::base::replies::Origin;
+use crate::machines::checks::KeyRequest;
 
 impl Requests<'_> {
-    /// Hands a request to the first of these candidates, and to the next ones if that fails.
+    /// Hands a write to the first of these candidates, and to the next ones if that fails.
     pub(super) fn forward(
         &mut self,
         origin: Origin,
-        (position, request): (Position, WriteRequest),
-        scope: Option<QuorumScope>,
+        request: KeyRequest,
         candidates: Vec<NodeId>,
         needed: u8,
         deadline: Instant,
     ) {
         self.base.counters.puts_forwarded += 1;
-        let (usual, retry) = (self.base.config.timing.hop_timeout, request.is_retry());
+        let (usual, retry) = (self.base.config.timing.hop_timeout, request.is_retry);
         let hop_timeout = self.wait_for_value(usual, request.value_bytes(), deadline);
         let plan = ForwardPlan { candidates, hop_timeout, deadline, retry, needed };
         let machine = Forward::new(plan, self.base.now.monotonic);
         let id = self.base.new_operation();
-        let forward = ForwardOperation { machine, origin, request, position, scope, deadline };
-        self.drive_forward(id, Box::new(forward));
+        self.drive_forward(id, Box::new(ForwardOperation { machine, origin, request, deadline }));
     }
 
     /// Carries out the effects of a forwarded write.
     pub(super) fn drive_forward(&mut self, id: OperationId, mut forward: Box<ForwardOperation>) {
-        let ForwardOperation { origin, position, scope, deadline, .. } = *forward;
+        let ForwardOperation { origin, deadline, ref mut machine, ref mut request } = *forward;
         let mut here = None;
-        while let Some(effect) = forward.machine.poll_effect() {
+        while let Some(effect) = machine.poll_effect() {
             match effect {
                 ForwardEffect::Try { node, retry } => {
-                    let attempt =
-                        forward.request.attempt(retry, forward.machine.has_attempt_in_doubt());
+                    (request.is_retry, request.is_in_doubt) =
+                        (retry, machine.has_attempt_in_doubt());
                     if node == self.base.here {
-                        here = Some(attempt);
+                        here = Some(request.clone());
                         continue;
                     }
-                    let lane = lane_of(position);
-                    let remaining_ms = self.base.remaining_ms(deadline);
-                    let settings = self.settings_to_forward(node, lane, &attempt.name().bucket);
-                    let message = attempt.into_message(id, remaining_ms, scope, settings);
-                    self.base.send(node, lane, message);
+                    let (route, format) =
+                        ((node, lane_of(request.position)), self.membership.format());
+                    let settings =
+                        self.buckets.row_to_forward(self.base, format, route, &request.name.bucket);
+                    let message =
+                        request.to_message(id, self.base.remaining_ms(deadline), settings);
+                    self.base.send(node, route.1, message);
                 }
                 ForwardEffect::Reply(reply) => self.answer(origin, reply),
             }
@@ -60,54 +60,13 @@ impl Requests<'_> {
         // Coordinate last: the write may be answered at once, and the answer looks up the operation
         // kept above.
         if let Some(attempt) = here {
-            self.coordinate(Origin::Forward(id), attempt, scope, deadline);
+            self.coordinate_forwarded(Origin::Forward(id), attempt, deadline);
         }
-    }
-
-    pub(crate) fn forward_received(
-        &mut self,
-        from: NodeId,
-        operation: OperationId,
-        remaining_ms: u32,
-        request: WriteRequest,
-        scope: Option<QuorumScope>,
-    ) {
-        let origin = Origin::Peer { node: from, operation };
-        if let Err(failure) = self.admit_forwarded() {
-            return self.fail(origin, failure);
-        }
-        // Only a former home forwards a request again. Any other node that is no replica of the key
-        // stands in for one.
-        let deadline = self.base.deadline_in(remaining_ms);
-        self.coordinate(origin, request, scope, deadline);
-    }
-
-    /// Answers a forwarded write that this node does not begin.
-    pub(crate) fn refuse_forwarded(&mut self, from: NodeId, operation: OperationId, why: Failure) {
-        self.base.request_began();
-        self.fail(Origin::Peer { node: from, operation }, why);
-    }
-
-    /// Counts a forwarded request as under way. It needs an answer even if this refuses it.
-    pub(super) fn admit_forwarded(&mut self) -> Result<(), Failure> {
-        self.base.request_began();
-        if self.base.requests_under_way() > self.base.config.requests_max {
-            self.base.counters.requests_refused_overload += 1;
-            return Err(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
-        }
-        if self.base.is_starting {
-            // To hold the request would leave the sender in doubt. After this answer it tries the
-            // next coordinator at once, as it did while this node was away.
-            return Err(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
-        }
-        Ok(())
     }
 
     /// A candidate, which may be this node, answered a forwarded write.
     pub(crate) fn forward_replied(&mut self, id: OperationId, from: NodeId, reply: Reply) {
-        let Some(mut forward) = self.take_forward(id) else {
-            return self.relay_replied(id, from, reply);
-        };
+        let Some(mut forward) = self.take_forward(id) else { return };
         forward.machine.handle(self.base.now.monotonic, ForwardEvent::Replied { from, reply });
         self.drive_forward(id, forward);
     }

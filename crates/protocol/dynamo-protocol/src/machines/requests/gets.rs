@@ -3,7 +3,6 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use dynamo_coordination::explain::ExplainEvent;
 use dynamo_coordination::get::{
     DegradedGet, Get, GetEffect, GetEvent, GetPlan, INLINE_VALUE_BYTES,
 };
@@ -16,18 +15,18 @@ use dynamo_types::small_map::SmallMap;
 use dynamo_types::{
     Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RequestId,
 };
-use dynamo_versioning::{ClientContext, Content, Dot, Record, Sibling, View};
+use dynamo_versioning::{ClientContext, Dot, Record, View};
 use smallvec::smallvec;
 
+use super::Requests;
 use super::intent::WriteIntent;
-use super::linearizable::{KeyRead, Task};
 use super::operations::{GetOperation, Operation};
 use super::replication::STALE_MAX;
 use super::settings::GatedReply;
-use super::{Origin, Requests, enough};
-use crate::event::ClientId;
 use crate::machines::base::lane_of;
+use crate::machines::base::replies::{Origin, enough, sibling_reply};
 use crate::machines::holder::{OwnAnswer, pieces};
+use crate::machines::homes::{KeyFound, KeyRead};
 use crate::machines::sampling::GetStart;
 use crate::replica::{CheckOrigin, CheckVerdict, IncomingWrite, Job, Place, ReplyTo};
 
@@ -69,7 +68,7 @@ impl GetPurpose {
     /// would otherwise repeat what its successor has done.
     fn request(&self) -> Option<RequestId> {
         match self {
-            Self::Batch(read) => read.retried(),
+            Self::Batch(read) => read.retried,
             Self::Answer(_) | Self::Commands(..) | Self::Write(_) => {
                 self.dependent_write().map(|intent| intent.request)
             }
@@ -109,22 +108,18 @@ impl GetOperation {
 }
 
 impl Requests<'_> {
-    pub(crate) fn get_requested(
-        &mut self,
-        client: ClientId,
-        name: ObjectName,
-        options: Options,
-        scope: Option<QuorumScope>,
-    ) {
-        let origin = Origin::Client(client);
-        match self.base.deadline(&options) {
-            Ok(deadline) => {
-                let position = Position::of_object(&name);
-                let query = Query { name, position, options, scope, deadline };
-                self.begin_get(GetPurpose::Answer(origin), query, 0);
-            }
-            Err(failure) => self.fail(origin, failure),
-        }
+    /// Reads a key from a majority of its replicas, for a home's next batch.
+    pub(crate) fn read_for_home(&mut self, read: Box<KeyRead>) {
+        self.base.counters.ledger_quorum_reads += 1;
+        let r = Some(self.registers.replication().majority());
+        let query = Query {
+            name: read.name.clone(),
+            position: read.position,
+            options: Options { r, strict: true, ..Options::default() },
+            scope: None,
+            deadline: self.base.now.monotonic + self.base.config.timing.request_timeout,
+        };
+        self.begin_get(GetPurpose::Batch(read), query, 0);
     }
 
     /// Asks the replicas. `resent` counts the get's earlier attempts under other configurations.
@@ -135,11 +130,11 @@ impl Requests<'_> {
             Err(failure) => return self.get_failed(purpose, failure),
         };
         let (partition, mut replicas) = self.preference().reachable_replicas(position);
-        let leeway = self.leeway(name, &options, scope);
+        let relaxed = self.relaxed_quorum(name, &options, scope);
         let stand_in_delay = self.base.config.timing.stand_in_delay;
         let (mut fallbacks, mut degraded) = (Vec::new(), None);
         let values = purpose.needs_values();
-        if let Some(local) = &leeway.local {
+        if let Some(local) = &relaxed.local {
             replicas.retain(|node| local.replicas().contains(node));
             (needed, deadline) = (local.needed(), self.within(deadline, stand_in_delay));
         } else if !options.strict {
@@ -148,20 +143,20 @@ impl Requests<'_> {
             fallbacks = self.preference().healthy_fallbacks(partition, n);
             // A hint may lack most of what a delete must cover (history 25).
             degraded =
-                leeway.may_degrade.then(|| DegradedGet::new(self.degrade_at(deadline), !values));
-            if leeway.may_degrade && purpose.dependent_write().is_some() {
+                relaxed.may_degrade.then(|| DegradedGet::new(self.degrade_at(deadline), !values));
+            if relaxed.may_degrade && purpose.dependent_write().is_some() {
                 // Additions go on without any answer, and their put needs time too.
                 let degrade_at = self.degrade_at(deadline);
                 deadline = degrade_at + deadline.saturating_since(degrade_at) / 4;
             }
         }
         let reachable = replicas.len() + fallbacks.len();
-        if let Err(failure) = enough(reachable, leeway.fewest_nodes().unwrap_or(needed)) {
+        if let Err(failure) = enough(reachable, relaxed.fewest_nodes().unwrap_or(needed)) {
             return self.get_failed(purpose, failure);
         }
         self.base.counters.gets_coordinated += 1;
         self.state.hedges.read_started();
-        let idle = self.state.operations.len() <= NEARLY_IDLE;
+        let idle = self.base.operations.waiting() <= NEARLY_IDLE;
         let at_once = if idle { u8::try_from(replicas.len()).unwrap_or(needed) } else { needed };
         let nodes = replicas.iter().chain(&fallbacks).copied();
         let far = nodes.filter(|node| self.base.is_far(*node)).collect();
@@ -192,7 +187,7 @@ impl Requests<'_> {
             machine: Get::degrading(plan, far, degraded, self.base.now.monotonic),
             purpose: Some(purpose),
             query,
-            is_local: leeway.local.is_some(),
+            is_local: relaxed.local.is_some(),
             known: None,
             asked: SmallMap::default(),
             asked_since: Vec::new(),
@@ -215,7 +210,13 @@ impl Requests<'_> {
                 self.fail(origin, failure)
             }
             GetPurpose::Write(intent) => self.mint_without_get(*intent, failure),
-            GetPurpose::Batch(read) => self.key_read(*read, Err(failure), None),
+            GetPurpose::Batch(read) => {
+                self.state.keys_found.push_back(KeyFound {
+                    read,
+                    record: Err(failure),
+                    known: None,
+                });
+            }
         }
     }
 
@@ -247,7 +248,10 @@ impl Requests<'_> {
                         self.answer_commands(origin, commands, &record, &get);
                     }
                     Some(GetPurpose::Write(intent)) => self.mint_after_get(*intent, record, &get),
-                    Some(GetPurpose::Batch(read)) => self.key_read(*read, Ok(record), get.known),
+                    Some(GetPurpose::Batch(read)) => {
+                        let found = KeyFound { read, record: Ok(record), known: get.known };
+                        self.state.keys_found.push_back(found);
+                    }
                     None => {}
                 },
                 GetEffect::Failed { reached, needed } => match get.purpose.take() {
@@ -267,7 +271,7 @@ impl Requests<'_> {
             }
         }
         if get.machine.is_done() {
-            self.note_silent(&core::mem::take(&mut get.asked));
+            self.base.note_silent(&core::mem::take(&mut get.asked));
         }
         self.keep(id, Operation::Get(get));
     }
@@ -347,7 +351,7 @@ impl Requests<'_> {
             self.sampling().siblings_returned(&name.bucket);
         }
         let context = ClientContext::of_view(record, Some(fastest));
-        Reply::Object(ObjectReply { siblings, context: self.seal(&context, name) })
+        Reply::Object(ObjectReply { siblings, context: self.base.seal(&context, name) })
     }
 
     fn repair_after_get(
@@ -381,10 +385,6 @@ impl Requests<'_> {
     pub(crate) fn read_reply_received(&mut self, from: NodeId, reply: ReplicaReadReply) {
         let operation = reply.operation;
         self.sampling().read_answered(operation, from, &reply.outcome);
-        if self.is_explaining(operation) {
-            // What a replica has does not depend on the bucket's settings.
-            return self.read_answered(operation, from, reply.outcome, reply.known);
-        }
         let Some(bucket) = self.bucket_of(operation) else { return };
         if reply.settings_version > self.buckets.get(bucket).version {
             let (bucket, version) = (bucket.clone(), reply.settings_version);
@@ -399,7 +399,7 @@ impl Requests<'_> {
     /// it has changed, the get begins again under the new one.
     fn get_was_stale(&mut self, id: OperationId, mut get: Box<GetOperation>, from: NodeId) {
         let partition = self.registers.partition_of(get.query.position);
-        let is_same = self.was_stale(from, partition, get.register);
+        let is_same = self.base.was_stale(self.registers, from, partition, get.register);
         let goes_on = get.resent < STALE_MAX && get.purpose.is_some();
         if goes_on && is_same && from != self.base.here {
             get.resent += 1;
@@ -469,27 +469,8 @@ impl Requests<'_> {
                 check.machine.answered(now, from, &outcome, known);
                 self.drive_retry_check(id, check);
             }
-            Some(Operation::Explain(explain)) => {
-                self.explain_event(id, explain, ExplainEvent::Answered { from, outcome });
-            }
-            Some(Operation::Linearizable(Task::OwnRead(read))) => {
-                self.end(id);
-                self.own_row_read(read, outcome);
-            }
             Some(other) => self.keep(id, other),
             None => {}
         }
     }
-}
-
-/// A version of the record as a client sees it; `None` for a tombstone.
-pub(super) fn sibling_reply(record: &Record, sibling: &Sibling) -> Option<SiblingReply> {
-    let Content::Value { bytes, content_type } = &sibling.content else { return None };
-    Some(SiblingReply {
-        value: bytes.clone(),
-        content_type: content_type.clone(),
-        dot: sibling.dot,
-        written_at: sibling.hlc.wall(),
-        expires_at: record.expiry_of(sibling),
-    })
 }

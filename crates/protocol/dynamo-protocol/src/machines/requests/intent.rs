@@ -9,9 +9,9 @@ use dynamo_messages::Options;
 use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
 
-use super::Origin;
 use super::terms::Terms;
 use super::updates::Commands;
+use crate::machines::base::replies::Origin;
 
 #[derive(Debug)]
 pub(super) enum Write {

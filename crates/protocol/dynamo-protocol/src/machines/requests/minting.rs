@@ -15,14 +15,13 @@ use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead};
 use dynamo_types::{Durability, Expiry, NodeId, QuorumScope, Reconciliation};
 use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
+use super::Requests;
 use super::gets::GetPurpose;
 use super::intent::{Write, WriteIntent};
 use super::operations::{GetOperation, Minting, Operation, RetryCheck};
 use super::terms::Terms;
-use super::updates::unreadable;
-use super::writes::RETRY_AFTER_MS;
-use super::{Origin, Requests};
 use crate::machines::base::invalid;
+use crate::machines::base::replies::{OVERLOADED, Origin, receipt, request_id_reused, unreadable};
 use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutKind, PutRefusal, ReplyTo};
 
 /// How long a retry waits for the remaining replicas after w have answered. A healthy replica
@@ -72,7 +71,8 @@ impl Requests<'_> {
         };
         // A put that can do without the other sites waits for them only briefly: less than its
         // forwarding node waits for it, and more than a round trip between sites takes.
-        let fewest = self.leeway(&intent.name, &intent.options, intent.scope).fewest_nodes();
+        let fewest =
+            self.relaxed_quorum(&intent.name, &intent.options, intent.scope).fewest_nodes();
         let at = self.within(intent.deadline, self.base.config.timing.stand_in_delay / 2);
         let machine =
             KnownRequestCheck::knowing(plan, known).lowering(fewest.map(|fewest| (at, fewest)));
@@ -167,7 +167,7 @@ impl Requests<'_> {
         match intent.write {
             // In a bucket that serves below its quorum, additions go on without the get.
             Write::Update(_)
-                if self.leeway(&intent.name, &intent.options, intent.scope).may_degrade =>
+                if self.relaxed_quorum(&intent.name, &intent.options, intent.scope).may_degrade =>
             {
                 (intent.has_read_degraded, intent.scope) = (true, Some(QuorumScope::Any));
                 self.mint_update(intent);
@@ -184,8 +184,8 @@ impl Requests<'_> {
         let position = intent.position;
         let partition = self.registers.partition_of(position);
         let register = self.registers.tag(partition);
-        let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
-        let holders = match self.count_holders(position, &intent.options, &leeway, intent.needed) {
+        let relaxed = self.relaxed_quorum(&intent.name, &intent.options, intent.scope);
+        let holders = match self.count_holders(position, &intent.options, &relaxed, intent.needed) {
             Ok(holders) => holders,
             Err(failure) => return self.refuse(&intent, failure),
         };
@@ -311,7 +311,7 @@ impl Requests<'_> {
         let here = Some(self.base.here);
         let context = ClientContext::of_known(&intent.context, known.dot, Hlc::ZERO, here);
         let success = self.success(intent.write, &intent.name, &context, &[]);
-        self.answer(intent.origin, success.into_reply(self.receipt(&copies)));
+        self.answer(intent.origin, success.into_reply(receipt(self.membership.members(), &copies)));
     }
 
     /// The slot refused the put: nothing was applied or sent.
@@ -352,9 +352,7 @@ impl Requests<'_> {
                 invalid(Invalid::ValueTooLarge, detail.into())
             }
             PutRefusal::RequestIdReused => request_id_reused(),
-            PutRefusal::Overloaded | PutRefusal::Stale => {
-                Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS }
-            }
+            PutRefusal::Overloaded | PutRefusal::Stale => OVERLOADED,
             PutRefusal::HintsFull => Failure::StorageFull,
             PutRefusal::Stopped => Failure::StorageFailed,
         };
@@ -364,11 +362,6 @@ impl Requests<'_> {
     /// The deadline passed while the put waited for its slot. The slot skips it from now on, so it
     /// is never applied.
     pub(super) fn minting_timed_out(&mut self, intent: &WriteIntent) {
-        self.refuse(intent, Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+        self.refuse(intent, OVERLOADED);
     }
-}
-
-pub(super) fn request_id_reused() -> Failure {
-    let detail = "this request id was used for another put of this key".to_string();
-    invalid(Invalid::RequestIdReused, detail)
 }

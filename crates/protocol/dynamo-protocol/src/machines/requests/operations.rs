@@ -3,29 +3,24 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use dynamo_coordination::explain::{Explain, ExplainEvent};
 use dynamo_coordination::forward::{Forward, ForwardEvent};
 use dynamo_coordination::get::{Get, GetEvent};
 use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
-use dynamo_membership::PeerHealth;
 use dynamo_messages::{KnownRequest, OperationId, Options, VersionName};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag};
 use dynamo_versioning::Record;
 
-use super::censuses::CensusOperation;
-use super::deletions::Deletion;
+use super::Requests;
 use super::gets::{GetPurpose, Query};
 use super::intent::WriteIntent;
-use super::linearizable::Task;
-use super::lists::ListOperation;
 use super::patches::SentPatch;
-use super::replication::Success;
 use super::settings::SetBucket;
 use super::terms::Terms;
-use super::write_request::WriteRequest;
-use super::{Origin, Requests};
+use crate::machines::base::replies::{Origin, Success};
+use crate::machines::base::take_by_kind;
+use crate::machines::checks::KeyRequest;
 use crate::replica::Place;
 
 /// An operation under way. Most take hundreds of bytes and move with each event, so they are boxed.
@@ -36,17 +31,7 @@ pub(super) enum Operation {
     Put(Box<PutOperation>),
     RetryCheck(Box<RetryCheck>),
     Forward(Box<ForwardOperation>),
-    List(Box<ListOperation>),
-    /// One question of a listing; the listing is the operation that it names.
-    ListQuestion {
-        list: OperationId,
-        deadline: Instant,
-    },
-    Census(Box<CensusOperation>),
-    Deletion(Box<Deletion>),
     SetBucket(Box<SetBucket>),
-    Explain(Box<ExplainOperation>),
-    Linearizable(Task),
 }
 
 /// A get under way.
@@ -122,32 +107,8 @@ pub(super) struct RetryCheck {
 pub(super) struct ForwardOperation {
     pub(super) machine: Forward,
     pub(super) origin: Origin,
-    pub(super) request: WriteRequest,
-    pub(super) position: Position,
-    pub(super) scope: Option<QuorumScope>,
+    pub(super) request: KeyRequest,
     pub(super) deadline: Instant,
-}
-
-/// An explanation under way: it asks what each replica has of an object.
-#[derive(Debug)]
-pub(super) struct ExplainOperation {
-    pub(super) machine: Explain,
-    pub(super) origin: Origin,
-    pub(super) name: ObjectName,
-    pub(super) deadline: Instant,
-}
-
-/// Defines methods like `take` that leave an operation of any other kind where it is.
-macro_rules! take_by_kind {
-    ($($method:ident: $kind:ident($content:ty),)*) => {$(
-        pub(super) fn $method(&mut self, id: OperationId) -> Option<Box<$content>> {
-            match self.take(id)? {
-                Operation::$kind(content) => return Some(content),
-                other => self.keep(id, other),
-            }
-            None
-        }
-    )*};
 }
 
 impl Requests<'_> {
@@ -159,45 +120,33 @@ impl Requests<'_> {
             Operation::Put(put) => put.machine.poll_timeout(),
             Operation::RetryCheck(check) => check.machine.poll_timeout(),
             Operation::Forward(forward) => forward.machine.poll_timeout(),
-            Operation::List(list) => list.machine.poll_timeout(),
-            Operation::ListQuestion { deadline, .. } => Some(*deadline),
-            Operation::Census(census) => Some(census.deadline),
-            Operation::Deletion(deletion) => Some(deletion.deadline),
             Operation::SetBucket(set) => Some(set.deadline),
-            Operation::Explain(explain) => explain.machine.poll_timeout(),
-            Operation::Linearizable(task) => Some(task.wakes_at()),
         };
-        match at {
-            Some(at) => self.state.operations.insert(id, operation, at),
-            None => self.end(id),
-        }
+        self.state.operations.keep(&mut self.base.operations, id, operation, at);
     }
 
     /// Takes an operation out while an event for it is handled. Its timer stays, so pass the
     /// operation to [`keep`](Self::keep) afterwards, or [`end`](Self::end) it.
     pub(super) fn take(&mut self, id: OperationId) -> Option<Operation> {
-        self.state.operations.take(id)
+        self.state.operations.take(&mut self.base.operations, id)
     }
 
     take_by_kind! {
-        take_get: Get(GetOperation),
-        take_minting: Minting(Minting),
-        take_put: Put(PutOperation),
-        take_forward: Forward(ForwardOperation),
-        take_list: List(ListOperation),
-        take_census: Census(CensusOperation),
-        take_deletion: Deletion(Deletion),
-        take_set_bucket: SetBucket(SetBucket),
+        pub(super) take_get: Operation::Get => GetOperation,
+        pub(super) take_minting: Operation::Minting => Minting,
+        pub(super) take_put: Operation::Put => PutOperation,
+        pub(super) take_forward: Operation::Forward => ForwardOperation,
+        pub(super) take_set_bucket: Operation::SetBucket => SetBucket,
     }
 
-    /// Drops an operation, or the timer of one that was taken out for good.
-    pub(crate) fn end(&mut self, id: OperationId) {
-        self.state.operations.remove(id);
+    /// Ends an operation, or the timer of one that was taken out for good.
+    pub(super) fn end(&mut self, id: OperationId) -> Option<Operation> {
+        self.state.operations.end(&mut self.base.operations, id)
     }
 
     pub(crate) fn operation_timeout(&mut self, id: OperationId) {
         let now = self.base.now.monotonic;
-        match self.state.operations.remove(id) {
+        match self.end(id) {
             Some(Operation::Get(mut get)) => {
                 get.machine.handle_timeout(now);
                 self.drive_get(id, get);
@@ -215,31 +164,13 @@ impl Requests<'_> {
                 forward.machine.handle_timeout(now);
                 self.drive_forward(id, forward);
             }
-            Some(Operation::List(mut list)) => {
-                list.machine.handle_timeout(now);
-                self.drive_list(id, list);
-            }
-            Some(Operation::Linearizable(task)) => self.task_timeout(id, task),
-            Some(Operation::ListQuestion { .. }) | None => {}
-            Some(Operation::Census(census)) => self.finish_census(*census),
-            Some(Operation::Deletion(deletion)) => self.finish_deletion(*deletion),
             Some(Operation::SetBucket(set)) => self.set_bucket_timed_out(*set),
-            Some(Operation::Explain(mut explain)) => {
-                explain.machine.handle_timeout(now);
-                self.drive_explain(id, explain);
-            }
+            None => {}
         }
     }
 
-    /// A node's link is broken: no operation waits for that node any longer.
-    pub(crate) fn peer_lost(&mut self, node: NodeId) {
-        self.state.gated.retain(|gated| gated.from != node);
-        for id in self.state.operations.ids(|_| true) {
-            self.operation_lost_peer(id, node);
-        }
-    }
-
-    fn operation_lost_peer(&mut self, id: OperationId, node: NodeId) {
+    /// A node's link is broken, so this operation no longer waits for that node.
+    pub(crate) fn operation_lost_peer(&mut self, id: OperationId, node: NodeId) {
         let now = self.base.now.monotonic;
         match self.take(id) {
             Some(Operation::Get(mut get)) => {
@@ -260,30 +191,8 @@ impl Requests<'_> {
                 forward.machine.handle(now, ForwardEvent::Lost { node });
                 self.drive_forward(id, forward);
             }
-            Some(Operation::Linearizable(task)) => self.task_lost_peer(id, task, node),
-            Some(Operation::List(list)) => self.list_lost_peer(id, list, node),
-            Some(Operation::Census(census)) => self.census_lost_peer(id, census, node),
-            Some(Operation::Explain(explain)) => {
-                self.explain_event(id, explain, ExplainEvent::Lost { node });
-            }
-            Some(
-                other @ (Operation::Minting(_)
-                | Operation::ListQuestion { .. }
-                | Operation::Deletion(_)
-                | Operation::SetBucket(_)),
-            ) => self.keep(id, other),
+            Some(other @ (Operation::Minting(_) | Operation::SetBucket(_))) => self.keep(id, other),
             None => {}
-        }
-    }
-
-    /// Notes replicas that did not answer in time, so that they are asked less for a while. A
-    /// replica that was asked only just now is not late: the operation did not need its answer.
-    pub(super) fn note_silent(&mut self, asked: &SmallMap<NodeId, Instant>) {
-        let now = self.base.now.monotonic;
-        for (&node, &at) in asked.iter() {
-            if now.saturating_since(at) >= PeerHealth::TIMEOUT_LATENCY {
-                self.base.health.request_timed_out(node, now);
-            }
         }
     }
 }

@@ -1,32 +1,13 @@
 //! Renewals: the coordinator reads the key, and mints a version that lets the value live longer.
 
-use dynamo_messages::{Failure, Options, RENEWALS_FROM, Reply};
-use dynamo_types::{Expiry, ObjectName, QuorumScope};
+use dynamo_messages::Reply;
+use dynamo_types::Expiry;
 use dynamo_versioning::{Record, View, later_expiry};
 
-use super::extras::check_expiry;
+use super::Requests;
 use super::intent::{Write, WriteIntent};
-use super::write_request::{Renewal, WriteRequest};
-use super::{Origin, Requests};
-use crate::event::ClientId;
 
 impl Requests<'_> {
-    pub(crate) fn renewal_requested(
-        &mut self,
-        client: ClientId,
-        name: ObjectName,
-        expiry: Expiry,
-        options: Options,
-        scope: Option<QuorumScope>,
-    ) -> Result<(), Failure> {
-        self.membership.require(RENEWALS_FROM, "a renewal")?;
-        check_expiry(expiry)?;
-        let request = self.new_request_id();
-        let renewal = Renewal { name, expiry, request, retry: false, options };
-        self.begin_write(Origin::Client(client), WriteRequest::Renewal(renewal), scope);
-        Ok(())
-    }
-
     /// Renews the value that a get has found, if it is the only one.
     pub(super) fn renew(&mut self, mut intent: WriteIntent, asked: Expiry, read: &Record) {
         // Only some answers had values, and a view compares those of two attempts at one put.
@@ -44,7 +25,7 @@ impl Requests<'_> {
         intent.context.dots = record.context_of_renewal(version.dot);
         intent.context.hlc_max = record.hlc_max();
         // Two attempts do no harm, so each makes a version of its own.
-        intent.request = self.new_request_id();
+        intent.request = self.base.new_request_id();
         self.mint(intent);
     }
 }

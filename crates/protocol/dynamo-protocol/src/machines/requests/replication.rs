@@ -1,7 +1,6 @@
 //! Sends a minted version to the other holders, and counts the copies that they confirm.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -9,53 +8,25 @@ use dynamo_coordination::put::{
     Copy, Placement, PutAcknowledgements, PutEffect, PutEvent, PutPlan,
 };
 use dynamo_messages::{
-    Failure, HintFor, OperationId, Receipt, ReplicaWrite, ReplicaWriteReply, Reply, Updated,
-    WriteOutcome,
+    Failure, HintFor, OperationId, ReplicaWrite, ReplicaWriteReply, Reply, WriteOutcome,
 };
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet, WallTime};
-use dynamo_versioning::{Applied, ClientContext, Dot, Record};
+use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet};
+use dynamo_versioning::{Applied, ClientContext, Record};
 
 use super::Requests;
 use super::intent::{Write, WriteIntent};
-use super::leeway::Leeway;
 use super::operations::{Minting, Operation, PutOperation};
+use super::relaxed_quorum::RelaxedQuorum;
 use super::settings::GatedReply;
 use super::terms::Review;
-use super::writes::RETRY_AFTER_MS;
+use crate::machines::base::replies::{OVERLOADED, Success, receipt};
 use crate::replica::{Attempt, IncomingWrite, Job, Place, ReplyTo};
 
 /// How often a put or a get may begin again because a partition's configuration has advanced. Each
 /// time, some node has learned a newer one. No partition is reconfigured this often within one
 /// deadline, so more attempts mean that some node fails to learn.
 pub(super) const STALE_MAX: u8 = 16;
-
-/// The reply to a write that reaches its quorum, still without its receipt.
-#[derive(Debug)]
-pub(super) enum Success {
-    /// Holds the sealed context for the client's next put.
-    Stored(String),
-    Renewed {
-        version: Dot,
-        expires_at: Option<WallTime>,
-    },
-    Updated(Updated),
-}
-
-impl Success {
-    pub(super) fn into_reply(self, receipt: Receipt) -> Reply {
-        match self {
-            Self::Stored(context) => Reply::Stored { context, receipt },
-            Self::Renewed { version, expires_at } => {
-                Reply::Renewed { version, expires_at, receipt }
-            }
-            Self::Updated(mut updated) => {
-                updated.receipt = Some(receipt);
-                Reply::Updated(updated)
-            }
-        }
-    }
-}
 
 impl Requests<'_> {
     /// The slot has minted the version. Its store has begun here, and the other holders get it now.
@@ -101,9 +72,9 @@ impl Requests<'_> {
             deadline: intent.deadline,
             made_before: made_before || intent.earlier.may_exist(),
         };
-        let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
+        let relaxed = self.relaxed_quorum(&intent.name, &intent.options, intent.scope);
         let mut put = Box::new(PutOperation {
-            machine: self.count_copies(plan, leeway),
+            machine: self.count_copies(plan, relaxed),
             success: Some(self.success(intent.write, &intent.name, context, &pieces)),
             origin: intent.origin,
             name: intent.name,
@@ -148,7 +119,9 @@ impl Requests<'_> {
         pieces: &[Record],
     ) -> Success {
         match write {
-            Write::Put { .. } | Write::Delete { .. } => Success::Stored(self.seal(context, name)),
+            Write::Put { .. } | Write::Delete { .. } => {
+                Success::Stored(self.base.seal(context, name))
+            }
             Write::Renew { expiry, version } => {
                 // The slot keeps a later expiry that another renewal has given the value.
                 let minted = pieces.first().and_then(|piece| piece.renewals().next());
@@ -169,15 +142,15 @@ impl Requests<'_> {
         self.base.now.monotonic + self.wait_for_value(usual, bytes, deadline)
     }
 
-    fn count_copies(&self, mut plan: PutPlan, leeway: Leeway) -> PutAcknowledgements {
-        let degrade_at = leeway.may_degrade.then(|| self.degrade_at(plan.deadline));
-        if leeway.local.is_some() {
+    fn count_copies(&self, mut plan: PutPlan, relaxed: RelaxedQuorum) -> PutAcknowledgements {
+        let degrade_at = relaxed.may_degrade.then(|| self.degrade_at(plan.deadline));
+        if relaxed.local.is_some() {
             // From this moment on w copies are enough too, and fallbacks need time to store them.
             plan.stand_in_at = self.within(plan.deadline, self.base.config.timing.stand_in_delay);
         }
         PutAcknowledgements::new(plan)
             .counting_by(self.placement.zones().cloned())
-            .preferring(leeway.local)
+            .preferring(relaxed.local)
             .degrading_at(degrade_at)
     }
 
@@ -273,11 +246,7 @@ impl Requests<'_> {
                 }
                 PutEffect::Refused { disk_full } => {
                     self.base.counters.puts_failed += 1;
-                    Reply::Failed(if disk_full {
-                        Failure::StorageFull
-                    } else {
-                        Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS }
-                    })
+                    Reply::Failed(if disk_full { Failure::StorageFull } else { OVERLOADED })
                 }
                 PutEffect::FalselyFailed { reached, needed } => {
                     Reply::Failed(Failure::NotEnoughReplicas { reached, needed })
@@ -286,7 +255,7 @@ impl Requests<'_> {
             self.answer(put.origin, reply);
         }
         if put.machine.poll_timeout().is_none() {
-            self.note_silent(&core::mem::take(&mut put.sent));
+            self.base.note_silent(&core::mem::take(&mut put.sent));
             for member in put.machine.members_without_copy() {
                 let partition = self.registers.partition_of(put.position);
                 self.exchanges.note_missed_write(self.base.now.monotonic, member, partition);
@@ -302,34 +271,14 @@ impl Requests<'_> {
         if matches!(success, Success::Renewed { .. }) {
             self.base.counters.renewals_stored += 1;
         }
-        let reply = success.into_reply(self.receipt(copies));
+        let reply = success.into_reply(receipt(self.membership.members(), copies));
         let met =
             if put.has_read_degraded { QuorumMet::Degraded } else { put.machine.quorum_met() };
         self.succeed(put.origin, reply, met);
     }
 
-    pub(super) fn receipt(&self, copies: &[Copy]) -> Receipt {
-        let count = |number: usize| u8::try_from(number).unwrap_or(u8::MAX);
-        let zone_of = |copy: &Copy| {
-            let member = self.membership.members().get(copy.placement.holder);
-            member.map(|member| member.details.zone.as_str())
-        };
-        let is_first_in_zone = |(place, copy): &(usize, &Copy)| {
-            copies[..*place].iter().all(|earlier| zone_of(earlier) != zone_of(copy))
-        };
-        Receipt {
-            copies: count(copies.len()),
-            synced: count(copies.iter().filter(|copy| copy.synced).count()),
-            nodes: count(copies.len()),
-            zones: count(copies.iter().enumerate().filter(is_first_in_zone).count()),
-            hints: count(copies.iter().filter(|copy| copy.placement.is_hint()).count()),
-        }
-    }
-
     pub(crate) fn write_reply_received(&mut self, from: NodeId, reply: ReplicaWriteReply) {
-        let Some(bucket) = self.bucket_of(reply.operation) else {
-            return self.publication_answered(reply.operation, from, reply.outcome);
-        };
+        let Some(bucket) = self.bucket_of(reply.operation) else { return };
         if reply.settings_version > self.buckets.get(bucket).version {
             let (bucket, version) = (bucket.clone(), reply.settings_version);
             let operation = reply.operation;
@@ -341,9 +290,7 @@ impl Requests<'_> {
     /// A holder, which may be this node, answered a write.
     pub(crate) fn write_answered(&mut self, id: OperationId, from: NodeId, outcome: WriteOutcome) {
         self.sampling().copy_answered(id, from, outcome);
-        let Some(mut put) = self.take_put(id) else {
-            return self.publication_answered(id, from, outcome);
-        };
+        let Some(mut put) = self.take_put(id) else { return };
         if outcome == WriteOutcome::Stale {
             return self.put_was_stale(id, put, from);
         }
@@ -368,7 +315,7 @@ impl Requests<'_> {
     /// say nothing about the new replica sets (protocol rule 8).
     fn put_was_stale(&mut self, id: OperationId, mut put: Box<PutOperation>, from: NodeId) {
         let partition = self.registers.partition_of(put.position);
-        let is_same = self.was_stale(from, partition, put.register);
+        let is_same = self.base.was_stale(self.registers, from, partition, put.register);
         let goes_on = put.resent < STALE_MAX && !put.machine.is_decided();
         if goes_on && is_same && from != self.base.here {
             put.resent += 1;
@@ -406,9 +353,9 @@ impl Requests<'_> {
             deadline: put.deadline,
             made_before: true,
         };
-        let leeway = self.leeway(&put.name, &put.options, put.scope);
+        let relaxed = self.relaxed_quorum(&put.name, &put.options, put.scope);
         let mut again = PutOperation {
-            machine: self.count_copies(plan, leeway),
+            machine: self.count_copies(plan, relaxed),
             register,
             resent: put.resent + 1,
             durability,

@@ -17,17 +17,17 @@ use bytes::Bytes;
 use dynamo_coordination::get::GetEvent;
 use dynamo_coordination::put::PutEvent;
 use dynamo_membership::BucketRow;
-use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{
     EXTRAS_FROM, Failure, OperationId, PeerMessage, ReplicaReadReply, ReplicaWriteReply,
 };
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId};
 
+use super::Requests;
 use super::gets::Query;
 use super::operations::Operation;
-use super::{Origin, Requests};
 use crate::effect::Lane;
 use crate::event::ClientId;
+use crate::machines::base::replies::Origin;
 use crate::machines::buckets::{Buckets, reply_of};
 use crate::machines::membership::UNCONFIRMED;
 
@@ -146,23 +146,6 @@ impl Requests<'_> {
         self.keep(id, Operation::SetBucket(Box::new(set)));
     }
 
-    /// The row that a forwarded put must carry, if its bucket has one. Under an older format, the row
-    /// goes ahead of the put on its lane instead.
-    pub(super) fn settings_to_forward(
-        &mut self,
-        to: NodeId,
-        lane: Lane,
-        bucket: &Bucket,
-    ) -> Option<Bytes> {
-        let row = Some(self.buckets.table().row(bucket)).filter(|row| row.entry.version > 0)?;
-        if self.membership.format() >= FORWARDED_SETTINGS_FROM {
-            return Some(row.encode());
-        }
-        let entries = Vec::from([(bucket.clone(), row.encode())]);
-        self.base.send(to, lane, PeerMessage::Buckets { acknowledge: None, entries });
-        None
-    }
-
     /// Merges the row that a forwarded put has brought. Refuses the put if the row is news from a node
     /// that may have been removed, so that the sender tries its next coordinator.
     pub(crate) fn forwarded_settings_received(
@@ -200,11 +183,12 @@ impl Requests<'_> {
     /// it, this node had missed that row, and makes the change again above it (history 62).
     fn row_merged(&mut self, bucket: &Bucket, version: u64) {
         let row = self.buckets.table().row(bucket);
-        let has_lost = |operation: &Operation| match operation {
-            Operation::SetBucket(set) => set.bucket == *bucket && set.must_outbid(&row),
+        let mut lost = self.base.operations.timed();
+        lost.retain(|id| match self.state.operations.get(*id) {
+            Some(Operation::SetBucket(set)) => set.bucket == *bucket && set.must_outbid(&row),
             _ => false,
-        };
-        for id in self.state.operations.ids(has_lost) {
+        });
+        for id in lost {
             let Some(set) = self.take_set_bucket(id) else { continue };
             self.end(id);
             match self.apply(bucket, set.change) {
@@ -249,15 +233,13 @@ impl Requests<'_> {
             Operation::Put(put) => Some(&put.name.bucket),
             Operation::RetryCheck(check) => Some(&check.intent.name.bucket),
             Operation::Minting(minting) => Some(&minting.intent.name.bucket),
-            Operation::Forward(_)
-            | Operation::List(_)
-            | Operation::ListQuestion { .. }
-            | Operation::Census(_)
-            | Operation::Deletion(_)
-            | Operation::SetBucket(_)
-            | Operation::Explain(_)
-            | Operation::Linearizable(_) => None,
+            Operation::Forward(_) | Operation::SetBucket(_) => None,
         }
+    }
+
+    /// A node's link is broken, so its answers that wait for settings count as lost.
+    pub(crate) fn drop_gated(&mut self, node: NodeId) {
+        self.state.gated.retain(|gated| gated.from != node);
     }
 
     /// Holds an answer back until this node knows the settings that the answer refers to.
@@ -291,7 +273,7 @@ impl Requests<'_> {
     /// the answers that waited. `seen` is the version that this node has just learned of. The table
     /// lacks it if it is that of a forgotten removal.
     fn settings_changed(&mut self, bucket: &Bucket, seen: u64) {
-        for id in self.state.operations.ids(|_| true) {
+        for id in self.base.operations.timed() {
             if self.bucket_of(id) == Some(bucket) {
                 self.evaluate_quorum_again(id);
             }
@@ -325,12 +307,12 @@ impl Requests<'_> {
         match self.take(id) {
             Some(Operation::Get(mut get)) => {
                 let Query { name, options, scope, .. } = &get.query;
-                let leeway = self.leeway(name, options, *scope);
-                if !leeway.may_degrade {
+                let relaxed = self.relaxed_quorum(name, options, *scope);
+                if !relaxed.may_degrade {
                     get.machine.forbid_degrading();
                 }
                 if get.is_local {
-                    if let Some(purpose) = get.purpose.take_if(|_| leeway.local.is_none()) {
+                    if let Some(purpose) = get.purpose.take_if(|_| relaxed.local.is_none()) {
                         self.end(id);
                         return self.widen_get(purpose, &get);
                     }
@@ -340,8 +322,8 @@ impl Requests<'_> {
                 self.drive_get(id, get);
             }
             Some(Operation::Put(mut put)) => {
-                let leeway = self.leeway(&put.name, &put.options, put.scope);
-                put.machine.restrict(leeway.local.is_some(), leeway.may_degrade);
+                let relaxed = self.relaxed_quorum(&put.name, &put.options, put.scope);
+                put.machine.restrict(relaxed.local.is_some(), relaxed.may_degrade);
                 if let Ok(quorum) = self.buckets.quorum(&put.name.bucket, &put.options) {
                     put.needed = quorum.w();
                     put.machine.handle(PutEvent::Needed(put.needed));

@@ -66,7 +66,7 @@ impl Requests<'_> {
             fallbacks.retain(|node| !holders.contains(node));
         }
         let is_quick = |node: &NodeId| self.state.slow_disks.delay(*node, now.monotonic) < patience;
-        let local = self.leeway(name, options, None).local;
+        let local = self.relaxed_quorum(name, options, None).local;
         if local.is_some_and(|local| local.is_met_by(|node| is_quick(&node))) {
             return false;
         }

@@ -4,38 +4,26 @@
 //! path of a put through `minting` and `replication`. Commands that only read end with the get, on
 //! whichever node has received them.
 
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
-use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::time::Duration;
 
-use bytes::Bytes;
-use dynamo_datatypes::{Command, CommandError, DecodeError, Outcome, State};
-use dynamo_membership::ClusterTime;
-use dynamo_messages::{
-    Failure, Invalid, OperationId, Options, Reply, Request, SCRIPTS_FROM, TYPES_FROM, Update,
-    Updated,
-};
-use dynamo_types::{
-    BucketSettings, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
-    WallTime,
-};
-use dynamo_versioning::{BodyDigest, Content, DotSet, Record};
+use dynamo_datatypes::{Command, CommandError, Outcome};
+use dynamo_messages::{Failure, OperationId, Reply, Updated};
+use dynamo_types::{Instant, NodeId, ObjectName, Position, QuorumMet};
+use dynamo_versioning::{DotSet, Record};
 
-use super::gets::{GetPurpose, Query};
+use super::Requests;
+use super::gets::Query;
 use super::intent::WriteIntent;
 use super::operations::{GetOperation, Operation};
-use super::write_request::WriteRequest;
-use super::{Origin, Requests};
-use crate::event::ClientId;
-use crate::machines::base::{invalid, lane_of};
+use crate::machines::base::lane_of;
+use crate::machines::base::replies::{Origin, recalled, unreadable};
+use crate::machines::checks::{Action, KeyRequest};
+use crate::machines::time::{clock_doubt, lengthened};
 use crate::replica::{LocalUpdate, Replica, held_by};
 use crate::trace::{CommandRun, TypeTrace};
-
-/// A round trip makes every reading of a clock uncertain. Up to this much lengthens no lifetime, so
-/// that a client sees the time to live that it has set.
-pub(super) const DOUBT_IGNORED_MAX: Duration = Duration::from_millis(250);
 
 /// What an update adds to a put.
 #[derive(Debug)]
@@ -63,14 +51,13 @@ pub(super) struct Commands {
 impl Commands {
     pub(super) fn new(
         list: Vec<Command>,
-        size: usize,
         atomic: bool,
         is_retry: bool,
         is_in_doubt: bool,
     ) -> Box<Self> {
         Box::new(Self {
+            size: list.iter().map(Command::size).sum(),
             list: list.into(),
-            size,
             atomic,
             is_retry,
             is_in_doubt,
@@ -104,53 +91,6 @@ impl Commands {
 }
 
 impl Requests<'_> {
-    /// Refuses a request that does not suit its bucket, and any typed bucket under an older format.
-    pub(crate) fn check_bucket_sort(&self, request: &Request) -> Result<(), Failure> {
-        let Some(bucket) = request.typed_bucket() else {
-            return Ok(());
-        };
-        self.membership.require(TYPES_FROM, "a typed bucket")?;
-        if request.object().is_some() && !matches!(request, Request::Update(_)) {
-            let detail = format!(
-                "{bucket} is a typed bucket, which takes only commands; send those, or use a bucket without `@`"
-            );
-            return Err(invalid(Invalid::Option, detail));
-        }
-        if matches!(request, Request::Update(update) if update.scripts_or_watches()) {
-            self.membership.require(SCRIPTS_FROM, "a script or WATCH")?;
-        }
-        if let Request::PutBucket { settings, .. } = request {
-            check_settings(settings)?;
-        }
-        Ok(())
-    }
-
-    pub(crate) fn update_requested(
-        &mut self,
-        client: ClientId,
-        update: Update,
-        scope: Option<QuorumScope>,
-    ) -> Result<(), Failure> {
-        update.check()?;
-        let origin = Origin::Client(client);
-        if update.is_read() {
-            let Update { name, commands, options, .. } = update;
-            let (position, deadline) = (Position::of_object(&name), self.base.deadline(&options)?);
-            let query = Query { name, position, options, scope, deadline };
-            self.begin_get(GetPurpose::Commands(origin, commands), query, 0);
-        } else {
-            self.begin_write(origin, WriteRequest::Update { update, is_in_doubt: false }, scope);
-        }
-        Ok(())
-    }
-
-    /// Deletes one key for a request that empties a typed bucket.
-    pub(super) fn delete_typed(&mut self, origin: Origin, name: ObjectName, options: Options) {
-        let mut update = Update::new(name, Vec::from([Command::Delete]), self.new_request_id());
-        update.options = options;
-        self.begin_write(origin, WriteRequest::Update { update, is_in_doubt: false }, None);
-    }
-
     /// With this answer, the forwarding node goes on waiting for the attempt in doubt.
     pub(super) fn leave_to_attempt_in_doubt(&mut self, origin: Origin, needed: u8) {
         self.fail(origin, Failure::NotEnoughReplicas { reached: 0, needed });
@@ -187,7 +127,7 @@ impl Requests<'_> {
         let stays = intent.write.commands()?.is_retry
             || matches!(intent.origin, Origin::Forward(_))
             || self.base.replica.known_request(intent.position, intent.request).is_some()
-            || self.leeway(&intent.name, &intent.options, intent.scope).local.is_some();
+            || self.relaxed_quorum(&intent.name, &intent.options, intent.scope).local.is_some();
         (!stays).then_some(successor)
     }
 
@@ -205,10 +145,15 @@ impl Requests<'_> {
         } else {
             self.preference().homes(position)
         };
-        let mut update = Update::new(intent.name.clone(), commands.list.to_vec(), request);
-        (update.atomic, update.options) = (commands.atomic, options);
-        let update = WriteRequest::Update { update, is_in_doubt: false };
-        self.forward(origin, (position, update), scope, homes, needed, deadline);
+        let update = Action::Update { commands: commands.list.to_vec(), atomic: commands.atomic };
+        let first = KeyRequest::new(intent.name.clone(), update, options);
+        self.forward(
+            origin,
+            KeyRequest { id: Some(request), scope, ..first },
+            homes,
+            needed,
+            deadline,
+        );
     }
 
     pub(super) fn local_update(
@@ -220,7 +165,10 @@ impl Requests<'_> {
         let time = self.time.cluster_time();
         Box::new(LocalUpdate {
             name: name.clone(),
-            commands: lengthened(&commands.list, clock_doubt(time)),
+            commands: match lengthened(&commands.list, clock_doubt(time)) {
+                Cow::Borrowed(_) => Arc::clone(&commands.list),
+                Cow::Owned(longer) => longer.into(),
+            },
             bytes: commands.size + held_by(&commands.read, is_shared),
             atomic: commands.atomic,
             is_in_doubt: commands.is_in_doubt,
@@ -243,7 +191,7 @@ impl Requests<'_> {
         makes_version: bool,
     ) {
         let Some(mut minting) = self.take_minting(id) else { return };
-        let Some(commands) = minting.intent.write.commands_mut() else { return self.end(id) };
+        let Some(commands) = minting.intent.write.commands_mut() else { return drop(self.end(id)) };
         if makes_version {
             commands.reply.outcomes = outcomes;
             return self.keep(id, Operation::Minting(minting));
@@ -305,62 +253,4 @@ impl Requests<'_> {
         let Replica { chains, interpreter, .. } = &mut self.base.replica;
         chains.read(key, record, now, commands, interpreter.as_deref()).map_err(unreadable)
     }
-}
-
-/// The reply to commands that an earlier attempt has run.
-pub(super) fn recalled(
-    record: &Record,
-    commands: &[Command],
-    atomic: bool,
-    now: WallTime,
-) -> Result<Updated, Failure> {
-    let state = State::of_record(record).map_err(unreadable)?;
-    // The version of an atomic update proves that none of its commands has failed.
-    let recall = if atomic { State::read } else { State::confirm };
-    let mut reply = Updated::new(recall(&state, now, commands), None);
-    reply.is_repeat = true;
-    Ok(reply)
-}
-
-pub(super) fn unreadable(error: DecodeError) -> Failure {
-    let detail = format!(
-        "cannot read this key's value: {error}; upgrade this node if a newer release wrote it"
-    );
-    invalid(Invalid::Unsupported, detail)
-}
-
-/// What lets lifetimes count from the latest time that the cluster may have. After a start, this node may
-/// know only a time that is far behind, and new deadlines would pass early (history 46).
-pub(super) fn clock_doubt(time: ClusterTime) -> Duration {
-    let doubt = Duration::from_micros(time.latest.0.saturating_sub(time.likely.0));
-    if doubt <= DOUBT_IGNORED_MAX { Duration::ZERO } else { doubt }
-}
-
-pub(super) fn lengthened(commands: &Arc<[Command]>, doubt: Duration) -> Arc<[Command]> {
-    if doubt.is_zero() {
-        return Arc::clone(commands);
-    }
-    let lengthen = |mut command: Command| {
-        command.lengthen(doubt);
-        command
-    };
-    commands.iter().cloned().map(lengthen).collect()
-}
-
-/// Tells a retry from another update with the same request id.
-pub(super) fn digest_of(update: &Update) -> BodyDigest {
-    let content_type = Bytes::from_static(if update.atomic { b"atomic" } else { b"" });
-    let body = Content::Value { bytes: Command::encode_all(&update.commands), content_type };
-    BodyDigest::of(&body, None, &DotSet::new())
-}
-
-fn check_settings(settings: &BucketSettings) -> Result<(), Failure> {
-    let detail = if settings.expiry.is_some() {
-        "a typed bucket has no expiry; give each key its deadline with a command"
-    } else if settings.reconciliation == Reconciliation::LastWriteWins {
-        "a typed bucket merges concurrent versions; leave out `last-write-wins` and the profile `timestamp`"
-    } else {
-        return Ok(());
-    };
-    Err(invalid(Invalid::Settings, detail.into()))
 }

@@ -1,82 +1,58 @@
-//! Writes as they arrive: checks them, and chooses the node that coordinates them.
+//! Chooses the node that coordinates a write, and begins the write there.
 //!
 //! The next step is in `forwarding` if another node coordinates, else in `minting`. After that,
 //! `replication` distributes the copies.
 
-use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use dynamo_messages::{Failure, Invalid, Mutation, Options, RequestExtras};
-use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
+use dynamo_messages::{Failure, Invalid, Options};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, Position, QuorumScope};
-use dynamo_versioning::{BodyDigest, ClientContext, Content};
+use dynamo_types::{Instant, NodeId, Position};
+use dynamo_versioning::ClientContext;
 
+use super::Requests;
 use super::intent::{EarlierAttempts, Write, WriteIntent};
-use super::leeway::Leeway;
+use super::relaxed_quorum::RelaxedQuorum;
 use super::terms::Terms;
-use super::updates::{Commands, digest_of};
-use super::write_request::WriteRequest;
-use super::{Origin, Requests, enough};
-use crate::event::ClientId;
+use super::updates::Commands;
 use crate::machines::base::invalid;
-
-/// How long clients of an overloaded node should wait before they try again.
-pub(super) const RETRY_AFTER_MS: u32 = 200;
-
-/// What the checks of a write have found out.
-struct Checked {
-    position: Position,
-    context: ClientContext,
-    /// Copies needed (w).
-    needed: u8,
-}
+use crate::machines::base::replies::{Origin, enough};
+use crate::machines::checks::{Action, Identity, KeyRequest};
 
 impl Requests<'_> {
-    /// Checks a client's put or delete, then coordinates or forwards it.
-    pub(crate) fn put_requested(
-        &mut self,
-        client: ClientId,
-        mutation: Mutation,
-        extras: RequestExtras,
-    ) {
-        let request = WriteRequest::Mutation { mutation, expiry: extras.expiry };
-        self.begin_write(Origin::Client(client), request, extras.quorum);
-    }
-
-    /// Checks a write, then coordinates or forwards it.
+    /// Coordinates a write, or forwards it to a better coordinator.
     pub(super) fn begin_write(
         &mut self,
         origin: Origin,
-        request: WriteRequest,
-        scope: Option<QuorumScope>,
+        mut request: KeyRequest,
+        deadline: Instant,
     ) {
-        let deadline = self.base.deadline(request.options());
-        let checked = deadline.and_then(|deadline| Ok((deadline, self.check_write(&request)?)));
-        let (deadline, checked) = match checked {
-            Ok(checked) => checked,
+        // A renewal comes without an id, and the messages that forward it need one.
+        request.id.get_or_insert_with(|| self.base.new_request_id());
+        let KeyRequest { ref name, position, ref options, scope, .. } = request;
+        let needed = match self.buckets.quorum(&name.bucket, options) {
+            Ok(quorum) => quorum.w(),
             Err(failure) => return self.fail(origin, failure),
         };
-        let Checked { position, ref context, needed } = checked;
-        let leeway = self.leeway(request.name(), request.options(), scope);
-        if let Err(failure) = self.count_holders(position, request.options(), &leeway, needed) {
-            return self.refuse_put(origin, request.is_retry(), needed, failure);
+        let relaxed = self.relaxed_quorum(name, options, scope);
+        if let Err(failure) = self.count_holders(position, options, &relaxed, needed) {
+            let failure = self.base.write_refused(origin, request.is_retry, needed, failure);
+            return self.fail(origin, failure);
         }
-        let mut candidates = match request {
-            WriteRequest::Mutation { .. } | WriteRequest::Renewal(_) => {
-                self.quickest_coordinators(position, context)
+        let mut candidates = match request.action {
+            Action::Get | Action::Put { .. } | Action::Delete | Action::Renew(_) => {
+                self.quickest_coordinators(position, &request.seen)
             }
             // Commands see each other's results only if one node runs them all.
-            WriteRequest::Update { .. } => self.preference().homes(position),
+            Action::Update { .. } => self.preference().homes(position),
         };
-        if let Some(local) = &leeway.local {
+        if let Some(local) = &relaxed.local {
             candidates.sort_by_key(|node| !local.replicas().contains(node));
         }
         if candidates.first() == Some(&self.base.here) {
-            self.count_coordinated(&request);
-            return self.coordinate_checked(origin, request, scope, checked, deadline);
+            return self.coordinate(origin, request, needed, deadline);
         }
-        self.forward(origin, (position, request), scope, candidates, needed, deadline);
+        self.forward(origin, request, candidates, needed, deadline);
     }
 
     /// The number of nodes that can take a copy now. Fails if they are too few for the write.
@@ -84,11 +60,11 @@ impl Requests<'_> {
         &mut self,
         position: Position,
         options: &Options,
-        leeway: &Leeway,
+        relaxed: &RelaxedQuorum,
         needed: u8,
     ) -> Result<usize, Failure> {
         let holders = self.preference().count_holders(position, options.strict);
-        enough(holders, leeway.fewest_nodes().unwrap_or(needed)).map(|()| holders)
+        enough(holders, relaxed.fewest_nodes().unwrap_or(needed)).map(|()| holders)
     }
 
     /// The candidates for a write that any replica may coordinate, the best one first.
@@ -115,111 +91,36 @@ impl Requests<'_> {
         candidates
     }
 
-    fn check_write(&self, request: &WriteRequest) -> Result<Checked, Failure> {
-        let context = match request {
-            WriteRequest::Mutation { mutation, .. } => self.check_mutation(mutation)?,
-            WriteRequest::Renewal(_) => ClientContext::default(),
-            WriteRequest::Update { update, .. } => {
-                update.check()?;
-                ClientContext::default()
-            }
-        };
-        let name = request.name();
-        let needed = self.buckets.quorum(&name.bucket, request.options())?.w();
-        Ok(Checked { position: Position::of_object(name), context, needed })
-    }
-
-    /// Checks what a client sent, and opens its contexts.
-    pub(super) fn check_mutation(&self, mutation: &Mutation) -> Result<ClientContext, Failure> {
-        if let Content::Value { bytes, content_type } = &mutation.content {
-            let max = self.base.config.limits.value_bytes_max;
-            if bytes.len() > max {
-                let detail = alloc::format!("a value has at most {max} bytes, not {}", bytes.len());
-                return Err(invalid(Invalid::ValueTooLarge, detail));
-            }
-            if content_type.len() > CONTENT_TYPE_BYTES_MAX {
-                let detail = alloc::format!(
-                    "a content type has at most {CONTENT_TYPE_BYTES_MAX} bytes, not {}",
-                    content_type.len()
-                );
-                return Err(invalid(Invalid::Option, detail));
-            }
-        }
-        if mutation.contexts.len() > CONTEXTS_PER_PUT_MAX {
-            let detail = alloc::format!(
-                "a put carries at most {CONTEXTS_PER_PUT_MAX} contexts, not {}",
-                mutation.contexts.len()
-            );
-            return Err(invalid(Invalid::Context, detail));
-        }
-        let open = |text: &String| {
-            ClientContext::open(
-                text,
-                &self.state.context_key,
-                self.base.config.cluster,
-                &mutation.name,
-            )
-        };
-        let opened: Result<Vec<ClientContext>, _> = mutation.contexts.iter().map(open).collect();
-        opened
-            .map(ClientContext::join)
-            .map_err(|error| invalid(Invalid::Context, error.to_string()))
-    }
-
-    /// Coordinates a write that another node, or a forwarding operation of this node, handed over.
+    /// Coordinates a write that another node, or a forwarding operation of this node, has handed over.
     /// This node is a replica of the key, or stands in for one.
-    pub(super) fn coordinate(
+    pub(super) fn coordinate_forwarded(
         &mut self,
         origin: Origin,
-        request: WriteRequest,
-        scope: Option<QuorumScope>,
+        request: KeyRequest,
         deadline: Instant,
     ) {
-        self.count_coordinated(&request);
-        match self.check_write(&request) {
-            Ok(checked) => self.coordinate_checked(origin, request, scope, checked, deadline),
+        match self.buckets.quorum(&request.name.bucket, &request.options) {
+            Ok(quorum) => self.coordinate(origin, request, quorum.w(), deadline),
             Err(failure) => self.fail(origin, failure),
         }
     }
 
-    fn count_coordinated(&mut self, request: &WriteRequest) {
-        let counters = &mut self.base.counters;
-        counters.puts_coordinated += 1;
-        if let WriteRequest::Update { update, .. } = request {
-            counters.updates_coordinated += 1;
-            counters.update_commands += update.commands.len() as u64;
-        }
-    }
-
-    fn coordinate_checked(
-        &mut self,
-        origin: Origin,
-        request: WriteRequest,
-        scope: Option<QuorumScope>,
-        Checked { position, context, needed }: Checked,
-        deadline: Instant,
-    ) {
-        let (is_retry, options) = (request.is_retry(), *request.options());
-        let (write, digest, name, request) = match request {
-            WriteRequest::Mutation { mutation, expiry } => {
-                let digest = BodyDigest::of_put(&mutation.content, expiry, &context.dots);
-                let write = match mutation.content {
-                    content @ Content::Value { .. } => Write::Put { content, expiry },
-                    Content::Tombstone => {
-                        Write::Delete { reads_first: mutation.contexts.is_empty() }
-                    }
-                };
-                (write, digest, mutation.name, mutation.request)
-            }
-            WriteRequest::Renewal(renewal) => {
-                let write = Write::Renew { expiry: renewal.expiry, version: None };
-                (write, renewal.digest(), renewal.name, renewal.request)
-            }
-            WriteRequest::Update { update, is_in_doubt } => {
-                let (digest, size) = (digest_of(&update), update.size());
-                let commands =
-                    Commands::new(update.commands, size, update.atomic, is_retry, is_in_doubt);
-                (Write::Update(commands), digest, update.name, update.request)
+    fn coordinate(&mut self, origin: Origin, request: KeyRequest, needed: u8, deadline: Instant) {
+        let Some(Identity { request: id, digest }) = request.identity() else {
+            let detail = "a forwarded write needs a request id".into();
+            return self.fail(origin, invalid(Invalid::Option, detail));
+        };
+        let KeyRequest { name, position, options, scope, seen: context, is_retry, .. } = request;
+        self.base.counters.puts_coordinated += 1;
+        let write = match request.action {
+            Action::Get => unreachable!("a get has no identity"),
+            Action::Put { content, expiry } => Write::Put { content, expiry },
+            Action::Delete => Write::Delete { reads_first: request.contexts.is_empty() },
+            Action::Renew(expiry) => Write::Renew { expiry, version: None },
+            Action::Update { commands, atomic } => {
+                self.base.counters.updates_coordinated += 1;
+                self.base.counters.update_commands += commands.len() as u64;
+                Write::Update(Commands::new(commands, atomic, is_retry, request.is_in_doubt))
             }
         };
         let mut looks_back = match write {
@@ -235,7 +136,7 @@ impl Requests<'_> {
             name,
             position,
             write,
-            request,
+            request: id,
             digest,
             earlier: EarlierAttempts { lacks_answers: is_retry, ..EarlierAttempts::default() },
             context,
@@ -261,53 +162,7 @@ impl Requests<'_> {
         } else {
             intent.earlier.may_exist()
         };
-        self.refuse_put(intent.origin, may_exist, intent.needed, failure);
-    }
-
-    /// Refuses a put that this attempt has not applied. If an earlier attempt may have made the
-    /// version, the put as a whole has not failed for certain (protocol rule 7, history 41).
-    pub(super) fn refuse_put(
-        &mut self,
-        origin: Origin,
-        mut may_exist: bool,
-        needed: u8,
-        failure: Failure,
-    ) {
-        if planted(PlantedBug::RetryFailsForCertain) {
-            may_exist = false;
-        }
-        let failure = if may_exist { refusal_of_retry(failure, needed, origin) } else { failure };
-        if matches!(failure, Failure::OutcomeUnknown { .. }) {
-            self.base.counters.puts_unknown += 1;
-        } else {
-            self.base.counters.puts_failed += 1;
-        }
-        self.fail(origin, failure);
-    }
-}
-
-/// What to answer if this attempt is refused, and an earlier one may have made the version.
-fn refusal_of_retry(failure: Failure, needed: u8, origin: Origin) -> Failure {
-    match &failure {
-        // The number of siblings changes, so an earlier attempt may have found room.
-        Failure::Invalid { reason: Invalid::TooManySiblings, .. } => {
-            Failure::OutcomeUnknown { reached: 0, needed }
-        }
-        // All attempts have the same content, and were refused for the same reason.
-        Failure::Invalid { .. } => failure,
-        Failure::NotEnoughReplicas { .. }
-        | Failure::OutcomeUnknown { .. }
-        | Failure::Overloaded { .. }
-        | Failure::StorageFull
-        | Failure::StorageFailed => match origin {
-            Origin::Client(_) | Origin::Deletion(_) => {
-                Failure::OutcomeUnknown { reached: 0, needed }
-            }
-            // The node that forwarded the put tries the next coordinator, which may reach the
-            // replica that knows. If none does, that node answers that the outcome is unknown.
-            Origin::Peer { .. } | Origin::Forward(_) => {
-                Failure::NotEnoughReplicas { reached: 0, needed }
-            }
-        },
+        let failure = self.base.write_refused(intent.origin, may_exist, intent.needed, failure);
+        self.fail(intent.origin, failure);
     }
 }

@@ -21,9 +21,9 @@ use dynamo_messages::{LeftOverView, OperationId, WriteOutcome};
 use dynamo_repair::budget::Work;
 use dynamo_types::{Instant, NodeId, PartitionId};
 
-use super::{TransferFacts, Transfers, TransfersState};
+use super::{TransferFacts, Transfers};
 use crate::effect::ScanId;
-use crate::machines::base::{Page, ScanOwner};
+use crate::machines::base::{Owner, Page, ScanOwner};
 use crate::rows;
 
 /// Rows of a page.
@@ -56,13 +56,6 @@ pub(super) struct Taken {
     reached: BTreeMap<NodeId, Bytes>,
     /// How often a member was chosen to take it.
     visits: usize,
-}
-
-impl TransfersState {
-    /// Whether a piece of orphaned data was sent under this operation and is not confirmed.
-    pub(crate) fn awaits(&self, operation: OperationId) -> bool {
-        self.offer.as_ref().is_some_and(|offer| offer.open.contains(&operation))
-    }
 }
 
 impl TransferFacts<'_> {
@@ -100,7 +93,7 @@ impl Transfers<'_> {
             if !is_late && is_orphaned {
                 return;
             }
-            self.state.offer = None;
+            self.drop_offer();
         }
         let handed_over: Vec<PartitionId> = self.state.handed_over.iter().copied().collect();
         for id in handed_over {
@@ -174,7 +167,7 @@ impl Transfers<'_> {
     }
 
     fn offer_page(&mut self, id: PartitionId, target: NodeId, after: Option<Bytes>) {
-        self.state.offer = None;
+        self.drop_offer();
         if !self.base.has_background_room(Work::Upkeep) {
             // The next offer continues here, because `Taken` remembers how far each member is.
             return self.resume_when_budget_allows(Work::Upkeep);
@@ -218,40 +211,45 @@ impl Transfers<'_> {
             self.base.counters.leftovers_offered += 1;
             for piece in stored.record.pieces() {
                 let copy = Placement::own(offer.target);
-                offer.open.insert(self.base.send_delayed(copy, &name, piece));
+                let operation = self.base.send_delayed(copy, &name, piece);
+                self.base.operations.begin(operation, Owner::Transfers);
+                offer.open.insert(operation);
             }
         }
         self.state.offer = Some(offer);
         self.continue_offer();
     }
 
-    /// A member answered a piece. Returns whether the operation belongs to an offer of orphaned
-    /// data.
+    /// A member has answered a piece of orphaned data.
     pub(crate) fn offer_answered(
         &mut self,
         operation: OperationId,
         from: NodeId,
         outcome: WriteOutcome,
-    ) -> bool {
-        let Some(offer) = &mut self.state.offer else { return false };
-        if !offer.open.contains(&operation) || offer.target != from {
-            return false;
-        }
+    ) {
+        let Some(offer) = self.state.offer.as_mut().filter(|it| it.target == from) else { return };
         if outcome == (WriteOutcome::Stored { synced: true }) {
             offer.open.remove(&operation);
+            self.base.operations.end(operation);
             offer.since = self.base.now.monotonic;
             self.continue_offer();
         } else {
             // A later round offers this page again.
-            self.state.offer = None;
+            self.drop_offer();
         }
-        true
     }
 
     /// The partition's configuration has changed, so it no longer matters what members have taken.
     pub(super) fn forget_taken(&mut self, id: PartitionId) {
         self.state.orphans_taken.remove(&id);
-        self.state.offer.take_if(|offer| offer.partition == id);
+        if self.state.offer.as_ref().is_some_and(|offer| offer.partition == id) {
+            self.drop_offer();
+        }
+    }
+
+    fn drop_offer(&mut self) {
+        let open = self.state.offer.take().map(|offer| offer.open).unwrap_or_default();
+        open.into_iter().for_each(|piece| self.base.operations.end(piece));
     }
 
     fn continue_offer(&mut self) {

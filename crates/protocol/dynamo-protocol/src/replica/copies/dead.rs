@@ -95,7 +95,7 @@ impl Copies {
     pub(crate) fn note_if_collectable(&mut self, name: &ObjectName, record: &Record) -> bool {
         let id = self.partitions.count.partition_of(Position::of_object(name));
         if expires_by_vote(&name.bucket) && self.needs_tombstone(record) {
-            return self.chores.note_expired(id, name);
+            return self.maintenance.note_expired(id, name);
         }
         if !self.is_dead_or_wasteful(id, name, record) {
             return false;

@@ -102,7 +102,7 @@ impl Replica {
                 }
                 Some(&rows::UNFINISHED) => rows::parse_unfinished_key(key)
                     .filter(|id| self.copies.partitions.count.contains(*id))
-                    .map(|id| self.copies.chores.touch(id, now.monotonic)),
+                    .map(|id| self.copies.maintenance.touch(id, now.monotonic)),
                 Some(&rows::LOST_VOTES) => rows::parse_lost_votes_key(key).map(|id| {
                     self.copies.lose_votes(id);
                     incomplete.insert(id);

@@ -273,7 +273,7 @@ impl Replica {
             writes.push(StoreWrite::DeleteRange { column: meta, from: first_tail, to: tails_end });
         }
         writes.extend(self.index.purge_mark());
-        writes.extend(self.copies.chores.mark_for(id, &Record::new()));
+        writes.extend(self.copies.maintenance.mark_for(id, &Record::new()));
         self.store_meta(writes, MetaTag::CopyDeleted(id, revision));
     }
 
@@ -281,7 +281,7 @@ impl Replica {
     pub(crate) fn copy_deleted(&mut self, id: PartitionId, revision: u64, stored: bool) {
         self.uncache_partition(id);
         if stored {
-            self.copies.chores.forget_ledger(id);
+            self.copies.maintenance.forget_ledger(id);
         }
         let partition = self.copies.partitions.get_mut(id);
         partition.is_being_deleted = false;

@@ -286,8 +286,10 @@ impl Replica {
                     self.stores.add_write(write);
                 }
                 if slot.name.bucket.holds_ledgers()
-                    && let Some(mark) =
-                        self.copies.chores.mark_for(self.copies.partition_of(slot.position), new)
+                    && let Some(mark) = self
+                        .copies
+                        .maintenance
+                        .mark_for(self.copies.partition_of(slot.position), new)
                 {
                     self.stores.add_write(mark);
                 }

@@ -9,17 +9,18 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_messages::{EXTRAS_FROM, Failure, Mutation, OperationId, Options, Reply, ScannedKey};
+use dynamo_datatypes::Command;
+use dynamo_messages::{
+    EXTRAS_FROM, Failure, Mutation, OperationId, Options, Reply, Request, ScannedKey, Update,
+};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{
-    Bucket, Degraded, Instant, Key, ObjectName, Position, QuorumScope, Reconciliation,
+    Bucket, BucketKind, Degraded, Instant, Key, ObjectName, Position, QuorumScope, Reconciliation,
 };
-use dynamo_versioning::{ClientContext, Content};
+use dynamo_versioning::{ClientContext, Content, Record};
 
 use super::lists::{ListPurpose, Listing};
-use super::operations::Operation;
-use super::write_request::WriteRequest;
-use super::{Origin, Requests};
+use super::{Listings, Operation};
 use crate::event::ClientId;
 
 /// Deletes of one request that are under way: enough to share syncs and hide round trips, and a
@@ -48,7 +49,7 @@ pub(super) struct Deletion {
     pub(super) deadline: Instant,
 }
 
-impl Requests<'_> {
+impl Listings<'_> {
     pub(crate) fn delete_keys_requested(
         &mut self,
         client: ClientId,
@@ -117,7 +118,7 @@ impl Requests<'_> {
         self.drive_deletion(id, deletion);
     }
 
-    pub(super) fn delete_answered(&mut self, id: OperationId, reply: Reply) {
+    pub(crate) fn delete_answered(&mut self, id: OperationId, reply: Reply) {
         let Some(mut deletion) = self.take_deletion(id) else { return };
         deletion.under_way -= 1;
         match reply {
@@ -152,25 +153,32 @@ impl Requests<'_> {
         // Naming w rules out local and degraded deletes: the bucket is about to lose its policy, and
         // a get with the default r could miss them.
         let options = Options { w: Some(deletion.needed), timeout_ms, ..deletion.options };
-        let bucket = deletion.bucket.clone();
-        // A delete may be refused at once, and its answer looks for the operation.
-        self.keep(id, Operation::Deletion(deletion));
         for ScannedKey { key, record } in keys {
-            let name = ObjectName { bucket: bucket.clone(), key };
-            if bucket.is_linearizable() {
-                self.delete_linearizable(Origin::Deletion(id), name, timeout_ms);
-                continue;
-            }
-            if bucket.is_typed() {
-                self.delete_typed(Origin::Deletion(id), name, options);
-                continue;
-            }
-            let contexts = Vec::from([self.seal(&ClientContext::of_view(&record, None), &name)]);
-            let delete = Mutation::new(name, Content::Tombstone, self.new_request_id());
-            let mutation = Mutation { contexts, options, ..delete };
-            let request = WriteRequest::Mutation { mutation, expiry: None };
-            self.begin_write(Origin::Deletion(id), request, None);
+            let name = ObjectName { bucket: deletion.bucket.clone(), key };
+            let delete = self.delete_of(name, &record, options);
+            self.state.deletes.push_back((id, delete));
         }
+        self.keep(id, Operation::Deletion(deletion));
+    }
+
+    fn delete_of(&mut self, name: ObjectName, listed: &Record, options: Options) -> Request {
+        let id = self.base.new_request_id();
+        let delete = |name| Mutation::new(name, Content::Tombstone, id);
+        let update = |name| Request::Update(Update::new(name, Vec::from([Command::Delete]), id));
+        let without_quorum = Options { timeout_ms: options.timeout_ms, ..Options::default() };
+        let (mut request, options) = match name.bucket.kind() {
+            BucketKind::Plain => {
+                let seen = self.base.seal(&ClientContext::of_view(listed, None), &name);
+                (Request::Mutate(Mutation { contexts: Vec::from([seen]), ..delete(name) }), options)
+            }
+            BucketKind::Typed => (update(name), options),
+            BucketKind::Linearizable | BucketKind::Ledgers => {
+                (Request::Mutate(delete(name)), without_quorum)
+            }
+            BucketKind::LinearizableTyped => (update(name), without_quorum),
+        };
+        *request.options_mut().expect("a write has options") = options;
+        request
     }
 
     /// Answers the client. At the deadline, some deletes may still be under way.
@@ -182,6 +190,6 @@ impl Requests<'_> {
             Some(failure) if under_way == 0 && deleted == 0 => Reply::Failed(failure),
             None | Some(_) => Reply::Failed(Failure::OutcomeUnknown { reached: 0, needed }),
         };
-        self.answer(Origin::Client(client), reply);
+        self.base.reply(client, reply);
     }
 }

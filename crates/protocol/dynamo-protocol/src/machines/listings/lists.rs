@@ -16,8 +16,7 @@ use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Instant, Key, NodeId, PartitionId, Position, Reconciliation};
 use dynamo_versioning::Content;
 
-use super::operations::Operation;
-use super::{Origin, Requests};
+use super::{Listings, Operation};
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
@@ -54,7 +53,7 @@ pub(super) struct ListOperation {
     questions: BTreeMap<OperationId, Question>,
 }
 
-impl Requests<'_> {
+impl Listings<'_> {
     pub(crate) fn list_requested(
         &mut self,
         purpose: ListPurpose,
@@ -139,13 +138,13 @@ impl Requests<'_> {
         match list.listing.purpose {
             ListPurpose::Answer(client) => {
                 let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| page(keys, next));
-                self.answer(Origin::Client(client), reply);
+                self.base.reply(client, reply);
             }
             ListPurpose::AnswerWithPosition(client) => {
                 let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| {
                     self.page_with_position(&list.listing.bucket, keys, next.as_ref())
                 });
-                self.answer(Origin::Client(client), reply);
+                self.base.reply(client, reply);
             }
             ListPurpose::Delete(deletion) => self.keys_to_delete_listed(deletion, outcome),
         }

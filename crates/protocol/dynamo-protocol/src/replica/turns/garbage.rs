@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use dynamo_messages::WriteOutcome;
 use dynamo_messages::patches::lone_patchable;
-use dynamo_types::Durability;
+use dynamo_types::{BucketKind, Durability};
 use dynamo_versioning::{Dot, DotSet, Record, drop_refused, shrink};
 
 use super::Turn;
@@ -30,7 +30,7 @@ impl Turn<'_> {
         let before = record.context().clone();
         if may_collect {
             self.counters.records_collected += 1;
-            let merges = name.bucket.is_typed() && !name.bucket.is_linearizable();
+            let merges = name.bucket.kind() == BucketKind::Typed;
             if let Some(traces) = self.traces.as_mut().filter(|_| merges) {
                 let (name, base) = (name.clone(), record.dots().collect());
                 let settled = self.copies.partition(id).settled_dots().clone();

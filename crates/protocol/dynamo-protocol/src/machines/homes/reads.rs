@@ -12,17 +12,12 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use dynamo_messages::{
-    Failure, KnownRequest, OperationId, Options, PiecePlace, ReadOutcome, ReplicaRead,
-};
+use dynamo_messages::{Failure, KnownRequest, OperationId, PiecePlace, ReadOutcome, ReplicaRead};
 use dynamo_types::{Instant, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::Record;
 
-use super::Task;
-use super::home::Stage;
-use crate::machines::requests::Requests;
-use crate::machines::requests::gets::{GetPurpose, Query};
-use crate::machines::requests::operations::Operation;
+use super::{Homes, Task};
+use crate::machines::holder::OwnAnswer;
 
 /// The requests of one batch. So many make the cost of its round negligible.
 const REQUESTS_MAX: usize = 256;
@@ -69,41 +64,54 @@ impl Batch {
         self.value_bytes += key.record.value_bytes();
         key.failure.clone().map_or(Ok(key), Err)
     }
+
+    pub(super) fn add(&mut self, KeyFound { read, record, known }: KeyFound) {
+        let key = self.keys.entry(read.name).or_default();
+        key.known.extend(known);
+        match record {
+            Ok(record) if key.record.is_empty() => key.record = record,
+            Ok(record) => _ = key.record.merge(&record),
+            Err(failure) => key.failure = Some(failure),
+        }
+        self.reads_under_way -= 1;
+    }
 }
 
-/// One read for a batch. Each ends in [`Requests::key_read`], exactly once.
+/// One read for a batch. Each ends in [`Homes::key_found`], exactly once.
 #[derive(Debug)]
-pub(in crate::machines::requests) struct KeyRead {
-    name: ObjectName,
-    position: Position,
-    retried: Option<RequestId>,
+pub(crate) struct KeyRead {
+    pub(crate) name: ObjectName,
+    pub(crate) position: Position,
+    /// The request whose earlier attempt the replicas shall report.
+    pub(crate) retried: Option<RequestId>,
+    /// Whether the home's own row is sure to have the latest published version.
+    trusts_own_row: bool,
     /// When the home stops waiting for its own disk, and asks a majority.
     pub(super) own_until: Instant,
 }
 
-impl KeyRead {
-    /// The request whose earlier attempt the replicas shall report.
-    pub(in crate::machines::requests) fn retried(&self) -> Option<RequestId> {
-        self.retried
-    }
+/// The result of a [`KeyRead`].
+#[derive(Debug)]
+pub(crate) struct KeyFound {
+    pub(crate) read: Box<KeyRead>,
+    pub(crate) record: Result<Record, Failure>,
+    /// The earlier attempt, if a replica knows one.
+    pub(crate) known: Option<KnownRequest>,
 }
 
-impl Requests<'_> {
-    /// Takes the next requests from a home's queue, and reads their keys. A batch without requests only
+impl Homes<'_> {
+    /// Takes the next requests from a home's queue, and returns the reads of their keys. A batch without requests only
     /// leads to the round that a publication waits for.
-    pub(super) fn begin_batch(&mut self, partition: PartitionId) {
+    pub(super) fn begin_batch(&mut self, partition: PartitionId) -> Vec<KeyRead> {
         let (mut batch, mut reads) = (Batch::default(), Vec::new());
         let own_until = self.base.now.monotonic + self.base.config.timing.stand_in_delay;
         while batch.requests.len() < REQUESTS_MAX
             && reads.len() < READS_MAX
-            && let Some(id) = self.home(partition).queue.pop_front()
+            && let Some(id) = self.home(partition).next_request()
         {
-            let Some(Operation::Linearizable(Task::Queued(queued))) = self.state.operations.get(id)
-            else {
-                continue;
-            };
-            let (name, position, retried) =
-                (queued.order.name.clone(), queued.order.position, queued.order.retried());
+            let Some(Task::Queued(queued)) = self.state.tasks.get(id) else { continue };
+            let (name, position) = (queued.request.name.clone(), queued.request.position);
+            let retried = queued.identity.filter(|_| queued.request.is_retry).map(|it| it.request);
             batch.requests.push(id);
             let mut needs_read = retried.is_some();
             batch.keys.entry(name.clone()).or_insert_with(|| {
@@ -112,25 +120,22 @@ impl Requests<'_> {
                 key
             });
             if needs_read {
-                reads.push(Box::new(KeyRead { name, position, retried, own_until }));
+                reads.push(KeyRead { name, position, retried, trusts_own_row: false, own_until });
             }
         }
         if batch.requests.is_empty() && self.home(partition).due_publications().next().is_none() {
-            return;
+            return reads;
         }
         batch.reads_under_way = reads.len();
         self.check_series(partition);
         let trusts_own_rows = self.has_all_published(partition);
-        self.home(partition).stage = Stage::Reading(batch);
-        self.state.homes.ready.insert(partition);
-        for read in reads {
+        for read in &mut reads {
             // An exchange may have filled this copy without telling it of a replaced attempt.
-            if trusts_own_rows && read.retried.is_none() {
-                self.read_own_row(partition, read);
-            } else {
-                self.read_from_majority(read);
-            }
+            read.trusts_own_row = trusts_own_rows && read.retried.is_none();
         }
+        self.home(partition).reads_began(batch);
+        self.state.ready.insert(partition);
+        reads
     }
 
     /// What the entry holds of a key. It must be taken before the reads begin: a version that is published
@@ -138,7 +143,7 @@ impl Requests<'_> {
     fn unpublished_state(&mut self, partition: PartitionId, name: &ObjectName) -> KeyState {
         let mut key = KeyState::default();
         for version in
-            self.home(partition).proposer.unpublished().iter().filter(|v| v.name() == name)
+            self.home(partition).proposer().unpublished().iter().filter(|v| v.name() == name)
         {
             let sibling = version.sibling();
             key.known.push(KnownRequest {
@@ -155,13 +160,13 @@ impl Requests<'_> {
     fn check_series(&mut self, partition: PartitionId) {
         let copies = &self.base.replica.copies;
         if let Some(used) = copies.incorporated(partition) {
-            self.state.homes.existing(partition).proposer.skip_used(used);
+            self.state.existing(partition).proposer().skip_used(used);
         }
         // No other replica can bring a lone one the numbers that it lacks. Every later tombstone of the
         // series would cover them, and could never be collected.
         let is_lone = self.majority() == 1 && self.registers.holders(partition) == [self.base.here];
         if is_lone && copies.is_complete(partition) && !self.has_all_published(partition) {
-            self.home(partition).proposer.begin_series();
+            self.home(partition).proposer().begin_series();
         }
     }
 
@@ -169,11 +174,16 @@ impl Requests<'_> {
         if !self.base.replica.copies.is_complete(partition) {
             return false;
         }
-        let published = self.home(partition).proposer.published_dots();
+        let published = self.home(partition).proposer().published_dots();
         self.base.replica.copies.has_incorporated(partition, &published)
     }
 
-    fn read_own_row(&mut self, partition: PartitionId, read: Box<KeyRead>) {
+    /// Begins a read at this node's replica. Returns the read if it must ask a majority instead.
+    pub(crate) fn read_own_row(&mut self, read: Box<KeyRead>) -> Option<Box<KeyRead>> {
+        if !read.trusts_own_row {
+            return Some(read);
+        }
+        let partition = self.registers.partition_of(read.position);
         let (here, position, operation) =
             (self.base.here, read.position, self.base.new_operation());
         let question = ReplicaRead {
@@ -184,58 +194,29 @@ impl Requests<'_> {
             known: None,
             remaining_ms: self.base.remaining_ms(read.own_until),
         };
-        self.keep_task(operation, Task::OwnRead(read));
+        self.keep(operation, Task::OwnRead(read));
         self.holder().ask_replica(here, position, question);
+        None
     }
 
-    pub(in crate::machines::requests) fn own_row_read(
-        &mut self,
-        read: Box<KeyRead>,
-        outcome: ReadOutcome,
-    ) {
-        match outcome {
-            ReadOutcome::Missing => self.key_read(*read, Ok(Record::new()), None),
-            ReadOutcome::Piece { record, without_values: false, at: PiecePlace::ONLY } => {
-                self.key_read(*read, Ok(record), None);
+    /// This node's replica has answered. Returns the read if it must now ask a majority.
+    pub(crate) fn own_row_read(&mut self, answer: OwnAnswer) -> Option<Box<KeyRead>> {
+        let read = self.take_own_read(answer.operation)?;
+        self.end(answer.operation);
+        let record = match answer.outcomes.into_iter().next() {
+            Some(ReadOutcome::Missing) => Record::new(),
+            Some(ReadOutcome::Piece { record, without_values: false, at: PiecePlace::ONLY }) => {
+                record
             }
-            ReadOutcome::Piece { .. }
-            | ReadOutcome::Unsure
-            | ReadOutcome::Overloaded
-            | ReadOutcome::NoHint
-            | ReadOutcome::Stale => self.read_from_majority(read),
-        }
+            Some(_) | None => return Some(read),
+        };
+        self.key_found(KeyFound { read, record: Ok(record), known: None });
+        None
     }
 
-    pub(super) fn read_from_majority(&mut self, read: Box<KeyRead>) {
-        self.base.counters.ledger_quorum_reads += 1;
-        let query = Query {
-            name: read.name.clone(),
-            position: read.position,
-            options: Options { r: Some(self.majority()), strict: true, ..Options::default() },
-            scope: None,
-            deadline: self.base.now.monotonic + self.base.config.timing.request_timeout,
-        };
-        self.begin_get(GetPurpose::Batch(read), query, 0);
-    }
-
-    pub(in crate::machines::requests) fn key_read(
-        &mut self,
-        read: KeyRead,
-        found: Result<Record, Failure>,
-        known: Option<KnownRequest>,
-    ) {
-        let partition = self.registers.partition_of(read.position);
-        let Stage::Reading(batch) = &mut self.home(partition).stage else {
-            unreachable!("a batch waits for all its reads");
-        };
-        let key = batch.keys.entry(read.name).or_default();
-        key.known.extend(known);
-        match found {
-            Ok(record) if key.record.is_empty() => key.record = record,
-            Ok(record) => _ = key.record.merge(&record),
-            Err(failure) => key.failure = Some(failure),
-        }
-        batch.reads_under_way -= 1;
-        self.state.homes.ready.insert(partition);
+    pub(crate) fn key_found(&mut self, found: KeyFound) {
+        let partition = self.registers.partition_of(found.read.position);
+        self.home(partition).key_found(found);
+        self.state.ready.insert(partition);
     }
 }

@@ -12,7 +12,7 @@ use dynamo_messages::LIFETIMES_FROM;
 use dynamo_types::{Expiry, Format, WallTime};
 use dynamo_versioning::later_expiry;
 
-use crate::machines::requests::updates::{DOUBT_IGNORED_MAX, clock_doubt};
+use crate::machines::time::{DOUBT_IGNORED_MAX, clock_doubt};
 
 /// The end of a value. The default is that of an absent value, or of one that never expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

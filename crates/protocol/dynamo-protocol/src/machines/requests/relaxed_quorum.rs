@@ -7,7 +7,9 @@ use dynamo_coordination::put::LocalQuorum;
 use dynamo_messages::{Options, Reply, ReplyExtras, Updated};
 use dynamo_types::{Degraded, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
 
-use super::{Origin, Requests};
+use super::Requests;
+use crate::machines::base::replies::Origin;
+use crate::machines::checks::names_quorum;
 
 /// What a link carries in its first round trip. A put waits a quarter longer for each such part of
 /// its value.
@@ -15,35 +17,30 @@ const ROUND_TRIP_BYTES: usize = 256 << 10;
 
 /// What a request may do instead of waiting for r or w, as things stand now.
 #[derive(Debug, Default)]
-pub(super) struct Leeway {
+pub(super) struct RelaxedQuorum {
     /// The key's replicas in this node's zone, if the request wants a local quorum and they can
     /// form one.
     pub(super) local: Option<LocalQuorum>,
     pub(super) may_degrade: bool,
 }
 
-impl Leeway {
+impl RelaxedQuorum {
     /// The fewest nodes with which the request can succeed, if that is not its r or w.
     pub(super) fn fewest_nodes(&self) -> Option<u8> {
         if self.may_degrade { Some(1) } else { self.local.as_ref().map(LocalQuorum::needed) }
     }
 }
 
-/// Whether a request names r, w or `strict` itself. It then gets exactly that.
-pub(super) fn names_quorum(options: &Options) -> bool {
-    options.strict || options.r.is_some() || options.w.is_some()
-}
-
 impl Requests<'_> {
-    /// The leeway of a request. Its own `scope` takes the place of its bucket's `quorum`.
-    pub(super) fn leeway(
+    /// How a request may relax its quorum. Its own `scope` takes the place of its bucket's `quorum`.
+    pub(super) fn relaxed_quorum(
         &self,
         name: &ObjectName,
         options: &Options,
         scope: Option<QuorumScope>,
-    ) -> Leeway {
+    ) -> RelaxedQuorum {
         if names_quorum(options) {
-            return Leeway::default();
+            return RelaxedQuorum::default();
         }
         let policy = self.buckets.policy(&name.bucket);
         let local = match scope.unwrap_or(policy.quorum) {
@@ -52,7 +49,7 @@ impl Requests<'_> {
         };
         // The buckets of Redis serve degraded by default, but the cluster may have forbidden that.
         let may_degrade = policy.degraded == Degraded::Serve && self.buckets.has_cluster_settings();
-        Leeway { local, may_degrade }
+        RelaxedQuorum { local, may_degrade }
     }
 
     fn local_quorum(&self, name: &ObjectName) -> Option<LocalQuorum> {

@@ -29,14 +29,13 @@ impl Replica {
     /// Begins to pass dead records to their slots, if they were not tried with the present causally
     /// stable set. Call it at every background tick.
     pub(crate) fn collect_some(&mut self) {
-        self.collection.allowance =
-            (self.copies.dead_records() / COLLECT_ONE_IN).max(COLLECT_AT_ONCE);
+        self.garbage.allowance = (self.copies.dead_records() / COLLECT_ONE_IN).max(COLLECT_AT_ONCE);
         self.continue_collecting();
     }
 
     /// Passes the next dead records of the round to their slots, once the last ones are done.
     pub(crate) fn continue_collecting(&mut self) {
-        let Round { allowance, trying } = &mut self.collection;
+        let Round { allowance, trying } = &mut self.garbage;
         if *allowance == 0 {
             return;
         }
@@ -52,7 +51,7 @@ impl Replica {
         for name in names {
             let position = Position::of_object(&name);
             self.submit_at(position, &name, Place::Own, Job::Collect);
-            self.collection.trying.push(SlotKey::new(position, name, Place::Own));
+            self.garbage.trying.push(SlotKey::new(position, name, Place::Own));
         }
     }
 }

@@ -4,28 +4,34 @@
 use alloc::boxed::Box;
 
 use dynamo_coordination::explain::{Explain, ExplainEffect, ExplainEvent, ExplainPlan};
-use dynamo_messages::{OperationId, Options, ReplicaRead, Reply, ReplyExtras};
-use dynamo_types::{ObjectName, Position};
+use dynamo_messages::{
+    Failure, OperationId, Options, ReadOutcome, ReplicaRead, Reply, ReplyExtras,
+};
+use dynamo_types::{Instant, NodeId, ObjectName, Position};
 
-use super::operations::{ExplainOperation, Operation};
-use super::{Origin, Requests};
+use super::{Listings, Operation};
 use crate::event::ClientId;
 
 /// Replicas must not leave values out: only a whole record shows how long its values are.
 const VALUE_BYTES_MAX: u32 = u32::MAX;
 
-impl Requests<'_> {
+/// An explanation under way: it asks what each replica has of an object.
+#[derive(Debug)]
+pub(super) struct ExplainOperation {
+    pub(super) machine: Explain,
+    client: ClientId,
+    name: ObjectName,
+    deadline: Instant,
+}
+
+impl Listings<'_> {
     pub(crate) fn explain_requested(
         &mut self,
         client: ClientId,
         name: ObjectName,
         timeout_ms: Option<u32>,
-    ) {
-        let origin = Origin::Client(client);
-        let deadline = match self.base.deadline(&Options { timeout_ms, ..Options::default() }) {
-            Ok(deadline) => deadline,
-            Err(failure) => return self.fail(origin, failure),
-        };
+    ) -> Result<(), Failure> {
+        let deadline = self.base.deadline(&Options { timeout_ms, ..Options::default() })?;
         self.base.counters.explanations_coordinated += 1;
         let partition = self.registers.partition_of_object(&name);
         let set = self.registers.read_set(partition);
@@ -40,7 +46,8 @@ impl Requests<'_> {
         let plan = ExplainPlan { partition, replicas, others, verified_ms_ago, deadline };
         let machine = Explain::new(plan, self.base.now.monotonic);
         let id = self.base.new_operation();
-        self.drive_explain(id, Box::new(ExplainOperation { machine, origin, name, deadline }));
+        self.drive_explain(id, Box::new(ExplainOperation { machine, client, name, deadline }));
+        Ok(())
     }
 
     /// Carries out an explanation's effects.
@@ -63,24 +70,17 @@ impl Requests<'_> {
                     if explain.name.bucket.is_typed() {
                         extras.typed = explain.machine.typed_versions();
                     }
-                    self.answer(explain.origin, Reply::Explanation(explanation).with(extras));
+                    self.base.reply(explain.client, Reply::Explanation(explanation).with(extras));
                 }
             }
         }
         self.keep(id, Operation::Explain(explain));
     }
 
-    pub(super) fn explain_event(
-        &mut self,
-        id: OperationId,
-        mut explain: Box<ExplainOperation>,
-        event: ExplainEvent,
-    ) {
-        explain.machine.handle(event);
+    /// A node, which may be this one, has sent what it has. That does not depend on the bucket's settings.
+    pub(crate) fn read_answered(&mut self, id: OperationId, from: NodeId, outcome: ReadOutcome) {
+        let Some(mut explain) = self.take_explain(id) else { return };
+        explain.machine.handle(ExplainEvent::Answered { from, outcome });
         self.drive_explain(id, explain);
-    }
-
-    pub(super) fn is_explaining(&self, id: OperationId) -> bool {
-        matches!(self.state.operations.get(id), Some(Operation::Explain(_)))
     }
 }

@@ -8,8 +8,7 @@ use dynamo_coordination::census::Census;
 use dynamo_messages::{CensusReply, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::{Bucket, BucketSettings, Instant, NodeId, Profile, Quorum};
 
-use super::operations::Operation;
-use super::{Origin, Requests};
+use super::{Listings, Operation};
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
@@ -31,7 +30,7 @@ pub(super) struct CensusOperation {
     pub(super) deadline: Instant,
 }
 
-impl Requests<'_> {
+impl Listings<'_> {
     pub(crate) fn bucket_sizes_requested(
         &mut self,
         client: ClientId,
@@ -118,6 +117,6 @@ impl Requests<'_> {
         } else {
             Reply::Failed(Failure::NotEnoughReplicas { reached, needed })
         };
-        self.answer(Origin::Client(client), reply);
+        self.base.reply(client, reply);
     }
 }

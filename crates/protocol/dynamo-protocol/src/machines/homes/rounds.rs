@@ -1,4 +1,4 @@
-//! A home's two questions to all replicas: the vote on a proposal, and the publication of a key's decided
+//! A home's two kinds of round with all replicas: the vote on a proposal, and the publication of a key's decided
 //! versions. Both need majorities under one partition configuration, and may be repeated at any time.
 
 use alloc::boxed::Box;
@@ -10,14 +10,12 @@ use dynamo_ledger::{Quorum, Round, Verdict, Version};
 use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, Vote, Voted, WriteOutcome};
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, PartitionId, Position, RegisterTag};
 
-use super::Task;
-use super::home::Stage;
+use super::{Homes, HomesState, Task};
 use crate::machines::base::lane_of;
-use crate::machines::requests::Requests;
-use crate::machines::requests::operations::Operation;
+use crate::machines::base::replies::receipt;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 
-/// How often a question is asked while no request waits for it. After that it is left to the chores,
+/// How often a question is asked while no request waits for it. After that it is left to maintenance,
 /// so that a node without a majority comes to rest.
 const ATTEMPTS_MAX: u32 = 8;
 
@@ -27,7 +25,7 @@ const HALVINGS: u32 = 7;
 
 /// A question that waits for its quorum.
 #[derive(Debug)]
-pub(in crate::machines::requests) struct Poll {
+pub(super) struct QuorumRound {
     partition: PartitionId,
     /// The ledger, or the key to publish.
     name: ObjectName,
@@ -53,12 +51,12 @@ impl Subject {
     }
 }
 
-impl Requests<'_> {
-    pub(super) fn begin_vote(&mut self, partition: PartitionId, round: Round) {
+impl Homes<'_> {
+    pub(super) fn begin_vote(&mut self, partition: PartitionId, vote: Round) {
         self.base.counters.ledger_rounds += 1;
-        self.home(partition).stage = Stage::Waiting;
-        let name = self.state.homes.names.of(partition);
-        self.begin_poll(partition, name, Subject::Vote(Box::new(round)), 0);
+        self.home(partition).vote_began();
+        let name = self.state.names.of(partition);
+        self.begin_round(partition, name, Subject::Vote(Box::new(vote)), 0);
     }
 
     /// Begins the publication of each key that needs one, and has none under way.
@@ -71,24 +69,13 @@ impl Requests<'_> {
     }
 
     fn publish_key(&mut self, partition: PartitionId, name: ObjectName, attempts: u32) {
-        let home = self.home(partition);
-        let versions: Vec<Version> = home
-            .proposer
-            .unpublished()
-            .iter()
-            .filter(|version| *version.name() == name)
-            .cloned()
-            .collect();
-        if versions.is_empty() {
-            home.publishing.remove(&name);
-            return;
+        if let Some(versions) = self.home(partition).begin_publication(&name) {
+            self.begin_round(partition, name, Subject::Publication(versions), attempts);
         }
-        home.publishing.insert(name.clone());
-        self.begin_poll(partition, name, Subject::Publication(versions), attempts);
     }
 
     /// Asks under the present configuration, and under a new id, so that no earlier answer counts.
-    fn begin_poll(
+    fn begin_round(
         &mut self,
         partition: PartitionId,
         name: ObjectName,
@@ -96,13 +83,13 @@ impl Requests<'_> {
         attempts: u32,
     ) {
         let (now, force) = (self.base.now.monotonic, self.force_of(partition));
-        if let Subject::Vote(round) = &subject
-            && !self.home(partition).proposer.began_under(force)
+        if let Subject::Vote(vote) = &subject
+            && !self.home(partition).proposer().began_under(force)
         {
             // A forced replica set has not inherited the promises of the one before.
-            return self.resign(partition, round);
+            return self.resign(partition, vote);
         }
-        let poll = Poll {
+        let round = QuorumRound {
             partition,
             name,
             subject,
@@ -116,29 +103,30 @@ impl Requests<'_> {
             wakes_at: now,
         };
         let id = self.base.new_operation();
-        self.ask_replicas(id, Box::new(poll));
+        self.ask_replicas(id, Box::new(round));
     }
 
-    fn ask_replicas(&mut self, id: OperationId, mut poll: Box<Poll>) {
-        let position = Position::of_object(&poll.name);
-        for node in self.registers.holders(poll.partition) {
+    fn ask_replicas(&mut self, id: OperationId, mut round: Box<QuorumRound>) {
+        let position = Position::of_object(&round.name);
+        for node in self.registers.holders(round.partition) {
             if !self.base.is_reachable(node) {
-                self.replica_missed(&mut poll, node);
-            } else if poll.quorum.lacks(node) {
-                self.ask_one(id, &poll, position, node);
+                self.replica_missed(&mut round, node);
+            } else if round.quorum.lacks(node) {
+                self.ask_one(id, &round, position, node);
             }
         }
-        poll.attempts += 1;
-        poll.asked_at = self.base.now.monotonic;
-        poll.wakes_at = poll.asked_at + self.base.config.timing.hop_timeout;
-        self.review_poll(id, poll);
+        round.attempts += 1;
+        round.asked_at = self.base.now.monotonic;
+        round.wakes_at = round.asked_at + self.base.config.timing.hop_timeout;
+        self.review_round(id, round);
     }
 
-    fn ask_one(&mut self, id: OperationId, poll: &Poll, position: Position, node: NodeId) {
-        let (is_here, name, register) = (node == self.base.here, poll.name.clone(), poll.register);
-        let message = match &poll.subject {
-            Subject::Vote(round) => {
-                let vote = Vote::new(id, name, register, round.proposal().clone());
+    fn ask_one(&mut self, id: OperationId, round: &QuorumRound, position: Position, node: NodeId) {
+        let (is_here, name, register) =
+            (node == self.base.here, round.name.clone(), round.register);
+        let message = match &round.subject {
+            Subject::Vote(vote) => {
+                let vote = Vote::new(id, name, register, vote.proposal().clone());
                 if is_here {
                     return self.holder().vote_received(node, vote);
                 }
@@ -176,154 +164,153 @@ impl Requests<'_> {
     /// A replica, which may be this node, has answered a vote.
     pub(crate) fn voted(&mut self, from: NodeId, answer: &Voted) {
         let id = answer.operation;
-        let Some(mut poll) = self.take_poll(id) else { return };
-        let (Subject::Vote(round), WriteOutcome::Stored { .. }) =
-            (&mut poll.subject, answer.outcome)
+        let Some(mut round) = self.take_round(id) else { return };
+        let (Subject::Vote(vote), WriteOutcome::Stored { .. }) =
+            (&mut round.subject, answer.outcome)
         else {
-            return self.poll_refused(id, poll, from, answer.outcome);
+            return self.round_refused(id, round, from, answer.outcome);
         };
-        match round.judge(&answer.report, from == self.base.here) {
-            Ok(Verdict::Agrees) => poll.quorum.stored(from, answer.is_complete),
-            Ok(Verdict::Abstains) => poll.quorum.refused(from),
+        match vote.judge(&answer.report, from == self.base.here) {
+            Ok(Verdict::Agrees) => round.quorum.stored(from, answer.is_complete),
+            Ok(Verdict::Abstains) => round.quorum.refused(from),
             Ok(Verdict::Outbid) => {
                 self.end(id);
-                return self.round_outbid(poll.partition, round);
+                return self.vote_outbid(round.partition, vote);
             }
             Ok(Verdict::Reverted) => {
                 self.base.replica.found_memory_reverted();
                 self.end(id);
-                return self.round_outbid(poll.partition, round);
+                return self.vote_outbid(round.partition, vote);
             }
             Err(_) => {
                 self.base.counters.messages_refused += 1;
-                poll.quorum.refused(from);
+                round.quorum.refused(from);
             }
         }
-        self.review_poll(id, poll);
+        self.review_round(id, round);
     }
 
-    /// A replica, which may be this node, has answered a write that belongs to no put.
-    pub(in crate::machines::requests) fn publication_answered(
+    /// A replica, which may be this node, has answered a publication.
+    pub(crate) fn publication_answered(
         &mut self,
         id: OperationId,
         from: NodeId,
         outcome: WriteOutcome,
     ) {
-        let Some(mut poll) = self.take_poll(id) else { return };
-        if poll.subject.publishes_value() {
-            self.note_disk_space(from, &poll.name, outcome);
+        let Some(mut round) = self.take_round(id) else { return };
+        if round.subject.publishes_value() {
+            self.note_disk_space(from, &round.name, outcome);
         }
         let (Subject::Publication(_), WriteOutcome::Stored { synced: true }) =
-            (&poll.subject, outcome)
+            (&round.subject, outcome)
         else {
-            return self.poll_refused(id, poll, from, outcome);
+            return self.round_refused(id, round, from, outcome);
         };
         // A publication reads nothing, so an incomplete copy serves as well as a complete one.
-        poll.quorum.stored(from, true);
-        self.review_poll(id, poll);
+        round.quorum.stored(from, true);
+        self.review_round(id, round);
     }
 
-    fn poll_refused(
+    fn round_refused(
         &mut self,
         id: OperationId,
-        mut poll: Box<Poll>,
+        mut round: Box<QuorumRound>,
         from: NodeId,
         outcome: WriteOutcome,
     ) {
-        if outcome == WriteOutcome::Stale && !self.was_stale(from, poll.partition, poll.register) {
+        if outcome == WriteOutcome::Stale
+            && !self.base.was_stale(self.registers, from, round.partition, round.register)
+        {
             self.end(id);
-            return self.poll_again(*poll);
+            return self.ask_again(*round);
         }
-        self.replica_missed(&mut poll, from);
-        self.review_poll(id, poll);
+        self.replica_missed(&mut round, from);
+        self.review_round(id, round);
     }
 
-    pub(super) fn poll_lost_peer(&mut self, id: OperationId, mut poll: Box<Poll>, node: NodeId) {
-        poll.quorum.refused(node);
-        self.review_poll(id, poll);
+    pub(super) fn round_lost_peer(
+        &mut self,
+        id: OperationId,
+        mut round: Box<QuorumRound>,
+        node: NodeId,
+    ) {
+        round.quorum.refused(node);
+        self.review_round(id, round);
     }
 
     /// No fallback keeps a hint for a replica that misses a publication, so anti-entropy must hurry.
-    fn replica_missed(&mut self, poll: &mut Poll, node: NodeId) {
-        poll.quorum.refused(node);
-        if node != self.base.here && matches!(poll.subject, Subject::Publication(_)) {
-            self.exchanges.note_missed_write(self.base.now.monotonic, node, poll.partition);
+    fn replica_missed(&mut self, round: &mut QuorumRound, node: NodeId) {
+        round.quorum.refused(node);
+        if node != self.base.here && matches!(round.subject, Subject::Publication(_)) {
+            self.exchanges.note_missed_write(self.base.now.monotonic, node, round.partition);
         }
     }
 
-    /// Ends a poll that has its quorum, and keeps any other.
-    fn review_poll(&mut self, id: OperationId, mut poll: Box<Poll>) {
-        let (now, partition) = (self.base.now.monotonic, poll.partition);
-        if !poll.quorum.is_met() {
-            if !poll.quorum.is_possible() {
+    /// Ends a round that has its quorum, and keeps any other.
+    fn review_round(&mut self, id: OperationId, mut round: Box<QuorumRound>) {
+        let (now, partition) = (self.base.now.monotonic, round.partition);
+        if !round.quorum.is_met() {
+            if !round.quorum.is_possible() {
                 let wait = self.base.config.timing.hop_timeout
-                    / (1 << HALVINGS.saturating_sub(poll.attempts - 1));
+                    / (1 << HALVINGS.saturating_sub(round.attempts - 1));
                 // A full disk refuses a whole store, so keys that were refused together must part.
-                let share = u32::from(Position::of_object(&poll.name).0 as u8);
-                poll.wakes_at = poll.wakes_at.min(now + wait + wait * share / 512);
+                let share = u32::from(Position::of_object(&round.name).0 as u8);
+                round.wakes_at = round.wakes_at.min(now + wait + wait * share / 512);
             }
-            return self.keep_task(id, Task::Poll(poll));
+            return self.keep(id, Task::Round(round));
         }
         self.end(id);
-        let home = self.home(partition);
-        match poll.subject {
-            Subject::Vote(round) => {
-                home.round_time = now.saturating_since(poll.asked_at);
+        match round.subject {
+            Subject::Vote(vote) => {
                 let copy = |node| Copy { placement: Placement::own(node), synced: true };
-                let receipt = self.receipt(&poll.quorum.holders().map(copy).collect::<Vec<_>>());
-                self.round_won(partition, *round, receipt);
+                let receipt = receipt(
+                    self.membership.members(),
+                    &Vec::from_iter(round.quorum.holders().map(copy)),
+                );
+                self.vote_won(partition, *vote, now.saturating_since(round.asked_at), receipt);
             }
             Subject::Publication(versions) => {
                 let last = versions.last().expect("a publication has a version");
-                home.proposer.published(&poll.name, last.dot());
-                home.requeue_postponed();
-                self.publish_key(partition, poll.name, 0);
-                self.state.homes.ready.insert(partition);
+                self.home(partition).published(&round.name, last.dot());
+                self.publish_key(partition, round.name, 0);
+                self.state.ready.insert(partition);
             }
         }
     }
 
-    pub(super) fn poll_timeout(&mut self, id: OperationId, poll: Box<Poll>) {
-        let partition = poll.partition;
+    pub(super) fn round_timeout(&mut self, id: OperationId, round: Box<QuorumRound>) {
+        let partition = round.partition;
         self.base.counters.ledger_rounds_failed += 1;
-        let has_requests = self.has_requests(partition);
         let is_hopeless = self.check_may_lead(partition).is_err();
-        let is_spent = poll.attempts >= ATTEMPTS_MAX;
-        let home = self.home(partition);
-        match &poll.subject {
-            Subject::Vote(round) => {
-                home.stalled = u8::try_from(poll.quorum.reached()).ok();
-                if is_hopeless || is_spent && !has_requests {
-                    return self.resign(partition, round);
+        let is_spent = round.attempts >= ATTEMPTS_MAX;
+        let HomesState { homes, tasks, .. } = self.state;
+        let home = homes.get_mut(&partition).expect("a home is never removed");
+        home.retain_requests(|request| tasks.get(*request).is_some());
+        match &round.subject {
+            Subject::Vote(vote) => {
+                home.vote_stalled(round.quorum.reached());
+                if is_hopeless || is_spent && !home.has_requests() {
+                    return self.resign(partition, vote);
                 }
             }
             Subject::Publication(_) if is_hopeless || is_spent => {
-                home.publishing.remove(&poll.name);
-                return;
+                return home.end_publication(&round.name);
             }
             Subject::Publication(_) => {}
         }
-        if poll.quorum.is_possible() && poll.register == self.registers.tag(partition) {
+        if round.quorum.is_possible() && round.register == self.registers.tag(partition) {
             // A link may have dropped the question. If a disk is only slow, its first answer still counts.
-            self.ask_replicas(id, poll);
+            self.ask_replicas(id, round);
         } else {
-            self.poll_again(*poll);
+            self.ask_again(*round);
         }
     }
 
-    fn poll_again(&mut self, Poll { partition, name, subject, attempts, .. }: Poll) {
+    fn ask_again(&mut self, QuorumRound { partition, name, subject, attempts, .. }: QuorumRound) {
         match subject {
-            Subject::Vote(_) => self.begin_poll(partition, name, subject, attempts),
+            Subject::Vote(_) => self.begin_round(partition, name, subject, attempts),
             // The key may have a tombstone by now, which even a full disk takes.
             Subject::Publication(_) => self.publish_key(partition, name, attempts),
         }
-    }
-
-    fn take_poll(&mut self, id: OperationId) -> Option<Box<Poll>> {
-        match self.take(id)? {
-            Operation::Linearizable(Task::Poll(poll)) => return Some(poll),
-            other => self.keep(id, other),
-        }
-        None
     }
 }

@@ -9,8 +9,8 @@ use alloc::collections::BTreeMap;
 use dynamo_messages::WriteOutcome;
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 
-use super::chores::REST_AFTER;
-use crate::machines::requests::Requests;
+use super::Homes;
+use super::maintenance::REST_AFTER;
 
 /// The last refusal of each node, so at most one for each member.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ struct Refusal {
     counts_until: Instant,
 }
 
-impl Requests<'_> {
+impl Homes<'_> {
     /// Notes a replica's answer to the publication of a value.
     pub(super) fn note_disk_space(
         &mut self,
@@ -30,7 +30,7 @@ impl Requests<'_> {
         name: &ObjectName,
         outcome: WriteOutcome,
     ) {
-        let FullDisks(refusals) = &mut self.state.homes.full_disks;
+        let FullDisks(refusals) = &mut self.state.full_disks;
         if outcome == WriteOutcome::DiskFull {
             // The publication is repeated within half of this time, and each refusal renews it.
             let counts_for = (REST_AFTER + self.base.config.timing.hop_timeout) * 2;
@@ -46,7 +46,7 @@ impl Requests<'_> {
 
     /// Whether full disks would keep a new value of this partition from being published.
     pub(super) fn lacks_space(&self, partition: PartitionId) -> bool {
-        let FullDisks(refusals) = &self.state.homes.full_disks;
+        let FullDisks(refusals) = &self.state.full_disks;
         let counts = |refusal: &Refusal| self.base.now.monotonic < refusal.counts_until;
         let is_full = |node: NodeId| refusals.get(&node).is_some_and(counts);
         !refusals.is_empty()

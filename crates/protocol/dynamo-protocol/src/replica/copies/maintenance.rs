@@ -16,7 +16,7 @@ use crate::rows;
 const EXPIRED_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
-pub(crate) struct Chores {
+pub(crate) struct Maintenance {
     /// The ledgers that are not at rest, at most one for each partition. Each has a mark on disk.
     unfinished: BTreeMap<PartitionId, Unfinished>,
     /// Keys whose records hold values that no client can see, and that need a tombstone.
@@ -35,7 +35,7 @@ struct Unfinished {
     is_known: bool,
 }
 
-impl Chores {
+impl Maintenance {
     /// The partitions whose ledgers are not at rest, each with the time when it was last touched.
     pub(crate) fn unfinished(&self) -> impl Iterator<Item = (PartitionId, Instant)> {
         self.unfinished.iter().map(|(id, ledger)| (*id, ledger.touched_at))
@@ -103,9 +103,9 @@ impl Copies {
     ) {
         let dots = unpublished(ledger);
         if dots.is_empty() {
-            return self.chores.forget_ledger(id);
+            return self.maintenance.forget_ledger(id);
         }
-        let Unfinished { awaited, is_known, .. } = self.chores.touched(id, now);
+        let Unfinished { awaited, is_known, .. } = self.maintenance.touched(id, now);
         *is_known = true;
         awaited.union_with(&dots);
         awaited.subtract(&self.partitions.get_mut(id).clock.dots);
@@ -113,7 +113,7 @@ impl Copies {
 
     /// The partitions whose ledgers an earlier process has left unfinished.
     pub(crate) fn inherited_ledgers(&self) -> impl Iterator<Item = PartitionId> {
-        let ledgers = self.chores.unfinished.iter();
+        let ledgers = self.maintenance.unfinished.iter();
         ledgers.filter(|(id, ledger)| !ledger.is_known && self.is_complete(**id)).map(|(id, _)| *id)
     }
 
@@ -121,7 +121,7 @@ impl Copies {
     pub(crate) fn awaited_publications(&self) -> Vec<(PartitionId, DotSet)> {
         let lacks = |id, dots| self.is_complete(id) && !self.has_incorporated(id, dots);
         let ledgers =
-            self.chores.unfinished.iter().filter(|(id, ledger)| lacks(**id, &ledger.awaited));
+            self.maintenance.unfinished.iter().filter(|(id, ledger)| lacks(**id, &ledger.awaited));
         ledgers.map(|(id, ledger)| (*id, ledger.awaited.clone())).collect()
     }
 }

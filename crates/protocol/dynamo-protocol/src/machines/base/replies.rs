@@ -1,0 +1,222 @@
+//! Where the reply to a request goes, and the parts of replies that all kinds of bucket share.
+
+use alloc::format;
+use alloc::string::String;
+
+use dynamo_coordination::put::Copy;
+use dynamo_datatypes::{Command, DecodeError, State};
+use dynamo_membership::Members;
+use dynamo_messages::{
+    Failure, Invalid, OperationId, PeerMessage, Receipt, Reply, SiblingReply, Updated,
+};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{NodeId, ObjectName, WallTime};
+use dynamo_versioning::{ClientContext, Content, Dot, Record, Sibling};
+
+use super::{Base, invalid};
+use crate::effect::{Effect, Lane};
+use crate::event::ClientId;
+
+/// The refusal of an overloaded node. A queue usually drains within this time.
+pub(crate) const OVERLOADED: Failure = Failure::Overloaded { retry_after_ms: 200 };
+
+/// Where a request came from, and so where its answer goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A client of this node.
+    Client(ClientId),
+    /// A node that has forwarded the request.
+    Peer { node: NodeId, operation: OperationId },
+    /// A forwarding operation of this node, which chose the node itself as coordinator.
+    Forward(OperationId),
+    /// An operation of this node that deletes a page of keys.
+    Deletion(OperationId),
+}
+
+/// The reply to a write that reaches its quorum, still without its receipt.
+#[derive(Debug)]
+pub(crate) enum Success {
+    /// Holds the sealed context for the client's next put.
+    Stored(String),
+    Renewed {
+        version: Dot,
+        expires_at: Option<WallTime>,
+    },
+    Updated(Updated),
+}
+
+impl Success {
+    pub(crate) fn into_reply(self, receipt: Receipt) -> Reply {
+        match self {
+            Self::Stored(context) => Reply::Stored { context, receipt },
+            Self::Renewed { version, expires_at } => {
+                Reply::Renewed { version, expires_at, receipt }
+            }
+            Self::Updated(mut updated) => {
+                updated.receipt = Some(receipt);
+                Reply::Updated(updated)
+            }
+        }
+    }
+}
+
+impl Base {
+    /// Counts a client's request or a forwarded one as under way, until its reply.
+    pub(crate) fn request_began(&mut self) {
+        self.requests += 1;
+    }
+
+    pub(crate) fn requests_under_way(&self) -> usize {
+        self.requests
+    }
+
+    /// Ends a client's request.
+    pub(crate) fn reply(&mut self, client: ClientId, reply: Reply) {
+        self.requests = self.requests.saturating_sub(1);
+        if let Reply::Failed(Failure::Invalid { reason, .. }) = &reply {
+            self.counters.requests_refused_invalid += 1;
+            self.counters.contexts_refused += u64::from(*reason == Invalid::Context);
+        }
+        self.emit(Effect::Reply { client, reply });
+    }
+
+    /// Ends a request that came from outside the machine that has served it.
+    pub(crate) fn answer(&mut self, origin: Origin, reply: Reply) {
+        match origin {
+            Origin::Client(client) => self.reply(client, reply),
+            Origin::Peer { node, operation } => {
+                self.requests = self.requests.saturating_sub(1);
+                let message = PeerMessage::ForwardReply { operation, reply };
+                self.send(node, Lane::Foreground(0), message);
+            }
+            Origin::Deletion(deletion) => self.answered_deletes.push_back((deletion, reply)),
+            Origin::Forward(_) => unreachable!("a machine answers its own forwarding operations"),
+        }
+    }
+
+    /// The next reply for an operation that deletes a page of keys.
+    pub(crate) fn poll_answered_delete(&mut self) -> Option<(OperationId, Reply)> {
+        self.answered_deletes.pop_front()
+    }
+
+    /// Seals a context, so that a client can hand it back.
+    pub(crate) fn seal(&self, context: &ClientContext, name: &ObjectName) -> String {
+        context
+            .seal(&self.context_key, self.config.cluster, name)
+            .expect("contexts of views and puts keep to the limit")
+    }
+
+    /// Counts a write that this attempt has not applied, and returns its failure. If an earlier attempt
+    /// may have made the version, the write has not failed for certain (protocol rule 7, history 41).
+    pub(crate) fn write_refused(
+        &mut self,
+        origin: Origin,
+        mut may_exist: bool,
+        needed: u8,
+        failure: Failure,
+    ) -> Failure {
+        if planted(PlantedBug::RetryFailsForCertain) {
+            may_exist = false;
+        }
+        let failure = if may_exist { refusal_of_retry(failure, needed, origin) } else { failure };
+        if matches!(failure, Failure::OutcomeUnknown { .. }) {
+            self.counters.puts_unknown += 1;
+        } else {
+            self.counters.puts_failed += 1;
+        }
+        failure
+    }
+}
+
+/// What to answer if this attempt is refused, and an earlier one may have made the version.
+fn refusal_of_retry(failure: Failure, needed: u8, origin: Origin) -> Failure {
+    match &failure {
+        // The number of siblings changes, so an earlier attempt may have found room.
+        Failure::Invalid { reason: Invalid::TooManySiblings, .. } => {
+            Failure::OutcomeUnknown { reached: 0, needed }
+        }
+        // All attempts have the same content, and were refused for the same reason.
+        Failure::Invalid { .. } => failure,
+        Failure::NotEnoughReplicas { .. }
+        | Failure::OutcomeUnknown { .. }
+        | Failure::Overloaded { .. }
+        | Failure::StorageFull
+        | Failure::StorageFailed => match origin {
+            Origin::Client(_) | Origin::Deletion(_) => {
+                Failure::OutcomeUnknown { reached: 0, needed }
+            }
+            // The node that forwarded the put tries the next coordinator, which may reach the
+            // replica that knows. If none does, that node answers that the outcome is unknown.
+            Origin::Peer { .. } | Origin::Forward(_) => {
+                Failure::NotEnoughReplicas { reached: 0, needed }
+            }
+        },
+    }
+}
+
+/// Refuses a request, before any work, if fewer nodes can be reached than its quorum needs.
+pub(crate) fn enough(reachable: usize, needed: u8) -> Result<(), Failure> {
+    if reachable >= usize::from(needed) {
+        return Ok(());
+    }
+    let reached = u8::try_from(reachable).unwrap_or(u8::MAX);
+    Err(Failure::NotEnoughReplicas { reached, needed })
+}
+
+pub(crate) fn request_id_reused() -> Failure {
+    let detail = "this request id was used for another put of this key".into();
+    invalid(Invalid::RequestIdReused, detail)
+}
+
+/// A version of the record as a client sees it; `None` for a tombstone.
+pub(crate) fn sibling_reply(record: &Record, sibling: &Sibling) -> Option<SiblingReply> {
+    let Content::Value { bytes, content_type } = &sibling.content else { return None };
+    Some(SiblingReply {
+        value: bytes.clone(),
+        content_type: content_type.clone(),
+        dot: sibling.dot,
+        written_at: sibling.hlc.wall(),
+        expires_at: record.expiry_of(sibling),
+    })
+}
+
+/// The reply to commands that an earlier attempt has run.
+pub(crate) fn recalled(
+    record: &Record,
+    commands: &[Command],
+    atomic: bool,
+    now: WallTime,
+) -> Result<Updated, Failure> {
+    let state = State::of_record(record).map_err(unreadable)?;
+    // The version of an atomic update proves that none of its commands has failed.
+    let recall = if atomic { State::read } else { State::confirm };
+    let mut reply = Updated::new(recall(&state, now, commands), None);
+    reply.is_repeat = true;
+    Ok(reply)
+}
+
+pub(crate) fn unreadable(error: DecodeError) -> Failure {
+    let detail = format!(
+        "cannot read this key's value: {error}; upgrade this node if a newer release wrote it"
+    );
+    invalid(Invalid::Unsupported, detail)
+}
+
+/// What these copies of a write amount to.
+pub(crate) fn receipt(members: &Members, copies: &[Copy]) -> Receipt {
+    let count = |number: usize| u8::try_from(number).unwrap_or(u8::MAX);
+    let zone_of = |copy: &Copy| {
+        let member = members.get(copy.placement.holder);
+        member.map(|member| member.details.zone.as_str())
+    };
+    let is_first_in_zone = |(place, copy): &(usize, &Copy)| {
+        copies[..*place].iter().all(|earlier| zone_of(earlier) != zone_of(copy))
+    };
+    Receipt {
+        copies: count(copies.len()),
+        synced: count(copies.iter().filter(|copy| copy.synced).count()),
+        nodes: count(copies.len()),
+        zones: count(copies.iter().enumerate().filter(is_first_in_zone).count()),
+        hints: count(copies.iter().filter(|copy| copy.placement.is_hint()).count()),
+    }
+}

@@ -1,0 +1,200 @@
+//! A checked request for one key, and its form on the wire.
+//!
+//! Each step that differs between the kinds of request matches on [`Action`] without a wildcard, so the
+//! compiler lists the decisions that a new kind needs.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_datatypes::Command;
+use dynamo_messages::{
+    Forwarded, Mutation, OperationId, Options, PeerMessage, Precondition, Request, RequestExtras,
+    Update,
+};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Expiry, ObjectName, Position, QuorumScope, RequestId};
+use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet};
+
+/// A get, put, delete, renewal or update, in any kind of bucket.
+#[derive(Debug, Clone)]
+pub(crate) struct KeyRequest {
+    pub(crate) name: ObjectName,
+    pub(crate) position: Position,
+    pub(crate) action: Action,
+    pub(crate) options: Options,
+    /// Takes the place of the bucket's `quorum`.
+    pub(crate) scope: Option<QuorumScope>,
+    /// What the key must hold. Only a linearizable bucket takes a condition.
+    pub(crate) condition: Option<Precondition>,
+    /// The contexts of a put or a delete, sealed as the client has sent them.
+    pub(crate) contexts: Vec<String>,
+    /// What those contexts cover.
+    pub(crate) seen: ClientContext,
+    /// Equal in all attempts. Clients send none with a get or a renewal.
+    pub(crate) id: Option<RequestId>,
+    /// Whether any node may have got an earlier attempt.
+    pub(crate) is_retry: bool,
+    /// Whether another coordinator may have run an update's commands, or may yet run them.
+    pub(crate) is_in_doubt: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Action {
+    Get,
+    /// Stores a value. Its own expiry takes the place of the bucket's.
+    Put {
+        content: Content,
+        expiry: Option<Expiry>,
+    },
+    Delete,
+    /// Lets the key's only value live longer.
+    Renew(Expiry),
+    /// Runs commands on a typed value. They may all be reads.
+    Update {
+        commands: Vec<Command>,
+        atomic: bool,
+    },
+}
+
+/// What all attempts at one write have in common. Another write with the same id has another digest.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Identity {
+    pub(crate) request: RequestId,
+    pub(crate) digest: BodyDigest,
+}
+
+impl KeyRequest {
+    /// A first attempt without id, contexts or extras.
+    pub(crate) fn new(name: ObjectName, action: Action, options: Options) -> Self {
+        Self {
+            position: Position::of_object(&name),
+            name,
+            action,
+            options,
+            scope: None,
+            condition: None,
+            contexts: Vec::new(),
+            seen: ClientContext::default(),
+            id: None,
+            is_retry: false,
+            is_in_doubt: false,
+        }
+    }
+
+    /// Whether the request may change its key.
+    pub(crate) fn is_write(&self) -> bool {
+        match &self.action {
+            Action::Get => false,
+            Action::Put { .. } | Action::Delete | Action::Renew(_) => true,
+            Action::Update { commands, .. } => !commands.iter().all(Command::is_read),
+        }
+    }
+
+    /// The length of a put's value. The size of an update's result is not known yet.
+    pub(crate) fn value_bytes(&self) -> usize {
+        match &self.action {
+            Action::Put { content: Content::Value { bytes, .. }, .. } => bytes.len(),
+            Action::Put { .. } | Action::Get | Action::Delete => 0,
+            Action::Renew(_) | Action::Update { .. } => 0,
+        }
+    }
+
+    /// `None` unless this is a write with an id. The digest covers the whole value, so only the node that
+    /// makes the version asks for it.
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        let (request, seen) = (self.id.filter(|_| self.is_write())?, &self.seen.dots);
+        let body = match &self.action {
+            Action::Get => return None,
+            Action::Put { content, expiry } => BodyDigest::of_put(content, *expiry, seen),
+            Action::Delete => BodyDigest::of_put(&Content::Tombstone, None, seen),
+            Action::Renew(expiry) => BodyDigest::of_put(&Content::Tombstone, Some(*expiry), seen),
+            Action::Update { commands, atomic } => {
+                let content_type = Bytes::from_static(if *atomic { b"atomic" } else { b"" });
+                let body = Content::Value { bytes: Command::encode_all(commands), content_type };
+                BodyDigest::of(&body, None, &DotSet::new())
+            }
+        };
+        Some(Identity {
+            request,
+            digest: self.condition.map_or(body, |it| with_condition(body, it)),
+        })
+    }
+
+    /// The message that hands the request to another node: the reverse of
+    /// [`Checks::key_request`](super::Checks::key_request).
+    pub(crate) fn to_message(
+        &self,
+        operation: OperationId,
+        remaining_ms: u32,
+        settings: Option<Bytes>,
+    ) -> PeerMessage {
+        let (name, options, retry) = (self.name.clone(), self.options, self.is_retry);
+        let id = || self.id.expect("a put, a delete and an update have an id");
+        let mutation = |name, content| {
+            let contexts = self.contexts.clone();
+            Request::Mutate(Mutation { name, content, contexts, request: id(), retry, options })
+        };
+        let mut extras = RequestExtras::default();
+        let request = match &self.action {
+            Action::Get => Request::Get { name, options },
+            Action::Put { content, expiry } => {
+                extras.expiry = *expiry;
+                mutation(name, content.clone())
+            }
+            Action::Delete => mutation(name, Content::Tombstone),
+            Action::Renew(expiry) if self.id.is_none() => {
+                Request::Renew { name, expiry: *expiry, options }
+            }
+            // `Request::Renew` cannot carry an id or a retry, so this travels as a delete with an expiry.
+            Action::Renew(expiry) => {
+                extras.expiry = Some(*expiry);
+                mutation(name, Content::Tombstone)
+            }
+            Action::Update { commands, atomic } => {
+                let mut update = Update::new(name, commands.clone(), id());
+                (update.retry, update.atomic, update.options) = (retry, *atomic, options);
+                Request::Update(update)
+            }
+        };
+        if planted(PlantedBug::ForwardDropsExpiry) {
+            extras.expiry = None;
+        }
+        (extras.quorum, extras.condition) = (self.scope, self.condition);
+        let mut forwarded = Forwarded::new(operation, remaining_ms, request, extras);
+        (forwarded.is_in_doubt, forwarded.settings) = (self.is_in_doubt, settings);
+        forwarded.into_message()
+    }
+}
+
+/// Makes the condition a part of a write's body, so that a write with another one is no retry.
+fn with_condition(body: BodyDigest, condition: Precondition) -> BodyDigest {
+    let version = if let Precondition::Version(dot) = condition { Some(dot) } else { None };
+    let bytes = [&body.0.to_be_bytes()[..], &[u8::from(condition.holds(None))]].concat();
+    let content = Content::Value { bytes: bytes.into(), content_type: "condition".into() };
+    BodyDigest::of(&content, None, &version.into_iter().filter(|dot| dot.counter > 0).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use dynamo_types::{Bucket, Key};
+
+    use super::*;
+
+    #[test]
+    fn a_renewal_travels_as_a_delete_with_an_expiry_and_a_delete_without_one() {
+        let name = ObjectName { bucket: Bucket::new("s").unwrap(), key: Key::new("a").unwrap() };
+        let (expiry, id) = (Expiry::After(Duration::from_secs(9)), RequestId(7));
+        let options = Options { w: Some(3), ..Options::default() };
+        for (action, sent) in [(Action::Renew(expiry), Some(expiry)), (Action::Delete, None)] {
+            let first = KeyRequest::new(name.clone(), action, options);
+            let request = KeyRequest { id: Some(id), is_retry: true, ..first };
+            let got = Forwarded::of(request.to_message(OperationId(1), 100, None)).unwrap();
+            let delete = Mutation::new(name.clone(), Content::Tombstone, id);
+            assert_eq!(got.request, Request::Mutate(Mutation { retry: true, options, ..delete }));
+            assert_eq!(got.extras.expiry, sent);
+        }
+    }
+}

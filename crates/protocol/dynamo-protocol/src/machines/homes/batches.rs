@@ -1,0 +1,222 @@
+//! Drives a home: queues its requests, runs them as a batch, and answers them once a majority has voted.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_ledger::{Fate, ForcedPlan, Round, Won};
+use dynamo_messages::{Failure, Receipt, Reply};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Instant, PartitionId};
+use dynamo_versioning::Hlc;
+
+use super::home::{Step, Work};
+use super::reads::{Batch, KeyRead};
+use super::run::RequestResult;
+use super::{Homes, Task};
+use crate::machines::base::replies::{OVERLOADED, Origin};
+use crate::machines::checks::{Identity, KeyRequest};
+
+/// A request at its home.
+#[derive(Debug)]
+pub(super) struct Queued {
+    /// `None` for maintenance.
+    origin: Option<Origin>,
+    pub(super) request: KeyRequest,
+    pub(super) identity: Option<Identity>,
+    /// The result that holds if the request's batch is decided.
+    result: Option<RequestResult>,
+    pub(super) deadline: Instant,
+}
+
+impl Homes<'_> {
+    pub(super) fn enqueue(
+        &mut self,
+        origin: Option<Origin>,
+        request: KeyRequest,
+        deadline: Instant,
+    ) {
+        let (partition, identity) =
+            (self.registers.partition_of(request.position), request.identity());
+        let queued = Box::new(Queued { origin, request, identity, result: None, deadline });
+        if self.home(partition).is_full() {
+            return self.refuse_queued(&queued, OVERLOADED);
+        }
+        let id = self.base.new_operation();
+        self.keep(id, Task::Queued(queued));
+        self.home(partition).enqueue(id);
+        self.state.ready.insert(partition);
+    }
+
+    /// Takes the next step of a home. Returns the reads that a new batch needs: pass each to
+    /// [`read_own_row`](Self::read_own_row).
+    pub(crate) fn step(&mut self, partition: PartitionId) -> Vec<KeyRead> {
+        match self.home(partition).next_step() {
+            Step::Wait => {}
+            Step::Run(batch) => self.run_batch(partition, batch),
+            Step::Begin => match self.check_may_lead(partition) {
+                Ok(()) => return self.begin_work(partition),
+                Err(failure) => self.refuse_waiting(partition, &failure),
+            },
+        }
+        Vec::new()
+    }
+
+    pub(super) fn home_is_free(&mut self, partition: PartitionId) {
+        self.home(partition).free();
+        self.state.ready.insert(partition);
+    }
+
+    fn begin_work(&mut self, partition: PartitionId) -> Vec<KeyRead> {
+        let (force, now) = (self.force_of(partition), self.tick(Hlc::ZERO));
+        match self.home(partition).begin(force, now) {
+            Work::TakeOver(round) => {
+                self.base.counters.ledger_takeovers += 1;
+                self.begin_vote(partition, round);
+            }
+            Work::Finish(round) => self.begin_vote(partition, round),
+            Work::Batch => return self.begin_batch(partition),
+        }
+        Vec::new()
+    }
+
+    /// Runs the requests of a batch whose keys are read, and proposes the result.
+    fn run_batch(&mut self, partition: PartitionId, mut batch: Batch) {
+        let mut requests = core::mem::take(&mut batch.requests).into_iter();
+        while batch.has_time()
+            && let Some(id) = requests.next()
+        {
+            let Some(mut queued) = self.take_queued(id) else { continue };
+            match batch.key(&queued.request.name).and_then(|key| self.run(partition, &queued, key))
+            {
+                Ok(result) => {
+                    self.home(partition).request_ran(id, result.is_some());
+                    queued.result = result;
+                    self.keep(id, Task::Queued(queued));
+                }
+                Err(failure) => {
+                    self.end(id);
+                    self.refuse_queued(&queued, failure);
+                }
+            }
+        }
+        let now = self.tick(Hlc::ZERO);
+        let home = self.home(partition);
+        home.requeue(requests.collect());
+        let Some(round) = home.propose(now) else { return self.home_is_free(partition) };
+        if planted(PlantedBug::ReadsWithoutRound) {
+            // Only a batch with writes gets its round.
+            if round.proposal().is_empty() {
+                return self.vote_won(partition, round, Duration::ZERO, Receipt::default());
+            }
+        }
+        // Even a batch of reads needs the vote: it shows that no other home has taken over.
+        self.begin_vote(partition, round);
+    }
+
+    /// A majority has agreed.
+    pub(super) fn vote_won(
+        &mut self,
+        partition: PartitionId,
+        round: Round,
+        took: Duration,
+        receipt: Receipt,
+    ) {
+        let now = self.tick(Hlc::ZERO);
+        let home = self.home(partition);
+        // After a takeover, the batch is the one that this home had proposed before it was outbid.
+        let fate = match home.vote_won(round, took, now) {
+            Won::Promise(next) => return self.begin_vote(partition, next),
+            Won::Lead(fate) => fate,
+        };
+        let mut again = Vec::new();
+        for id in home.take_proposed() {
+            let Some(mut queued) = self.take_queued(id) else { continue };
+            match queued.result.take() {
+                Some(result) if fate == Fate::Decided => {
+                    self.end(id);
+                    self.answer_decided(queued.origin, result, receipt);
+                }
+                Some(result) if fate == Fate::Unknown && result.has_written() => {
+                    self.end(id);
+                    self.refuse_queued(&queued, self.unknown(0));
+                }
+                Some(_) | None => {
+                    self.keep(id, Task::Queued(queued));
+                    again.push(id);
+                }
+            }
+        }
+        self.home(partition).requeue(again);
+        // Only a home that has just won a round publishes. An outbid one may hold versions that were
+        // deleted and collected long ago, and a copy that is being refilled would take them.
+        self.publish(partition);
+        self.home_is_free(partition);
+    }
+
+    fn answer_decided(&mut self, origin: Option<Origin>, result: RequestResult, receipt: Receipt) {
+        let Some(origin) = origin else { return };
+        self.base.counters.puts_stored += u64::from(result.has_written());
+        let reply = result.into_reply(receipt);
+        self.base.counters.conditions_failed +=
+            u64::from(matches!(reply, Reply::ConditionFailed { .. }));
+        self.answer(origin, reply);
+    }
+
+    pub(super) fn resign(&mut self, partition: PartitionId, round: &Round) {
+        self.home(partition).resign(round);
+        self.home_is_free(partition);
+    }
+
+    /// Resigns, and lets the rival work for a while.
+    pub(super) fn vote_outbid(&mut self, partition: PartitionId, round: &Round) {
+        self.base.counters.ledger_ballots_outbid += 1;
+        self.resign(partition, round);
+        let hop_timeout = self.base.config.timing.hop_timeout;
+        let until = self.base.now.monotonic + self.home(partition).pause(hop_timeout);
+        let id = self.base.new_operation();
+        self.keep(id, Task::Pause { partition, until });
+    }
+
+    /// Ends all requests of a home that has no majority.
+    fn refuse_waiting(&mut self, partition: PartitionId, failure: &Failure) {
+        for id in self.home(partition).give_up() {
+            if let Some(Task::Queued(queued)) = self.end(id) {
+                self.refuse_queued(&queued, failure.clone());
+            }
+        }
+    }
+
+    pub(super) fn queued_timed_out(&mut self, queued: &Queued) {
+        let needed = self.majority();
+        let stalled = self.home(self.registers.partition_of(queued.request.position)).stalled();
+        let failure = stalled.map(|reached| Failure::NotEnoughReplicas { reached, needed });
+        self.refuse_queued(queued, failure.unwrap_or(OVERLOADED));
+    }
+
+    /// Ends a request without a result. If its version was proposed, a later home may still decide it.
+    fn refuse_queued(&mut self, queued: &Queued, failure: Failure) {
+        let failure = match failure {
+            _ if !queued.result.as_ref().is_some_and(RequestResult::has_written) => failure,
+            Failure::NotEnoughReplicas { reached, .. } => self.unknown(reached),
+            _ => self.unknown(0),
+        };
+        if let Some(origin) = queued.origin {
+            self.refuse(origin, &queued.request, failure);
+        }
+    }
+
+    fn unknown(&self, reached: u8) -> Failure {
+        Failure::OutcomeUnknown { reached, needed: self.majority() }
+    }
+
+    pub(super) fn force_of(&self, partition: PartitionId) -> ForcedPlan {
+        let force = self.registers.register(partition).epoch.force;
+        force.map_or(ForcedPlan::NONE, |force| ForcedPlan::new(force.lamport, force.plan.0))
+    }
+
+    /// A new timestamp, later than `above`.
+    pub(super) fn tick(&mut self, above: Hlc) -> Hlc {
+        self.base.replica.clock.tick(self.base.now.wall, above)
+    }
+}

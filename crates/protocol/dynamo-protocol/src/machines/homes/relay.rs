@@ -1,0 +1,175 @@
+//! Brings a request to the home of its partition: the first healthy replica that reaches a majority.
+//!
+//! A write goes to the next candidate only after a certain refusal. If two homes ran it, it could take
+//! effect twice, and undo a write in between. A read may go to any number of them.
+
+use alloc::boxed::Box;
+use alloc::vec::{self, Vec};
+
+use dynamo_messages::{Failure, OperationId, Reply};
+use dynamo_types::small_map::SmallMap;
+use dynamo_types::{Instant, NodeId, PartitionId};
+
+use super::{Homes, Task};
+use crate::effect::Lane;
+use crate::machines::base::lane_of;
+use crate::machines::base::replies::Origin;
+use crate::machines::checks::KeyRequest;
+
+/// A request that this node has handed to a home.
+#[derive(Debug)]
+pub(super) struct Relay {
+    origin: Origin,
+    request: KeyRequest,
+    /// The replicas that were not asked yet.
+    candidates: vec::IntoIter<NodeId>,
+    /// When each replica was asked that still owes its answer.
+    asked: SmallMap<NodeId, Instant>,
+    /// The most replicas that a refusing candidate has reached.
+    reached: u8,
+    deadline: Instant,
+    pub(super) wakes_at: Instant,
+}
+
+impl Homes<'_> {
+    /// Begins a request for a key of a linearizable bucket.
+    pub(crate) fn begin(&mut self, origin: Origin, request: KeyRequest, deadline: Instant) {
+        let partition = self.registers.partition_of(request.position);
+        if let Origin::Peer { node, .. } = origin {
+            // The sender takes this node for a replica, so its configuration is outdated.
+            if !self.registers.read_set(partition).contains(self.base.here) {
+                self.base.send(node, Lane::Foreground(0), self.registers.announcement(partition));
+            }
+            return self.take_as_home(origin, request, deadline);
+        }
+        self.base.counters.linearizable_requests += u64::from(matches!(origin, Origin::Client(_)));
+        let candidates = self.home_candidates(partition);
+        if candidates.first() == Some(&self.base.here) && self.check_may_lead(partition).is_ok() {
+            return self.enqueue(Some(origin), request, deadline);
+        }
+        self.base.counters.puts_forwarded += u64::from(request.is_write());
+        let relay = Relay {
+            origin,
+            request,
+            candidates: candidates.into_iter(),
+            asked: SmallMap::default(),
+            reached: 0,
+            deadline,
+            wakes_at: deadline,
+        };
+        let id = self.base.new_operation();
+        self.ask_next_home(id, Box::new(relay));
+    }
+
+    /// The reachable replicas that gets ask, the healthy ones first. Nodes that agree on health agree
+    /// on the home. If they do not, two homes take turns, which is slow but safe.
+    pub(super) fn home_candidates(&self, partition: PartitionId) -> Vec<NodeId> {
+        let replicas = self.registers.read_set(partition);
+        let mut candidates: Vec<NodeId> =
+            replicas.iter().filter(|node| self.base.is_reachable(*node)).collect();
+        candidates.sort_by_key(|node| !self.base.is_healthy(*node));
+        candidates
+    }
+
+    fn ask_next_home(&mut self, id: OperationId, mut relay: Box<Relay>) {
+        let (now, deadline) = (self.base.now.monotonic, relay.deadline);
+        let left = deadline.saturating_since(now);
+        relay.wakes_at = deadline;
+        let Some(node) = relay.candidates.find(|node| self.base.is_reachable(*node)) else {
+            if relay.asked.is_empty() {
+                return self.give_up_relay(id, &relay);
+            }
+            return self.keep(id, Task::Relay(relay));
+        };
+        if !relay.request.is_write() {
+            // The next home will outbid this one, so it must not be asked for a short delay.
+            relay.wakes_at = now + (left / 2).max(self.base.config.timing.hop_timeout).min(left);
+        }
+        relay.asked.insert(node, now);
+        // The home gives up a little sooner, so that its certain refusal arrives in time.
+        let deadline = deadline - left / 8;
+        if node == self.base.here {
+            // Keep the relay first: a refusal comes at once, and looks it up.
+            let request = relay.request.clone();
+            self.keep(id, Task::Relay(relay));
+            return self.take_as_home(Origin::Forward(id), request, deadline);
+        }
+        let (request, format) = (&relay.request, self.membership.format());
+        let lane = lane_of(request.position);
+        let settings =
+            self.buckets.row_to_forward(self.base, format, (node, lane), &request.name.bucket);
+        let message = request.to_message(id, self.base.remaining_ms(deadline), settings);
+        self.base.health.request_sent(node, now);
+        self.base.send(node, lane, message);
+        self.keep(id, Task::Relay(relay));
+    }
+
+    fn take_as_home(&mut self, origin: Origin, request: KeyRequest, deadline: Instant) {
+        match self.check_may_lead(self.registers.partition_of(request.position)) {
+            Ok(()) => self.enqueue(Some(origin), request, deadline),
+            Err(failure) => self.answer(origin, Reply::Failed(failure)),
+        }
+    }
+
+    /// A candidate, which may be this node, has answered.
+    pub(crate) fn relay_replied(&mut self, id: OperationId, from: NodeId, reply: Reply) {
+        let Some(mut relay) = self.take_relay(id) else { return };
+        if relay.asked.remove(&from).is_none() {
+            return self.keep(id, Task::Relay(relay));
+        }
+        if from != self.base.here {
+            // The time of a vote says nothing about the speed of the home.
+            self.base.health.request_answered_late(from, self.base.now.monotonic);
+        }
+        // An overloaded home is final, because a rival would only slow it down.
+        if let Reply::Failed(Failure::NotEnoughReplicas { reached, .. }) = reply {
+            relay.reached = relay.reached.max(reached);
+            return self.ask_next_home(id, relay);
+        }
+        self.end_relay(id, &relay);
+        match reply {
+            // An earlier attempt may have found room.
+            Reply::Failed(failure @ Failure::StorageFull) => {
+                self.refuse(relay.origin, &relay.request, failure)
+            }
+            reply => self.answer(relay.origin, reply),
+        }
+    }
+
+    pub(super) fn relay_timeout(&mut self, id: OperationId, relay: Box<Relay>) {
+        if self.base.now.monotonic < relay.deadline {
+            self.ask_next_home(id, relay);
+        } else {
+            self.give_up_relay(id, &relay);
+        }
+    }
+
+    pub(super) fn relay_lost_peer(&mut self, id: OperationId, mut relay: Box<Relay>, node: NodeId) {
+        if !relay.asked.contains_key(&node) {
+            self.keep(id, Task::Relay(relay));
+        } else if !relay.request.is_write() {
+            relay.asked.remove(&node);
+            self.ask_next_home(id, relay);
+        } else {
+            self.give_up_relay(id, &relay);
+        }
+    }
+
+    fn give_up_relay(&mut self, id: OperationId, relay: &Relay) {
+        self.end_relay(id, relay);
+        let (reached, needed) = (relay.reached, self.majority());
+        let failure = if relay.asked.is_empty() || !relay.request.is_write() {
+            Failure::NotEnoughReplicas { reached, needed }
+        } else {
+            Failure::OutcomeUnknown { reached: 0, needed }
+        };
+        self.refuse(relay.origin, &relay.request, failure);
+    }
+
+    fn end_relay(&mut self, id: OperationId, relay: &Relay) {
+        self.end(id);
+        let mut silent = relay.asked.clone();
+        silent.remove(&self.base.here);
+        self.base.note_silent(&silent);
+    }
+}
