@@ -6,7 +6,7 @@
 A cart is a set of lines: `+ ID ITEM` for each addition, and `- ID ITEM` once it is removed. The
 union of two carts loses no addition and brings no removed item back.
 
-`Bucket` knows nothing of carts: copy it.
+`Bucket` knows nothing of carts: copy it. `Names` adds a conditional write.
 """
 
 import json
@@ -25,7 +25,8 @@ Cart = frozenset[str]
 
 
 def main() -> None:
-    carts = Bucket("carts", sys.argv[1:] or ["127.0.0.1:8101", "127.0.0.1:8102"])
+    nodes = sys.argv[1:] or ["127.0.0.1:8101", "127.0.0.1:8102"]
+    carts = Bucket("carts", nodes)
     key = f"customer/{uuid4()}"
     versions, context = carts.get(key)
     carts.put(key, encode(add(add(merge(versions), "eggs"), "milk")), context)
@@ -46,6 +47,11 @@ def main() -> None:
     versions, _ = carts.get(key)
     for version in versions:
         print("merged:", *items(merge([version])))
+
+    # Two customers want the same user name, and only the first gets it.
+    names, name = Names(":names", nodes), f"ada-{uuid4()}"
+    if not names.claim(name, key) or names.claim(name, f"customer/{uuid4()}"):
+        raise RuntimeError(f"{name} does not belong to the first customer alone")
 
 
 def merge(versions: list[str]) -> Cart:
@@ -139,6 +145,23 @@ class Bucket:
         if node.startswith("https://"):
             return HTTPSConnection(node.removeprefix("https://"), timeout=self.TIMEOUT_SECONDS, context=self._tls)
         return HTTPConnection(node.removeprefix("http://"), timeout=self.TIMEOUT_SECONDS)
+
+
+class Names(Bucket):
+    """Gives each name to one owner, for good. The bucket must be linearizable."""
+
+    ATTEMPTS = 10  # After a node dies, requests can fail for about three seconds.
+
+    def claim(self, name: str, owner: str) -> bool:
+        """Returns whether the name now belongs to this owner."""
+        response, body = self._request("PUT", name, {"If-None-Match": "*"}, owner.encode())
+        if response.status == 204:
+            return True
+        if response.status == 412:
+            # The name is taken, perhaps by an attempt of ours whose answer was lost.
+            owners, _ = self.get(name)
+            return owners == [owner]
+        raise RuntimeError(f"cannot claim {name}: {response.status} {body.decode()}")
 
 
 if __name__ == "__main__":
