@@ -168,7 +168,8 @@ impl Pipeline {
         {
             let answer = ready!(Pin::new(answered).poll(cx)).unwrap_or_else(|_| Answer::lost());
             steps.sent.pop_front();
-            let Answer { mut outcomes, bytes, is_read, is_large_of_script, took, share } = answer;
+            let Answer { mut outcomes, bytes, is_read, is_large_script_reply, took, share } =
+                answer;
             drop(share);
             let has_not_run = outcomes.as_ref().is_err_and(|error| !error.is_uncertain());
             steps.has_only_read &= is_read || has_not_run;
@@ -182,7 +183,7 @@ impl Pipeline {
             }
             if steps.is_too_large && steps.has_only_read {
                 outcomes = Err(Error::reply_too_large());
-            } else if has_room(self.outcome_bytes + bytes) || !(is_read || is_large_of_script) {
+            } else if has_room(self.outcome_bytes + bytes) || !(is_read || is_large_script_reply) {
                 self.outcome_bytes += bytes;
             } else {
                 outcomes =

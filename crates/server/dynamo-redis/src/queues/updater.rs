@@ -1,0 +1,148 @@
+//! Sends a batch of jobs to the node as one update, and gives each job its result.
+
+use std::sync::Arc;
+
+use dynamo_datatypes::{BATCH_BYTES_MAX, CommandError, Outcome};
+use dynamo_messages::{Reply, Request, Update, Updated};
+use dynamo_service::Door;
+use dynamo_service::problem::ProblemKind;
+use dynamo_types::{Instant, ObjectName};
+
+use super::job::{Job, not_applied, with_overtaken};
+use crate::error::Error;
+use crate::metrics::Metrics;
+use crate::store::{PAUSE_MIN, Store};
+
+#[derive(Debug)]
+pub(super) struct Updater {
+    store: Arc<Store>,
+    door: Arc<Door>,
+    metrics: Arc<Metrics>,
+}
+
+impl Updater {
+    pub(super) fn new(store: Arc<Store>, door: Arc<Door>, metrics: Arc<Metrics>) -> Self {
+        Self { store, door, metrics }
+    }
+
+    pub(super) async fn send(&self, name: &ObjectName, batch: &[Job]) -> Result<Updated, Error> {
+        let commands = || batch.iter().flat_map(|job| &job.commands);
+        let (id, count) = (self.store.request_id(), commands().count());
+        let update =
+            || Request::Update(Update::new(name.clone(), commands().cloned().collect(), id));
+        self.metrics.count_update(count);
+        let writes = batch.iter().any(|job| !job.is_read());
+        match self.store.ask(writes, update).await? {
+            Reply::Updated(updated) if updated.outcomes.len() == count => {
+                self.metrics.count_lookups(commands().zip(&updated.outcomes));
+                Ok(updated)
+            }
+            _ => Err(Error::mismatch()),
+        }
+    }
+
+    /// Answers the jobs that have ended, and returns those whose commands the node has postponed.
+    pub(super) async fn deliver(
+        &self,
+        name: &ObjectName,
+        batch: Vec<Job>,
+        updated: Updated,
+        began: Instant,
+    ) -> Vec<Job> {
+        if updated.is_repeat {
+            return self.deliver_repeat(batch, updated.outcomes);
+        }
+        let has_run_nothing = updated.outcomes.first().is_some_and(is_postponed);
+        if has_run_nothing && batch.iter().any(|job| job.has_script) {
+            return self.wait_for_interpreter(batch).await;
+        }
+        let took = (batch.len() == 1).then(|| self.store.clock.monotonic().saturating_since(began));
+        // The first outcome always counts, so every update makes progress.
+        let has_run = |(index, outcome): &(usize, Outcome)| *index == 0 || !is_postponed(outcome);
+        let mut outcomes = updated.outcomes.into_iter().enumerate().take_while(has_run).fuse();
+        let mut unfinished = Vec::new();
+        for mut job in batch {
+            job.take_outcomes(outcomes.by_ref().map(|(_, outcome)| outcome));
+            if job.commands.is_empty() {
+                job.succeed(&self.door, took);
+            } else if name.bucket.is_linearizable() && job.has_outcomes()
+                || job.has_script && job.outcome_bytes() > BATCH_BYTES_MAX
+            {
+                // Another client's write could come between this update and the next, or the replies of
+                // scripts would pile up.
+                let detail = "the replies are too large for one atomic step, or the scripts too slow; \
+                              do less at once";
+                job.fail(Error::problem(ProblemKind::ValueTooLarge, detail));
+            } else {
+                unfinished.push(job);
+            }
+        }
+        unfinished
+    }
+
+    /// Answers the jobs of an update that an earlier attempt has run, and returns the postponed reads.
+    /// The outcomes describe the value after **all** writes, and no write may run again.
+    fn deliver_repeat(&self, batch: Vec<Job>, outcomes: Vec<Outcome>) -> Vec<Job> {
+        let (mut outcomes, mut unfinished) = (outcomes.into_iter(), Vec::new());
+        for (mut job, is_overtaken) in with_overtaken(batch) {
+            let own: Vec<Outcome> = outcomes.by_ref().take(job.commands.len()).collect();
+            let is_incomplete = own.iter().any(is_postponed);
+            if !job.is_read() && (is_overtaken || is_incomplete) {
+                job.fail(CommandError::ResultLost.into());
+            } else if is_overtaken {
+                job.fail(not_applied());
+            } else if is_incomplete {
+                unfinished.push(job);
+            } else {
+                job.take_outcomes(own.into_iter());
+                job.succeed(&self.door, None);
+            }
+        }
+        unfinished
+    }
+
+    /// Answers the jobs of a failed update, and returns those that get another chance. Reads fail
+    /// with `not_applied`.
+    pub(super) fn fail(
+        &self,
+        mut batch: Vec<Job>,
+        error: &Error,
+        not_applied: &Error,
+        now: Instant,
+    ) -> Vec<Job> {
+        let is_mixed = batch.iter().any(|job| job.class() != batch[0].class());
+        if is_mixed && !error.is_uncertain() && !batch[0].is_overdue(now, self.store.patience) {
+            // A read must not fail only because it shared its update with a write, nor a write because
+            // of a script. Nothing was applied, so each class of jobs can try again by itself.
+            batch.iter_mut().for_each(|job| job.is_isolated = true);
+            return batch;
+        }
+        let mut reads = Vec::new();
+        for (mut job, is_overtaken) in with_overtaken(batch) {
+            if !job.is_read() {
+                job.fail(error.clone());
+            } else if is_mixed && !is_overtaken && !job.is_isolated && error.is_uncertain() {
+                // The update has taken a whole timeout, so even an overdue read gets this one chance.
+                job.is_isolated = true;
+                reads.push(job);
+            } else {
+                job.fail(not_applied.clone());
+            }
+        }
+        reads
+    }
+
+    /// Pauses, because the node has no time for scripts. Returns the jobs that may still wait.
+    async fn wait_for_interpreter(&self, batch: Vec<Job>) -> Vec<Job> {
+        tokio::time::sleep(PAUSE_MIN).await;
+        let now = self.store.clock.monotonic();
+        let gives_up = |job: &Job| job.has_script && job.is_overdue(now, self.store.patience);
+        let (overdue, waiting): (Vec<Job>, _) = batch.into_iter().partition(gives_up);
+        overdue.into_iter().for_each(|job| job.fail(Error::no_time_for_scripts()));
+        waiting
+    }
+}
+
+fn is_postponed(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Failed(CommandError::Postponed))
+}
