@@ -33,14 +33,14 @@ use crate::read_memory::ReadMemory;
 use crate::runtime::Disk;
 use crate::waiters::{Waiter, Waiters};
 
-/// Bound of the queue of results from the storage threads, 32 times what the event loop takes in a
-/// turn. The threads wait while the queue is full. The event loop never waits for them, so this
-/// cannot deadlock.
+/// Bound of the queue of results from the storage threads, 32 times what the event loop takes in an
+/// iteration. The threads wait while the queue is full. The event loop never waits for them, so
+/// this cannot deadlock.
 const RESULTS_MAX: usize = 8192;
 
-/// Bytes of cached rows that the event loop copies in one turn; the read pool loads further rows.
+/// Bytes of cached rows that the event loop copies in one iteration; the read pool loads the rest.
 /// Otherwise many reads of a large key stall the loop until its links time out.
-const TURN_LOAD_BYTES_MAX: usize = 8 << 20;
+const ITERATION_LOAD_BYTES_MAX: usize = 8 << 20;
 
 /// Tells the database that the state machine has recorded the loss of data.
 pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + Send>;
@@ -57,10 +57,10 @@ pub(crate) struct EffectExecutor {
     syncs: ReadPool,
     /// The late sync that was begun last.
     late_sync: Option<StoreId>,
-    /// When the current turn began.
+    /// When the current iteration began.
     now: Instant,
-    /// Bytes of the cached rows that the current turn has loaded.
-    turn_load_bytes: usize,
+    /// Bytes of the cached rows that the current iteration has loaded.
+    iteration_load_bytes: usize,
     results: mpsc::Sender<Vec<Event>>,
     pub(crate) read_memory: ReadMemory,
     /// For the rows that writes load, so that slow readers cannot block them.
@@ -102,7 +102,7 @@ impl EffectExecutor {
             syncs,
             late_sync: None,
             now: Instant::ZERO,
-            turn_load_bytes: 0,
+            iteration_load_bytes: 0,
             results,
             read_memory: ReadMemory::new(settings.bytes_in_flight_max),
             write_load_memory: ReadMemory::for_writes(settings.bytes_in_flight_max),
@@ -121,7 +121,7 @@ impl EffectExecutor {
     }
 
     /// Carries out one effect. If the result is known at once, returns it as an event for the same
-    /// turn. A store ends at once only if the commit queue is full.
+    /// iteration. A store ends at once only if the commit queue is full.
     pub(crate) fn execute(&mut self, effect: Effect) -> Option<Event> {
         match effect {
             Effect::Send { to, lane, envelope } => {
@@ -193,10 +193,10 @@ impl EffectExecutor {
         }
     }
 
-    /// Renews the allowance of [`TURN_LOAD_BYTES_MAX`].
-    pub(crate) fn begin_turn(&mut self, now: Instant) {
+    /// Renews the allowance of [`ITERATION_LOAD_BYTES_MAX`].
+    pub(crate) fn begin_iteration(&mut self, now: Instant) {
         self.now = now;
-        self.turn_load_bytes = 0;
+        self.iteration_load_bytes = 0;
     }
 
     /// Notes the results of a storage thread. The commit thread reports one group at a time.
@@ -235,13 +235,13 @@ impl EffectExecutor {
             Some(memory) => memory.admit(row),
             None => LoadedRow::Found(row),
         };
-        let cached = if self.turn_load_bytes < TURN_LOAD_BYTES_MAX {
+        let cached = if self.iteration_load_bytes < ITERATION_LOAD_BYTES_MAX {
             self.engine.get_cached(column, &key)
         } else {
             Ok(CachedRead::NotCached)
         };
         if let Ok(CachedRead::Found(value)) = &cached {
-            self.turn_load_bytes += value.len();
+            self.iteration_load_bytes += value.len();
         }
         match cached {
             Ok(CachedRead::Found(value)) if !collections::may_have_tails(column, &key, &value) => {

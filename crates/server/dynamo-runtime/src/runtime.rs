@@ -24,7 +24,7 @@ use crate::peers::Peers;
 use crate::survey::Survey;
 use crate::{copies, seeds};
 
-/// Bound of the event loop's input queue: more than a turn takes, and less than a tenth of a
+/// Bound of the event loop's input queue: more than an iteration takes, and less than a tenth of a
 /// second's work.
 const INPUTS_MAX: usize = 2048;
 

@@ -64,7 +64,7 @@ impl Threads {
     }
 
     /// Runs the event loop, within [`block_on`](Self::block_on). The tasks that it spawns stay on
-    /// its thread, so they never run in the middle of a turn.
+    /// its thread, so they never run in the middle of an iteration.
     pub async fn run_event_loop<T>(&self, work: impl Future<Output = T>) -> T {
         let Some(runtime) = &self.event_loop else { return work.await };
         let (mut work, mut waker) = (pin!(work), None);

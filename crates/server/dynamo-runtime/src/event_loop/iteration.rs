@@ -1,0 +1,226 @@
+//! One iteration of the event loop.
+//!
+//! It takes all inputs that have arrived, up to a bound, passes them to the state machine and
+//! carries out its effects. Rows found in memory return to the state machine within the same
+//! iteration, so that all stores of an iteration form one batch and share one sync.
+//!
+//! A nearly full disk is the exception. It accepts deletes and refuses puts, but a batch is atomic:
+//! its one journal row describes all its records. So each event then gets a batch of its own.
+
+mod transport;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use dynamo_admission::{Admission, Refusal, Verdict};
+use dynamo_messages::Request;
+use dynamo_protocol::{ClientId, Effect, Event, Node};
+use dynamo_service::clock::Clock;
+use dynamo_service::input::Input;
+use dynamo_types::{Instant, Now};
+
+use super::{Sources, status};
+use crate::effect_executor::EffectExecutor;
+use crate::native;
+use crate::survey::{Shell, Survey, Viewer};
+use crate::waiters::Waiter;
+
+/// A large batch makes good use of its sync, but an iteration must end within a few milliseconds,
+/// because the socket tasks may share its thread.
+const INPUTS_PER_SOURCE_MAX: usize = 256;
+
+/// The state machine hears of delays of at least this length. A full iteration takes less, and the
+/// state machine's timeouts are longer.
+const LAG_REPORTED_MIN: Duration = Duration::from_millis(20);
+
+/// All events of an iteration see the time of its beginning.
+pub(super) struct Iteration<'a> {
+    node: &'a mut Node,
+    executor: &'a mut EffectExecutor,
+    survey: &'a mut Survey,
+    clock: Clock,
+    stop_at: &'a mut Option<Instant>,
+    now: Now,
+    batch_per_event: bool,
+}
+
+impl<'a> Iteration<'a> {
+    pub(super) fn begin(
+        node: &'a mut Node,
+        executor: &'a mut EffectExecutor,
+        survey: &'a mut Survey,
+        clock: Clock,
+        stop_at: &'a mut Option<Instant>,
+    ) -> Self {
+        let now = clock.now();
+        executor.begin_iteration(now.monotonic);
+        let batch_per_event = executor.is_disk_nearly_full();
+        Self { node, executor, survey, clock, stop_at, now, batch_per_event }
+    }
+
+    pub(super) fn began(&self) -> Instant {
+        self.now.monotonic
+    }
+
+    fn handle(&mut self, event: Event) {
+        self.node.handle(self.now, event);
+        if self.batch_per_event {
+            self.execute_effects();
+        }
+    }
+
+    pub(super) fn survey<T>(&mut self, step: impl FnOnce(&mut Survey, &mut Shell<'_>) -> T) -> T {
+        let EffectExecutor { links, native, disk, peers, .. } = self.executor;
+        step(self.survey, &mut Shell { now: self.now, node: self.node, links, native, disk, peers })
+    }
+
+    /// Call this before any event, so that the state machine does not blame its peers for the lag.
+    pub(super) fn report_lag(&mut self, lag: Duration) {
+        if lag >= LAG_REPORTED_MIN {
+            self.handle(Event::LoopLag(lag));
+        }
+    }
+
+    pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources) {
+        for _ in 0..INPUTS_PER_SOURCE_MAX {
+            let Ok(events) = sources.results.try_recv() else { break };
+            self.handle_results(events);
+        }
+        self.review_disk();
+        for _ in 0..INPUTS_PER_SOURCE_MAX {
+            let Some(event) = sources.events.try_next() else { break };
+            self.handle_transport(event);
+        }
+        for _ in 0..INPUTS_PER_SOURCE_MAX {
+            let Ok(input) = sources.inputs.try_recv() else { break };
+            self.handle_input(input);
+        }
+    }
+
+    pub(super) fn handle_results(&mut self, events: Vec<Event>) {
+        self.executor.note_results(&events);
+        for event in events {
+            self.handle(event);
+        }
+    }
+
+    pub(super) fn handle_input(&mut self, input: Input) {
+        match input {
+            Input::Request { request, answer } => {
+                if self.stop_at.is_some() {
+                    // Refuse, so that the client asks another node. If the client has gone, nobody
+                    // needs the answer.
+                    let _sent = answer.send(native::overloaded());
+                    return;
+                }
+                self.admit_request(Waiter::Task(answer), request);
+            }
+            Input::Status { answer } => {
+                let now = self.clock.monotonic();
+                // The task that asked may have ended.
+                let _sent =
+                    answer.send(status::collect(self.node, self.executor, self.survey, now));
+            }
+            Input::Overview { answer } => {
+                self.survey(|survey, shell| survey.request(shell, Viewer::Task(answer)));
+            }
+            Input::Stop { by } => {
+                self.stop_at.get_or_insert(by);
+                self.handle(Event::Stopping);
+            }
+        }
+    }
+
+    fn admit_request(&mut self, waiter: Waiter, request: Request) {
+        if let Request::Measurements { bucket } = request {
+            return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
+        }
+        let Self { node, executor, .. } = self;
+        let is_bulk = matches!(&waiter, Waiter::Native(call) if call.is_bulk());
+        let client = executor.waiters.add(waiter);
+        let refused_reads = executor.read_memory.refusals();
+        let admit = if is_bulk { Admission::admit_bulk } else { Admission::admit };
+        let verdict =
+            admit(&mut executor.admission, node, self.now, client, request, refused_reads);
+        self.apply_verdict(client, verdict);
+    }
+
+    fn apply_verdict(&mut self, client: ClientId, verdict: Verdict) {
+        match verdict {
+            Verdict::Start(request) => self.handle(Event::Requested { client, request }),
+            Verdict::Wait => {}
+            Verdict::Refuse(refusal) => {
+                if refusal == Refusal::SlowDisks {
+                    self.executor.disk.refused_put(self.now.monotonic);
+                }
+                self.executor.reply(client, refusal.reply());
+            }
+        }
+    }
+
+    /// Starts or refuses the requests whose wait has ended. Returns whether there were any.
+    fn end_waits(&mut self) -> bool {
+        let mut has_ended = false;
+        while let Some((client, verdict)) = self.executor.admission.poll(self.node, self.now) {
+            self.apply_verdict(client, verdict);
+            has_ended = true;
+        }
+        has_ended
+    }
+
+    /// Tells the state machine and the members how far this node's disk has fallen behind.
+    fn review_disk(&mut self) {
+        let Some(delay) = self.executor.review_disk() else { return };
+        let own = self.executor.peers.own();
+        self.node.note_disk_delay(self.now, own, delay);
+        self.survey(|_, shell| shell.tell_disk_delay(delay));
+    }
+
+    /// Fires due timers, then carries out all effects.
+    pub(super) fn finish(&mut self) {
+        if self.node.poll_timeout().is_some_and(|at| self.now.monotonic >= at) {
+            self.node.handle_timeout(self.now);
+        }
+        self.execute_effects();
+        // Replies make room for waiting requests, which may also be answered in this iteration.
+        while self.end_waits() {
+            self.execute_effects();
+        }
+    }
+
+    /// Carries out effects until the state machine has no more, which closes its batch.
+    fn execute_effects(&mut self) {
+        let Self { node, executor, .. } = self;
+        // This precedes the stores, so that a revoked link is closed before this node confirms.
+        executor.peers.refuse(node.revoked());
+        let mut deferred = VecDeque::new();
+        loop {
+            while let Some(effect) = node.poll_effect() {
+                let result = match effect {
+                    Effect::Load { load, column, key } if node.loads_for_read(load) => {
+                        executor.load(load, column, key, Some(executor.read_memory.clone()))
+                    }
+                    // Background loads have no memory limit: a refusal could recur at every
+                    // attempt, and the work would never end.
+                    Effect::Load { load, column, key } if node.loads_for_background(load) => {
+                        executor.load(load, column, key, None)
+                    }
+                    Effect::Store { store, .. } if node.is_late_sync(store) => {
+                        executor.sync_late(store)
+                    }
+                    effect => executor.execute(effect),
+                };
+                match result {
+                    // A store ends at once only if the commit queue is full.
+                    Some(Event::Stored { store, .. }) => node.handle_full_queue(self.now, store),
+                    // The event waits until the current batch has closed, and gets its own.
+                    Some(event) if self.batch_per_event => deferred.push_back(event),
+                    Some(event) => node.handle(self.now, event),
+                    None => {}
+                }
+            }
+            let Some(event) = deferred.pop_front() else { return };
+            node.handle(self.now, event);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Tells the operator and the listeners about conditions of this node: it waits for its peers, its
+//! clock is wrong, or no member knows it.
+
+use std::time::Duration;
+
+use dynamo_membership::gossip::MEMBERS_JOINED_MAX;
+use dynamo_protocol::Node;
+use dynamo_service::input::Starting;
+use dynamo_types::{Instant, NodeId};
+
+use crate::clock_warning::ClockWarning;
+
+/// When a new node first warns that no member knows it. Members answer well within this time.
+const UNKNOWN_WARNING_DELAY: Duration = Duration::from_secs(15);
+const UNKNOWN_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Remembers what has been reported, so that no iteration repeats it too soon.
+pub(super) struct Notices {
+    clock_warning: ClockWarning,
+    /// When to warn next if no member knows this node.
+    warns_unknown_at: Instant,
+    starting: Starting,
+}
+
+impl Notices {
+    pub(super) fn new(node: &Node, now: Instant, starting: Starting) -> Self {
+        starting.set(node.is_starting());
+        let warns_unknown_at = now + UNKNOWN_WARNING_DELAY;
+        Self { clock_warning: ClockWarning::new(), warns_unknown_at, starting }
+    }
+
+    /// Reports all conditions that are new, or due to be repeated.
+    pub(super) fn review(&mut self, node: &Node, own: NodeId, now: Instant) {
+        if let Some(seconds) = self.clock_warning.due(now, node.clock_offset(own)) {
+            tracing::warn!(
+                %seconds,
+                "this machine's clock is ahead of the other nodes' clocks, or behind them if \
+                 negative: synchronize it, for example by NTP"
+            );
+        }
+        self.note_start(node);
+        if now >= self.warns_unknown_at {
+            self.warns_unknown_at = now + UNKNOWN_WARNING_INTERVAL;
+            if let Some(reason) = why_unknown(node) {
+                tracing::warn!("{reason}");
+            }
+        }
+    }
+
+    /// Tells the listeners and the log when the node starts or stops waiting for its peers.
+    fn note_start(&self, node: &Node) {
+        let is_starting = node.is_starting();
+        if is_starting == self.starting.get() {
+            return;
+        }
+        self.starting.set(is_starting);
+        if is_starting {
+            tracing::warn!("this process stood still; requests wait until it has tried its peers");
+        } else {
+            let unreachable = node.unreachable_members().len();
+            tracing::info!(unreachable, "this node has tried its peers");
+        }
+    }
+}
+
+/// What to tell the operator of a new node that no member knows.
+pub(super) fn why_unknown(node: &Node) -> Option<String> {
+    node.is_unknown_to_members().then(|| {
+        if node.members().iter().count() > MEMBERS_JOINED_MAX {
+            format!(
+                "no member knows this node: the cluster has had {MEMBERS_JOINED_MAX} nodes, and \
+                 takes no more; restore a backup into a new cluster"
+            )
+        } else {
+            "no member knows this node yet, or most members have not connected to it; set `seeds` \
+             to the addresses of running members, and check `advertise.address`"
+                .to_owned()
+        }
+    })
+}
