@@ -8,29 +8,26 @@ use crate::error::Error;
 /// What a Redis without a cluster says. Clients probe with these commands and compare the text.
 const CLUSTER: &str = "cluster readonly readwrite asking";
 
-const SEVERAL_KEYS: &str =
-    "without a leader, several keys cannot change atomically; change one key at a time";
+const SEVERAL_KEYS: &str = "several keys cannot change atomically, because they live on different nodes; change one key at a time";
 
 /// Each reason with its commands. `docs/use/redis.md` lists them too, and a test compares the two.
 pub(super) const REFUSED: &[(&str, &str)] = &[
     (
-        "lists need a leader that hands each element to one client only; use a queue server",
+        "Dynamo has no lists; use a queue server",
         "blmove blmpop blpop brpop brpoplpush lindex linsert llen lmove lmpop lpop lpos lpush lpushx \
          lrange lrem lset ltrim rpop rpoplpush rpush rpushx",
     ),
     (
-        "streams need a leader that orders their entries; use a queue server",
+        "Dynamo has no streams; use a queue server",
         "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup \
          xrevrange xsetid xtrim",
     ),
     (
-        "a priority queue needs a leader that hands each member to one client only; use a queue \
-         server",
+        "Dynamo has no priority queues; use a queue server",
         "bzmpop bzpopmax bzpopmin zmpop zpopmax zpopmin",
     ),
     (
-        "messages and notifications need a leader that sees every write and subscriber; use a \
-         message broker",
+        "no node sees every write and every subscriber; use a message broker",
         "psubscribe publish pubsub punsubscribe spublish ssubscribe subscribe sunsubscribe \
          unsubscribe monitor client|tracking client|caching",
     ),

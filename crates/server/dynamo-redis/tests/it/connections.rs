@@ -17,7 +17,7 @@ async fn a_handshake_switches_the_protocol_between_pipelined_commands() {
     let unknown = "-ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.|";
     client.check("CLIENT MAINT_NOTIFICATIONS ON|", unknown).await;
     client.check("INFO persistence|", "=30|txt:# Persistence|loading:0||").await;
-    client.check("LPUSH k a|", "-ERR unsupported ('lpush' is refused: lists need a leader").await;
+    client.check("LPUSH k a|", "-ERR unsupported ('lpush' is refused: Dynamo has no lists").await;
     client.check("RESET|GET k|QUIT|PING|", "+RESET|$-1|+OK|").await;
     assert_eq!(client.drain().await, 0);
 }
