@@ -428,59 +428,37 @@ impl Node {
     }
 }
 
-/// Lends each machine its own state, and the earlier machines that it needs.
+/// Defines a method for each machine, which lends it its own state and the earlier machines that it needs.
+macro_rules! lend {
+    ($($method:ident: $machine:ident { $state:ident; $($part:ident),* })*) => {$(
+        fn $method(&mut self) -> $machine<'_> {
+            $machine { state: &mut self.$state, $($part: &mut self.$part),* }
+        }
+    )*};
+}
+
 impl Node {
-    fn membership(&mut self) -> Membership<'_> {
-        Membership { state: &mut self.membership, base: &mut self.base }
-    }
-
-    fn revocations(&mut self) -> Revocations<'_> {
-        let Self { revocations: state, base, membership, .. } = self;
-        Revocations { state, base, membership }
-    }
-
-    fn bucket_settings(&mut self) -> Buckets<'_> {
-        Buckets { state: &mut self.buckets, base: &mut self.base }
-    }
-
-    fn start(&mut self) -> Start<'_> {
-        let Self { start: state, base, membership, registers, buckets, .. } = self;
-        Start { state, base, membership, registers, buckets }
-    }
-
-    fn time(&mut self) -> Time<'_> {
-        let Self { time: state, base, membership, registers, placement, .. } = self;
-        Time { state, base, membership, registers, placement }
-    }
-
-    fn holder(&mut self) -> Holder<'_> {
-        let Self { holder: state, base, membership, registers, buckets, .. } = self;
-        Holder { state, base, membership, registers, buckets }
-    }
-
-    fn handoff(&mut self) -> Handoff<'_> {
-        let Self { handoff: state, base, membership, registers, placement, .. } = self;
-        Handoff { state, base, membership, registers, placement }
-    }
-
-    fn reports(&mut self) -> Reports<'_> {
-        let Self { reports: state, base, membership, registers, .. } = self;
-        Reports { state, base, membership, registers }
-    }
-
-    fn exchanges(&mut self) -> Exchanges<'_> {
-        let Self { exchanges: state, base, membership, registers, reports, .. } = self;
-        Exchanges { state, base, membership, registers, reports }
-    }
-
-    fn settling(&mut self) -> Settling<'_> {
-        let Self { settling: state, base, membership, registers, placement, exchanges, .. } = self;
-        Settling { state, base, membership, registers, placement, exchanges }
-    }
-
-    fn sampling(&mut self) -> Sampling<'_> {
-        let Self { sampling: state, base, membership, registers, buckets, time, holder, .. } = self;
-        Sampling { state, base, membership, registers, buckets, time, holder }
+    lend! {
+        membership: Membership { membership; base }
+        revocations: Revocations { revocations; base, membership }
+        bucket_settings: Buckets { buckets; base }
+        start: Start { start; base, membership, registers, buckets }
+        time: Time { time; base, membership, registers, placement }
+        holder: Holder { holder; base, membership, registers, buckets }
+        handoff: Handoff { handoff; base, membership, registers, placement }
+        reports: Reports { reports; base, membership, registers }
+        exchanges: Exchanges { exchanges; base, membership, registers, reports }
+        settling: Settling { settling; base, membership, registers, placement, exchanges }
+        sampling: Sampling { sampling; base, membership, registers, buckets, time, holder }
+        homes: Homes { homes; base, membership, registers, buckets, time, holder, exchanges }
+        requests: Requests {
+            requests; base, membership, registers, placement, buckets, time, holder, exchanges, sampling
+        }
+        listings: Listings { listings; base, membership, registers, buckets, time, holder, exchanges }
+        transfers: Transfers {
+            transfers; base, membership, registers, placement, handoff, reports, exchanges
+        }
+        upkeep: Upkeep { upkeep; base, membership, registers, reports, exchanges }
     }
 
     fn checks(&self) -> Checks<'_> {
@@ -488,86 +466,8 @@ impl Node {
         Checks { base, membership, registers, placement }
     }
 
-    fn homes(&mut self) -> Homes<'_> {
-        let Self {
-            homes: state,
-            base,
-            membership,
-            registers,
-            buckets,
-            time,
-            holder,
-            exchanges,
-            ..
-        } = self;
-        Homes { state, base, membership, registers, buckets, time, holder, exchanges }
-    }
-
-    fn requests(&mut self) -> Requests<'_> {
-        let Self {
-            requests: state,
-            base,
-            membership,
-            registers,
-            placement,
-            buckets,
-            time,
-            holder,
-            exchanges,
-            sampling,
-            ..
-        } = self;
-        Requests {
-            state,
-            base,
-            membership,
-            registers,
-            placement,
-            buckets,
-            time,
-            holder,
-            exchanges,
-            sampling,
-        }
-    }
-
-    fn listings(&mut self) -> Listings<'_> {
-        let Self {
-            listings: state,
-            base,
-            membership,
-            registers,
-            buckets,
-            time,
-            holder,
-            exchanges,
-            ..
-        } = self;
-        Listings { state, base, membership, registers, buckets, time, holder, exchanges }
-    }
-
-    fn transfers(&mut self) -> Transfers<'_> {
-        let Self {
-            transfers: state,
-            base,
-            membership,
-            registers,
-            placement,
-            handoff,
-            reports,
-            exchanges,
-            ..
-        } = self;
-        Transfers { state, base, membership, registers, placement, handoff, reports, exchanges }
-    }
-
     fn transfer_facts(&self) -> TransferFacts<'_> {
         let Self { transfers: state, base, membership, registers, placement, .. } = self;
         TransferFacts { state, base, membership, registers, placement }
-    }
-
-    fn upkeep(&mut self) -> Upkeep<'_> {
-        let Self { upkeep: state, base, membership, registers, reports, exchanges, .. } = self;
-        Upkeep { state, base, membership, registers, reports, exchanges }
     }
 }
