@@ -1,6 +1,6 @@
 //! Entity tags and conditional requests (RFC 9110, section 13) in linearizable buckets.
 //!
-//! The replicas vote on the condition of a write, so it must be one that they know. The node refuses
+//! The key's home checks the condition of a write, and knows only three forms. The node refuses
 //! all others. The conditions of a read apply to its answer, so they may have any form.
 
 use axum::body::Body;

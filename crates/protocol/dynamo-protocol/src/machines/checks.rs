@@ -1,11 +1,11 @@
 //! Checks each request before it begins, whatever the kind of its bucket.
 //!
-//! 1. At the node that a client has asked, `options` checks any request against the cluster's format,
+//! 1. At the node that a client has asked, [`Checks::check_options`] checks any request against the cluster's format,
 //!    and its options against its bucket.
-//! 2. [`Checks::key_request`] checks the body of a request for one key, and makes a [`KeyRequest`] of it.
+//! 2. [`Checks::check_key_request`] checks the body of a request for one key, and makes a [`KeyRequest`] of it.
 //!    A node to which the request is forwarded does that again.
 //!
-//! `requests` and `homes` take a request for one key only in that form, so neither can miss a check.
+//! Every request for one key that comes from a client or a peer reaches `requests` or `homes` in that form.
 
 mod key_request;
 mod options;
@@ -38,7 +38,7 @@ pub(crate) struct Checks<'a> {
 
 impl Checks<'_> {
     /// Checks a get, put, delete, renewal or update, and opens its contexts.
-    pub(crate) fn key_request(
+    pub(crate) fn check_key_request(
         &self,
         request: Request,
         extras: RequestExtras,
@@ -52,7 +52,7 @@ impl Checks<'_> {
                 let action = match (content, extras.expiry) {
                     (content @ Content::Value { .. }, expiry) => Action::Put { content, expiry },
                     (Content::Tombstone, None) => Action::Delete,
-                    // A node forwards a renewal in this form, which `options` refuses from clients.
+                    // A node forwards a renewal in this form, which `check_options` refuses from clients.
                     (Content::Tombstone, Some(expiry)) => Action::Renew(expiry),
                 };
                 let first = KeyRequest::new(name, action, options);

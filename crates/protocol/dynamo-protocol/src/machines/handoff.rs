@@ -96,6 +96,10 @@ impl HandoffState {
         }
     }
 
+    pub(crate) fn open_pieces(&self) -> usize {
+        self.deliveries.values().map(|delivery| delivery.open.len()).sum()
+    }
+
     /// Looks for hints that other nodes can take in the next round, because a replica set has changed.
     pub(crate) fn reroute_soon(&mut self, now: Instant) {
         self.reroute_at = now;

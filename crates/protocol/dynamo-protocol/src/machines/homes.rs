@@ -8,16 +8,18 @@
 //! | `relay` | brings it to its home |
 //! | `batches` | queues it there, takes over if necessary, and answers it in the end |
 //! | `reads` | finds the latest version of each key of a batch |
-//! | `run` | checks the request's condition, and makes its version and its reply |
+//! | `evaluation` | checks the request's condition, and makes its version and its reply |
 //! | `rounds` | has a majority vote on the batch, and then store its versions in their records |
 //!
 //! `home` is the state of one partition. `lifetimes` says when a value ends, `full_disks` remembers which
-//! replicas have no room for values, and `maintenance` puts ledgers to rest and deletes expired values.
+//! replicas have no room for values, and `maintenance` clears quiet ledgers and deletes expired values.
 //!
 //! An event only changes a home's state, and marks the home as ready. `Node` calls [`Homes::step`] for the
-//! ready ones at the end of the turn. So no answer begins a batch while another one is being answered.
+//! ready ones when the shell polls its effects. So a reply never starts a new batch while the home is still
+//! answering the last one.
 
 mod batches;
+mod evaluation;
 mod full_disks;
 mod home;
 mod lifetimes;
@@ -25,7 +27,6 @@ mod maintenance;
 mod reads;
 mod relay;
 mod rounds;
-mod run;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -201,8 +202,8 @@ impl Homes<'_> {
     /// Ends a request without a result, and counts that.
     fn refuse(&mut self, origin: Origin, request: &KeyRequest, mut failure: Failure) {
         if request.is_write() {
-            // Only the entry node may turn a refusal into a doubt about earlier attempts: any other answer
-            // of a home must stay as it is, or the write would go on to the next home.
+            // A retry's earlier attempt may have succeeded. Only the node that the client has asked reports
+            // that. A relay would get `NotEnoughReplicas` instead, and would try a second home.
             let may_exist = request.is_retry
                 && matches!(origin, Origin::Client(_))
                 && !matches!(failure, Failure::Overloaded { .. });

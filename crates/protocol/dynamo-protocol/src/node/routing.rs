@@ -95,12 +95,14 @@ impl Node {
         request: Request,
         extras: RequestExtras,
     ) -> Result<Option<Reply>, Failure> {
-        let extras = self.checks().options(&request, extras)?;
+        let extras = self.checks().check_options(&request, extras)?;
         match request {
             Request::Get { .. }
             | Request::Mutate(_)
             | Request::Renew { .. }
             | Request::Update(_) => {
+                let is_linearizable = request.linearizable_bucket().is_some();
+                self.base.counters.linearizable_requests += u64::from(is_linearizable);
                 self.begin_for_key(Origin::Client(client), request, extras)?;
             }
             Request::List { bucket, after, prefix, limit, options } => {
@@ -167,7 +169,7 @@ impl Node {
         request: Request,
         extras: RequestExtras,
     ) -> Result<(), Failure> {
-        let request = self.checks().key_request(request, extras)?;
+        let request = self.checks().check_key_request(request, extras)?;
         let deadline = self.base.deadline(&request.options)?;
         self.dispatch(origin, request, deadline);
         Ok(())
@@ -192,7 +194,8 @@ impl Node {
             // next coordinator at once, as it did while this node was away.
             return Err(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
         }
-        let request = KeyRequest { is_in_doubt, ..self.checks().key_request(request, extras)? };
+        let request =
+            KeyRequest { is_in_doubt, ..self.checks().check_key_request(request, extras)? };
         self.dispatch(origin, request, self.base.deadline_in(remaining_ms));
         Ok(())
     }
@@ -421,8 +424,8 @@ impl Node {
         }
     }
 
-    /// A holder, which may be this node, has answered a write. Returns false if that is one of a put, or
-    /// of an operation that has ended.
+    /// A holder, which may be this node, has answered a write. Returns false if the write belongs to a
+    /// put, or if its operation has ended.
     fn write_answered(&mut self, id: OperationId, from: NodeId, outcome: WriteOutcome) -> bool {
         match self.base.operations.owner(id) {
             Some(Owner::Handoff(delivery)) => {
@@ -439,7 +442,7 @@ impl Node {
         let (id, here) = (answer.operation, self.base.here);
         match self.base.operations.owner(id) {
             Some(Owner::Homes) => {
-                let failed = self.homes().own_row_read(answer);
+                let failed = self.homes().own_read_answered(answer);
                 failed.into_iter().for_each(|read| self.requests().read_for_home(read));
             }
             Some(Owner::Listings) => {
@@ -473,7 +476,7 @@ impl Node {
         let ready = self.homes.take_ready();
         for &partition in &ready {
             for read in self.homes().step(partition) {
-                if let Some(read) = self.homes().read_own_row(Box::new(read)) {
+                if let Some(read) = self.homes().begin_own_read(Box::new(read)) {
                     self.requests().read_for_home(read);
                 }
             }

@@ -441,7 +441,8 @@ impl Node {
         self.base.replica.check_invariants();
         self.holder.check_invariants(self.base.operations.waiting());
         self.exchanges.check_invariants();
-        self.base.operations.check_invariants();
+        let pieces = self.handoff.open_pieces() + self.transfer_facts().open_pieces();
+        self.base.operations.check_invariants(pieces);
         self.requests.check_invariants();
     }
 }

@@ -81,7 +81,9 @@ impl Operations {
         self.timers.insert((at, id));
     }
 
-    pub(crate) fn check_invariants(&self) {
+    /// `pieces` is the number of pieces of hints and of orphaned data that wait for their answers.
+    pub(crate) fn check_invariants(&self, pieces: usize) {
+        assert_eq!(self.entries.len(), self.waiting + pieces, "every operation has ended or waits");
         assert_eq!(self.timers.len(), self.waiting, "every operation in a table has one timer");
         for (at, id) in &self.timers {
             let wakes_at = self.entries.get(id).and_then(|(_, wakes_at)| *wakes_at);

@@ -27,7 +27,7 @@ pub(crate) enum Origin {
     Client(ClientId),
     /// A node that has forwarded the request.
     Peer { node: NodeId, operation: OperationId },
-    /// A forwarding operation of this node, which chose the node itself as coordinator.
+    /// A forwarding operation of this node, which chose the node itself as coordinator or as home.
     Forward(OperationId),
     /// An operation of this node that deletes a page of keys.
     Deletion(OperationId),

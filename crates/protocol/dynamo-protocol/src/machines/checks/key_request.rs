@@ -122,7 +122,7 @@ impl KeyRequest {
     }
 
     /// The message that hands the request to another node: the reverse of
-    /// [`Checks::key_request`](super::Checks::key_request).
+    /// [`Checks::check_key_request`](super::Checks::check_key_request).
     pub(crate) fn to_message(
         &self,
         operation: OperationId,
@@ -170,6 +170,7 @@ impl KeyRequest {
 /// Makes the condition a part of a write's body, so that a write with another one is no retry.
 fn with_condition(body: BodyDigest, condition: Precondition) -> BodyDigest {
     let version = if let Precondition::Version(dot) = condition { Some(dot) } else { None };
+    // One byte tells `Absent` from the others. A client may name counter 0, which no dot set can hold.
     let bytes = [&body.0.to_be_bytes()[..], &[u8::from(condition.holds(None))]].concat();
     let content = Content::Value { bytes: bytes.into(), content_type: "condition".into() };
     BodyDigest::of(&content, None, &version.into_iter().filter(|dot| dot.counter > 0).collect())

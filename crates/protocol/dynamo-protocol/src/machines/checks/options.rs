@@ -16,7 +16,7 @@ use crate::machines::base::invalid;
 
 impl Checks<'_> {
     /// Checks any client's request, apart from its body. Returns the extras to go on with.
-    pub(crate) fn options(
+    pub(crate) fn check_options(
         &self,
         request: &Request,
         extras: RequestExtras,

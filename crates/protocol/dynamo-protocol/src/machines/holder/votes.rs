@@ -32,6 +32,7 @@ impl Holder<'_> {
         if planted(PlantedBug::AnswersBeforeSync) {
             durability = Durability::Buffered;
         }
+        // The slot fills in the report, and `answer_vote` the real outcome.
         let answer = Voted::new(operation, WriteOutcome::Overloaded);
         let reply_to = ReplyTo::Vote(Box::new(PendingVote { home, partition, answer }));
         let job = IncomingWrite {

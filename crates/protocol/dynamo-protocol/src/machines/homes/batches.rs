@@ -10,9 +10,9 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, PartitionId};
 use dynamo_versioning::Hlc;
 
+use super::evaluation::RequestResult;
 use super::home::{Step, Work};
 use super::reads::{Batch, KeyRead};
-use super::run::RequestResult;
 use super::{Homes, Task};
 use crate::machines::base::replies::{OVERLOADED, Origin};
 use crate::machines::checks::{Identity, KeyRequest};
@@ -49,7 +49,7 @@ impl Homes<'_> {
     }
 
     /// Takes the next step of a home. Returns the reads that a new batch needs: pass each to
-    /// [`read_own_row`](Self::read_own_row).
+    /// [`begin_own_read`](Self::begin_own_read).
     pub(crate) fn step(&mut self, partition: PartitionId) -> Vec<KeyRead> {
         match self.home(partition).next_step() {
             Step::Wait => {}
@@ -68,13 +68,13 @@ impl Homes<'_> {
     }
 
     fn begin_work(&mut self, partition: PartitionId) -> Vec<KeyRead> {
-        let (force, now) = (self.force_of(partition), self.tick(Hlc::ZERO));
+        let (force, now) = (self.force_of(partition), self.next_timestamp(Hlc::ZERO));
         match self.home(partition).begin(force, now) {
             Work::TakeOver(round) => {
                 self.base.counters.ledger_takeovers += 1;
                 self.begin_vote(partition, round);
             }
-            Work::Finish(round) => self.begin_vote(partition, round),
+            Work::ClearLedger(round) => self.begin_vote(partition, round),
             Work::Batch => return self.begin_batch(partition),
         }
         Vec::new()
@@ -83,7 +83,7 @@ impl Homes<'_> {
     /// Runs the requests of a batch whose keys are read, and proposes the result.
     fn run_batch(&mut self, partition: PartitionId, mut batch: Batch) {
         let mut requests = core::mem::take(&mut batch.requests).into_iter();
-        while batch.has_time()
+        while batch.has_budget()
             && let Some(id) = requests.next()
         {
             let Some(mut queued) = self.take_queued(id) else { continue };
@@ -100,7 +100,7 @@ impl Homes<'_> {
                 }
             }
         }
-        let now = self.tick(Hlc::ZERO);
+        let now = self.next_timestamp(Hlc::ZERO);
         let home = self.home(partition);
         home.requeue(requests.collect());
         let Some(round) = home.propose(now) else { return self.home_is_free(partition) };
@@ -122,7 +122,7 @@ impl Homes<'_> {
         took: Duration,
         receipt: Receipt,
     ) {
-        let now = self.tick(Hlc::ZERO);
+        let now = self.next_timestamp(Hlc::ZERO);
         let home = self.home(partition);
         // After a takeover, the batch is the one that this home had proposed before it was outbid.
         let fate = match home.vote_won(round, took, now) {
@@ -139,7 +139,7 @@ impl Homes<'_> {
                 }
                 Some(result) if fate == Fate::Unknown && result.has_written() => {
                     self.end(id);
-                    self.refuse_queued(&queued, self.unknown(0));
+                    self.refuse_queued(&queued, self.outcome_unknown(0));
                 }
                 Some(_) | None => {
                     self.keep(id, Task::Queued(queued));
@@ -198,15 +198,15 @@ impl Homes<'_> {
     fn refuse_queued(&mut self, queued: &Queued, failure: Failure) {
         let failure = match failure {
             _ if !queued.result.as_ref().is_some_and(RequestResult::has_written) => failure,
-            Failure::NotEnoughReplicas { reached, .. } => self.unknown(reached),
-            _ => self.unknown(0),
+            Failure::NotEnoughReplicas { reached, .. } => self.outcome_unknown(reached),
+            _ => self.outcome_unknown(0),
         };
         if let Some(origin) = queued.origin {
             self.refuse(origin, &queued.request, failure);
         }
     }
 
-    fn unknown(&self, reached: u8) -> Failure {
+    fn outcome_unknown(&self, reached: u8) -> Failure {
         Failure::OutcomeUnknown { reached, needed: self.majority() }
     }
 
@@ -216,7 +216,7 @@ impl Homes<'_> {
     }
 
     /// A new timestamp, later than `above`.
-    pub(super) fn tick(&mut self, above: Hlc) -> Hlc {
+    pub(super) fn next_timestamp(&mut self, above: Hlc) -> Hlc {
         self.base.replica.clock.tick(self.base.now.wall, above)
     }
 }

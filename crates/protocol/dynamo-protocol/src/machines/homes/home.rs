@@ -2,11 +2,11 @@
 //!
 //! ```text
 //!   free ──▶ reading ──▶ voting ──a majority agrees──▶ free
-//!    └──takeover, rest──▶  └──outbid──▶ pausing ──▶ free
+//!    └─takeover, clearing─▶└──outbid──▶ pausing ──▶ free
 //! ```
 //!
 //! A home sends nothing and sets no timer. Each of its events is a method, which returns what to do next.
-//! It names requests by their operations, and its owner skips those that have timed out.
+//! It names requests by their operations, and `Homes` skips those that have timed out.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -45,8 +45,8 @@ pub(super) struct Home {
     stalled: Option<u8>,
     /// How long the last successful round took.
     round_time: Duration,
-    /// Whether the home shall put the ledger to rest.
-    shall_finish: bool,
+    /// Whether the home shall decide an empty entry, so that the ledger keeps nothing of its keys.
+    shall_clear_ledger: bool,
 }
 
 #[derive(Debug)]
@@ -71,8 +71,8 @@ pub(super) enum Step {
 pub(super) enum Work {
     /// It does not lead yet, so it asks for promises.
     TakeOver(Round),
-    /// It proposes an empty entry, which puts the ledger to rest.
-    Finish(Round),
+    /// It proposes an empty entry, which clears the ledger.
+    ClearLedger(Round),
     /// It leads, and takes the next requests.
     Batch,
 }
@@ -88,7 +88,7 @@ impl Home {
             publishing: BTreeSet::new(),
             stalled: None,
             round_time: Duration::ZERO,
-            shall_finish: false,
+            shall_clear_ledger: false,
         }
     }
 
@@ -115,15 +115,15 @@ impl Home {
         self.requeue(postponed);
     }
 
-    pub(super) fn ask_to_finish(&mut self) {
-        self.shall_finish = true;
+    pub(super) fn ask_to_clear_ledger(&mut self) {
+        self.shall_clear_ledger = true;
     }
 
     pub(super) fn next_step(&mut self) -> Step {
         match replace(&mut self.stage, Stage::Free) {
             Stage::Reading(batch) if batch.is_read() => return Step::Run(batch),
             busy @ (Stage::Reading(_) | Stage::Waiting) => self.stage = busy,
-            Stage::Free if self.has_requests() || self.shall_finish => return Step::Begin,
+            Stage::Free if self.has_requests() || self.shall_clear_ledger => return Step::Begin,
             Stage::Free => self.queue.shrink_to(0),
         }
         Step::Wait
@@ -133,9 +133,9 @@ impl Home {
         if !self.proposer.leads(force) {
             self.requeue_postponed();
             Work::TakeOver(self.proposer.take_over(force, now))
-        } else if self.shall_finish && self.proposer.unpublished().is_empty() {
-            self.shall_finish = false;
-            Work::Finish(self.proposer.propose_entry(now))
+        } else if self.shall_clear_ledger && self.proposer.unpublished().is_empty() {
+            self.shall_clear_ledger = false;
+            Work::ClearLedger(self.proposer.propose_entry(now))
         } else {
             Work::Batch
         }
@@ -144,7 +144,7 @@ impl Home {
     /// Returns all waiting requests, which the home cannot serve.
     pub(super) fn give_up(&mut self) -> Vec<OperationId> {
         self.requeue_postponed();
-        self.shall_finish = false;
+        self.shall_clear_ledger = false;
         take(&mut self.proposed).into_iter().chain(take(&mut self.queue)).collect()
     }
 
@@ -206,7 +206,7 @@ impl Home {
         self.proposer.resign(round);
         self.requeue_postponed();
         // If the ledger stays unfinished, maintenance asks again.
-        self.shall_finish = false;
+        self.shall_clear_ledger = false;
     }
 
     /// Pauses, and returns for how long. The time is random, or two homes would outbid each other for ever.

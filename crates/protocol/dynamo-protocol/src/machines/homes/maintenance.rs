@@ -9,7 +9,7 @@ use dynamo_types::PartitionId;
 use super::Homes;
 use crate::machines::checks::{Action, KeyRequest};
 
-/// A home puts a ledger to rest after this time without a write. That costs a round, which a busy
+/// A home clears a ledger after this time without a write. That costs a round, which a busy
 /// partition saves.
 pub(super) const REST_AFTER: Duration = Duration::from_secs(2);
 
@@ -29,13 +29,13 @@ impl Homes<'_> {
         // The marks of a stopped disk never change, and the members ignore a removed node.
         if !(base.is_starting || base.replica.is_stopped() || self.membership.is_removed(base.here))
         {
-            self.finish_ledgers();
+            self.clear_ledgers();
             self.delete_expired();
         }
     }
 
     /// Has each quiet ledger's entry decided and published, and then replaced by an empty one.
-    fn finish_ledgers(&mut self) {
+    fn clear_ledgers(&mut self) {
         let now = self.base.now.monotonic;
         let ledgers = self.base.replica.copies.maintenance.unfinished();
         let due = ledgers.filter_map(|(partition, touched_at)| {
@@ -45,7 +45,7 @@ impl Homes<'_> {
         });
         for partition in due.take(JOBS_PER_TICK).collect::<Vec<_>>() {
             self.base.replica.copies.maintenance.touch(partition, now);
-            self.home(partition).ask_to_finish();
+            self.home(partition).ask_to_clear_ledger();
             self.state.ready.insert(partition);
         }
     }

@@ -54,7 +54,7 @@ impl Batch {
     }
 
     /// Whether the batch may run another request.
-    pub(super) fn has_time(&self) -> bool {
+    pub(super) fn has_budget(&self) -> bool {
         self.value_bytes < VALUE_BYTES_MAX
     }
 
@@ -130,7 +130,8 @@ impl Homes<'_> {
         self.check_series(partition);
         let trusts_own_rows = self.has_all_published(partition);
         for read in &mut reads {
-            // An exchange may have filled this copy without telling it of a replaced attempt.
+            // A retry always asks a majority: anti-entropy brings versions, but not the request ids of
+            // replaced ones.
             read.trusts_own_row = trusts_own_rows && read.retried.is_none();
         }
         self.home(partition).reads_began(batch);
@@ -179,7 +180,7 @@ impl Homes<'_> {
     }
 
     /// Begins a read at this node's replica. Returns the read if it must ask a majority instead.
-    pub(crate) fn read_own_row(&mut self, read: Box<KeyRead>) -> Option<Box<KeyRead>> {
+    pub(crate) fn begin_own_read(&mut self, read: Box<KeyRead>) -> Option<Box<KeyRead>> {
         if !read.trusts_own_row {
             return Some(read);
         }
@@ -200,7 +201,7 @@ impl Homes<'_> {
     }
 
     /// This node's replica has answered. Returns the read if it must now ask a majority.
-    pub(crate) fn own_row_read(&mut self, answer: OwnAnswer) -> Option<Box<KeyRead>> {
+    pub(crate) fn own_read_answered(&mut self, answer: OwnAnswer) -> Option<Box<KeyRead>> {
         let read = self.take_own_read(answer.operation)?;
         self.end(answer.operation);
         let record = match answer.outcomes.into_iter().next() {

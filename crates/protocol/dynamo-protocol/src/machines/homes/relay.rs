@@ -36,13 +36,12 @@ impl Homes<'_> {
     pub(crate) fn begin(&mut self, origin: Origin, request: KeyRequest, deadline: Instant) {
         let partition = self.registers.partition_of(request.position);
         if let Origin::Peer { node, .. } = origin {
-            // The sender takes this node for a replica, so its configuration is outdated.
+            // If this node is no replica, the sender's configuration is outdated.
             if !self.registers.read_set(partition).contains(self.base.here) {
                 self.base.send(node, Lane::Foreground(0), self.registers.announcement(partition));
             }
             return self.take_as_home(origin, request, deadline);
         }
-        self.base.counters.linearizable_requests += u64::from(matches!(origin, Origin::Client(_)));
         let candidates = self.home_candidates(partition);
         if candidates.first() == Some(&self.base.here) && self.check_may_lead(partition).is_ok() {
             return self.enqueue(Some(origin), request, deadline);
@@ -82,7 +81,7 @@ impl Homes<'_> {
             return self.keep(id, Task::Relay(relay));
         };
         if !relay.request.is_write() {
-            // The next home will outbid this one, so it must not be asked for a short delay.
+            // A second home would outbid the first, so wait half of the remaining time before asking it.
             relay.wakes_at = now + (left / 2).max(self.base.config.timing.hop_timeout).min(left);
         }
         relay.asked.insert(node, now);
@@ -118,7 +117,7 @@ impl Homes<'_> {
             return self.keep(id, Task::Relay(relay));
         }
         if from != self.base.here {
-            // The time of a vote says nothing about the speed of the home.
+            // The reply has waited for a vote, so do not record its time as the home's latency.
             self.base.health.request_answered_late(from, self.base.now.monotonic);
         }
         // An overloaded home is final, because a rival would only slow it down.
@@ -128,7 +127,7 @@ impl Homes<'_> {
         }
         self.end_relay(id, &relay);
         match reply {
-            // An earlier attempt may have found room.
+            // For a retry, `refuse` makes this `OutcomeUnknown`: an earlier attempt may have found room.
             Reply::Failed(failure @ Failure::StorageFull) => {
                 self.refuse(relay.origin, &relay.request, failure)
             }

@@ -52,11 +52,11 @@ impl Subject {
 }
 
 impl Homes<'_> {
-    pub(super) fn begin_vote(&mut self, partition: PartitionId, vote: Round) {
+    pub(super) fn begin_vote(&mut self, partition: PartitionId, ledger_round: Round) {
         self.base.counters.ledger_rounds += 1;
         self.home(partition).vote_began();
         let name = self.state.names.of(partition);
-        self.begin_round(partition, name, Subject::Vote(Box::new(vote)), 0);
+        self.begin_round(partition, name, Subject::Vote(Box::new(ledger_round)), 0);
     }
 
     /// Begins the publication of each key that needs one, and has none under way.
@@ -83,11 +83,11 @@ impl Homes<'_> {
         attempts: u32,
     ) {
         let (now, force) = (self.base.now.monotonic, self.force_of(partition));
-        if let Subject::Vote(vote) = &subject
+        if let Subject::Vote(ledger_round) = &subject
             && !self.home(partition).proposer().began_under(force)
         {
             // A forced replica set has not inherited the promises of the one before.
-            return self.resign(partition, vote);
+            return self.resign(partition, ledger_round);
         }
         let round = QuorumRound {
             partition,
@@ -125,8 +125,8 @@ impl Homes<'_> {
         let (is_here, name, register) =
             (node == self.base.here, round.name.clone(), round.register);
         let message = match &round.subject {
-            Subject::Vote(vote) => {
-                let vote = Vote::new(id, name, register, vote.proposal().clone());
+            Subject::Vote(ledger_round) => {
+                let vote = Vote::new(id, name, register, ledger_round.proposal().clone());
                 if is_here {
                     return self.holder().vote_received(node, vote);
                 }
@@ -165,22 +165,22 @@ impl Homes<'_> {
     pub(crate) fn voted(&mut self, from: NodeId, answer: &Voted) {
         let id = answer.operation;
         let Some(mut round) = self.take_round(id) else { return };
-        let (Subject::Vote(vote), WriteOutcome::Stored { .. }) =
+        let (Subject::Vote(ledger_round), WriteOutcome::Stored { .. }) =
             (&mut round.subject, answer.outcome)
         else {
             return self.round_refused(id, round, from, answer.outcome);
         };
-        match vote.judge(&answer.report, from == self.base.here) {
+        match ledger_round.judge(&answer.report, from == self.base.here) {
             Ok(Verdict::Agrees) => round.quorum.stored(from, answer.is_complete),
             Ok(Verdict::Abstains) => round.quorum.refused(from),
             Ok(Verdict::Outbid) => {
                 self.end(id);
-                return self.vote_outbid(round.partition, vote);
+                return self.vote_outbid(round.partition, ledger_round);
             }
             Ok(Verdict::Reverted) => {
                 self.base.replica.found_memory_reverted();
                 self.end(id);
-                return self.vote_outbid(round.partition, vote);
+                return self.vote_outbid(round.partition, ledger_round);
             }
             Err(_) => {
                 self.base.counters.messages_refused += 1;
@@ -253,7 +253,7 @@ impl Homes<'_> {
             if !round.quorum.is_possible() {
                 let wait = self.base.config.timing.hop_timeout
                     / (1 << HALVINGS.saturating_sub(round.attempts - 1));
-                // A full disk refuses a whole store, so keys that were refused together must part.
+                // Add jitter by key: a full disk refuses a whole store, so its keys must not retry together.
                 let share = u32::from(Position::of_object(&round.name).0 as u8);
                 round.wakes_at = round.wakes_at.min(now + wait + wait * share / 512);
             }
@@ -261,13 +261,18 @@ impl Homes<'_> {
         }
         self.end(id);
         match round.subject {
-            Subject::Vote(vote) => {
+            Subject::Vote(ledger_round) => {
                 let copy = |node| Copy { placement: Placement::own(node), synced: true };
                 let receipt = receipt(
                     self.membership.members(),
                     &Vec::from_iter(round.quorum.holders().map(copy)),
                 );
-                self.vote_won(partition, *vote, now.saturating_since(round.asked_at), receipt);
+                self.vote_won(
+                    partition,
+                    *ledger_round,
+                    now.saturating_since(round.asked_at),
+                    receipt,
+                );
             }
             Subject::Publication(versions) => {
                 let last = versions.last().expect("a publication has a version");
@@ -287,10 +292,10 @@ impl Homes<'_> {
         let home = homes.get_mut(&partition).expect("a home is never removed");
         home.retain_requests(|request| tasks.get(*request).is_some());
         match &round.subject {
-            Subject::Vote(vote) => {
+            Subject::Vote(ledger_round) => {
                 home.vote_stalled(round.quorum.reached());
                 if is_hopeless || is_spent && !home.has_requests() {
-                    return self.resign(partition, vote);
+                    return self.resign(partition, ledger_round);
                 }
             }
             Subject::Publication(_) if is_hopeless || is_spent => {

@@ -59,6 +59,10 @@ pub(super) struct Taken {
 }
 
 impl TransferFacts<'_> {
+    pub(crate) fn open_pieces(&self) -> usize {
+        self.state.offer.as_ref().map_or(0, |offer| offer.open.len())
+    }
+
     /// How many partitions have orphaned data here, and how many of them each member still has to
     /// take.
     pub(super) fn orphans_view(&self) -> LeftOverView {

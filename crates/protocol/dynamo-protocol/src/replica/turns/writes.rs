@@ -191,6 +191,7 @@ impl Turn<'_> {
         }
         match &mut job.reply_to {
             ReplyTo::State { collected, .. } => *collected = refused,
+            // A vote is a write to the ledger. Its answer reports what the ledger holds after the merge.
             ReplyTo::Vote(vote) => {
                 let proposal = job.pieces.pop().unwrap_or_default();
                 let Ok(report) = Report::of(&held.stored.record, &proposal) else {

@@ -93,7 +93,7 @@ impl Homes<'_> {
         Queued { request, identity, .. }: &Queued,
         key: &mut KeyState,
     ) -> Result<Option<RequestResult>, Failure> {
-        let hlc = self.tick(key.record.hlc_max());
+        let hlc = self.next_timestamp(key.record.hlc_max());
         let proposer = self.home(partition).proposer();
         proposer.skip_used(key.record.context());
         let next = Next { dot: proposer.next_dot(), hlc };
@@ -320,7 +320,7 @@ impl Homes<'_> {
             }
             Action::Delete => self.stored(request, None),
             Action::Put { .. } => self.stored(request, Some(known.dot)),
-            // A second renewal does no harm, so a home gets none with an id.
+            // Gets and renewals reach a home without an id, so only a faulty peer gets here.
             Action::Get | Action::Renew(_) => return Err(request_id_reused()),
         })
     }
