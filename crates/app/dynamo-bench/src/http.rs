@@ -7,10 +7,11 @@ use dynamo_client::{Bucket, Key};
 use dynamo_tls::Connector;
 use http_body_util::{BodyExt as _, Full};
 use hyper::header::{AUTHORIZATION, HeaderValue};
-use hyper::{Method, Request, StatusCode, Uri};
+use hyper::{Method, StatusCode, Uri};
+pub use hyper::{Request, Response};
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 
 use crate::run::BenchError;
@@ -40,12 +41,59 @@ impl HttpAccess {
     }
 }
 
+/// Sends requests to any node, and keeps its connections open. Tests and chaos runs use it too.
+#[derive(Debug, Clone)]
+pub struct Sender {
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    authorization: Option<HeaderValue>,
+}
+
+/// Why a request has no complete response.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SendError {
+    /// The connection could not be made, or broke before the head of the response.
+    #[error("no answer")]
+    NoAnswer(#[from] legacy::Error),
+    /// The connection broke in the body of the response.
+    #[error("cut off")]
+    CutOff(#[from] hyper::Error),
+}
+
+impl SendError {
+    /// False only if there was no connection, so the node has certainly not seen the request.
+    pub fn may_be_sent(&self) -> bool {
+        !matches!(self, Self::NoAnswer(error) if error.is_connect())
+    }
+}
+
+impl Sender {
+    /// A sender that never repeats a request, so its caller knows of every attempt.
+    pub fn new(access: HttpAccess) -> Self {
+        Self::with(access, Client::builder(TokioExecutor::new()).retry_canceled_requests(false))
+    }
+
+    fn with(access: HttpAccess, builder: &legacy::Builder) -> Self {
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        connector.enforce_http(false);
+        let client = builder.build(HttpsConnector::from((connector, access.trust)));
+        Self { client, authorization: access.authorization }
+    }
+
+    /// Sends a request with an absolute URI. It has no timeout.
+    pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, SendError> {
+        request.headers_mut().extend(self.authorization.clone().map(|it| (AUTHORIZATION, it)));
+        let (head, body) = self.client.request(request.map(Full::new)).await?.into_parts();
+        Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
+    }
+}
+
 /// The nodes of a cluster, reached over HTTP in turn.
 #[derive(Debug, Clone)]
 pub struct HttpTarget {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    sender: Sender,
     bases: Vec<String>,
-    authorization: Option<HeaderValue>,
 }
 
 impl HttpTarget {
@@ -56,20 +104,17 @@ impl HttpTarget {
 
     /// A target for the nodes at these `host:port` addresses. The scheme is `http` or `https`.
     pub fn with(scheme: &str, addresses: &[String], access: HttpAccess) -> Self {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.enforce_http(false);
-        let connector = HttpsConnector::from((connector, access.trust));
-        let client = Client::builder(TokioExecutor::new()).build(connector);
+        // A request that finds its idle connection closed takes another one, and counts as no error.
+        let sender = Sender::with(access, &Client::builder(TokioExecutor::new()));
         let bases = addresses.iter().map(|address| format!("{scheme}://{address}")).collect();
-        Self { client, bases, authorization: access.authorization }
+        Self { sender, bases }
     }
 
     /// Uses HTTPS if the first node says that it serves nothing else. That question has no token.
     pub(crate) async fn discover(addresses: Vec<String>, access: HttpAccess) -> Self {
         let plain = Self::new(addresses.clone());
         let answer = tokio::time::timeout(PROBE_TIMEOUT, plain.fetch(0, "/healthz")).await;
-        let body = answer.ok().and_then(Result::ok).map(|answer| answer.body).unwrap_or_default();
+        let body = answer.ok().and_then(Result::ok).map(Response::into_body).unwrap_or_default();
         let needs_tls = String::from_utf8_lossy(&body).contains("problem:https-required");
         Self::with(if needs_tls { "https" } else { "http" }, &addresses, access)
     }
@@ -80,16 +125,12 @@ impl HttpTarget {
         format!("{}{path}", self.bases[base]).parse().map_err(|_| "no address".to_owned())
     }
 
-    async fn ask(&self, mut request: Request<Full<Bytes>>) -> Result<Answer, String> {
-        request.headers_mut().extend(self.authorization.clone().map(|it| (AUTHORIZATION, it)));
-        let answer = self.client.request(request).await.map_err(|_| "no answer".to_owned())?;
-        let (head, body) = answer.into_parts();
-        let body = body.collect().await.map_err(|_| "cut off".to_owned())?.to_bytes();
-        Ok(Answer { status: head.status, context: head.headers.get(CONTEXT).cloned(), body })
+    async fn ask(&self, request: Request<Bytes>) -> Result<Response<Bytes>, String> {
+        self.sender.send(request).await.map_err(|error| error.to_string())
     }
 
-    async fn fetch(&self, turn: u64, path: &str) -> Result<Answer, String> {
-        let request = Request::get(self.uri(turn, path)?).body(Full::default());
+    async fn fetch(&self, turn: u64, path: &str) -> Result<Response<Bytes>, String> {
+        let request = Request::get(self.uri(turn, path)?).body(Bytes::new());
         self.ask(request.expect("a sound request")).await
     }
 
@@ -101,9 +142,9 @@ impl HttpTarget {
         key: &Key,
     ) -> Result<Option<HeaderValue>, String> {
         let answer = self.fetch(turn, &path(bucket, key)).await?;
-        match answer.status {
+        match answer.status() {
             StatusCode::OK | StatusCode::MULTIPLE_CHOICES | StatusCode::NOT_FOUND => {
-                Ok(answer.context)
+                Ok(answer.headers().get(CONTEXT).cloned())
             }
             other => Err(format!("HTTP {}", other.as_u16())),
         }
@@ -123,12 +164,12 @@ impl HttpTarget {
         if let Some(context) = context {
             request = request.header(CONTEXT, context);
         }
-        let request = request.body(Full::new(value)).expect("a sound request");
+        let request = request.body(value).expect("a sound request");
         let answer = self.ask(request).await?;
-        if answer.status == StatusCode::NO_CONTENT {
-            Ok(answer.context)
+        if answer.status() == StatusCode::NO_CONTENT {
+            Ok(answer.headers().get(CONTEXT).cloned())
         } else {
-            Err(format!("HTTP {}", answer.status.as_u16()))
+            Err(format!("HTTP {}", answer.status().as_u16()))
         }
     }
 
@@ -140,8 +181,8 @@ impl HttpTarget {
         key: &Key,
     ) -> Result<Option<usize>, String> {
         let answer = self.fetch(turn, &path(bucket, key)).await?;
-        match answer.status {
-            StatusCode::OK => Ok(Some(answer.body.len())),
+        match answer.status() {
+            StatusCode::OK => Ok(Some(answer.body().len())),
             StatusCode::NOT_FOUND => Ok(None),
             other => Err(format!("HTTP {}", other.as_u16())),
         }
@@ -149,7 +190,7 @@ impl HttpTarget {
 
     /// Whether the `turn`th server answers a path with 200.
     pub async fn is_ok(&self, turn: u64, path: &str) -> bool {
-        self.fetch(turn, path).await.is_ok_and(|answer| answer.status == StatusCode::OK)
+        self.fetch(turn, path).await.is_ok_and(|answer| answer.status() == StatusCode::OK)
     }
 
     /// The metrics of every node; none if a node does not answer.
@@ -157,19 +198,13 @@ impl HttpTarget {
         let mut texts = Vec::new();
         for turn in 0..u64::try_from(self.bases.len()).expect("few nodes") {
             let answer = self.fetch(turn, "/metrics").await.ok()?;
-            if answer.status != StatusCode::OK {
+            if answer.status() != StatusCode::OK {
                 return None;
             }
-            texts.push(String::from_utf8_lossy(&answer.body).into_owned());
+            texts.push(String::from_utf8_lossy(answer.body()).into_owned());
         }
         Some(texts)
     }
-}
-
-struct Answer {
-    status: StatusCode,
-    context: Option<HeaderValue>,
-    body: Bytes,
 }
 
 /// The path of an object. The keys of a benchmark need no escaping.

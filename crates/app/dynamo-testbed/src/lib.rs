@@ -15,6 +15,7 @@
 //! # Map, in reading order
 //! - [`Cluster`]: the files, addresses and processes of nodes. [`NodeProgram`]: what a node runs.
 //! - [`Ports`]: addresses that no other cluster uses. [`process`]: a child process with a log.
+//! - [`http`], [`redis`]: one client for each protocol. Neither repeats a request.
 //! - [`usage`]: what a process and a directory take of the machine.
 //! - `trials`, behind the feature of that name: the measurements of `cargo xtask bench`.
 //!
@@ -27,10 +28,12 @@ mod cluster;
 mod ports;
 pub mod process;
 mod program;
+pub mod redis;
 #[cfg(feature = "trials")]
 pub mod trials;
 pub mod usage;
 
 pub use cluster::{Cluster, Listening, client_config, node_name};
+pub use dynamo_bench::http;
 pub use ports::Ports;
 pub use program::NodeProgram;

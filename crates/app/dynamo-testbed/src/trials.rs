@@ -5,7 +5,7 @@
 //! - `store`: a running cluster of any kind. `nodes`: the settings of Dynamo's. `etcd`, `redis`: the
 //!   command lines of the others, whose servers `server` starts.
 //! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `light_http`: cheap
-//!   gets over HTTPS. `resp`: the Redis protocol. `swaps`: compare-and-set. `callers`: the load.
+//!   gets over HTTPS. `resp`: Redis commands. `swaps`: compare-and-set. `callers`: the load.
 //! - `plain`: the rows that are measured without further options.
 //! - `fill`: takes one store through phases. `compare`: measures stores by turns, and
 //!   `beside_redis` does so with Redis clients, in its `redis_rows`. `turns`: what both share. `summary`: the medians

@@ -14,9 +14,10 @@ use dynamo_simulator::random::Stream;
 use dynamo_types::Instant;
 
 use crate::bridge;
+use crate::calls::Failure;
 use crate::clock;
 use crate::cluster::{Cluster, REPLICATION};
-use crate::http::{Answer, Change, Explained, HttpClient, NoAnswer, Query, SeenMember};
+use crate::http::{Answer, Change, Explained, HttpClient, Query, SeenMember};
 use crate::observations::{Recorder, SentWrite};
 use crate::workload::Workload;
 
@@ -237,7 +238,7 @@ impl<'a> Auditor<'a> {
                     let host = self.draw_host();
                     // The next round repeats a failed read.
                     let read = self.read(*key, host, false).await;
-                    if let Err(NoAnswer::NotSent) = read {
+                    if let Err(Failure::Refused(_)) = read {
                         self.check_running()?;
                     }
                 }
@@ -262,14 +263,14 @@ impl<'a> Auditor<'a> {
 
     /// Reads a key from all its replicas. `counts` marks reads after convergence, whose failures
     /// are evidence.
-    async fn read(&mut self, key: KeyIndex, host: HostIndex, counts: bool) -> Result<(), NoAnswer> {
+    async fn read(&mut self, key: KeyIndex, host: HostIndex, counts: bool) -> Result<(), Failure> {
         let query = Query {
             r: Some(REPLICATION),
             strict: true,
             timeout_ms: Some(5_000),
             ..Query::default()
         };
-        let address = self.cluster.address(host).map_err(|_| NoAnswer::NotSent)?;
+        let address = self.cluster.address(host).map_err(|it| Failure::Refused(it.to_string()))?;
         let name = self.workload.name(key);
         let begun = self.recorder.begin_read(key, AUDITOR, REPLICATION);
         let answer = self.http.get(address, name, query).await?;

@@ -15,18 +15,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_messages::Receipt;
+use dynamo_testbed::http::{HttpAccess, Sender};
 use dynamo_types::{ActorId, Bucket, ObjectName, WallTime};
 use dynamo_versioning::Dot;
-use http_body_util::{BodyExt as _, Full};
-use hyper::header::{CONTENT_TYPE, HeaderMap};
-use hyper::{Method, Request, StatusCode};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper::{Method, Request, Response, StatusCode};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use tokio::time::timeout;
 
+use crate::calls::Failure;
 pub(crate) use conditions::{Precondition, Versioned};
 pub use explain::{Explained, ExplainedReplica, ExplainedSibling};
 pub use members::SeenMember;
@@ -39,23 +36,13 @@ const RECEIPT: &str = "dynamo-receipt";
 const ATTEMPT: &str = "dynamo-attempt";
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// Sends HTTP requests to nodes, and keeps its connections open.
+/// Sends each request once: the session decides about retries, because it counts the attempts.
+/// A problem is an [`Answer`]. A [`Failure`] means that there was no connection, or no answer.
 #[derive(Debug, Clone)]
 pub struct HttpClient {
-    client: Client<HttpConnector, Full<Bytes>>,
+    sender: Sender,
     /// How long to wait for one answer.
     pub(crate) patience: Duration,
-}
-
-/// Why a request got no answer.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NoAnswer {
-    /// There was no connection, so the request was certainly not sent.
-    #[error("no connection")]
-    NotSent,
-    /// The connection broke or the answer took too long, and the request may have been sent.
-    #[error("no answer")]
-    Lost,
 }
 
 /// One value of an object.
@@ -133,44 +120,36 @@ impl<'a> Change<'a> {
 
 impl Default for HttpClient {
     fn default() -> Self {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        let client = Client::builder(TokioExecutor::new())
-            // Send each request only once: the session decides about retries, because it counts the
-            // attempts.
-            .retry_canceled_requests(false)
-            .build(connector);
-        Self { client, patience: PATIENCE }
+        Self::with_patience(PATIENCE)
     }
 }
 
-struct RawAnswer {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: Bytes,
-}
+type RawAnswer = Response<Bytes>;
 
 impl HttpClient {
     pub(crate) fn with_patience(patience: Duration) -> Self {
-        Self { patience, ..Self::default() }
+        Self { sender: Sender::new(HttpAccess::default()), patience }
     }
 
-    async fn ask(&self, request: Request<Full<Bytes>>) -> Result<RawAnswer, NoAnswer> {
-        let asking = async {
-            let answer = self.client.request(request).await;
-            let answer = answer
-                .map_err(|e| if e.is_connect() { NoAnswer::NotSent } else { NoAnswer::Lost })?;
-            let (head, body) = answer.into_parts();
-            let body = body.collect().await.map_err(|_| NoAnswer::Lost)?.to_bytes();
-            Ok(RawAnswer { status: head.status, headers: head.headers, body })
-        };
-        timeout(self.patience, asking).await.unwrap_or(Err(NoAnswer::Lost))
+    async fn ask(
+        &self,
+        (method, address, path): (Method, SocketAddr, &str),
+        headers: &[(&str, String)],
+        body: Option<Bytes>,
+    ) -> Result<RawAnswer, Failure> {
+        let head = Request::builder().method(method).uri(format!("http://{address}{path}"));
+        let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
+        // A context has come in a header, or from the client library in base64.
+        let request = head.body(body.unwrap_or_default()).expect("a run makes sound requests");
+        match timeout(self.patience, self.sender.send(request)).await {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(error)) if !error.may_be_sent() => Err(Failure::Refused("no connection".into())),
+            Ok(Err(_)) | Err(_) => Err(Failure::Lost("no answer".into())),
+        }
     }
 
-    async fn get_path(&self, address: SocketAddr, path: &str) -> Result<RawAnswer, NoAnswer> {
-        let request = Request::get(format!("http://{address}{path}"));
-        let request = request.body(Full::default()).expect("the paths of a run are sound");
-        self.ask(request).await
+    async fn get_path(&self, address: SocketAddr, path: &str) -> Result<RawAnswer, Failure> {
+        self.ask((Method::GET, address, path), &[], None).await
     }
 
     /// Reads an object.
@@ -182,7 +161,7 @@ impl HttpClient {
         address: SocketAddr,
         name: &ObjectName,
         query: Query,
-    ) -> Result<Answer, NoAnswer> {
+    ) -> Result<Answer, Failure> {
         let path = format!("{}{}", object_path(name), query.text());
         Ok(object_answer(&self.get_path(address, &path).await?))
     }
@@ -195,33 +174,23 @@ impl HttpClient {
         &self,
         address: SocketAddr,
         change: &Change<'_>,
-    ) -> Result<Answer, NoAnswer> {
+    ) -> Result<Answer, Failure> {
         let method = if change.value.is_some() { Method::PUT } else { Method::DELETE };
         let path = format!("{}{}", object_path(change.name), change.query.text());
-        let mut request = Request::builder().method(method).uri(format!("http://{address}{path}"));
-        for context in change.contexts {
-            request = request.header(CONTEXT, context);
-        }
-        if let Some(key) = change.idempotency_key {
-            request = request.header(IDEMPOTENCY_KEY, key);
-        }
-        if let Some(attempt) = change.attempt {
-            request = request.header(ATTEMPT, attempt);
-        }
-        let body = Full::new(change.value.clone().unwrap_or_default());
-        let request = request.header(CONTENT_TYPE, "text/plain").body(body);
-        // Contexts are base64, so this fails only if a node sent a malformed one.
-        let Ok(request) = request else {
-            return Ok(Answer::Odd("a context that no header can carry".to_owned()));
-        };
-        Ok(stored_answer(&self.ask(request).await?))
+        let mut headers = Vec::from_iter(change.contexts.iter().map(|it| (CONTEXT, it.clone())));
+        headers.extend(change.idempotency_key.map(|key| (IDEMPOTENCY_KEY, key.to_owned())));
+        headers.extend(change.attempt.map(|attempt| (ATTEMPT, attempt.to_string())));
+        headers.push(("content-type", "text/plain".to_owned()));
+        Ok(stored_answer(
+            &self.ask((method, address, &path), &headers, change.value.clone()).await?,
+        ))
     }
 
     /// Lists a bucket's first keys.
     ///
     /// # Errors
     /// If there is no answer in time.
-    pub async fn list(&self, address: SocketAddr, bucket: &Bucket) -> Result<Answer, NoAnswer> {
+    pub async fn list(&self, address: SocketAddr, bucket: &Bucket) -> Result<Answer, Failure> {
         let path = format!("/v1/kv/{bucket}?limit=100");
         Ok(page_answer(&self.get_path(address, &path).await?))
     }
@@ -255,7 +224,9 @@ impl HttpClient {
 
     /// Whether a node reports that it is ready.
     pub async fn is_ready(&self, address: SocketAddr) -> bool {
-        self.get_path(address, "/readyz").await.is_ok_and(|answer| answer.status == StatusCode::OK)
+        self.get_path(address, "/readyz")
+            .await
+            .is_ok_and(|answer| answer.status() == StatusCode::OK)
     }
 }
 
@@ -265,18 +236,18 @@ fn object_path(name: &ObjectName) -> String {
 }
 
 fn context_of(answer: &RawAnswer) -> Option<String> {
-    Some(answer.headers.get(CONTEXT)?.to_str().ok()?.to_owned())
+    Some(answer.headers().get(CONTEXT)?.to_str().ok()?.to_owned())
 }
 
 fn object_answer(answer: &RawAnswer) -> Answer {
     let Some(context) = context_of(answer) else { return problem(answer) };
-    match answer.status {
+    match answer.status() {
         StatusCode::OK => {
-            let value = ShownValue { bytes: answer.body.clone(), version: None };
+            let value = ShownValue { bytes: answer.body().clone(), version: None };
             Answer::Object(vec![value], context)
         }
         StatusCode::NOT_FOUND => Answer::Object(Vec::new(), context),
-        StatusCode::MULTIPLE_CHOICES => siblings(&answer.body)
+        StatusCode::MULTIPLE_CHOICES => siblings(answer.body())
             .map_or_else(Answer::Odd, |values| Answer::Object(values, context)),
         _ => problem(answer),
     }
@@ -304,10 +275,11 @@ fn siblings(body: &[u8]) -> Result<Vec<ShownValue>, String> {
 }
 
 fn stored_answer(answer: &RawAnswer) -> Answer {
-    if answer.status != StatusCode::NO_CONTENT {
+    if answer.status() != StatusCode::NO_CONTENT {
         return problem(answer);
     }
-    let receipt = answer.headers.get(RECEIPT).and_then(|value| parse_receipt(value.to_str().ok()?));
+    let receipt =
+        answer.headers().get(RECEIPT).and_then(|value| parse_receipt(value.to_str().ok()?));
     match (context_of(answer), receipt) {
         (Some(context), Some(receipt)) => Answer::Stored(context, receipt),
         (context, receipt) => {
@@ -321,10 +293,10 @@ fn page_answer(answer: &RawAnswer) -> Answer {
     struct Body {
         keys: Vec<String>,
     }
-    if answer.status != StatusCode::OK {
+    if answer.status() != StatusCode::OK {
         return problem(answer);
     }
-    match serde_json::from_slice::<Body>(&answer.body) {
+    match serde_json::from_slice::<Body>(answer.body()) {
         Ok(body) => Answer::Page(body.keys),
         Err(error) => Answer::Odd(format!("a page: {error}")),
     }
@@ -335,13 +307,13 @@ fn problem(answer: &RawAnswer) -> Answer {
     struct Body {
         r#type: String,
     }
-    let kind = serde_json::from_slice::<Body>(&answer.body).ok();
+    let kind = serde_json::from_slice::<Body>(answer.body()).ok();
     let kind = kind.and_then(|body| Some(body.r#type.rsplit(':').next()?.to_owned()));
-    match kind.filter(|_| !answer.status.is_success()) {
+    match kind.filter(|_| !answer.status().is_success()) {
         Some(kind) => Answer::Problem(kind),
         None => {
-            let body = String::from_utf8_lossy(&answer.body).into_owned();
-            Answer::Odd(format!("{} without a problem: {body}", answer.status))
+            let body = String::from_utf8_lossy(answer.body()).into_owned();
+            Answer::Odd(format!("{} without a problem: {body}", answer.status()))
         }
     }
 }
@@ -388,14 +360,9 @@ mod tests {
     use super::*;
 
     fn raw(status: u16, headers: &[(&'static str, &'static str)], body: &str) -> RawAnswer {
-        let headers = headers.iter().map(|(name, value)| {
-            (hyper::header::HeaderName::from_static(name), value.parse().unwrap())
-        });
-        RawAnswer {
-            status: StatusCode::from_u16(status).unwrap(),
-            headers: headers.collect(),
-            body: Bytes::from(body.to_owned()),
-        }
+        let head = Response::builder().status(status);
+        let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, *value));
+        head.body(body.to_owned().into()).unwrap()
     }
 
     #[test]

@@ -15,6 +15,8 @@
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
 //! - `restarts`, `linearizable`, `long_life`: the scenarios of these names, likewise.
+//! - [`calls`]: how a request has ended. `clients`: runs the clients of these four scenarios.
+//!   `redis`: connects them.
 //! - `starts`: tells clients when a node listens.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
@@ -31,6 +33,8 @@
 
 pub mod audit;
 pub mod bridge;
+pub mod calls;
+mod clients;
 pub mod clock;
 pub mod cluster;
 mod collection;
@@ -44,6 +48,7 @@ pub mod network;
 pub mod observations;
 pub mod paper;
 pub mod proxy;
+mod redis;
 mod restarts;
 pub mod run;
 pub mod scenario;

@@ -31,7 +31,6 @@ use crate::run::{self, RunOptions, RunReport};
 use crate::scenario::NetworkFault;
 use crate::verdict::{Judgement, Verdict};
 use caller::{Request, ask_until_answered};
-use clients::Clients;
 use history::{History, Kind, NO_MAJORITY};
 
 /// Longer than the three seconds after which both sides notice a split.
@@ -64,7 +63,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
     cluster.wait_ready(&cluster.members(), PATIENCE).await?;
 
     let (history, journal) = (History::new(clock, options.redis_database)?, Journal::new(clock));
-    let (clients, began) = (Clients::start(&history, &cluster, options.seed), clock::now());
+    let (clients, began) = (clients::start(&history, &cluster, options.seed), clock::now());
     let recovery = Judgement { verdict: Verdict::Held, checked: BTreeMap::new() };
     let mut run = Run { options, cluster, history, journal, random, recovery };
     let played = run.play().await;
@@ -227,19 +226,9 @@ impl Run<'_> {
         if let Some(fact) = self.history.missing_fact() {
             judgement = judgement.and(run::unknown(&format!("the history lacks {fact}")));
         }
-        if judgement.verdict != Verdict::Held {
-            fs_err::write(directory.join(run::VERDICT), judgement.verdict.to_string())?;
-        }
         self.journal.note("judged");
-        Ok(RunReport {
-            judgement,
-            journal: self.journal.lines(),
-            faults: self.journal.counts(),
-            worked,
-            network: self.cluster.proxy().counters(),
-            requests: self.history.requests(),
-            blurred_keys: 0,
-            settled_after: None,
-        })
+        let (requests, network) = (self.history.requests(), self.cluster.proxy().counters());
+        let report = RunReport { requests, network, ..RunReport::new(judgement, worked) };
+        report.close(self.options, &self.journal)
     }
 }

@@ -27,10 +27,9 @@ use tokio::time::{Instant, timeout};
 use crate::clock::{self, RunClock};
 use crate::cluster::REPLICATION;
 use crate::drill::console::say;
-use crate::linearizable::clients::Clients;
+use crate::linearizable::clients;
 use crate::linearizable::history::History;
 use crate::nemesis::Journal;
-use crate::proxy::LinkCounters;
 use crate::run::{self, RunOptions, RunReport};
 use crate::verdict::Verdict;
 use episodes::Episode;
@@ -97,7 +96,7 @@ impl Run<'_> {
         self.quiet.visit(&self.operator.cluster, &self.histories, self.size.quiet_keys.0).await?;
 
         let clients =
-            Clients::start(&self.histories.busy, &self.operator.cluster, self.options.seed);
+            clients::start(&self.histories.busy, &self.operator.cluster, self.options.seed);
         let mut writers: JoinSet<()> = self.plain_clients().map(PlainClient::work).collect();
         let played = self.play_under_load(episodes, began).await;
         ensure!(writers.try_join_next().is_none(), "a client broke off");
@@ -179,9 +178,6 @@ impl Run<'_> {
         if let Some(lack) = self.histories.lack() {
             judgement = judgement.and(lack);
         }
-        if judgement.verdict != Verdict::Held {
-            fs_err::write(directory.join(run::VERDICT), judgement.verdict.to_string())?;
-        }
         self.healed.sort();
         let milliseconds = |time: Option<&Duration>| time.map_or(0, |time| time.as_millis() as u64);
         judgement.checked.extend([
@@ -190,15 +186,8 @@ impl Run<'_> {
             ("slowest_healing_ms", milliseconds(self.healed.last())),
             ("members_ever", self.operator.members_ever() as u64),
         ]);
-        Ok(RunReport {
-            judgement,
-            journal: self.journal.lines(),
-            faults: self.journal.counts(),
-            worked,
-            network: LinkCounters::default(),
-            requests: [0, 1, 2].map(|end| histories.iter().map(|it| it.requests()[end]).sum()),
-            blurred_keys: 0,
-            settled_after: None,
-        })
+        let requests = [0, 1, 2].map(|end| histories.iter().map(|it| it.requests()[end]).sum());
+        let report = RunReport { requests, ..RunReport::new(judgement, worked) };
+        report.close(self.options, &self.journal)
     }
 }

@@ -30,17 +30,17 @@ use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, Key, ObjectName};
 use serde_json::json;
 
+use crate::calls::{self, Failure};
 use crate::clock::{self, RunClock};
 use crate::cluster::{Cluster, NodeProgram, PARTITIONS, REPLICATION, name};
 use crate::http::{Answer, Change, Explained, HttpClient, Query};
 use crate::nemesis::Journal;
-use crate::proxy::LinkCounters;
+use crate::redis;
 use crate::run::{self, RunOptions, RunReport};
 use crate::starts::Protocol;
-use crate::typed::connection::{Connection, is_refusal};
 use crate::verdict::Verdict;
-use clients::{Clients, Ledger, PIPELINE};
-use history::{Command, Disk, Exchange, Kind, Reply, Start};
+use clients::{Ledger, PIPELINE};
+use history::{Command, Disk, Kind, Reply, Start};
 
 /// Short periods, so that deleted sets are collected within seconds.
 const SETTINGS: [&str; 4] = [
@@ -96,27 +96,11 @@ pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
             judgement.verdict = run::broken(ALONE, &detail).verdict;
         }
     }
-    if judgement.verdict != Verdict::Held {
-        fs_err::write(options.directory.join(run::VERDICT), judgement.verdict.to_string())?;
-    }
-    let mut requests = [0; 3];
+    let mut report = RunReport::new(judgement, clock.elapsed());
     for exchange in keys.iter().flat_map(|key| &key.exchanges) {
-        requests[match exchange.reply {
-            Reply::Changed(_) | Reply::Stored(_) | Reply::Found(_) => 0,
-            Reply::Refused(_) => 1,
-            Reply::Unknown(_) | Reply::Lost => 2,
-        }] += 1;
+        calls::count(&mut report.requests, &exchange.outcome);
     }
-    Ok(RunReport {
-        judgement,
-        journal: run.journal.lines(),
-        faults: run.journal.counts(),
-        worked: clock.elapsed(),
-        network: LinkCounters::default(),
-        requests,
-        blurred_keys: 0,
-        settled_after: None,
-    })
+    report.close(options, &run.journal)
 }
 
 struct Run {
@@ -146,7 +130,7 @@ impl Run {
         order.rotate_left(Stream::new(options.seed, "order").index(MEMBERS.len()));
         let addresses: Vec<_> =
             all.iter().map(|node| (*node, self.cluster.advertised(*node))).collect();
-        let clients = Clients::start(&self.ledger, &addresses, options.seed);
+        let clients = clients::start(&self.ledger, &addresses, options.seed);
         let rolled = self.roll(order, restarts, &sets).await;
         clients.stop().await?;
         rolled?;
@@ -244,7 +228,7 @@ impl Run {
             let attempt = async || {
                 let reply = self.put(node, protocol, &bucket).await;
                 // A removed node need not take any put.
-                let has_ended = disk == Disk::Removed || matches!(reply, Ok(Reply::Stored(_)));
+                let has_ended = disk == Disk::Removed || reply.is_ok();
                 ensure!(has_ended, "{node} takes no put over {protocol:?}: {reply:?}");
                 Ok(())
             };
@@ -255,7 +239,7 @@ impl Run {
         tokio::try_join!(put(Protocol::Http), put(Protocol::Native), answered).map(drop)
     }
 
-    /// Puts a new object at a node, with the bucket's settings. Fails if it could not be sent.
+    /// Puts a new object at a node, with the bucket's settings. Fails unless it is stored.
     async fn put(&self, node: HostIndex, protocol: Protocol, bucket: &Bucket) -> Result<Reply> {
         let key = self.ledger.lock().add_key(bucket.as_str(), Kind::Object);
         let (name, element) = (self.ledger.name(key), self.ledger.lock().new_element());
@@ -267,23 +251,24 @@ impl Run {
             let client = target.connect().await?;
             let put = client.put(&name.bucket, &name.key, value);
             match put.only_at(target.id).send().await {
-                Ok(stored) => Reply::Stored(stored.receipt.copies),
-                Err(error @ PutError::OutcomeUnknown { .. }) => Reply::Unknown(error.to_string()),
-                Err(error) => Reply::Refused(error.to_string()),
+                Ok(stored) => Ok(Reply::Stored(stored.receipt.copies)),
+                Err(error @ PutError::OutcomeUnknown { .. }) => {
+                    Err(Failure::Unknown(error.to_string()))
+                }
+                Err(error) => Err(Failure::Refused(error.to_string())),
             }
         } else {
             let (http, change) = (HttpClient::default(), Change::new(&name, Some(value.into())));
             match http.change(self.cluster.address(node)?, &change).await {
-                Ok(Answer::Stored(_, receipt)) => Reply::Stored(receipt.copies),
-                Ok(Answer::Problem(kind)) if is_refusal(&kind) => Reply::Refused(kind),
-                Ok(other) => Reply::Unknown(format!("{other:?}")),
-                Err(_) => Reply::Lost,
+                Ok(Answer::Stored(_, receipt)) => Ok(Reply::Stored(receipt.copies)),
+                Ok(Answer::Problem(kind)) => Err(Failure::of_problem(kind)),
+                Ok(other) => Err(Failure::Odd(format!("{other:?}"))),
+                // Even without a connection: a refusal would count as an early request.
+                Err(error) => Err(Failure::Lost(error.to_string())),
             }
         };
-        let command = Command::Put(element);
-        let exchange = Exchange { command, protocol, node, sent, reply: reply.clone() };
-        self.ledger.lock().keys[key].exchanges.push(exchange);
-        Ok(reply)
+        self.ledger.record((node, key), (protocol, Command::Put(element)), sent, reply.clone());
+        Ok(reply?)
     }
 
     /// Plays step 5, and starts the other nodes again. Returns how long the put took.
@@ -318,29 +303,22 @@ impl Run {
                 self.wait(async || self.http.must_get(address, &name, query).await).await?;
             let found = values.iter().map(|value| Ok(str::from_utf8(value)?.parse()?));
             let reply = Reply::Found(found.collect::<Result<_>>()?);
-            let (command, protocol) = (Command::Read, Protocol::Http);
-            let exchange = Exchange { command, protocol, node, sent, reply };
-            self.ledger.lock().keys[key].exchanges.push(exchange);
+            self.ledger.record((node, key), (Protocol::Http, Command::Read), sent, Ok(reply));
         }
         self.command_all(&others, Command::Read).await
     }
 
     /// Sends the same Redis command for each of these keys. All must be answered.
     async fn command_all(&self, keys: &[usize], command: Command) -> Result<()> {
-        let (node, ledger) = (self.cluster.running()[0], self.ledger.clone());
-        let address = self.cluster.advertised(node);
+        let node = self.cluster.running()[0];
+        let mut connection = redis::connect(self.cluster.advertised(node)).await?;
         let commands: Vec<_> = keys.iter().map(|key| (*key, command)).collect();
-        let send = move || {
-            let mut connection = Connection::open_without_greeting(address)?;
-            for pipeline in commands.chunks(PIPELINE) {
-                for reply in ledger.send((node, &mut connection), pipeline) {
-                    let is_answer = matches!(reply, Reply::Changed(_) | Reply::Found(_));
-                    ensure!(is_answer, "{node} answers {command:?} with {reply:?}");
-                }
+        for pipeline in commands.chunks(PIPELINE) {
+            for reply in self.ledger.send((node, &mut connection), pipeline).await {
+                ensure!(reply.is_ok(), "{node} answers {command:?} with {reply:?}");
             }
-            Ok(())
-        };
-        tokio::task::spawn_blocking(send).await?
+        }
+        Ok(())
     }
 
     async fn wait<T>(&self, attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {

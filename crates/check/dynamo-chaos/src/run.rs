@@ -96,6 +96,22 @@ pub struct RunReport {
     pub settled_after: Option<Duration>,
 }
 
+impl RunReport {
+    /// A report without faults, requests and packets.
+    pub(crate) fn new(judgement: Judgement, worked: Duration) -> Self {
+        let (journal, faults, network, requests, blurred_keys, settled_after) = Default::default();
+        Self { judgement, journal, faults, worked, network, requests, blurred_keys, settled_after }
+    }
+
+    /// Adds the journal, and keeps a bad verdict beside the logs, where it outlasts the console.
+    pub(crate) fn close(self, options: &RunOptions, journal: &Journal) -> Result<Self> {
+        if self.judgement.verdict != Verdict::Held {
+            fs_err::write(options.directory.join(VERDICT), self.judgement.verdict.to_string())?;
+        }
+        Ok(Self { journal: journal.lines(), faults: journal.counts(), ..self })
+    }
+}
+
 /// Runs a scenario.
 ///
 /// # Errors
@@ -190,18 +206,10 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     }
     journal.note("healed");
 
-    let mut report = RunReport {
-        judgement: unknown("the run was not judged"),
-        journal: Vec::new(),
-        faults: journal.counts(),
-        worked,
-        network: LinkCounters::default(),
-        requests: recorder.lock().counts,
-        blurred_keys: 0,
-        settled_after: None,
-    };
+    let mut report = RunReport::new(unknown("the run was not judged"), worked);
+    report.requests = recorder.lock().counts;
     report.judgement = match outcome {
-        Ok(()) if report.faults.is_empty() => unknown("no fault happened"),
+        Ok(()) if journal.counts().is_empty() => unknown("no fault happened"),
         Ok(()) if options.scenario.loses_writes() => match cluster.conclude(Ok(())) {
             Ok(()) => Judgement { verdict: Verdict::Held, checked: BTreeMap::new() },
             Err(error) => broken("nodes_run", &format!("{error:#}")),
@@ -215,13 +223,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     };
     report.judgement = report.judgement.and(judgement::judge(&samples));
     report.judgement.checked.extend(cluster.starts().early_requests());
-    if report.judgement.verdict != Verdict::Held {
-        // Keep the verdict beside the logs for a later analysis, when the console output is gone.
-        fs_err::write(options.directory.join(VERDICT), report.judgement.verdict.to_string())?;
-    }
-    report.network = cluster.proxy().counters();
-    report.journal = journal.lines();
-    Ok(report)
+    RunReport { network: cluster.proxy().counters(), ..report }.close(options, &journal)
 }
 
 pub(crate) fn unknown(why: &str) -> Judgement {

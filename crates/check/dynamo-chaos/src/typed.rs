@@ -9,11 +9,11 @@
 //! 4. Every key is read and judged. Its contents are the start of the next round.
 //!
 //! # Map, in reading order
-//! - `history`: keys, commands and their outcomes. `clients`: chooses the commands. `connection`:
+//! - `history`: keys, commands and their outcomes. `clients`: chooses the commands. `commands`:
 //!   sends them. `judgement`: the checks.
 
 mod clients;
-pub(crate) mod connection;
+mod commands;
 mod history;
 mod judgement;
 
@@ -31,9 +31,9 @@ use crate::http::HttpClient;
 use crate::nemesis::Journal;
 use crate::run::{self, RunOptions, RunReport};
 use crate::verdict::{Judgement, Verdict};
-use clients::Clients;
-use connection::Connection;
-use history::{Contents, KeyHistory, Outcome};
+use crate::{calls, redis};
+use clients::Keys;
+use history::{Contents, KeyHistory};
 
 const SETTINGS: [&str; 4] = [
     SERVE_REDIS,
@@ -109,16 +109,14 @@ impl Run {
         let time = self.random.duration(FAULTS_LAST.0, FAULTS_LAST.1);
         // A write below its quorum may rest on one disk, so no disk is wiped.
         let faults = RunOptions { seed, time, wipes: false, ..options.clone() };
-        let clients = Clients::start(&self.keys, &self.cluster, self.clock, seed);
+        let keys = Keys::new(&self.keys);
+        let clients = clients::start(&keys, &self.cluster, self.clock, seed);
         let survived = self.fail_and_heal(&faults).await;
-        self.keys = clients.stop().await?;
+        clients.stop().await?;
+        self.keys = keys.take_histories();
         self.worked += time;
         for command in self.keys.iter().flat_map(|key| &key.commands) {
-            self.requests[match command.outcome {
-                Outcome::Applied { .. } => 0,
-                Outcome::Refused(_) => 1,
-                Outcome::Unknown(_) => 2,
-            }] += 1;
+            calls::count(&mut self.requests, &command.outcome);
         }
         survived?;
 
@@ -183,12 +181,12 @@ impl Run {
     async fn read_all(&mut self) -> Result<Vec<Contents>> {
         let node = *self.random.pick(&self.cluster.members());
         let address = self.cluster.redis().get(node).context("a running node has an address")?;
-        let keys = self.keys.clone();
-        let read = move || {
-            let mut connection = Connection::open(address)?;
-            keys.iter().map(|key| connection.read(key)).collect()
-        };
-        tokio::task::spawn_blocking(read).await?
+        let (mut connection, mut found) = (redis::select(address, 0).await?, Vec::new());
+        for key in &self.keys {
+            let contents = commands::read(&mut connection, key).await;
+            found.push(contents.with_context(|| format!("cannot read {}", key.name))?);
+        }
+        Ok(found)
     }
 
     fn report(mut self, options: &RunOptions) -> Result<RunReport> {
@@ -200,20 +198,11 @@ impl Run {
             self.judgement = self.judgement.and(idle);
         }
         self.judgement.checked.extend(self.cluster.starts().early_requests());
-        if self.judgement.verdict != Verdict::Held {
-            let verdict = self.judgement.verdict.to_string();
-            fs_err::write(options.directory.join(run::VERDICT), verdict)?;
-        }
-        ensure!(self.cluster.proxy().failure().is_none(), "the network between the nodes broke");
-        Ok(RunReport {
-            judgement: self.judgement,
-            journal: self.journal.lines(),
-            faults: self.journal.counts(),
-            worked: self.worked,
-            network: self.cluster.proxy().counters(),
-            requests: self.requests,
-            blurred_keys: 0,
-            settled_after: None,
-        })
+        let (requests, proxy) = (self.requests, self.cluster.proxy());
+        let report = RunReport::new(self.judgement, self.worked);
+        let report = RunReport { requests, network: proxy.counters(), ..report };
+        let report = report.close(options, &self.journal);
+        ensure!(proxy.failure().is_none(), "the network between the nodes broke");
+        report
     }
 }

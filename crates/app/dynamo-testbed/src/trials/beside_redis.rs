@@ -84,7 +84,7 @@ impl Side {
         let written = written.context("cannot write the file of the records")?;
         tools.pipe(File::open(&path)?).await?;
         std::fs::remove_file(&path)?;
-        let keys: u64 = tools.ask("DBSIZE").await?.trim().parse()?;
+        let keys: u64 = tools.ask("DBSIZE").await?.parse()?;
         ensure!(keys == written, "{} holds {keys} keys", store.name);
         // The first turn notices if the store stays busy.
         store.settle(options.settle).await?;
@@ -128,7 +128,7 @@ impl Side {
     }
 
     async fn counted(&self) -> Result<u64> {
-        Ok(self.tools.ask(&format!("INCRBY {COUNTER} 0")).await?.trim().parse()?)
+        Ok(self.tools.ask(&format!("INCRBY {COUNTER} 0")).await?.parse()?)
     }
 
     async fn send(&self, row: &Row, commands: u64) -> Result<Sample> {

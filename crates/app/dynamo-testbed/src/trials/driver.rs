@@ -14,7 +14,7 @@ use super::resp::Resp;
 use super::swaps::{HOT_RECORD, Link, Swaps};
 
 /// A server that hangs must not hang the trial. The native client gives up earlier by itself.
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What to do with a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

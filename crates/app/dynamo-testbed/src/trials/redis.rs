@@ -13,6 +13,7 @@ use super::options::Options;
 use super::server::Launch;
 use crate::Ports;
 use crate::process::{Process, confined, log_end};
+use crate::redis::{self, Connection};
 
 /// No load of a trial takes this long.
 const END_WITHIN: Duration = Duration::from_secs(3600);
@@ -53,9 +54,8 @@ pub(super) struct Tools {
 impl Tools {
     /// The reply to a command.
     pub(super) async fn ask(&self, line: &str) -> Result<String> {
-        let mut cli = self.command("redis-cli");
-        cli.arg("-e").args(line.split(' '));
-        self.run(cli).await
+        let mut connection = Connection::open(self.address, END_WITHIN).await?;
+        Ok(redis::from_redis_value(connection.call(redis::line(line)).await?.extract_error()?)?)
     }
 
     /// Whether this many replicas follow the primary.

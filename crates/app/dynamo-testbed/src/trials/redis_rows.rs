@@ -7,7 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::options::Options;
-use super::resp::write_command;
+use crate::redis;
 
 /// The commands that each connection has in flight in the rows with pipelining.
 pub(super) const PIPELINE: u64 = 16;
@@ -85,14 +85,16 @@ pub(super) fn write_data(out: &mut impl Write, options: &Options) -> io::Result<
         let mut value = vec![0; options.value_bytes as usize];
         for record in 0..options.records {
             rng.fill(&mut value[..]);
-            write_command(out, &[b"SET", format!("key:{record:012}").as_bytes(), &value])?;
+            let set = redis::command(("SET", format!("key:{record:012}"), &value));
+            out.write_all(&set.get_packed_command())?;
         }
         keys += options.records;
     }
     if options.redis_rows.contains(&Group::Collections) {
         for (command, size) in KINDS.into_iter().flat_map(|kind| SIZES.map(|size| (kind, size))) {
             for member in 0..size {
-                write_command(out, &words(command, size, &format!("{member:012}")))?;
+                let add = redis::command(words(command, size, &format!("{member:012}")));
+                out.write_all(&add.get_packed_command())?;
             }
             keys += 1;
         }

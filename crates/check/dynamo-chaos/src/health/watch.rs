@@ -15,9 +15,10 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use super::judgement::{Probed, Said, Sample, Samples};
+use crate::calls::Failure;
 use crate::clock::{self, RunClock};
 use crate::cluster::{Addresses, PARTITIONS};
-use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
+use crate::http::{Answer, Change, HttpClient, Query};
 
 /// The time from one round of probes to the next, unless a round takes longer.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -128,7 +129,7 @@ fn name(key: String) -> ObjectName {
 }
 
 /// A put that times out is unclear, because a busy machine may just sync slowly.
-fn probed(answer: &Result<Answer, NoAnswer>) -> Probed {
+fn probed(answer: &Result<Answer, Failure>) -> Probed {
     match answer {
         Ok(Answer::Object(..) | Answer::Stored(..)) => Probed::Served,
         Ok(Answer::Problem(kind)) if kind == "not-enough-replicas" => Probed::Failed,

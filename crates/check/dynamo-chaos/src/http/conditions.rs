@@ -5,11 +5,10 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use dynamo_types::{ActorId, ObjectName};
 use dynamo_versioning::Dot;
-use http_body_util::Full;
-use hyper::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
-use hyper::{Method, Request, StatusCode};
+use hyper::header::ETAG;
+use hyper::{Method, StatusCode};
 
-use super::{Answer, HttpClient, NoAnswer, RawAnswer, context_of, object_path, problem};
+use super::{Answer, Failure, HttpClient, RawAnswer, context_of, object_path, problem};
 
 /// What a write demands of its key, in `If-None-Match` or `If-Match`.
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +36,7 @@ impl HttpClient {
         &self,
         address: SocketAddr,
         name: &ObjectName,
-    ) -> Result<Versioned, NoAnswer> {
+    ) -> Result<Versioned, Failure> {
         Ok(versioned(&Method::GET, &self.get_path(address, &object_path(name)).await?))
     }
 
@@ -48,32 +47,29 @@ impl HttpClient {
         name: &ObjectName,
         value: Option<Bytes>,
         condition: Option<Precondition>,
-    ) -> Result<Versioned, NoAnswer> {
+    ) -> Result<Versioned, Failure> {
         let method = if value.is_some() { Method::PUT } else { Method::DELETE };
-        let uri = format!("http://{address}{}", object_path(name));
-        let request = Request::builder().method(&method).uri(uri);
-        let request = match condition {
-            None => request,
-            Some(Precondition::Absent) => request.header(IF_NONE_MATCH, "*"),
-            Some(Precondition::Present) => request.header(IF_MATCH, "*"),
-            Some(Precondition::Version(Dot { actor, counter })) => {
-                request.header(IF_MATCH, format!("\"{counter}-{:016x}\"", actor.0))
+        let header = condition.map(|condition| match condition {
+            Precondition::Absent => ("if-none-match", "*".to_owned()),
+            Precondition::Present => ("if-match", "*".to_owned()),
+            Precondition::Version(Dot { actor, counter }) => {
+                ("if-match", format!("\"{counter}-{:016x}\"", actor.0))
             }
-        };
-        let request = request.body(Full::new(value.unwrap_or_default()));
-        Ok(versioned(&method, &self.ask(request.expect("the paths of a run are sound")).await?))
+        });
+        let target = (method.clone(), address, &*object_path(name));
+        Ok(versioned(&method, &self.ask(target, header.as_slice(), value).await?))
     }
 }
 
 fn versioned(method: &Method, answer: &RawAnswer) -> Versioned {
-    let tag = answer.headers.get(ETAG);
+    let tag = answer.headers().get(ETAG);
     let version = tag.and_then(|tag| parse_tag(tag.to_str().ok()?));
     if tag.is_some() && version.is_none() {
         return Versioned::Other(Answer::Odd(format!("a malformed ETag: {tag:?}")));
     }
-    match (method, answer.status, version) {
+    match (method, answer.status(), version) {
         (&Method::GET, StatusCode::OK, Some(version)) => {
-            Versioned::Read(Some((answer.body.clone(), version)))
+            Versioned::Read(Some((answer.body().clone(), version)))
         }
         (&Method::GET, StatusCode::NOT_FOUND, None) if context_of(answer).is_some() => {
             Versioned::Read(None)

@@ -3,10 +3,8 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use bytes::Bytes;
 use dynamo_types::{Bucket, BucketSettings, ObjectName};
-use http_body_util::Full;
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -79,15 +77,13 @@ impl Metrics {
     }
 }
 
-impl RawAnswer {
-    fn successful(&self) -> Result<&[u8]> {
-        ensure!(self.status == StatusCode::OK, "{}: {:?}", self.status, self.body);
-        Ok(&self.body)
-    }
+fn successful(answer: &RawAnswer) -> Result<&[u8]> {
+    ensure!(answer.status() == StatusCode::OK, "{}: {:?}", answer.status(), answer.body());
+    Ok(answer.body())
+}
 
-    fn json<T: DeserializeOwned>(&self) -> Result<T> {
-        Ok(serde_json::from_slice(self.successful()?)?)
-    }
+fn parse<T: DeserializeOwned>(answer: &RawAnswer) -> Result<T> {
+    Ok(serde_json::from_slice(successful(answer)?)?)
 }
 
 impl HttpClient {
@@ -97,11 +93,11 @@ impl HttpClient {
         for _ in 0..PLANS_MAX {
             let plan = post("/v1/cluster/plan", json!({ "changes": changes })).await?;
             let Plan { plan, .. } =
-                plan.json().with_context(|| format!("cannot plan {changes}"))?;
+                parse(&plan).with_context(|| format!("cannot plan {changes}"))?;
             let answer =
                 post("/v1/cluster/commit", json!({ "changes": changes, "plan": plan })).await?;
-            if answer.status != StatusCode::CONFLICT {
-                return answer.json().with_context(|| format!("cannot commit {changes}"));
+            if answer.status() != StatusCode::CONFLICT {
+                return parse(&answer).with_context(|| format!("cannot commit {changes}"));
             }
         }
         bail!("the cluster changed {PLANS_MAX} times between plan and commit of {changes}")
@@ -180,8 +176,7 @@ impl HttpClient {
     ) -> Result<()> {
         let answer =
             self.call(address, Method::PUT, &format!("/v1/buckets/{bucket}"), Some(body)).await?;
-        answer
-            .successful()
+        successful(&answer)
             .map(drop)
             .with_context(|| format!("cannot put the settings of {bucket}"))
     }
@@ -195,11 +190,8 @@ impl HttpClient {
     ) -> Result<Vec<Value>> {
         let path = format!("/v1/kv/{}/{}", name.bucket, name.key);
         let body = serde_json::json!({ "commands": commands });
-        let answer: Value = self
-            .call(address, Method::POST, &path, Some(body))
-            .await?
-            .json()
-            .with_context(|| path.clone())?;
+        let answer = self.call(address, Method::POST, &path, Some(body)).await?;
+        let answer: Value = parse(&answer).with_context(|| path.clone())?;
         Vec::deserialize(&answer["results"]).with_context(|| format!("the results of {path}"))
     }
 
@@ -214,7 +206,7 @@ impl HttpClient {
 
     pub(crate) async fn metrics(&self, address: SocketAddr) -> Result<Metrics> {
         let answer = self.call(address, Method::GET, "/metrics", None).await?;
-        Ok(Metrics(String::from_utf8_lossy(answer.successful()?).into_owned()))
+        Ok(Metrics(String::from_utf8_lossy(successful(&answer)?).into_owned()))
     }
 
     pub(crate) async fn get_json<T: DeserializeOwned>(
@@ -222,7 +214,7 @@ impl HttpClient {
         address: SocketAddr,
         path: &str,
     ) -> Result<T> {
-        self.call(address, Method::GET, path, None).await?.json().with_context(|| path.to_owned())
+        parse(&self.call(address, Method::GET, path, None).await?).with_context(|| path.to_owned())
     }
 
     pub(crate) async fn get_field<T: DeserializeOwned>(
@@ -242,9 +234,8 @@ impl HttpClient {
         path: &str,
         body: Option<Value>,
     ) -> Result<RawAnswer> {
-        let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
-        let request = Request::builder().method(method).uri(format!("http://{address}{path}"));
-        let answer = self.ask(request.body(Full::new(body))?).await;
+        let body = body.map(|body| body.to_string().into());
+        let answer = self.ask((method, address, path), &[], body).await;
         answer.with_context(|| format!("http://{address}{path}"))
     }
 }

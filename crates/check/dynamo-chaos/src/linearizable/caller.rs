@@ -10,14 +10,14 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::linearizability::{Action, Call, Condition, End, Life, Shown};
 use dynamo_types::Instant;
 use dynamo_versioning::Dot;
-use redis::{Cmd, Value};
 use tokio::time::Instant as Deadline;
 
 use super::ASK_EVERY;
-use super::history::{Failure, History};
+use super::history::History;
+use crate::calls::Failure;
 use crate::cluster::{Addresses, Cluster};
-use crate::http::{Answer, HttpClient, NoAnswer, Precondition, Versioned};
-use crate::typed::connection::{Connection, is_refusal};
+use crate::http::{Answer, HttpClient, Precondition, Versioned};
+use crate::redis::{self, Cmd, Connection, Value};
 
 /// Longer than a node's timeout of two seconds, so that the nodes' errors are seen.
 const HTTP_PATIENCE: Duration = Duration::from_secs(3);
@@ -80,41 +80,38 @@ impl Caller {
         // A dead node has no address for Redis. Its ports may belong to another program by now.
         let addresses = self.redis_addresses.get(node).zip(self.http_addresses.get(node));
         let (redis, http) = addresses.ok_or_else(|| Failure::Refused("the node is down".into()))?;
-        let (invoked, name) = (self.history.clock.moment(), &self.history.keys()[key].name);
+        let (invoked, name) = (self.history.clock.moment(), self.history.keys()[key].name.clone());
         let (action, condition) = request.meaning(invoked);
         let place =
             self.history.begin(node, key, Call::new(self.number, invoked, action, condition));
-        let result = match request {
-            Request::Get => self.end_of_http(key, self.http.get_versioned(http, name).await),
-            Request::Change(value, condition) => {
-                let value = value.map(|value| value.to_string().into());
-                self.end_of_http(key, self.http.change_if(http, name, value, condition).await)
-            }
-            Request::Redis(command) => {
-                let reply = self.send_command(node, redis, command.words(&name.key.to_string()));
-                reply.await.and_then(|reply| command.end(reply, self.history.clock.moment()))
-            }
+        let send = async {
+            let answer = match request {
+                Request::Get => self.http.get_versioned(http, &name).await?,
+                Request::Change(value, condition) => {
+                    let value = value.map(|value| value.to_string().into());
+                    self.http.change_if(http, &name, value, condition).await?
+                }
+                Request::Redis(command) => {
+                    let words = command.words(&name.key.to_string());
+                    let reply = self.send_command(node, redis, words).await?;
+                    return command.end(reply, self.history.clock.moment());
+                }
+            };
+            self.end_of_http(key, answer)
         };
+        let result = send.await;
         self.history.end(place, &result);
         result.map(drop)
     }
 
-    fn end_of_http(
-        &mut self,
-        key: usize,
-        answer: Result<Versioned, NoAnswer>,
-    ) -> Result<End, Failure> {
+    fn end_of_http(&mut self, key: usize, answer: Versioned) -> Result<End, Failure> {
         let (has_held, value, version) = match answer {
-            Ok(Versioned::Read(Some((value, version)))) => {
-                (true, Some(number(&value)?), Some(version))
-            }
-            Ok(Versioned::Read(None) | Versioned::Deleted) => (true, None, None),
-            Ok(Versioned::Stored(version)) => (true, None, Some(version)),
-            Ok(Versioned::ConditionFailed(version)) => (false, None, version),
-            Ok(Versioned::Other(Answer::Problem(kind))) => return Err(failure(kind)),
-            Ok(Versioned::Other(odd)) => return Err(Failure::Odd(format!("{odd:?}"))),
-            Err(error @ NoAnswer::NotSent) => return Err(Failure::Refused(error.to_string())),
-            Err(error @ NoAnswer::Lost) => return Err(Failure::Unknown(error.to_string())),
+            Versioned::Read(Some((value, version))) => (true, Some(number(&value)?), Some(version)),
+            Versioned::Read(None) | Versioned::Deleted => (true, None, None),
+            Versioned::Stored(version) => (true, None, Some(version)),
+            Versioned::ConditionFailed(version) => (false, None, version),
+            Versioned::Other(Answer::Problem(kind)) => return Err(Failure::of_problem(kind)),
+            Versioned::Other(odd) => return Err(Failure::Odd(format!("{odd:?}"))),
         };
         self.versions.insert(key, version);
         let present = |dot: Dot| Shown::Present { value, version: Some(dot.counter) };
@@ -128,21 +125,15 @@ impl Caller {
         address: SocketAddr,
         command: Cmd,
     ) -> Result<Value, Failure> {
-        let kept = self.connections.remove(&node).filter(|kept| kept.address == address);
-        let database = self.history.redis_database;
-        // A failure drops the connection: a late reply would be taken for that of the next command.
-        let send = move || {
-            let opened = kept.map_or_else(|| Connection::open_database(address, database), Ok);
-            let mut connection =
-                opened.map_err(|e| Failure::Refused(format!("no connection: {e}")))?;
-            let reply =
-                connection.command(&command).map_err(|e| Failure::Unknown(e.to_string()))?;
-            Ok((connection, reply))
+        let mut connection = match self.connections.remove(&node) {
+            Some(kept) if kept.address == address => kept,
+            _ => redis::select(address, self.history.redis_database)
+                .await
+                .map_err(|error| Failure::Refused(format!("no connection: {error}")))?,
         };
-        let sent = tokio::task::spawn_blocking(send).await;
-        let (connection, reply) = sent.map_err(|error| Failure::Odd(error.to_string()))??;
+        let reply = connection.call(command).await.map_err(redis::lost)?;
         self.connections.insert(node, connection);
-        Ok(reply)
+        redis::answer(reply)
     }
 }
 
@@ -185,17 +176,15 @@ impl Request {
 
 impl Command {
     fn words(self, key: &str) -> Cmd {
-        let mut words = Cmd::new();
         match self {
-            Self::Get => words.arg(("GET", key)),
+            Self::Get => redis::command(("GET", key)),
             Self::Acquire(value, lease) => {
-                words.arg(("SET", key, value, "NX", "PX", lease.as_millis().to_string()))
+                redis::command(("SET", key, value, "NX", "PX", lease.as_millis().to_string()))
             }
-            Self::Release(value) => words.arg(("EVAL", RELEASE_SCRIPT, 1, key, value)),
-            Self::Delete => words.arg(("DEL", key)),
-            Self::Increment => words.arg(("INCR", key)),
-        };
-        words
+            Self::Release(value) => redis::command(("EVAL", RELEASE_SCRIPT, 1, key, value)),
+            Self::Delete => redis::command(("DEL", key)),
+            Self::Increment => redis::command(("INCR", key)),
+        }
     }
 
     fn end(self, reply: Value, at: Instant) -> Result<End, Failure> {
@@ -210,22 +199,8 @@ impl Command {
             (Self::Acquire(..), Value::Nil) | (Self::Release(_) | Self::Delete, Value::Int(0)) => {
                 Ok(End::condition_failed(at, Shown::Nothing))
             }
-            (_, Value::ServerError(error)) => {
-                Err(failure(error.details().unwrap_or_default().into()))
-            }
             (_, odd) => Err(Failure::Odd(format!("{odd:?}"))),
         }
-    }
-}
-
-/// Classifies an error of either protocol, whose text begins with the name of its problem.
-pub(crate) fn failure(text: String) -> Failure {
-    if is_refusal(&text) {
-        Failure::Refused(text)
-    } else if text.starts_with("outcome-unknown") {
-        Failure::Unknown(text)
-    } else {
-        Failure::Odd(text)
     }
 }
 

@@ -6,15 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
-use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use super::caller::{Caller, Command, Request};
 use super::history::{History, Kind};
-use crate::clock;
+use crate::clients::{Clients, Stop};
 use crate::cluster::{Cluster, nodes};
 use crate::http::Precondition;
 use crate::starts::{CHECK_EVERY, EARLY_OPERATIONS, Follower, Protocol};
@@ -30,11 +27,6 @@ const BUSY_KEYS: usize = 9;
 const SHORT_LEASE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 const LONG_LEASE: Duration = Duration::from_secs(30);
 
-pub(crate) struct Clients {
-    stop: watch::Sender<bool>,
-    tasks: JoinSet<()>,
-}
-
 struct Client {
     node: HostIndex,
     caller: Caller,
@@ -42,48 +34,37 @@ struct Client {
     random: Stream,
     /// The value with which the client has last tried to take each lock.
     tokens: BTreeMap<usize, u64>,
-    stopped: watch::Receiver<bool>,
 }
 
-impl Clients {
-    pub(crate) fn start(history: &History, cluster: &Cluster, seed: u64) -> Self {
-        let ((stop, stopped), mut tasks) = (watch::channel(false), JoinSet::new());
-        let places =
-            nodes().flat_map(|node| (0..=CLIENTS_PER_NODE).map(move |place| (node, place)));
-        for (number, (node, place)) in (0..).zip(places) {
-            let client = Client {
-                node,
-                caller: Caller::new(number, history, cluster),
-                history: history.clone(),
-                random: Stream::new(seed, &format!("client {number}")),
-                tokens: BTreeMap::new(),
-                stopped: stopped.clone(),
-            };
-            if place == CLIENTS_PER_NODE {
-                tasks.spawn(client.run_early(cluster.starts().follow(node, Protocol::Http)));
-            } else {
-                tasks.spawn(client.run());
-            }
+pub(crate) fn start(history: &History, cluster: &Cluster, seed: u64) -> Clients {
+    let mut clients = Clients::default();
+    let places = nodes().flat_map(|node| (0..=CLIENTS_PER_NODE).map(move |place| (node, place)));
+    for (number, (node, place)) in (0..).zip(places) {
+        let client = Client {
+            node,
+            caller: Caller::new(number, history, cluster),
+            history: history.clone(),
+            random: Stream::new(seed, &format!("client {number}")),
+            tokens: BTreeMap::new(),
+        };
+        if place == CLIENTS_PER_NODE {
+            let follower = cluster.starts().follow(node, Protocol::Http);
+            clients.spawn(|stop| client.run_early(follower, stop));
+        } else {
+            clients.spawn(|stop| client.run(stop));
         }
-        Self { stop, tasks }
     }
-
-    /// Waits for the visits in progress.
-    pub(crate) async fn stop(mut self) -> Result<()> {
-        self.stop.send_replace(true);
-        while let Some(ended) = self.tasks.join_next().await {
-            ended.context("a client broke off")?;
-        }
-        Ok(())
-    }
+    clients
 }
 
 impl Client {
-    async fn run(mut self) {
-        while !*self.stopped.borrow() {
+    async fn run(mut self, mut stop: Stop) {
+        loop {
             let now = self.history.clock.elapsed();
             let beat = now.div_duration_f64(BEAT) as u32 + 1;
-            clock::pass((BEAT * beat).saturating_sub(now)).await;
+            if !stop.goes_on_after((BEAT * beat).saturating_sub(now)).await {
+                return;
+            }
             let key = match self.random.below(10) {
                 0..5 => beat as usize % BUSY_KEYS,
                 5..9 => self.random.index(BUSY_KEYS),
@@ -93,15 +74,14 @@ impl Client {
         }
     }
 
-    async fn run_early(mut self, mut follower: Follower) {
-        while !*self.stopped.borrow() {
+    async fn run_early(mut self, mut follower: Follower, mut stop: Stop) {
+        while stop.goes_on_after(CHECK_EVERY).await {
             if follower.has_restarted() {
                 for _ in 0..EARLY_OPERATIONS {
                     let key = self.random.index(BUSY_KEYS);
                     self.visit(key).await;
                 }
             }
-            clock::pass(CHECK_EVERY).await;
         }
     }
 

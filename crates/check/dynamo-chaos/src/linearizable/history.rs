@@ -9,6 +9,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::linearizability::{self, Action, Call, Condition, End, Finding};
 use dynamo_types::{Bucket, ObjectName, PartitionCount, Position};
 
+use crate::calls::{self, Failure};
 use crate::clock::RunClock;
 use crate::cluster::PARTITIONS;
 use crate::run;
@@ -38,19 +39,6 @@ pub(crate) enum Kind {
 pub(crate) struct Key {
     pub(crate) name: ObjectName,
     pub(crate) kind: Kind,
-}
-
-/// Why a call has no answer.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
-    /// The request was certainly not applied.
-    #[error("{0}")]
-    Refused(String),
-    #[error("{0}")]
-    Unknown(String),
-    /// The manual does not allow this answer.
-    #[error("unexpected answer: {0}")]
-    Odd(String),
 }
 
 /// Clones share the calls. The length of a run bounds their number.
@@ -126,23 +114,23 @@ impl History {
     pub(crate) fn end(&self, (key, place): (usize, usize), result: &Result<End, Failure>) {
         let Recorded { calls, facts, requests, first_odd_answer } = &mut *self.lock();
         let (call, note) = &mut calls.entry(key).or_default()[place];
-        let (column, fact) = match result {
+        let fact = match result {
             Ok(end) => {
                 call.end = *end;
-                (0, fact(self.keys[key].kind, call))
+                fact(self.keys[key].kind, call)
             }
             Err(Failure::Refused(why)) => {
                 call.end = End::Refused;
-                (1, why.starts_with("not-enough-replicas").then_some(NO_MAJORITY))
+                why.starts_with("not-enough-replicas").then_some(NO_MAJORITY)
             }
-            Err(Failure::Unknown(_)) => (2, None),
+            Err(Failure::Unknown(_) | Failure::Lost(_)) => None,
             Err(odd @ Failure::Odd(_)) => {
                 let name = &self.keys[key].name;
                 first_odd_answer.get_or_insert_with(|| format!("{name} {note}: {call}: {odd}"));
-                (2, None)
+                None
             }
         };
-        requests[column] += 1;
+        calls::count(requests, result);
         if let Some(fact) = fact {
             *facts.entry(fact).or_default() += 1;
         }

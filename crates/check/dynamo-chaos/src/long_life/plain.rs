@@ -12,11 +12,12 @@ use dynamo_checker::linearizability::{Action, Call, Condition, End, Life, Shown}
 use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, ObjectName};
 
+use crate::calls::Failure;
 use crate::clock;
 use crate::cluster::{Addresses, Cluster, nodes};
-use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
-use crate::linearizable::caller::{failure, number};
-use crate::linearizable::history::{Failure, History};
+use crate::http::{Answer, Change, HttpClient, Query};
+use crate::linearizable::caller::number;
+use crate::linearizable::history::History;
 
 const STRICT: Query = Query { r: None, w: None, strict: true, timeout_ms: None };
 /// The pause after each write, and after each failed request.
@@ -146,11 +147,10 @@ impl PlainClient {
     }
 }
 
-fn classify(answer: Result<Answer, NoAnswer>) -> Failure {
+fn classify(answer: Result<Answer, Failure>) -> Failure {
     match answer {
-        Ok(Answer::Problem(kind)) => failure(kind),
+        Ok(Answer::Problem(kind)) => Failure::of_problem(kind),
         Ok(odd) => Failure::Odd(format!("{odd:?}")),
-        Err(error @ NoAnswer::NotSent) => Failure::Refused(error.to_string()),
-        Err(error @ NoAnswer::Lost) => Failure::Unknown(error.to_string()),
+        Err(failure) => failure,
     }
 }

@@ -5,22 +5,20 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
 use dynamo_types::ObjectName;
-use redis::Value;
-use tokio::task::JoinSet;
 
 use super::history::{Command, Element, Exchange, KeyHistory, Kind, Reply};
 use super::{DATABASE, object};
+use crate::calls::Failure;
+use crate::clients::{Clients, Stop};
 use crate::clock::RunClock;
+use crate::redis::{self, Connection, Value};
 use crate::starts::{CHECK_EVERY, Protocol};
-use crate::typed::connection::{Connection, is_refusal, numbers};
 
 /// How many strings a client sends commands for in one pipeline.
 pub(super) const PIPELINE: usize = 12;
@@ -75,10 +73,10 @@ impl State {
     fn release(&mut self, key: usize) {
         let KeyHistory { kind, exchanges, .. } = &self.keys[key];
         let has_value = exchanges.iter().try_fold(None, |has_value, exchange| {
-            match (exchange.command, &exchange.reply) {
-                (Command::Read, Reply::Found(_)) if has_value == Some(false) => None,
-                (Command::Read, _) | (_, Reply::Refused(_)) => Some(has_value),
-                (command, Reply::Changed(_)) => Some(Some(command != Command::Delete)),
+            match (exchange.request.1, &exchange.outcome) {
+                (Command::Read, Ok(Reply::Found(_))) if has_value == Some(false) => None,
+                (Command::Read, _) | (_, Err(Failure::Refused(_))) => Some(has_value),
+                (command, Ok(Reply::Changed(_))) => Some(Some(command != Command::Delete)),
                 _ => None,
             }
         });
@@ -101,82 +99,66 @@ impl Ledger {
         self.lock().keys[key].name.clone()
     }
 
-    /// Sends commands in one pipeline, and records them. Returns their replies.
-    pub(super) fn send(
+    /// Records a call that has just ended.
+    pub(super) fn record(
+        &self,
+        (node, key): (HostIndex, usize),
+        request: (Protocol, Command),
+        began: Duration,
+        outcome: Result<Reply, Failure>,
+    ) {
+        let ended = self.clock.elapsed();
+        self.lock().keys[key].exchanges.push(Exchange { request, node, began, ended, outcome });
+    }
+
+    /// Sends commands in one pipeline, and records them. Returns their outcomes.
+    pub(super) async fn send(
         &self,
         (node, connection): (HostIndex, &mut Connection),
         commands: &[(usize, Command)],
-    ) -> Vec<Reply> {
+    ) -> Vec<Result<Reply, Failure>> {
         let line = |(key, command): &(usize, Command)| line(&self.lock().keys[*key], *command);
-        let lines: Vec<String> = commands.iter().map(line).collect();
-        let sent = self.clock.elapsed();
-        let mut values = connection.pipeline(&lines).into_iter().flatten();
-        let mut state = self.lock();
-        let record = |&(key, command): &(usize, Command)| {
-            let reply = values.next().map_or(Reply::Lost, |value| reply(command, value));
-            let protocol = Protocol::Redis;
-            let exchange = Exchange { command, protocol, node, sent, reply: reply.clone() };
-            state.keys[key].exchanges.push(exchange);
-            reply
+        let lines: Vec<_> = commands.iter().map(line).map(redis::line).collect();
+        let began = self.clock.elapsed();
+        let values = connection.pipeline(&lines).await.map_err(redis::lost);
+        let record = |(place, &(key, command)): (usize, &(usize, Command))| {
+            let value = values.as_ref().map(|all| all[place].clone()).map_err(Failure::clone);
+            let outcome = value.and_then(redis::answer).map(|value| reply(command, value));
+            self.record((node, key), (Protocol::Redis, command), began, outcome.clone());
+            outcome
         };
-        commands.iter().map(record).collect()
+        commands.iter().enumerate().map(record).collect()
     }
 }
 
-pub(super) struct Clients {
-    /// A client ends when its sender is dropped.
-    running: Vec<Sender<()>>,
-    threads: JoinSet<()>,
+pub(super) fn start(ledger: &Ledger, nodes: &[(HostIndex, SocketAddr)], seed: u64) -> Clients {
+    let mut clients = Clients::default();
+    for (node, address) in nodes.iter().copied() {
+        let random = Stream::new(seed, &format!("client {node}"));
+        clients.spawn(|stop| work(ledger.clone(), (node, address), random, stop));
+    }
+    clients
 }
 
-impl Clients {
-    pub(super) fn start(ledger: &Ledger, nodes: &[(HostIndex, SocketAddr)], seed: u64) -> Self {
-        let mut clients = Self { running: Vec::new(), threads: JoinSet::new() };
-        for (node, address) in nodes.iter().copied() {
-            let (ledger, random) = (ledger.clone(), Stream::new(seed, &format!("client {node}")));
-            let (running, stopped) = mpsc::channel();
-            clients.running.push(running);
-            clients
-                .threads
-                .spawn_blocking(move || work(&ledger, (node, address), random, &stopped));
-        }
-        clients
-    }
-
-    /// Waits for the commands in progress.
-    pub(super) async fn stop(mut self) -> Result<()> {
-        self.running.clear();
-        while let Some(ended) = self.threads.join_next().await {
-            ended.context("a client broke off")?;
-        }
-        Ok(())
-    }
-}
-
-fn work(
-    ledger: &Ledger,
+async fn work(
+    ledger: Ledger,
     (node, address): (HostIndex, SocketAddr),
     mut random: Stream,
-    stopped: &Receiver<()>,
+    mut stop: Stop,
 ) {
-    let goes_on_after = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
-    while goes_on_after(CHECK_EVERY) {
-        let Ok(mut connection) = Connection::open_without_greeting(address) else { continue };
+    while stop.goes_on_after(CHECK_EVERY).await {
+        let Ok(mut connection) = redis::connect(address).await else { continue };
         ledger.lock().connected.insert(node);
         let mut sets = ledger.lock().first_additions.remove(&node).unwrap_or_default();
         loop {
-            let mut state = ledger.lock();
-            let add = |set| (set, Command::Add(state.new_element()));
+            let add = |set| (set, Command::Add(ledger.lock().new_element()));
             let mut commands: Vec<_> = sets.drain(..).map(add).collect();
-            commands.extend((0..PIPELINE).map(|_| state.next_command(&mut random)));
-            drop(state);
-            let replies = ledger.send((node, &mut connection), &commands);
-            let mut state = ledger.lock();
-            commands.iter().for_each(|(key, _)| state.release(*key));
-            *state.pipelines.entry(node).or_default() += 1;
-            drop(state);
-            if replies.contains(&Reply::Lost)
-                || !goes_on_after(random.duration(Duration::ZERO, PAUSE_MAX))
+            commands.extend((0..PIPELINE).map(|_| ledger.lock().next_command(&mut random)));
+            let outcomes = ledger.send((node, &mut connection), &commands).await;
+            commands.iter().for_each(|(key, _)| ledger.lock().release(*key));
+            *ledger.lock().pipelines.entry(node).or_default() += 1;
+            if outcomes.iter().any(|outcome| matches!(outcome, Err(Failure::Lost(_))))
+                || !stop.goes_on_after(random.duration(Duration::ZERO, PAUSE_MAX)).await
             {
                 break;
             }
@@ -198,14 +180,10 @@ fn line(history: &KeyHistory, command: Command) -> String {
 }
 
 fn reply(command: Command, value: Value) -> Reply {
-    match value {
-        Value::ServerError(error) => {
-            let text = error.details().unwrap_or_default().to_owned();
-            if is_refusal(&text) { Reply::Refused(text) } else { Reply::Unknown(text) }
-        }
-        // A reply that does not fit its command fails the judgement.
-        value if command == Command::Read => numbers(value)
-            .map_or(Reply::Changed(false), |found| Reply::Found(found.into_iter().collect())),
-        value => Reply::Changed(matches!(value, Value::Okay | Value::Int(1))),
+    if command != Command::Read {
+        return Reply::Changed(matches!(value, Value::Okay | Value::Int(1)));
     }
+    // A reply that does not fit its command fails the judgement.
+    redis::numbers(value)
+        .map_or(Reply::Changed(false), |all| Reply::Found(all.into_iter().collect()))
 }

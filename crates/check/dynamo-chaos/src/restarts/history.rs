@@ -10,6 +10,7 @@ use std::time::Duration;
 use dynamo_checker::history::HostIndex;
 use dynamo_types::ObjectName;
 
+use crate::calls::Call;
 use crate::starts::Protocol;
 
 pub(super) type Element = u64;
@@ -40,23 +41,9 @@ pub(super) enum Reply {
     /// How many copies a put has made.
     Stored(u8),
     Found(BTreeSet<Element>),
-    /// An error that promises that nothing was applied.
-    Refused(String),
-    /// An error that leaves open whether the command was applied.
-    Unknown(String),
-    /// The connection broke, or the node stayed silent.
-    Lost,
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct Exchange {
-    pub(super) command: Command,
-    pub(super) protocol: Protocol,
-    pub(super) node: HostIndex,
-    /// The time since the beginning of the run.
-    pub(super) sent: Duration,
-    pub(super) reply: Reply,
-}
+pub(super) type Exchange = Call<(Protocol, Command), Reply>;
 
 #[derive(Debug, Clone)]
 pub(super) struct KeyHistory {
@@ -69,11 +56,7 @@ pub(super) struct KeyHistory {
 impl fmt::Display for KeyHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.name)?;
-        for Exchange { command, protocol, node, sent, reply } in &self.exchanges {
-            let sent = sent.as_secs_f64();
-            writeln!(f, "  {sent:>8.3} s, {protocol:?} at {node}: {command:?}: {reply:?}")?;
-        }
-        Ok(())
+        self.exchanges.iter().try_for_each(|exchange| writeln!(f, "  {exchange}"))
     }
 }
 

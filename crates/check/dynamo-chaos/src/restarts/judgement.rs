@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::history::{Command, Disk, Element, Exchange, KeyHistory, Kind, Reply, Start};
+use crate::calls::Failure;
 use crate::cluster::REPLICATION;
 use crate::starts::{EARLY, Protocol};
 use crate::verdict::{Judgement, Verdict};
@@ -36,9 +37,9 @@ pub(super) fn judge(keys: &[KeyHistory], starts: &[Start]) -> Judgement {
             }
         }
     }
-    let verdict = if let Some((invariant, key, Exchange { node, command, reply, .. })) = first {
+    let verdict = if let Some((invariant, key, Exchange { node, request, outcome, .. })) = first {
         let detail =
-            format!("{node} answers {command:?} with {reply:?}; failing keys: {failures:?}");
+            format!("{node} answers {request:?} with {outcome:?}; failing keys: {failures:?}");
         Verdict::Broken { invariant, detail, history: key.to_string() }
     } else if let Some((name, _)) = checked.iter().find(|(_, facts)| **facts == 0) {
         Verdict::Unknown(format!("{name} found nothing to look at"))
@@ -55,14 +56,15 @@ fn count_early_requests(keys: &[KeyHistory], starts: &[Start]) -> BTreeMap<&'sta
     let names = protocols.into_iter().chain(Disk::ALL.map(|disk| disk.names().1));
     let mut counts: BTreeMap<_, _> = names.map(|name| (name, 0)).collect();
     let exchanges = keys.iter().flat_map(|key| &key.exchanges);
-    for exchange in exchanges.filter(|exchange| exchange.reply != Reply::Lost) {
+    for exchange in exchanges.filter(|it| !matches!(it.outcome, Err(Failure::Lost(_)))) {
         let start = starts.iter().find(|start| {
             start.node == exchange.node
-                && (start.launched..=start.listened + EARLY).contains(&exchange.sent)
+                && (start.launched..=start.listened + EARLY).contains(&exchange.began)
         });
         let Some(start) = start else { continue };
-        *counts.entry(exchange.protocol.fact()).or_default() += 1;
-        if exchange.protocol == Protocol::Redis {
+        let (protocol, _) = exchange.request;
+        *counts.entry(protocol.fact()).or_default() += 1;
+        if protocol == Protocol::Redis {
             *counts.entry(start.disk.names().1).or_default() += 1;
         }
     }
@@ -82,36 +84,33 @@ impl Model {
     /// Applies a command. Returns the check that judges its reply, and whether the reply is right.
     fn replay(&mut self, kind: Kind, exchange: &Exchange) -> Option<(&'static str, bool)> {
         let (exists, is_certain) = (!self.present.is_empty(), self.doubtful.is_empty());
-        match (exchange.command, &exchange.reply) {
-            (_, Reply::Refused(_)) | (Command::Read, Reply::Unknown(_) | Reply::Lost) => None,
-            (
-                Command::Claim(element) | Command::Add(element) | Command::Put(element),
-                Reply::Unknown(_) | Reply::Lost,
-            ) => {
+        match (exchange.request.1, &exchange.outcome) {
+            (_, Err(Failure::Refused(_))) | (Command::Read, Err(_)) => None,
+            (Command::Claim(element) | Command::Add(element) | Command::Put(element), Err(_)) => {
                 self.doubtful.insert(element);
                 None
             }
-            (Command::Delete, Reply::Unknown(_) | Reply::Lost) => {
+            (Command::Delete, Err(_)) => {
                 self.doubtful.append(&mut self.present);
                 None
             }
-            (Command::Claim(element), Reply::Changed(has_won)) => {
+            (Command::Claim(element), Ok(Reply::Changed(has_won))) => {
                 self.present.extend(has_won.then_some(element));
                 (exists || is_certain).then_some((CLAIMS, *has_won != exists))
             }
-            (Command::Add(element), Reply::Changed(_)) => {
+            (Command::Add(element), Ok(Reply::Changed(_))) => {
                 self.present.insert(element);
                 None
             }
-            (Command::Put(element), Reply::Stored(copies)) => {
+            (Command::Put(element), Ok(Reply::Stored(copies))) => {
                 self.present.insert(element);
                 Some((PUTS, *copies >= REPLICATION))
             }
-            (Command::Delete, Reply::Changed(has_found)) => {
+            (Command::Delete, Ok(Reply::Changed(has_found))) => {
                 self.deleted.append(&mut self.present);
                 (exists || is_certain).then_some((DELETES, *has_found == exists))
             }
-            (Command::Read, Reply::Found(found)) => {
+            (Command::Read, Ok(Reply::Found(found))) => {
                 let is_right = found.difference(&self.doubtful).eq(&self.present);
                 // A wrong read breaks a check of deletes only if it shows a deleted element.
                 let is_of_delete = if is_right {
@@ -127,9 +126,7 @@ impl Model {
                 };
                 Some((check, is_right))
             }
-            (_, Reply::Changed(_) | Reply::Stored(_) | Reply::Found(_)) => {
-                Some(("replies_fit_commands", false))
-            }
+            (_, Ok(_)) => Some(("replies_fit_commands", false)),
         }
     }
 }
@@ -141,31 +138,30 @@ mod tests {
     use dynamo_checker::history::HostIndex;
 
     use super::Command::{Add, Claim, Delete, Put, Read};
-    use super::Reply::{Changed, Lost, Stored};
+    use super::Reply::{Changed, Stored};
     use super::*;
     use crate::restarts::object;
 
-    const WON: (Command, Reply) = (Claim(1), Changed(true));
-    const DELETED: (Command, Reply) = (Delete, Changed(true));
-    const ADDED: (Command, Reply) = (Add(1), Changed(true));
+    type Step = (Command, Result<Reply, Failure>);
+    const LOST: Result<Reply, Failure> = Err(Failure::Lost(String::new()));
+    const WON: Step = (Claim(1), Ok(Changed(true)));
+    const DELETED: Step = (Delete, Ok(Changed(true)));
+    const ADDED: Step = (Add(1), Ok(Changed(true)));
 
-    fn read(elements: &[Element]) -> (Command, Reply) {
-        (Read, Reply::Found(elements.iter().copied().collect()))
+    fn read(elements: &[Element]) -> Step {
+        (Read, Ok(Reply::Found(elements.iter().copied().collect())))
     }
 
     /// A history whose commands go to nodes 0, 1, 2 and so on, at the beginning of the run.
-    fn key(kind: Kind, protocol: Protocol, steps: &[(Command, Reply)]) -> KeyHistory {
-        let exchanges = (0..).zip(steps.iter().cloned()).map(|(node, (command, reply))| Exchange {
-            command,
-            protocol,
-            node: HostIndex(node),
-            sent: Duration::ZERO,
-            reply,
+    fn key(kind: Kind, protocol: Protocol, steps: &[Step]) -> KeyHistory {
+        let exchanges = (0..).zip(steps.iter().cloned()).map(|(node, (command, outcome))| {
+            let (began, ended) = (Duration::ZERO, Duration::ZERO);
+            Exchange { request: (protocol, command), node: HostIndex(node), began, ended, outcome }
         });
         KeyHistory { name: object("test", "key"), kind, exchanges: exchanges.collect() }
     }
 
-    fn broken_check(kind: Kind, steps: &[(Command, Reply)]) -> Option<&'static str> {
+    fn broken_check(kind: Kind, steps: &[Step]) -> Option<&'static str> {
         match judge(&[key(kind, Protocol::Redis, steps)], &[]).verdict {
             Verdict::Broken { invariant, .. } => Some(invariant),
             Verdict::Held | Verdict::Unknown(_) => None,
@@ -174,12 +170,16 @@ mod tests {
 
     /// A sound run, in which each of four nodes starts on another kind of disk.
     fn sound_run() -> (Vec<KeyHistory>, Vec<Start>) {
-        let string = [WON, (Claim(2), Changed(false)), read(&[1]), DELETED, read(&[])];
+        let string = [WON, (Claim(2), Ok(Changed(false))), read(&[1]), DELETED, read(&[])];
         let keys = vec![
             key(Kind::String, Protocol::Redis, &string),
-            key(Kind::Set, Protocol::Redis, &[ADDED, DELETED, (Add(2), Changed(true)), read(&[2])]),
-            key(Kind::Object, Protocol::Http, &[(Put(1), Stored(3)), read(&[1])]),
-            key(Kind::Object, Protocol::Native, &[(Put(1), Stored(3))]),
+            key(
+                Kind::Set,
+                Protocol::Redis,
+                &[ADDED, DELETED, (Add(2), Ok(Changed(true))), read(&[2])],
+            ),
+            key(Kind::Object, Protocol::Http, &[(Put(1), Ok(Stored(3))), read(&[1])]),
+            key(Kind::Object, Protocol::Native, &[(Put(1), Ok(Stored(3)))]),
         ];
         let (launched, listened) = (Duration::ZERO, Duration::ZERO);
         let start = |(node, disk)| Start { node: HostIndex(node), disk, launched, listened };
@@ -188,20 +188,20 @@ mod tests {
 
     #[test]
     fn each_wrong_reply_breaks_its_check() {
-        let refused = (Claim(1), Reply::Refused("not-ready".into()));
-        type Case<'a> = (Kind, &'a [(Command, Reply)], &'a str);
+        let refused = (Claim(1), Err(Failure::Refused("not-ready".into())));
+        type Case<'a> = (Kind, &'a [Step], &'a str);
         let cases: [Case<'_>; 11] = [
             (Kind::String, &[WON, read(&[])], READS),
             (Kind::String, &[refused, read(&[1])], READS),
-            (Kind::String, &[WON, (Claim(2), Lost), read(&[2])], READS),
-            (Kind::String, &[WON, (Claim(2), Changed(true))], CLAIMS),
-            (Kind::String, &[(Claim(1), Changed(false))], CLAIMS),
-            (Kind::String, &[WON, (Delete, Changed(false))], DELETES),
+            (Kind::String, &[WON, (Claim(2), LOST), read(&[2])], READS),
+            (Kind::String, &[WON, (Claim(2), Ok(Changed(true)))], CLAIMS),
+            (Kind::String, &[(Claim(1), Ok(Changed(false)))], CLAIMS),
+            (Kind::String, &[WON, (Delete, Ok(Changed(false)))], DELETES),
             (Kind::String, &[WON, DELETED, read(&[]), read(&[1])], DELETES),
-            (Kind::Set, &[ADDED, DELETED, (Add(2), Lost), read(&[1, 2])], MEMBERS),
-            (Kind::Set, &[ADDED, DELETED, (Add(2), Changed(true)), read(&[])], READS),
-            (Kind::Object, &[(Put(1), Stored(1))], PUTS),
-            (Kind::Object, &[(Put(1), Stored(3)), read(&[])], PUTS),
+            (Kind::Set, &[ADDED, DELETED, (Add(2), LOST), read(&[1, 2])], MEMBERS),
+            (Kind::Set, &[ADDED, DELETED, (Add(2), Ok(Changed(true))), read(&[])], READS),
+            (Kind::Object, &[(Put(1), Ok(Stored(1)))], PUTS),
+            (Kind::Object, &[(Put(1), Ok(Stored(3))), read(&[])], PUTS),
         ];
         for (kind, steps, check) in cases {
             assert_eq!(broken_check(kind, steps), Some(check), "{steps:?}");
@@ -211,8 +211,8 @@ mod tests {
     #[test]
     fn a_command_with_an_unknown_outcome_may_or_may_not_count() {
         for found in [&[][..], &[1]] {
-            assert_eq!(broken_check(Kind::String, &[(Claim(1), Lost), read(found)]), None);
-            assert_eq!(broken_check(Kind::String, &[WON, (Delete, Lost), read(found)]), None);
+            assert_eq!(broken_check(Kind::String, &[(Claim(1), LOST), read(found)]), None);
+            assert_eq!(broken_check(Kind::String, &[WON, (Delete, LOST), read(found)]), None);
         }
     }
 
@@ -227,9 +227,9 @@ mod tests {
         lacks(&keys, &starts[..3], "early_on_empty_disk");
         lacks(&[&keys[..1], &keys[2..]].concat(), &starts, MEMBERS);
         let mut changed = keys.clone();
-        changed[3].exchanges[0].sent = EARLY * 2;
+        changed[3].exchanges[0].began = EARLY * 2;
         lacks(&changed, &starts, "early_native_requests");
-        changed[3] = key(Kind::Object, Protocol::Native, &[(Put(1), Lost)]);
+        changed[3] = key(Kind::Object, Protocol::Native, &[(Put(1), LOST)]);
         lacks(&changed, &starts, "early_native_requests");
     }
 }

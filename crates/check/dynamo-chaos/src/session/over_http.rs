@@ -3,7 +3,8 @@
 use dynamo_checker::history::{HostIndex, KeyIndex};
 
 use super::{ATTEMPTS_MAX, Sent, Session, Shown, Way, Writing};
-use crate::http::{Answer, Change, NoAnswer, Query};
+use crate::calls::Failure;
+use crate::http::{Answer, Change, Query};
 use crate::observations::NATIVE;
 use crate::workload::sees_unseen_deletes;
 
@@ -36,7 +37,7 @@ impl Session {
         let answer = http.get(address, name, query).await;
         match answer {
             Ok(Answer::Object(values, context)) => return Some((values, context)),
-            Err(NoAnswer::NotSent | NoAnswer::Lost) => {}
+            Err(_) => {}
             Ok(Answer::Problem(kind)) if REFUSALS.contains(&kind.as_str()) => {}
             Ok(other) => {
                 let host = self.favourite;
@@ -66,7 +67,7 @@ impl Session {
             }
             Ok(Answer::Problem(kind)) if REFUSALS.contains(&kind.as_str()) => {}
             Ok(other) => self.recorder.odd(format!("{host} answers a list with {other:?}")),
-            Err(NoAnswer::NotSent | NoAnswer::Lost) => {}
+            Err(_) => {}
         }
     }
 
@@ -102,7 +103,9 @@ impl Session {
         let recorder = self.recorder.clone();
         let attempt = async |host| {
             recorder.attempt(writing.id, host);
-            let Some(address) = addresses.get(host) else { return (host, Err(NoAnswer::NotSent)) };
+            let Some(address) = addresses.get(host) else {
+                return (host, Err(Failure::Refused("no address".into())));
+            };
             (host, http.change(address, &change).await)
         };
         let mut certainly_failed = true;
@@ -125,7 +128,7 @@ impl Session {
         if certainly_failed { Sent::Failed } else { Sent::Unknown }
     }
 
-    fn judge(&self, (host, answer): (HostIndex, Result<Answer, NoAnswer>)) -> Sent {
+    fn judge(&self, (host, answer): (HostIndex, Result<Answer, Failure>)) -> Sent {
         match answer {
             Ok(Answer::Stored(context, receipt)) => Sent::Stored(host, (context, receipt)),
             Ok(Answer::Problem(kind)) => match kind.as_str() {
@@ -142,21 +145,22 @@ impl Session {
                 self.recorder.odd(format!("{host} answers a write with {other:?}"));
                 Sent::Unknown
             }
-            Err(NoAnswer::NotSent) => Sent::Failed,
-            Err(NoAnswer::Lost) => Sent::Unknown,
+            Err(Failure::Refused(_)) => Sent::Failed,
+            Err(_) => Sent::Unknown,
         }
     }
 }
 
 /// Ranks two answers to the same write by what they prove: 3 for stored, 2 for possibly stored, 1
 /// for an odd refusal, 0 for not applied.
-fn weight(answer: &Result<Answer, NoAnswer>) -> u8 {
+fn weight(answer: &Result<Answer, Failure>) -> u8 {
     match answer {
         Ok(Answer::Stored(..)) => 3,
-        Ok(Answer::Odd(_) | Answer::Object(..) | Answer::Page(_)) | Err(NoAnswer::Lost) => 2,
+        Ok(Answer::Odd(_) | Answer::Object(..) | Answer::Page(_)) => 2,
         Ok(Answer::Problem(kind)) if kind == "outcome-unknown" || kind == "internal" => 2,
         Ok(Answer::Problem(kind)) if !REFUSALS.contains(&kind.as_str()) => 1,
-        Ok(Answer::Problem(_)) | Err(NoAnswer::NotSent) => 0,
+        Ok(Answer::Problem(_)) | Err(Failure::Refused(_)) => 0,
+        Err(_) => 2,
     }
 }
 
@@ -186,7 +190,7 @@ mod tests {
         Session::new(1, 7, way, Arc::new(Workload::draw(7, false)), recorder)
     }
 
-    fn problem(kind: &str) -> Result<Answer, NoAnswer> {
+    fn problem(kind: &str) -> Result<Answer, Failure> {
         Ok(Answer::Problem(kind.to_owned()))
     }
 
@@ -195,8 +199,8 @@ mod tests {
         let session = session();
         let failed = |answer| matches!(session.judge((HostIndex(0), answer)), Sent::Failed);
         let unknown = |answer| matches!(session.judge((HostIndex(0), answer)), Sent::Unknown);
-        assert!(failed(Err(NoAnswer::NotSent)));
-        assert!(unknown(Err(NoAnswer::Lost)));
+        assert!(failed(Err(Failure::Refused(String::new()))));
+        assert!(unknown(Err(Failure::Lost(String::new()))));
         assert!(unknown(problem("outcome-unknown")));
         for kind in ["not-enough-replicas", "overloaded", "stopping", "too-many-siblings"] {
             assert!(failed(problem(kind)), "{kind}");
@@ -220,7 +224,7 @@ mod tests {
         let order = [
             problem("overloaded"),
             problem("invalid-context"),
-            Err(NoAnswer::Lost),
+            Err(Failure::Lost(String::new())),
             Ok(Answer::Stored("abc".into(), receipt)),
         ];
         let weights: Vec<u8> = order.iter().map(weight).collect();

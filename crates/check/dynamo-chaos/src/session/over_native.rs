@@ -5,15 +5,9 @@ use dynamo_client::operation::{Context, Stored};
 use dynamo_client::{Bucket, Client, DeleteError, GetError, Invalid, ListError, PutError};
 
 use super::{Sent, Session, Shown, Writing};
+use crate::calls::Failure;
 use crate::http::{Query, ShownValue};
 use crate::observations::NATIVE;
-
-/// Why a put or a delete of the library failed.
-enum Failure {
-    Unknown,
-    NotApplied,
-    Odd(String),
-}
 
 impl Session {
     pub(super) async fn get_native(
@@ -104,8 +98,8 @@ impl Session {
             Ok(Stored { context, receipt }) => {
                 Sent::Stored(NATIVE, (context.as_str().to_owned(), receipt))
             }
-            Err(Failure::Unknown) => Sent::Unknown,
-            Err(Failure::NotApplied) => Sent::Failed,
+            Err(Failure::Unknown(_) | Failure::Lost(_)) => Sent::Unknown,
+            Err(Failure::Refused(_)) => Sent::Failed,
             Err(Failure::Odd(what)) => {
                 self.recorder.odd(format!("a native write to {name}: {what}"));
                 Sent::Failed
@@ -116,10 +110,12 @@ impl Session {
 
 fn of_put(error: &PutError) -> Failure {
     match error {
-        PutError::OutcomeUnknown { .. } => Failure::Unknown,
-        PutError::Invalid { reason: Invalid::TooManySiblings, .. } => Failure::NotApplied,
+        PutError::OutcomeUnknown { .. } => Failure::Unknown(error.to_string()),
+        PutError::Invalid { reason: Invalid::TooManySiblings, .. } => {
+            Failure::Refused(error.to_string())
+        }
         PutError::Invalid { .. } => Failure::Odd(error.to_string()),
-        _ => Failure::NotApplied,
+        _ => Failure::Refused(error.to_string()),
     }
 }
 
@@ -128,7 +124,7 @@ fn of_delete(error: &DeleteError) -> Failure {
         DeleteError::Read(error @ (GetError::Invalid { .. } | GetError::Unexpected)) => {
             Failure::Odd(error.to_string())
         }
-        DeleteError::Read(_) => Failure::NotApplied,
+        DeleteError::Read(_) => Failure::Refused(error.to_string()),
         DeleteError::Write(error) => of_put(error),
     }
 }

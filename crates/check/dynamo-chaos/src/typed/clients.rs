@@ -1,21 +1,21 @@
-//! The Redis clients of a round. Each is a thread that sends one command at a time to a random
-//! node, and never sends a command again. Each node also has an [early client](crate::starts).
+//! The Redis clients of a round. Each sends one command at a time to a random node,
+//! and never sends a command again. Each node also has an [early client](crate::starts).
 
 use std::collections::BTreeMap;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
-use tokio::task::JoinSet;
 
-use super::connection::Connection;
-use super::history::{Change, Command, Element, KeyHistory, Kind, Outcome};
+use super::commands;
+use super::history::{Change, Command, Element, KeyHistory, Kind};
 use super::judgement::DOUBTFUL_INCREMENTS_MAX;
+use crate::calls::Failure;
+use crate::clients::{Clients, Stop};
 use crate::clock::RunClock;
 use crate::cluster::{Addresses, Cluster, nodes};
+use crate::redis::{self, Connection};
 use crate::starts::{CHECK_EVERY, EARLY_OPERATIONS, Follower, Protocol};
 
 /// A fault holds up the clients that meet it, so there are enough for others to go on.
@@ -33,12 +33,9 @@ const DELETES: u32 = 100;
 const DELETES_OF_STRINGS: u32 = 400;
 const REMOVALS: u32 = 400;
 
-pub(super) struct Clients {
-    keys: Arc<Mutex<Vec<Key>>>,
-    /// A client ends when its sender is dropped.
-    running: Vec<Sender<()>>,
-    threads: JoinSet<()>,
-}
+/// The keys of a round. Clones share them.
+#[derive(Clone)]
+pub(super) struct Keys(Arc<Mutex<Vec<Key>>>);
 
 struct Key {
     history: KeyHistory,
@@ -47,115 +44,108 @@ struct Key {
 }
 
 struct Client {
-    keys: Arc<Mutex<Vec<Key>>>,
+    keys: Keys,
     addresses: Addresses,
     connections: BTreeMap<HostIndex, Connection>,
     clock: RunClock,
     random: Stream,
 }
 
-impl Clients {
-    pub(super) fn start(
-        histories: &[KeyHistory],
-        cluster: &Cluster,
-        clock: RunClock,
-        seed: u64,
-    ) -> Self {
+impl Keys {
+    pub(super) fn new(histories: &[KeyHistory]) -> Self {
         let key = |history: &KeyHistory| Key {
             removable: history.start.elements.iter().copied().collect(),
             history: history.clone(),
         };
-        let keys = Arc::new(Mutex::new(histories.iter().map(key).collect()));
-        let mut clients = Self { keys, running: Vec::new(), threads: JoinSet::new() };
-        let followers = nodes().map(|node| Some(cluster.starts().follow(node, Protocol::Redis)));
-        for (number, follower) in (0..CLIENTS).map(|_| None).chain(followers).enumerate() {
-            let client = Client {
-                keys: clients.keys.clone(),
-                addresses: cluster.redis(),
-                connections: BTreeMap::new(),
-                clock,
-                random: Stream::new(seed, &format!("Redis client {number}")),
-            };
-            let (running, stopped) = mpsc::channel();
-            clients.running.push(running);
-            clients.threads.spawn_blocking(move || match follower {
-                Some(follower) => client.run_early(follower, &stopped),
-                None => client.run(&stopped),
-            });
-        }
-        clients
+        Self(Arc::new(Mutex::new(histories.iter().map(key).collect())))
     }
 
-    /// Waits for the commands in progress, and returns the histories.
-    pub(super) async fn stop(mut self) -> Result<Vec<KeyHistory>> {
-        self.running.clear();
-        while let Some(ended) = self.threads.join_next().await {
-            ended.context("a client broke off")?;
-        }
-        Ok(lock(&self.keys).drain(..).map(|key| key.history).collect())
+    pub(super) fn take_histories(&self) -> Vec<KeyHistory> {
+        self.lock().drain(..).map(|key| key.history).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Key>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
+pub(super) fn start(keys: &Keys, cluster: &Cluster, clock: RunClock, seed: u64) -> Clients {
+    let mut clients = Clients::default();
+    let followers = nodes().map(|node| Some(cluster.starts().follow(node, Protocol::Redis)));
+    for (number, follower) in (0..CLIENTS).map(|_| None).chain(followers).enumerate() {
+        let (keys, addresses, connections) = (keys.clone(), cluster.redis(), BTreeMap::new());
+        let random = Stream::new(seed, &format!("Redis client {number}"));
+        let client = Client { keys, addresses, connections, clock, random };
+        match follower {
+            Some(follower) => clients.spawn(|stop| client.run_early(follower, stop)),
+            None => clients.spawn(|stop| client.run(stop)),
+        }
+    }
+    clients
+}
+
 impl Client {
-    fn run(mut self, stopped: &Receiver<()>) {
-        loop {
-            let pause = self.random.duration(Duration::ZERO, PAUSE_MAX);
-            if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
-                return;
-            }
+    async fn run(mut self, mut stop: Stop) {
+        while stop.goes_on_after(self.random.duration(Duration::ZERO, PAUSE_MAX)).await {
             let node = *self.random.pick(&nodes().collect::<Vec<_>>());
-            if let Some(connection) = self.connect(node) {
-                self.send_one(node, connection);
+            if let Some(connection) = self.connect(node).await {
+                self.send_one(node, connection).await;
             }
         }
     }
 
-    fn run_early(mut self, mut follower: Follower, stopped: &Receiver<()>) {
+    async fn run_early(mut self, mut follower: Follower, mut stop: Stop) {
         let node = follower.node;
-        while stopped.recv_timeout(CHECK_EVERY) == Err(RecvTimeoutError::Timeout) {
+        while stop.goes_on_after(CHECK_EVERY).await {
             if !follower.has_restarted() {
                 continue;
             }
             let Some(address) = self.addresses.get(node) else { continue };
-            self.connections
-                .extend(Connection::open_without_greeting(address).map(|new| (node, new)));
+            self.connections.extend(redis::connect(address).await.map(|new| (node, new)));
             for _ in 0..EARLY_OPERATIONS {
-                let Some(connection) = self.connect(node) else { break };
+                let Some(connection) = self.connect(node).await else { break };
                 follower.count_request();
-                self.send_one(node, connection);
+                self.send_one(node, connection).await;
             }
         }
     }
 
     /// A node that is dead or paused gives no connection, and the client tries another one.
-    fn connect(&mut self, node: HostIndex) -> Option<Connection> {
+    async fn connect(&mut self, node: HostIndex) -> Option<Connection> {
         let address = self.addresses.get(node)?;
-        let kept = self.connections.remove(&node).filter(|kept| kept.address == address);
-        kept.or_else(|| Connection::open(address).ok())
+        match self.connections.remove(&node) {
+            Some(kept) if kept.address == address => Some(kept),
+            _ => redis::select(address, 0).await.ok(),
+        }
     }
 
-    fn send_one(&mut self, node: HostIndex, mut connection: Connection) {
-        let mut keys = lock(&self.keys);
+    /// Records a new command, whose outcome is open. Returns the places of its key and of itself.
+    fn begin(&mut self, node: HostIndex) -> (usize, usize) {
+        let mut keys = self.keys.lock();
         let wants_string = self.random.chance(STRINGS);
         let is_wanted = |index: &usize| (keys[*index].history.kind == Kind::String) == wants_string;
         let index = *self.random.pick(&(0..keys.len()).filter(is_wanted).collect::<Vec<_>>());
         let key = &mut keys[index];
-        let (change, began) = (key.choose(&mut self.random), self.clock.elapsed());
-        let (name, kind) = (key.history.name.clone(), key.history.kind);
-        let place = key.history.commands.len();
-        let outcome = Outcome::Unknown("in progress".to_owned());
-        key.history.commands.push(Command { change, node, began, ended: began, outcome });
-        drop(keys);
+        let (request, began) = (key.choose(&mut self.random), self.clock.elapsed());
+        let outcome = Err(Failure::Lost("in progress".to_owned()));
+        key.history.commands.push(Command { request, node, began, ended: began, outcome });
+        (index, key.history.commands.len() - 1)
+    }
 
-        let outcome = connection.send(&name, kind, change);
-        let ended = self.clock.elapsed();
+    async fn send_one(&mut self, node: HostIndex, mut connection: Connection) {
+        let (index, place) = self.begin(node);
+        let (name, kind, change) = {
+            let history = &self.keys.lock()[index].history;
+            (history.name.clone(), history.kind, history.commands[place].request)
+        };
+        let outcome = commands::send(&mut connection, (&name, kind), change).await;
+        let key = &mut self.keys.lock()[index];
+        let command = &mut key.history.commands[place];
+        (command.ended, command.outcome) = (self.clock.elapsed(), outcome);
         // After a timeout, the late reply would be taken for that of the next command.
-        if !matches!(outcome, Outcome::Unknown(_)) {
+        if !command.is_doubtful() {
             self.connections.insert(node, connection);
         }
-        let key = &mut lock(&self.keys)[index];
-        let command = &mut key.history.commands[place];
-        (command.ended, command.outcome) = (ended, outcome);
         match change {
             Change::Add(element) if !command.is_refused() => key.removable.push(element),
             Change::Remove(element) if command.is_refused() => key.removable.push(element),
@@ -175,8 +165,7 @@ impl Key {
             return Change::Renew;
         }
         if kind.counts() {
-            let is_doubtful = |command: &&Command| matches!(command.outcome, Outcome::Unknown(_));
-            if commands.iter().filter(is_doubtful).count() >= DOUBTFUL_INCREMENTS_MAX {
+            if commands.iter().filter(|it| it.is_doubtful()).count() >= DOUBTFUL_INCREMENTS_MAX {
                 return Change::Renew;
             }
             let amount = random.between(1, AMOUNT_MAX.into()).cast_signed();
@@ -194,8 +183,4 @@ impl Key {
         // With 52 bits, elements do not repeat, and each is exact as a score.
         Change::Add(random.below(1 << 52))
     }
-}
-
-fn lock(keys: &Mutex<Vec<Key>>) -> MutexGuard<'_, Vec<Key>> {
-    keys.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use dynamo_checker::history::HostIndex;
+use crate::calls::Call;
 
 /// A command that is answered sooner had one coordinator: the node has not waited for its
 /// `timing.hop_timeout`. A slower command may have had a second one, which makes a second version.
@@ -44,42 +44,17 @@ pub(super) enum Change {
     Renew,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// The command was acknowledged. Its reply says which elements it has removed.
-    Applied { removed: BTreeSet<Element> },
-    /// An error that promises that nothing was applied.
-    Refused(String),
-    /// The answer was lost, or says that the command may have been applied.
-    Unknown(String),
-}
-
-#[derive(Debug, Clone)]
-pub(super) struct Command {
-    pub(super) change: Change,
-    pub(super) node: HostIndex,
-    /// Times since the beginning of the run.
-    pub(super) began: Duration,
-    pub(super) ended: Duration,
-    pub(super) outcome: Outcome,
-}
+/// The answer says which elements the command has removed.
+pub(super) type Command = Call<Change, BTreeSet<Element>>;
 
 impl Command {
-    pub(super) fn is_acknowledged(&self) -> bool {
-        matches!(self.outcome, Outcome::Applied { .. })
-    }
-
-    pub(super) fn is_refused(&self) -> bool {
-        matches!(self.outcome, Outcome::Refused(_))
-    }
-
     /// Whether the command took effect exactly once, before its answer.
     pub(super) fn is_prompt(&self) -> bool {
         self.is_acknowledged() && self.ended - self.began < PROMPT
     }
 
     pub(super) fn reports_removal_of(&self, element: Element) -> bool {
-        matches!(&self.outcome, Outcome::Applied { removed } if removed.contains(&element))
+        self.outcome.as_ref().is_ok_and(|removed| removed.contains(&element))
     }
 }
 
@@ -115,11 +90,7 @@ impl KeyHistory {
 impl fmt::Display for KeyHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} began the round with {:?}", self.name, self.start)?;
-        for Command { change, node, began, ended, outcome } in &self.commands {
-            let [began, ended] = [began, ended].map(Duration::as_secs_f64);
-            writeln!(f, "  {began:>8.3} to {ended:>8.3} s at {node}: {change:?}: {outcome:?}")?;
-        }
-        Ok(())
+        self.commands.iter().try_for_each(|command| writeln!(f, "  {command}"))
     }
 }
 

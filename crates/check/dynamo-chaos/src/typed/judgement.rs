@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::history::{Change, Command, Contents, Element, KeyHistory, Kind, Outcome};
+use super::history::{Change, Command, Contents, Element, KeyHistory, Kind};
 use crate::verdict::Verdict;
 
 /// An acknowledged element stays, unless a command may have removed it.
@@ -33,19 +33,19 @@ pub(super) fn judge(
         if holds { Ok(()) } else { Err(broken()) }
     };
     if key.kind.counts() {
-        let increments = key.commands.iter().filter(|command| command.change != Change::Renew);
+        let increments = key.commands.iter().filter(|command| command.request != Change::Renew);
         let what = format!("no choice of its increments gives {}", found.count);
         let is_exact = possible_counts(key).contains(&found.count);
         return demand(COUNTERS_ARE_EXACT, increments.count(), is_exact, what);
     }
-    let added = key.commands.iter().filter_map(|command| match command.change {
+    let added = key.commands.iter().filter_map(|command| match command.request {
         Change::Add(element) => Some(element),
         Change::Remove(_) | Change::Delete | Change::Increment(_) | Change::Renew => None,
     });
     let known = key.start.elements.iter().chain(&found.elements).copied();
     for element in added.chain(known).collect::<BTreeSet<Element>>() {
         let is_there = found.elements.contains(&element);
-        let addition = key.commands.iter().find(|command| command.change == Change::Add(element));
+        let addition = key.commands.iter().find(|command| command.request == Change::Add(element));
         if must_be_absent(key, element, addition) {
             demand(REMOVALS_STAY, 1, !is_there, format!("{element} must be absent"))?;
         } else if must_be_there(key, element, addition) {
@@ -54,8 +54,8 @@ pub(super) fn judge(
     }
     // Concurrent writes to a string excuse each other above, but one of them must win.
     let was_set =
-        |command: &Command| matches!(command.change, Change::Add(_)) && command.is_acknowledged();
-    let may_delete = |command: &Command| command.change == Change::Delete && !command.is_refused();
+        |command: &Command| matches!(command.request, Change::Add(_)) && command.is_acknowledged();
+    let may_delete = |command: &Command| command.request == Change::Delete && !command.is_refused();
     if key.kind == Kind::String
         && (!key.start.elements.is_empty() || key.commands.iter().any(was_set))
         && !key.commands.iter().any(may_delete)
@@ -69,11 +69,11 @@ fn possible_counts(key: &KeyHistory) -> Vec<i64> {
     let mut counts = vec![key.start.count];
     let mut acknowledged = 0;
     for command in &key.commands {
-        let Change::Increment(amount) = command.change else { continue };
-        match command.outcome {
-            Outcome::Applied { .. } => acknowledged += amount,
-            Outcome::Refused(_) => {}
-            Outcome::Unknown(_) => counts = counts.iter().flat_map(|n| [*n, n + amount]).collect(),
+        let Change::Increment(amount) = command.request else { continue };
+        if command.is_acknowledged() {
+            acknowledged += amount;
+        } else if command.is_doubtful() {
+            counts = counts.iter().flat_map(|n| [*n, n + amount]).collect();
         }
     }
     counts.into_iter().map(|count| count + acknowledged).collect()
@@ -81,7 +81,7 @@ fn possible_counts(key: &KeyHistory) -> Vec<i64> {
 
 /// The commands that remove this element if they see it, and that were not refused.
 fn removals(key: &KeyHistory, element: Element) -> impl Iterator<Item = &Command> {
-    let aims_at_it = move |command: &&Command| match command.change {
+    let aims_at_it = move |command: &&Command| match command.request {
         Change::Add(other) => key.kind == Kind::String && other != element,
         Change::Remove(other) => other == element,
         Change::Delete => true,
@@ -98,7 +98,7 @@ fn must_be_absent(key: &KeyHistory, element: Element, addition: Option<&Command>
         Some(addition) if addition.is_refused() => true,
         // The second version of a slow addition may be concurrent with the removal, and then wins.
         Some(addition) if !addition.is_prompt() => false,
-        Some(addition) => removals.any(|removal| match removal.change {
+        Some(addition) => removals.any(|removal| match removal.request {
             Change::Add(_) => removal.is_acknowledged() && precedes(addition, removal),
             Change::Remove(_) | Change::Delete | Change::Increment(_) | Change::Renew => {
                 removal.is_prompt() && removal.reports_removal_of(element)
@@ -126,6 +126,7 @@ mod tests {
     use dynamo_checker::history::HostIndex;
 
     use super::*;
+    use crate::calls::Failure;
     use Change::{Add, Delete, Increment, Remove, Renew};
 
     /// How a command ends.
@@ -144,23 +145,16 @@ mod tests {
         let mut key = KeyHistory::new("key".to_owned(), kind, true);
         key.start.elements = start.iter().copied().collect();
         for (second, (change, end)) in (0..).zip(commands) {
-            let applied =
-                |all: &[Element]| Outcome::Applied { removed: all.iter().copied().collect() };
             let (took, outcome) = match end {
-                Removes(removed) => (10, applied(removed)),
-                Slow => (700, applied(&[])),
-                Refused => (10, Outcome::Refused(String::new())),
-                Lost => (10, Outcome::Unknown(String::new())),
+                Removes(removed) => (10, Ok(removed.iter().copied().collect())),
+                Slow => (700, Ok(BTreeSet::new())),
+                Refused => (10, Err(Failure::Refused(String::new()))),
+                Lost => (10, Err(Failure::Lost(String::new()))),
             };
             let began = Duration::from_secs(second);
             let ended = began + Duration::from_millis(took);
-            key.commands.push(Command {
-                change: *change,
-                node: HostIndex(0),
-                began,
-                ended,
-                outcome,
-            });
+            let (request, node) = (*change, HostIndex(0));
+            key.commands.push(Command { request, node, began, ended, outcome });
         }
         key
     }

@@ -10,9 +10,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use dynamo_cli::client_file;
 use dynamo_client::{Bucket, Client, ClientConfig, Key};
-use dynamo_tls::Connector;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use dynamo_testbed::http::{HttpAccess, Request, Sender};
 
 use super::NODES;
 use crate::cluster::{Cluster, until};
@@ -92,7 +90,7 @@ impl Drop for Load {
 async fn work(kind: Kind, root: PathBuf, addresses: [SocketAddr; 5], state: &State) {
     let bucket = Bucket::new("carts").unwrap();
     while !state.must_stop.load(SeqCst) {
-        let web = Web::read(&root);
+        let web = access(&root);
         let client = match kind {
             Kind::Writer => Some(connect(&root.join("shop")).await),
             Kind::Reader => Some(connect(&root.join("report")).await),
@@ -109,7 +107,7 @@ async fn work(kind: Kind, root: PathBuf, addresses: [SocketAddr; 5], state: &Sta
                 (_, Some(client)) => drop(client.get(&bucket, &key).await.unwrap()),
                 (_, None) => {
                     let line = format!("PUT /v1/kv/web/{number}?{PATIENT}");
-                    web.ask(addresses[number % addresses.len()], &line).await.unwrap();
+                    ask(&web, addresses[number % addresses.len()], &line).await.unwrap();
                 }
             }
             state.requests.fetch_add(1, SeqCst);
@@ -125,40 +123,24 @@ async fn connect(directory: &Path) -> Client {
     Client::connect(config).await.unwrap()
 }
 
-/// A client of HTTPS with the operator's token.
-struct Web {
-    connector: Connector,
-    token: String,
+/// The authorities, and the operator's token.
+fn access(root: &Path) -> HttpAccess {
+    let read = |name| std::fs::read_to_string(root.join(name)).unwrap();
+    HttpAccess::new(&read("ca.pem"), Some(&read("client/http-token"))).unwrap()
 }
 
-impl Web {
-    fn read(root: &Path) -> Self {
-        let read = |name| std::fs::read_to_string(root.join(name)).unwrap();
-        let connector = Connector::trusting(&read("ca.pem")).unwrap();
-        Self { connector, token: read("client/http-token").trim().to_owned() }
-    }
-
-    /// The whole response to a method and a target; an error unless its status is 2xx.
-    async fn ask(&self, address: SocketAddr, line: &str) -> anyhow::Result<String> {
-        let socket = TcpStream::connect(address).await?;
-        socket.set_nodelay(true)?;
-        let mut stream = self.connector.connect(&address.ip().to_string(), socket).await?;
-        let head = format!(
-            "{line} HTTP/1.1\r\nhost: {address}\r\nauthorization: Bearer {}\r\n\
-             content-length: 0\r\nconnection: close\r\n\r\n",
-            self.token
-        );
-        stream.write_all(head.as_bytes()).await?;
-        stream.flush().await?;
-        let mut response = String::new();
-        tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut response)).await??;
-        ensure!(response.starts_with("HTTP/1.1 2"), "{response}");
-        Ok(response)
-    }
+/// Sends a method and a target on a new connection. Returns the body if the status is 2xx.
+async fn ask(access: &HttpAccess, address: SocketAddr, line: &str) -> anyhow::Result<String> {
+    let (method, target) = line.split_once(' ').unwrap();
+    let request = Request::builder().method(method).uri(format!("https://{address}{target}"));
+    let (sender, request) = (Sender::new(access.clone()), request.body("".into())?);
+    let response = tokio::time::timeout(TIMEOUT, sender.send(request)).await??;
+    ensure!(response.status().is_success(), "{response:?}");
+    Ok(String::from_utf8_lossy(response.body()).into_owned())
 }
 
 pub(super) fn https(cluster: &Cluster, number: usize, line: &str) -> anyhow::Result<String> {
-    block_on(Web::read(&cluster.path("")).ask(cluster.http(number), line))
+    block_on(ask(&access(&cluster.path("")), cluster.http(number), line))
 }
 
 pub(super) fn block_on<T>(work: impl Future<Output = T>) -> T {

@@ -21,11 +21,12 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Options;
+use crate::calls::Failure;
 use crate::clock::{self, RunClock};
 use crate::cluster::{Addresses, name};
 use crate::drill::console::table;
 use crate::drill::{Drill, PATIENCE, percentile, say};
-use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
+use crate::http::{Answer, Change, HttpClient, Query};
 use crate::observations::{BegunWrite, Recorder};
 use crate::run;
 use crate::workload::Workload;
@@ -276,7 +277,7 @@ impl Client {
 
     /// Sends a request to any serving node, and times it; none if it fails. If the drill kills nodes
     /// and the connection breaks, another node gets the request.
-    async fn send<F: Future<Output = Result<Answer, NoAnswer>>>(
+    async fn send<F: Future<Output = Result<Answer, Failure>>>(
         &mut self,
         (kind, object): (&str, &ObjectName),
         due: Instant,

@@ -5,13 +5,12 @@ use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_types::{Bucket, Key, ObjectName};
 use dynamo_versioning::Dot;
-use redis::Value;
 use serde_json::json;
 
 use super::{BUCKET, COMMAND_WITHIN, UpgradeNemesis};
 use crate::cluster::nodes;
 use crate::http::{Precondition, Versioned};
-use crate::typed::connection::Connection;
+use crate::redis::{self, Value};
 
 const OBJECTS: &str = ":locks";
 const VALUE: Bytes = Bytes::from_static(b"value");
@@ -47,7 +46,7 @@ impl UpgradeNemesis<'_> {
                 0 => Value::Nil,
                 count => Value::BulkString(count.to_string().into()),
             };
-            let replies = self.ask_database(node, vec![format!("EVAL {COUNT} 1 count")]).await?;
+            let replies = self.ask_database(node, &[format!("EVAL {COUNT} 1 count")]).await?;
             ensure!(replies == [Value::Okay, before], "{node} answers a script with {replies:?}");
             self.lasting.count += 1;
         }
@@ -68,7 +67,7 @@ impl UpgradeNemesis<'_> {
 
         let lines =
             [format!("SET {key} first NX"), format!("SET {key} second NX"), format!("GET {key}")];
-        let replies = self.ask_database(node, lines.into()).await?;
+        let replies = self.ask_database(node, &lines).await?;
         let expected = [Value::Okay, Value::Okay, Value::Nil, Value::BulkString(b"first".into())];
         ensure!(replies == expected, "it answers a Redis client with {replies:?}");
 
@@ -105,11 +104,11 @@ impl UpgradeNemesis<'_> {
     }
 
     /// Selects a linearizable database and sends commands. The first reply is that to `SELECT`.
-    async fn ask_database(&self, node: HostIndex, mut lines: Vec<String>) -> Result<Vec<Value>> {
+    async fn ask_database(&self, node: HostIndex, lines: &[String]) -> Result<Vec<Value>> {
         let address = self.cluster.redis().get(node).context("it serves no Redis clients")?;
-        lines.insert(0, "SELECT 100".to_owned());
-        let send = move || Connection::open_without_greeting(address)?.pipeline(&lines);
-        tokio::task::spawn_blocking(send).await?
+        let mut commands = vec![redis::line("SELECT 100")];
+        commands.extend(lines.iter().map(redis::line));
+        Ok(redis::connect(address).await?.pipeline(&commands).await?)
     }
 }
 
