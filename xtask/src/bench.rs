@@ -13,7 +13,7 @@ use crate::passed::Passed;
 use crate::programs::{self, DEV, DIST, Program, RELEASE};
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
-use crate::{conda, release};
+use crate::{conda, release, setup};
 
 const RUNNER: Program = ("dynamo-testbed", "bench-runner");
 
@@ -36,6 +36,9 @@ const VALKEY: &str = "valkey-server=9.1.0";
 /// Builds the programs and becomes the runner, so that a signal reaches the process that cleans up.
 pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
     let profile = passed.value("--profile").unwrap_or_else(|| DIST.to_owned());
+    if !passed.asks_for_help() && passed.value("--binaries").is_none() {
+        setup::with_archive(workspace)?;
+    }
     // The help text is the same in every profile, and `dev` builds soonest.
     let runner = build_runner(workspace, if passed.asks_for_help() { DEV } else { &profile })?;
     if !passed.asks_for_help() {

@@ -10,8 +10,8 @@ use anyhow::Result;
 
 use crate::passed::Passed;
 use crate::programs::{self, CHAOS, COMMAND, DEV, NODE, Program, RELEASE};
-use crate::release;
 use crate::workspace::{Workspace, must_succeed};
+use crate::{release, setup};
 
 /// Runs scenarios; fails when one of them breaks a promise or cannot be judged.
 pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
@@ -33,6 +33,9 @@ fn run_scenarios(workspace: &Workspace, mut passed: Passed, with_release: bool) 
     let profile = passed.take("--profile").unwrap_or_else(|| DEV.to_owned());
     let needed: &[Program] =
         if passed.asks_for_help() { &[CHAOS] } else { &[NODE, COMMAND, CHAOS] };
+    if with_release && !passed.asks_for_help() {
+        setup::with_archive(workspace)?;
+    }
     let programs = programs::build(workspace, needed, &profile)?;
     let chaos = || Command::new(programs.join("chaos"));
     if !passed.asks_for_help() {
@@ -55,9 +58,14 @@ pub(crate) fn run_subcommand(
     mut passed: Passed,
 ) -> Result<()> {
     let profile = passed.take("--profile").unwrap_or_else(|| RELEASE.to_owned());
+    let builds_nodes = !passed.asks_for_help() && passed.value("--binaries").is_none();
+    if builds_nodes && profile != DEV {
+        // The figures of optimised nodes must hold for packages.
+        setup::with_archive(workspace)?;
+    }
     let mut chaos = Command::new(programs::build(workspace, &[CHAOS], &profile)?.join("chaos"));
     chaos.args([name, "--dir"]).arg(workspace.own_target().join("chaos"));
-    if !passed.asks_for_help() && passed.value("--binaries").is_none() {
+    if builds_nodes {
         chaos.arg("--binaries").arg(programs::build(workspace, measured, &profile)?);
     }
     must_succeed(chaos.args(passed.words()))

@@ -24,10 +24,10 @@ use crate::{
 };
 pub(crate) use checks::{Checks, Done};
 pub(crate) use inputs::{Input, named_paths};
+pub(crate) use records::forget_passed;
 pub(crate) use report::journal;
 
-/// Seeds of a full run, which take about six minutes on two idle processors, and of a quick one. The
-/// seeds that once found a bug are named tests, and run in the step `test`.
+/// Seeds of a full run, which take about six minutes on two idle processors, and of a quick one.
 const RUNS: u64 = 3_000;
 const RUNS_QUICK: u64 = 200;
 /// The seeds of one check. A fifth of them have a long life, and the rest must suffice to judge how often
@@ -138,6 +138,10 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
             names.join(", ")
         );
     }
+    // Packages need the archive, so all steps link it. This part lacks the step `setup`.
+    if options.part == Some(Part::Programs) {
+        setup::with_archive(workspace)?;
+    }
     let checks = Checks::begin(workspace, true)?;
     let parts = parts.iter().filter(|(part, _)| options.part.is_none_or(|only| only == *part));
     for step in parts.flat_map(|(_, steps)| steps) {
@@ -151,7 +155,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 
 fn lints() -> Vec<Step> {
     let setup = |workspace: &Workspace, checks: &Checks| {
-        checks.prepare("setup", "setup", || setup::run(workspace));
+        checks.prepare("setup", "setup", || setup::with_archive(workspace));
     };
     vec![
         step("format", inputs(&[], &["crates", "xtask", "rustfmt.toml"]), |workspace| {

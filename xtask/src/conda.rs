@@ -22,12 +22,17 @@ pub(crate) fn pinned(package: &str, program: &str) -> Result<Option<PathBuf>> {
             progress(&format!("installing {package} once for this machine"));
             // micromamba refuses a directory that it has not made.
             fs_err::remove_dir(fresh)?;
-            let mut create = Command::new(micromamba);
-            create.args(["create", "--yes", "--quiet", "--override-channels"]);
-            must_succeed(create.args(["--channel", "conda-forge", package, "--prefix"]).arg(fresh))
+            install(&micromamba, &[package], fresh)
         })?;
     }
     Ok(is_complete(&directory).then(|| directory.join(program)))
+}
+
+/// Installs packages into a directory that does not exist yet.
+pub(crate) fn install(micromamba: &Path, packages: &[&str], prefix: &Path) -> Result<()> {
+    let mut create = Command::new(micromamba);
+    create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
+    must_succeed(create.args(packages).arg("--prefix").arg(prefix))
 }
 
 /// As [`pinned`], but installs nothing if the program is on the path in any version.

@@ -20,6 +20,7 @@ use fs_err as fs;
 use crate::console::{progress, say};
 use crate::optimise::programs_for_users;
 use crate::programs;
+use crate::setup::prebuilt;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, create_empty, must_succeed, output_of};
 
@@ -113,6 +114,7 @@ pub(crate) fn build(workspace: &Workspace, source: &Source) -> Result<PathBuf> {
             (programs_for_users(workspace, profile)?, folder)
         }
     };
+    prebuilt::refuse_in(&programs)?;
     let directory = workspace.target().join(folder);
     let scratch = directory.join("scratch");
     create_empty(&directory)?;

@@ -68,8 +68,8 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Install or name what the build needs, and compile RocksDB once for this machine.
-    Setup,
+    /// Install or name what the build needs, and provide RocksDB once for this machine.
+    Setup(setup::Options),
     /// Run every test of the workspace; what follows goes to `cargo test`.
     Test(test::Options),
     /// Run every check that a change must pass and has not passed yet; writes nothing in the tree.
@@ -141,7 +141,7 @@ fn command_line() -> clap::Command {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let outcome = Workspace::find().and_then(|workspace| match arguments.task {
-        Task::Setup => setup::run(&workspace),
+        Task::Setup(options) => setup::provide(&workspace, options.archive),
         Task::Test(options) => test::run(&workspace, &options),
         Task::Ci(options) => ci::run(&workspace, &options),
         Task::Crates => crates::run(&workspace),

@@ -38,8 +38,8 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
 
 /// Builds both programs, and returns their directory. Only those of the profile `dist` are trained.
 pub(crate) fn programs_for_users(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
+    setup::with_archive(workspace)?;
     if profile == DIST {
-        setup::run(workspace)?;
         let compiler = Compiler::find(workspace)?;
         if let Some(profdata) = compiler.profdata()? {
             return build_trained(workspace, &compiler, &profdata);

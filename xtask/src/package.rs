@@ -25,6 +25,7 @@ use anyhow::Result;
 use crate::console::say;
 use crate::optimise::programs_for_users;
 use crate::programs;
+use crate::setup::prebuilt;
 use crate::workspace::{Workspace, must_succeed};
 
 /// The version of the workspace, which is also that of this program.
@@ -43,6 +44,7 @@ pub(crate) struct Options {
 /// Makes the package and the archive, and prints their paths.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let programs = programs_for_users(workspace, &options.profile)?;
+    prebuilt::refuse_in(&programs)?;
     // CI packs programs of the tests: they never take the place of a package for users.
     let directory = match options.profile.as_str() {
         programs::DIST | programs::RELEASE => workspace.target().join("package"),

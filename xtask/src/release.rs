@@ -34,7 +34,7 @@ pub(crate) fn build(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
     let directory = directory(profile)?;
     make_once(&directory, is_whole, |directory| {
         unpack(workspace, &directory.join("sources"))?;
-        setup::run(workspace)?;
+        setup::with_archive(workspace)?;
         progress(&format!("building release {VERSION} once for this machine: a few minutes"));
         compile(workspace, directory, profile)
     })?;

@@ -1,23 +1,80 @@
 //! `cargo xtask setup`: installs what the build needs, or says what is missing.
 //!
-//! [`toolchain`] looks at the programs and libraries of the machine, [`archive`] keeps one RocksDB
-//! for every clone on it, which [`compile`] makes from [`large_units`]. Every task that builds calls
-//! this first, so that a fresh clone needs no other command.
+//! [`toolchain`] looks at the programs and libraries of the machine. All clones on it share one
+//! RocksDB: the [`archive`], which [`compile`] makes from [`large_units`] in minutes, or else the
+//! [`prebuilt`] shared library. [`link`] tells Cargo which. Every task that builds calls this
+//! first, so that a fresh clone needs no other command.
 
 mod archive;
 mod compile;
 mod large_units;
+mod link;
+pub(crate) mod prebuilt;
 pub(crate) mod toolchain;
+
+use std::path::PathBuf;
 
 use anyhow::Result;
 
+use crate::ci;
+use crate::console::progress;
 use crate::workspace::Workspace;
 use archive::Archive;
 
-/// Checks the machine, compiles librocksdb if it is not there, and links it into `target/`.
+/// The RocksDB inside the binding.
+const ROCKSDB: &str = "11.8.1";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Compile the static RocksDB of packages, even if conda-forge has a shared one.
+    #[arg(long)]
+    pub(crate) archive: bool,
+}
+
+/// A directory of the cache, with librocksdb in its `lib/`.
+#[derive(Debug, PartialEq)]
+enum Library {
+    Static(PathBuf),
+    Shared(PathBuf),
+}
+
+/// Checks the machine, and provides whichever RocksDB is ready soonest.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
+    provide(workspace, false)
+}
+
+/// As [`run`], for programs that leave this machine or are measured. Call it before the task's
+/// first build, or Cargo builds the programs twice.
+pub(crate) fn with_archive(workspace: &Workspace) -> Result<()> {
+    provide(workspace, true)
+}
+
+pub(crate) fn provide(workspace: &Workspace, needs_archive: bool) -> Result<()> {
     toolchain::ensure()?;
     let archive = Archive::of_this_machine()?;
-    archive.ensure()?;
-    archive.link_from(&workspace.own_target().join("rocksdb"))
+    let library =
+        choose(needs_archive || archive.is_compiled(), prebuilt::ensure, || archive.ensure())?;
+    if link::select(&library, &workspace.own_target())? {
+        progress("the library of RocksDB has changed, so Cargo builds the programs again");
+        ci::forget_passed(workspace)?;
+    }
+    Ok(())
 }
+
+fn choose(
+    prefers_archive: bool,
+    prebuilt: impl FnOnce() -> Result<Option<PathBuf>>,
+    archive: impl FnOnce() -> Result<PathBuf>,
+) -> Result<Library> {
+    if !prefers_archive {
+        match prebuilt() {
+            Ok(Some(directory)) => return Ok(Library::Shared(directory)),
+            Ok(None) => {}
+            Err(error) => progress(&format!("cannot take RocksDB from conda-forge: {error:#}")),
+        }
+    }
+    archive().map(Library::Static)
+}
+
+#[cfg(test)]
+mod tests;

@@ -5,6 +5,7 @@
 //!     rocksdb-11.8.1-lz4-sse42/         each directory appears whole, by a rename
 //!     rocksdb-11.8.1-lz4-sse42.new/     where it is made
 //!     rocksdb-11.8.1-lz4-sse42.lock     held while a process makes it
+//!     conda-rocksdb-11.8.1-BUILD/       the same for the shared library
 //!     tools/                            the same for linters and the like
 //! ```
 

@@ -60,6 +60,8 @@ impl Workspace {
 /// that watches them.
 pub(crate) fn cargo_command() -> Command {
     let mut cargo = Command::new(cargo_program());
+    // This program has inherited the value from before its setup, which may have changed the library.
+    cargo.env_remove("ROCKSDB_STATIC");
     for (name, _) in env::vars_os() {
         if name.to_str().is_some_and(is_about_this_package) {
             cargo.env_remove(&name);

@@ -3,6 +3,7 @@
 
 fn main() {
     println!("cargo::rerun-if-env-changed=ROCKSDB_LIB_DIR");
+    println!("cargo::rerun-if-env-changed=ROCKSDB_STATIC");
     println!("cargo::rustc-check-cfg=cfg(rocksdb_sse42)");
     let directory =
         std::env::var_os("ROCKSDB_LIB_DIR").and_then(|link| std::fs::canonicalize(link).ok());

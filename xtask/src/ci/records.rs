@@ -17,6 +17,8 @@ use super::inputs::{Input, Selection, embedded_paths, is_in};
 use crate::tidy::packages::{self, Package};
 use crate::workspace::{Workspace, output_of};
 
+const DIRECTORY: &str = "passed";
+
 /// Variables whose names begin like this change what a check does.
 const VARIABLES: [&str; 6] = [
     "CARGO_ENCODED_RUSTFLAGS",
@@ -61,7 +63,7 @@ impl Records {
         let variables: BTreeMap<_, _> =
             env::vars_os().filter(|(name, _)| name.to_str().is_some_and(steers)).collect();
         let setting = format!("{rustc}{variables:?}");
-        let directory = workspace.target().join("passed");
+        let directory = workspace.target().join(DIRECTORY);
         Self::new(workspace.root(), &directory, setting, packages::read(workspace)?)
     }
 
@@ -136,6 +138,11 @@ impl Record<'_> {
         };
         Ok(!has_input(before, now) && !has_input(now, before))
     }
+}
+
+/// Makes the next run repeat every check.
+pub(crate) fn forget_passed(workspace: &Workspace) -> Result<()> {
+    Ok(unless_gone(fs::remove_dir_all(workspace.target().join(DIRECTORY))).map(drop)?)
 }
 
 /// 64 bits suffice, because a hash is compared with only one other. The function may change with the

@@ -1,21 +1,18 @@
-//! librocksdb, compiled once per machine and shared by every clone on it.
+//! The static librocksdb of packages, compiled once per machine and shared by every clone on it.
 //!
 //! Cargo would compile RocksDB again for each clone, target directory and profile. So it is compiled
-//! here, beside all of them, and the workspace links the finished archive: `.cargo/config.toml` points
-//! `ROCKSDB_LIB_DIR` at the link in `target/`.
+//! here, beside all of them, and the workspace links the finished archive.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use fs_err as fs;
-use fs_err::os::unix::fs::symlink;
 
+use super::ROCKSDB;
 use super::compile::{LIBRARY, compile};
 use crate::console::progress;
 use crate::shared_cache::{self, make_once};
 
-/// The RocksDB inside the binding.
-const ROCKSDB: &str = "11.8.1";
 /// CRC32C and carry-less multiplication: RocksDB checks every block with them.
 const SSE42_FLAGS: &str = "-msse4.2 -mpclmul";
 
@@ -38,42 +35,28 @@ impl Archive {
         Ok(Self { directory, cxx_flags })
     }
 
-    /// Compiles the archive, unless it is there.
-    pub(super) fn ensure(&self) -> Result<()> {
-        let library = Path::new("lib").join(LIBRARY);
-        make_once(
-            &self.directory,
-            |directory| directory.join(&library).is_file(),
-            |directory| {
-                progress(&format!(
-                    "compiling RocksDB {ROCKSDB} once for this machine: about 5 minutes on two \
-                     fast processors, 10 on slow ones"
-                ));
-                let build = directory.join("build");
-                let made = compile(&build, self.cxx_flags)?;
-                fs::create_dir(directory.join("lib"))?;
-                fs::rename(&made, directory.join(&library))?;
-                // Some hundred megabytes that nobody needs again.
-                Ok(fs::remove_dir_all(&build)?)
-            },
-        )
+    pub(super) fn is_compiled(&self) -> bool {
+        has_library(&self.directory)
     }
 
-    /// Points a symbolic link at this archive, replacing an older link in one step.
-    pub(super) fn link_from(&self, link: &Path) -> Result<()> {
-        if fs::read_link(link).is_ok_and(|old| old == self.directory) {
-            return Ok(());
-        }
-        if link.is_dir() && !link.is_symlink() {
-            bail!("{} is a directory; remove it, a link belongs there", link.display());
-        }
-        let parent = link.parent().context("a link stands in a directory")?;
-        fs::create_dir_all(parent)?;
-        let fresh = link.with_extension(format!("{}", std::process::id()));
-        symlink(&self.directory, &fresh)?;
-        Ok(fs::rename(&fresh, link)?)
+    /// Compiles the archive unless it is there, and returns its directory.
+    pub(super) fn ensure(self) -> Result<PathBuf> {
+        make_once(&self.directory, has_library, |directory| {
+            progress(&format!(
+                "compiling RocksDB {ROCKSDB} once for this machine: about 5 minutes on two fast \
+                 processors, 10 on slow ones"
+            ));
+            let build = directory.join("build");
+            let made = compile(&build, self.cxx_flags)?;
+            fs::create_dir(directory.join("lib"))?;
+            fs::rename(&made, directory.join("lib").join(LIBRARY))?;
+            // Some hundred megabytes that nobody needs again.
+            Ok(fs::remove_dir_all(&build)?)
+        })?;
+        Ok(self.directory)
     }
 }
 
-#[cfg(test)]
-mod tests;
+fn has_library(directory: &Path) -> bool {
+    directory.join("lib").join(LIBRARY).is_file()
+}
