@@ -223,7 +223,7 @@ fn simulations(quick: bool, end: Option<Instant>) -> Vec<Step> {
     let simulate = move |workspace: &Workspace, checks: &Checks| {
         if quick {
             play(checks, 1, RUNS_QUICK, |seeds| {
-                simulate::run(workspace, seeds).map(|()| Done::All)
+                Simulator::build_with_tests(workspace)?.run(seeds).map(|()| Done::All)
             });
         } else {
             play_until(workspace, checks, end);
@@ -231,6 +231,7 @@ fn simulations(quick: bool, end: Option<Instant>) -> Vec<Step> {
     };
     vec![
         step("planted bugs", simulate::TESTED.map(Input::tests).into(), planted_bugs),
+        step("regressions", vec![Input::tests(SIMULATOR)], simulate::regressions),
         step("model", vec![Input::tests("dynamo-versioning")], |workspace| {
             model::run(workspace, &model::Options::default())
         }),

@@ -7,11 +7,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::console::progress;
 use crate::passed::Passed;
-use crate::workspace::{Workspace, must_succeed};
+use crate::workspace::{Workspace, must_succeed, output_of};
 
 /// The crates whose tests switch planted bugs on.
 pub(crate) const TESTED: [&str; 4] =
@@ -23,7 +23,20 @@ const FLAGS: &str = r#"build.rustflags=["--cfg=planted_bugs","--cfg=debug_assert
 
 /// Runs seeds; fails when one of them breaks a promise or a planted bug stays hidden.
 pub(crate) fn run(workspace: &Workspace, passed: &Passed) -> Result<()> {
+    if passed.words().eq(["--regressions"]) {
+        return regressions(workspace);
+    }
     must_succeed(simulator(workspace, passed).args(passed.words()))
+}
+
+/// Runs the seeds that once found a bug, each as a named test.
+pub(crate) fn regressions(workspace: &Workspace) -> Result<()> {
+    let filter = "regressions::";
+    must_succeed(optimised_tests(workspace, filter).args(["--", "--format=pretty"]))?;
+    // Cargo also succeeds if the filter selects nothing.
+    let (names, _) = output_of(optimised_tests(workspace, filter).args(["--", "--list"]))?;
+    ensure!(names.contains(filter), "the simulator has no tests in the module `regressions`");
+    Ok(())
 }
 
 /// Runs a recorded event log or a seed again. The first word names it.
@@ -47,9 +60,14 @@ fn replayed(what: &str) -> Result<String> {
 /// Cargo with the tests that switch planted bugs on. No other test runs beside them, because a planted
 /// bug is on for the whole process.
 pub(crate) fn planted_bug_tests(workspace: &Workspace) -> Command {
+    optimised_tests(workspace, "planted_bugs")
+}
+
+/// Every filter selects the same packages, so that Cargo builds them once.
+fn optimised_tests(workspace: &Workspace, filter: &str) -> Command {
     let mut cargo = with_planted_bugs(workspace, "test");
     cargo.args(TESTED.iter().flat_map(|package| ["--package", package]));
-    cargo.args(["--test", "it", "planted_bugs"]);
+    cargo.args(["--test", "it", filter]);
     cargo
 }
 

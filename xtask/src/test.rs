@@ -1,8 +1,8 @@
 //! `cargo xtask test`: every test of the workspace, doc tests included.
 //!
 //! Cargo runs one test program at a time, and the tests of real nodes mostly wait. So without
-//! arguments this task runs the programs itself, as [`suites`] in two lanes: the pure ones, and all
-//! others. As a command of `.ci/run`, it skips the suites that have passed with the same inputs.
+//! arguments this task runs the programs itself, as [`suites`] in three lanes that run side by
+//! side. As a command of `.ci/run`, it skips the suites that have passed with the same inputs.
 
 mod suites;
 
@@ -16,6 +16,7 @@ use crate::console::progress;
 use crate::setup;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
+use suites::Lane;
 
 const STEP: &str = "test";
 const DOC_TESTS: &str = "doc tests";
@@ -53,14 +54,15 @@ pub(crate) fn all(workspace: &Workspace, checks: &Checks) {
         progress(&format!("one test of dynamo-storage will check nothing: {error:#}"));
     }
     let logs = workspace.target().join("test-logs");
-    let lane = |is_pure: bool| {
-        for suite in suites.iter().filter(|suite| suite.is_pure == is_pure) {
+    let lane = |lane: Lane| {
+        for suite in suites.iter().filter(|suite| suite.lane == lane) {
             checks.run(STEP, &suite.name, &suite.inputs, || suite.run(&logs).map(|()| Done::All));
         }
     };
     thread::scope(|scope| {
-        scope.spawn(|| lane(true));
-        lane(false);
+        scope.spawn(|| lane(Lane::Pure));
+        scope.spawn(|| lane(Lane::Node));
+        lane(Lane::Other);
         let crates = checks.packages().iter().filter(|package| !package.layer().is_empty());
         let inputs: Vec<Input> = crates.map(|package| Input::tests(&package.name)).collect();
         checks.run(STEP, DOC_TESTS, &inputs, || {

@@ -6,13 +6,16 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::{env, thread};
 
 use anyhow::{Context, Result, bail, ensure};
 use cargo_metadata::Message;
 use fs_err::{self as fs, File};
 
 use crate::ci::{Checks, Input, named_paths};
+use crate::clock;
 use crate::console::{progress, say};
+use crate::programs::NODE;
 use crate::tidy::packages::Package;
 use crate::workspace::{Workspace, written};
 
@@ -22,12 +25,34 @@ const PURE_CRATES: [&str; 3] = ["dynamo-checker", "dynamo-experiments", "dynamo-
 /// Pure tests yield to the others, and go before the simulations of `.ci/run`, which have 19.
 const NICENESS: &str = "10";
 
+/// The suites of a lane run one after the other.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Lane {
+    /// These suites only compute, and take the processor time that the other lanes leave.
+    Pure,
+    /// The suites of `dynamo-node` take longer than those of [`Self::Other`] together.
+    Node,
+    Other,
+}
+
+impl Lane {
+    fn of(package: &Package) -> Self {
+        if PURE_LAYERS.contains(&package.layer()) || PURE_CRATES.contains(&&*package.name) {
+            Self::Pure
+        } else if package.name == NODE.0 {
+            Self::Node
+        } else {
+            Self::Other
+        }
+    }
+}
+
 /// Tests of one program.
 #[derive(Debug, Clone)]
 pub(super) struct Suite {
     pub(super) name: String,
     pub(super) inputs: Vec<Input>,
-    pub(super) is_pure: bool,
+    pub(super) lane: Lane,
     program: PathBuf,
     /// The folder of the program's crate.
     folder: PathBuf,
@@ -37,7 +62,9 @@ pub(super) struct Suite {
 /// Builds all tests but the doc tests.
 pub(super) fn build(workspace: &Workspace, checks: &Checks) -> Result<Vec<Suite>> {
     let mut cargo = super::cargo_test(workspace, &[]);
-    cargo.args(["--no-run", "--message-format=json-render-diagnostics"]).stderr(Stdio::inherit());
+    // `--tests` leaves out the examples, which clippy checks.
+    cargo.args(["--tests", "--no-run", "--message-format=json-render-diagnostics"]);
+    cargo.stderr(Stdio::inherit());
     let built = cargo.output().with_context(|| format!("cannot start {}", written(&cargo)))?;
     ensure!(built.status.success(), "{} failed with {}", written(&cargo), built.status);
     let root = workspace.root().canonicalize().context("cannot find the top of the tree")?;
@@ -54,8 +81,7 @@ pub(super) fn build(workspace: &Workspace, checks: &Checks) -> Result<Vec<Suite>
         let mut whole = Suite {
             name: format!("{} {}", package.name, &source[package.folder.len() + 1..]),
             inputs: vec![Input::tests(&package.name)],
-            is_pure: PURE_LAYERS.contains(&package.layer())
-                || PURE_CRATES.contains(&&*package.name),
+            lane: Lane::of(package),
             program: program.into(),
             folder: workspace.root().join(&package.folder),
             arguments: Vec::new(),
@@ -119,21 +145,27 @@ impl Suite {
     /// Runs the tests as Cargo does.
     pub(super) fn run(&self, logs: &Path) -> Result<()> {
         let mut command = Command::new("nice");
-        command.args(["-n", if self.is_pure { NICENESS } else { "0" }]);
+        command.args(["-n", if self.lane == Lane::Pure { NICENESS } else { "0" }]);
+        if self.lane == Lane::Node && env::var_os("RUST_TEST_THREADS").is_none() {
+            // These tests wait half of the time, so one for each processor would leave some idle.
+            let processors = thread::available_parallelism().map_or(1, usize::from);
+            command.env("RUST_TEST_THREADS", (processors + 1).to_string());
+        }
         command.arg(&self.program).args(&self.arguments).current_dir(&self.folder);
         run_logged(command.env("CARGO_MANIFEST_DIR", &self.folder), &self.name, logs)
     }
 }
 
-/// Runs tests, and prints their output in one piece when they end. A failure names the failed tests.
+/// Runs tests, and prints their time and output in one piece when they end. A failure names the failed tests.
 pub(super) fn run_logged(command: &mut Command, name: &str, logs: &Path) -> Result<()> {
     fs::create_dir_all(logs)?;
     let path = logs.join(name.replace([' ', '/'], "_") + ".log");
     let log = File::create(&path)?.into_file();
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    let began = clock::now();
     let status = command.status().with_context(|| format!("cannot start {}", written(command)))?;
     let output = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
-    say(&format!("--- {name}\n{}\n", output.trim()));
+    say(&format!("--- {name}: {:.1} s\n{}\n", began.elapsed().as_secs_f64(), output.trim()));
     if status.success() {
         return Ok(());
     }
@@ -152,7 +184,7 @@ mod tests {
     use std::path::PathBuf;
     use std::process::Command;
 
-    use super::{Pages, Suite, failed_tests, run_logged};
+    use super::{Lane, Pages, Suite, failed_tests, run_logged};
 
     /// The arguments and the inputs of each suite of a program with these files.
     fn divided(files: &[(Option<&str>, &str)]) -> Vec<String> {
@@ -163,7 +195,7 @@ mod tests {
         let whole = Suite {
             name: String::new(),
             inputs: Vec::new(),
-            is_pure: false,
+            lane: Lane::Other,
             program: PathBuf::new(),
             folder: PathBuf::new(),
             arguments: Vec::new(),

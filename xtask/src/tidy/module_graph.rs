@@ -2,14 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::packages::{Package, RootKind};
+use super::packages::{Package, Root, RootKind};
 use super::source::{Token, find, inside, text_at};
 use super::tree::{Tree, join, parent};
 
 /// The compiled files of a package. The value says whether only tests compile the file.
 pub(super) fn reached(tree: &Tree, package: &Package) -> BTreeMap<String, bool> {
+    reached_from(tree, &package.roots)
+}
+
+/// As [`reached`], from some of a package's roots.
+pub(super) fn reached_from<'a>(
+    tree: &Tree,
+    roots: impl IntoIterator<Item = &'a Root>,
+) -> BTreeMap<String, bool> {
     let mut reached = BTreeMap::new();
-    for root in &package.roots {
+    for root in roots {
         let folder = parent(&root.path).to_owned();
         visit(tree, &root.path, &folder, root.kind == RootKind::Check, &mut reached);
     }

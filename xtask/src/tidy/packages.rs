@@ -51,6 +51,8 @@ pub(crate) struct Root {
     /// The file, from the top of the tree.
     pub(crate) path: String,
     pub(crate) kind: RootKind,
+    /// Whether `cargo test` runs the tests in it.
+    pub(crate) is_tested: bool,
 }
 
 /// What Cargo builds from a root.
@@ -85,7 +87,7 @@ pub(crate) fn read(workspace: &Workspace) -> Result<Vec<Package>> {
             } else {
                 RootKind::Library
             };
-            roots.push(Root { path: from_top(&target.src_path)?, kind });
+            roots.push(Root { path: from_top(&target.src_path)?, kind, is_tested: target.test });
         }
         let dependencies = package.dependencies.iter().map(|dependency| Dependency {
             name: dependency.name.clone(),
@@ -121,7 +123,8 @@ impl Package {
             key: written.trim_start_matches('~').to_owned(),
             only_for_tests: written.starts_with('~'),
         });
-        let root = Root { path: format!("{folder}/src/lib.rs"), kind: RootKind::Library };
+        let root =
+            Root { path: format!("{folder}/src/lib.rs"), kind: RootKind::Library, is_tested: true };
         Self {
             name,
             folder: folder.to_owned(),

@@ -77,6 +77,11 @@ impl Script {
         self.finish_step();
     }
 
+    /// Records an anomaly, as the simulator does when it sees one.
+    pub fn report_anomaly(&mut self, description: String) {
+        self.cluster.report_anomaly(description);
+    }
+
     /// In lockstep, runs everything that follows from a step.
     fn finish_step(&mut self) {
         if self.cluster.options.lockstep {
@@ -104,17 +109,5 @@ pub fn name(key: &str) -> ObjectName {
     ObjectName {
         bucket: Bucket::new("plain").expect("a good name"),
         key: Key::new(key.to_owned()).expect("a short key"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_anomaly_fails_the_script() {
-        let history = || Script::new(3).cluster.report_anomaly("a node answers twice".into());
-        let panic = std::panic::catch_unwind(history).unwrap_err();
-        assert!(panic.downcast_ref::<String>().unwrap().contains("a node answers twice"));
     }
 }

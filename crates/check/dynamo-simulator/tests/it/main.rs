@@ -7,8 +7,6 @@ mod join_speed;
 mod large;
 #[expect(clippy::unwrap_used, reason = "a test may panic")]
 mod lockstep;
-#[cfg(not(planted_bugs))]
-mod long_lives;
 mod machine_faults;
 mod member_changes;
 mod operators;
@@ -16,6 +14,8 @@ mod operators;
 mod planted_bugs;
 #[cfg(not(planted_bugs))]
 mod reconfiguration;
+#[cfg(planted_bugs)]
+mod regressions;
 #[cfg(not(planted_bugs))]
 mod scenarios;
 #[cfg(not(planted_bugs))]
@@ -34,3 +34,7 @@ mod two_holders;
 #[cfg(not(planted_bugs))]
 mod two_sites;
 mod zones;
+
+/// As in the program `simulate`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -6,6 +6,7 @@ mod directory;
 mod disk;
 mod group_commit;
 mod memory;
+mod properties;
 mod read_pool;
 
 use bytes::Bytes;

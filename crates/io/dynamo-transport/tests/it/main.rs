@@ -8,6 +8,7 @@ mod golden;
 mod hostile;
 mod links;
 mod pressure;
+mod properties;
 mod raw;
 mod refusals;
 mod shutdown;

@@ -19,6 +19,8 @@ mod object_size;
 mod planted_bugs;
 #[cfg(not(planted_bugs))]
 mod played_histories;
+#[cfg(not(planted_bugs))]
+mod properties;
 mod random_histories;
 #[cfg(not(planted_bugs))]
 mod renewals;

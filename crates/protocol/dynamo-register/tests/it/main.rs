@@ -15,3 +15,7 @@ mod laws;
 mod model;
 #[cfg(planted_bugs)]
 mod planted_bugs;
+
+/// The checks keep millions of states. With glibc's allocator, page faults take much of their time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

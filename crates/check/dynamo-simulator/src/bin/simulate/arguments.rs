@@ -9,6 +9,9 @@ use dynamo_simulator::theme::Theme;
 /// Runs clusters of Dynamo nodes under a virtual clock, with faults, and checks every promise.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "simulate", override_usage = "cargo xtask simulate [OPTIONS]")]
+#[command(
+    after_help = "`cargo xtask simulate --regressions` runs the seeds that once found a bug."
+)]
 pub(crate) struct Arguments {
     /// An action other than running a batch of seeds.
     #[command(subcommand)]

@@ -1,5 +1,4 @@
 //! After any sequence of writes, restarts and crashes, an engine equals a map.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -1,5 +1,4 @@
 //! Laws of sets, records and their encodings.
-#![cfg(not(planted_bugs))]
 
 use std::collections::BTreeSet;
 

@@ -1,0 +1,248 @@
+//! Seeds that once found a bug. They need the optimised build: `cargo xtask simulate --regressions`.
+
+mod long_lives;
+
+use core::time::Duration;
+
+use dynamo_simulator::options::{Programs, SeedOptions};
+use dynamo_simulator::run::run_seed;
+use dynamo_simulator::theme::Theme;
+use dynamo_types::Format;
+
+/// Runs a seed for a simulated minute, as a batch does. Its old programs are those of format 1,
+/// and it has no caches, no SLAs, no admission and no linearizable buckets: these seeds found
+/// their bugs that way.
+fn holds(seed: u64) {
+    let mut options = SeedOptions::of_seed(seed, Duration::from_secs(60));
+    if options.theme == Some(Theme::Linearizable) {
+        options = SeedOptions::with_theme(seed, Duration::from_secs(60), None);
+    }
+    (options.record_cache_bytes, options.collection_cache_bytes) = (0, None);
+    options.has_slas = false;
+    options.admission = None;
+    if let Programs::Old(old) | Programs::Mixed(old) = &mut options.programs {
+        *old = Format::FIRST;
+    }
+    let report = run_seed(options, false);
+    assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
+}
+
+/// Two nodes with empty disks meet first, and must not acknowledge a put with the default w. A script
+/// in `lockstep/old_settings.rs` plays exactly that.
+#[test]
+fn seed_5618_a_node_with_an_empty_disk_learns_the_settings_before_it_serves() {
+    holds(5618);
+}
+
+/// A cached row vanishes from the disk, so the build of the index skips it. The next put must add
+/// its name.
+#[test]
+fn seed_1537_a_put_meets_a_cached_row_that_the_index_has_skipped() {
+    let report = run_seed(SeedOptions::of_seed(1537, Duration::from_secs(60)), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
+/// After a power cut of all nodes, the home of a typed value knows only a time that is seconds
+/// behind. Its deadlines must not be early, and the checker must not judge expiry by that time.
+#[test]
+fn seed_10_a_node_runs_commands_before_it_has_read_the_other_clocks() {
+    holds(10);
+}
+
+/// The next coordinator knows of an update that the slow home has begun, but has no copy yet. Its
+/// unknown outcome must not be the reply, since the home is about to answer.
+#[test]
+fn seed_1370_a_slow_home_answers_after_the_next_coordinator() {
+    holds(1370);
+}
+
+/// With N = 1, no other replica tells a node with an empty disk at once what a bucket's settings
+/// are.
+#[test]
+fn seed_4613_a_lost_disk_forgets_that_the_last_write_wins() {
+    holds(4613);
+}
+
+/// Drivers that outbid each other change a partition configuration for ever. The cluster must still
+/// recognise that the transfer is stuck, or no operator may force it.
+#[test]
+fn seed_8577_drivers_outbid_each_other_without_a_majority() {
+    holds(8577);
+}
+
+/// With N = 1, no other replica knows what a disk held before it was set back.
+#[test]
+fn seed_9406_the_only_replica_is_set_back() {
+    holds(9406);
+}
+
+/// All three replicas lose a row within ten seconds, and therefore forget their clocks. A power
+/// loss brings back an older hint, which must not show a replaced delete again.
+#[test]
+fn seed_19224_all_copies_are_incomplete_and_a_hint_is_late() {
+    holds(19224);
+}
+
+/// The only replica of a partition is removed while another node still has orphaned data of it.
+/// "All members have taken the data" is now trivially true, but the node must keep the data for the
+/// successor.
+#[test]
+fn seed_44220_orphaned_data_waits_for_the_successor_of_a_removed_member() {
+    holds(44220);
+}
+
+/// An operator gives up the whole replica set of a partition. The new holder took over the
+/// partition's clock earlier, and must keep it. Otherwise it accepts values from a removed node
+/// that were replaced long ago.
+#[test]
+fn seed_3492_a_forced_set_has_only_joining_nodes() {
+    holds(3492);
+}
+
+/// During a transfer, a put reaches two members of one set. In the other set, only the coordinator
+/// has a copy, and the rest are hints. The receipt must count those hints, or it promises a reader
+/// of two replicas a value that they do not have.
+#[test]
+fn seed_2675_a_receipt_counts_the_hints_of_both_sets() {
+    holds(2675);
+}
+
+/// A fifth node joins a ring with one partition, which three other nodes hold. When two of those
+/// leave at once, the fifth must count as an admitted member, although it holds nothing yet.
+#[test]
+fn seed_10775_an_admitted_node_without_partitions_counts_as_a_member() {
+    holds(10775);
+}
+
+/// A joining node's full disk refuses the row of a partition configuration. Once there is room
+/// again, the node accepts puts, and dies before it has stored the configuration. Its next process
+/// must still know of these puts.
+#[test]
+fn seed_49810_a_node_that_joined_on_a_full_disk_remembers_its_puts() {
+    holds(49810);
+}
+
+/// A row vanishes without a trace at a node, which then compares with a node that has left. That
+/// node knows everything that was collected, but not that its own versions were replaced since.
+/// Only the vanished row knew, and no horizon did yet.
+#[test]
+fn seed_20845_a_former_member_holds_versions_that_a_vanished_row_replaced() {
+    holds(20845);
+}
+
+/// With N=1, the only replica collects a delete, and then its checkpoint is destroyed. It cannot tell
+/// a late hint of the deleted value from an acknowledged put that it has missed, so it keeps the value.
+/// Every other promise must hold.
+#[test]
+fn seed_9977_the_only_replica_forgets_a_collected_delete_with_its_checkpoint() {
+    holds(9977);
+}
+
+/// The only replica cannot recognise a retry after the journal row of the put was destroyed. Every
+/// other promise must hold.
+#[test]
+fn seed_15552_the_only_replica_forgets_a_put_with_its_journal_row() {
+    holds(15552);
+}
+
+/// The fallback has become a replica, and its own copy is one of the N that replace its hint.
+#[test]
+fn seed_17225_a_fallback_takes_its_own_hint_as_a_new_replica() {
+    holds(17225);
+}
+
+/// The only replica loses its disk and reaches no other node for seconds. It cannot know that the last
+/// write wins in a bucket, and shows siblings.
+#[test]
+fn seed_21408_a_lone_node_with_an_empty_disk_uses_the_default_settings() {
+    holds(21408);
+}
+
+/// A replica gets a version by read repair, which is not synced, and loses power. A retry that reaches
+/// no other replica is then a second put.
+#[test]
+fn seed_37245_a_power_cut_takes_a_repaired_version_before_a_retry() {
+    holds(37245);
+}
+
+/// In one turn, a node raises its format and learns that a peer has returned to the old program.
+#[test]
+fn seed_49161_a_message_for_a_closed_link_reaches_no_old_program() {
+    holds(49161);
+}
+
+/// The healed node writes each record once more, over 70 seconds, and then falls silent.
+#[test]
+fn seed_57712_a_slow_scrub_shortens_one_record_after_another() {
+    holds(57712);
+}
+
+/// The only node with the first attempt connects while a retry waits for the others' answers. All
+/// nodes are healthy by then, but the refusal of the retry must not say "failed" (history 41).
+#[test]
+fn seed_7007_a_replica_that_returns_during_a_retry_was_not_asked() {
+    holds(7007);
+}
+
+/// As seed 9977, but a journal row is destroyed, and a put had replaced the value. The late hint
+/// becomes a sibling. Every other promise must hold.
+#[test]
+fn seed_85840_the_only_replica_forgets_a_replaced_value_with_a_journal_row() {
+    holds(85840);
+}
+
+/// One replica and a hint acknowledge a put. The replica is down while the other two replace it, so
+/// even a read of all replicas misses the put until the hint arrives. Every other promise must hold.
+#[test]
+fn seed_98527_a_transfer_leaves_a_put_behind_that_one_replica_and_a_hint_hold() {
+    holds(98527);
+}
+
+/// A node goes back to the old program as format 2 begins, and is refused. The connection to its last
+/// process must end all the same, or its peers would go on to format 3.
+#[test]
+fn seed_1557_the_link_to_a_dead_process_ends_although_its_successor_is_refused() {
+    holds(1557);
+}
+
+/// A local quorum acknowledges a put with one copy. Promise 1 does not cover damage to that row, so
+/// the simulator must spare it.
+#[test]
+fn seed_792_the_only_copy_of_a_local_put_is_not_damaged() {
+    holds(792);
+}
+
+/// Forwarded renewals pass through their encoding, which keeps only whole milliseconds.
+#[test]
+fn seed_25_renewals_come_out_of_their_encoding_unchanged() {
+    holds(25);
+}
+
+/// An old disk holds a deleted counter beside a new version. Nothing reads that row while the copy is
+/// incomplete, so the checker must not compare it with the specification.
+#[test]
+fn seed_1498_an_incomplete_copy_may_hold_a_deleted_typed_value() {
+    holds(1498);
+}
+
+/// With n = 1, an old disk brings a deleted member back beside newer hints. No other replica can tell
+/// the node so, and the guarantees say it.
+#[test]
+fn seed_1034_an_old_disk_revives_a_member_in_the_only_copy() {
+    holds(1034);
+}
+
+/// A starting node stores a new version beside a deleted one, a millisecond before a report tells it
+/// that its disk is old. Nothing reads that row.
+#[test]
+fn seed_1099_a_starting_node_may_hold_a_deleted_typed_value() {
+    holds(1099);
+}
+
+/// A node ends its leave while the audit begins. The audit must not count its refusals as failures.
+#[test]
+fn seed_6365_the_audit_waits_for_a_node_that_sees_its_clients_off() {
+    let options = SeedOptions::with_theme(6365, Duration::from_secs(60), Some(Theme::Linearizable));
+    let report = run_seed(options, false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
