@@ -427,7 +427,7 @@ pub enum ClusterCommand {
     Commit(CommitArguments),
     /// Cancels the transfers that can still be cancelled.
     Cancel(JsonArguments),
-    /// Gives up nodes that are lost for good and held the majority of a partition's replicas.
+    /// Revives partitions whose majority has lost its disks, or is lost for good.
     Force(ForceArguments),
     /// Asks, and then shuts a client or a removed node out for good.
     ///

@@ -117,9 +117,11 @@ async fn force_when_started(
     commit: bool,
 ) -> anyhow::Result<PlanView> {
     let began = clock::now();
+    let mut advice = Some("waiting for members that have only just connected");
     loop {
         match client.force_moves(given_up.to_vec(), commit).await {
             Err(ChangeError::Overloaded { retry_after }) if clock::now() - began < START_MAX => {
+                advice.take().into_iter().for_each(output::note);
                 tokio::time::sleep(retry_after.min(START_MAX)).await;
             }
             Err(ChangeError::Overloaded { .. }) => bail!(

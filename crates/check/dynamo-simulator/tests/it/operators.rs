@@ -69,6 +69,20 @@ fn one_force_suffices_while_the_nodes_with_lost_disks_are_still_starting() {
 }
 
 #[test]
+fn force_is_refused_while_nodes_with_lost_disks_need_a_replica_that_is_down() {
+    for lost in [1, 2] {
+        let mut script = Script::new(3);
+        let hosts = script.hosts();
+        script.wait(SETTLED);
+        script.isolate(hosts[2], true);
+        script.lose_disks(&hosts[..lost]);
+        script.wait(SETTLED * 4);
+        let reply = script.force(hosts[1], &[]);
+        assert!(format!("{reply:?}").contains("does not reach"), "{lost} lost: {reply:?}");
+    }
+}
+
+#[test]
 fn force_changes_nothing_while_a_majority_remembers_its_votes() {
     let mut script = Script::new(3);
     let hosts = script.hosts();

@@ -25,6 +25,18 @@ fn await_refill(script: &mut Script, at: HostIndex) {
     assert!(script.wait_for(MINUTE, SECOND, |script| script.incomplete_partitions(at) == 0));
 }
 
+/// a has lost its disk, and waits for b, which is cut off.
+fn with_stalled_refill() -> (Script, [HostIndex; 3]) {
+    let mut script = Script::lockstep(3, 3);
+    let [a, b, c] = [1, 2, 3].map(node);
+    write_all(&mut script, c, "first");
+    script.isolate(b, true);
+    script.lose_disks(&[a]);
+    script.wait(10 * SECOND);
+    assert!(script.incomplete_partitions(a) > 0);
+    (script, [a, b, c])
+}
+
 /// The image of b knows a by a process that no other node remembers when a has its loss.
 fn an_old_witness_meets_a_refilled_disk(loss: fn(&mut Script, HostIndex)) {
     let mut script = Script::lockstep(3, 3);
@@ -141,13 +153,7 @@ fn a_process_that_has_recovered_from_a_loss_notices_the_next_one() {
 
 #[test]
 fn history_102_an_image_from_the_middle_of_a_refill_is_noticed() {
-    let mut script = Script::lockstep(3, 3);
-    let [a, b, c] = [1, 2, 3].map(node);
-    write_all(&mut script, c, "first");
-    script.isolate(b, true);
-    script.lose_disks(&[a]);
-    script.wait(10 * SECOND);
-    assert!(script.incomplete_partitions(a) > 0);
+    let (mut script, [a, b, c]) = with_stalled_refill();
     script.back_up(a);
     script.isolate(b, false);
     await_refill(&mut script, a);
@@ -158,12 +164,7 @@ fn history_102_an_image_from_the_middle_of_a_refill_is_noticed() {
 
 #[test]
 fn a_restart_during_a_refill_is_no_further_loss() {
-    let mut script = Script::lockstep(3, 3);
-    let [a, b, c] = [1, 2, 3].map(node);
-    write_all(&mut script, c, "first");
-    script.isolate(b, true);
-    script.lose_disks(&[a]);
-    script.wait(10 * SECOND);
+    let (mut script, [a, ..]) = with_stalled_refill();
     script.restart(a);
     script.wait(10 * SECOND);
     assert_eq!(script.counters(a).rollbacks_noticed, 0);

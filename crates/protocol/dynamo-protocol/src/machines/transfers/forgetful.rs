@@ -5,11 +5,14 @@
 //! every round, until a new epoch begins. Its questions are thus the evidence, in every release.
 
 use alloc::collections::BTreeSet;
+use alloc::format;
 
+use dynamo_messages::{Failure, Invalid};
 use dynamo_register::Register;
 use dynamo_types::{NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
+use crate::machines::base::invalid;
 
 /// For how many rounds a question counts. A busy link may drop or delay some of them.
 const EVIDENCE_INTERVALS: u32 = 10;
@@ -44,6 +47,37 @@ impl TransferFacts<'_> {
         register.current.len() != 2
             && !register.is_decided()
             && voters.filter(|node| !self.has_forgotten(id, *node)).count() < register.majority()
+    }
+
+    /// Refuses a force that would mend nothing. A forgetful replica takes part in the forced epoch only
+    /// if a majority of the other replicas has answered it, and a replica that is down does not answer.
+    pub(super) fn check_witnesses(
+        &self,
+        stuck: &BTreeSet<PartitionId>,
+        gone: &BTreeSet<NodeId>,
+    ) -> Result<(), Failure> {
+        let mut down = BTreeSet::new();
+        for id in self.registers.count().partitions() {
+            let (register, is_up) = (self.registers.register(id), |it| self.base.is_reachable(it));
+            if (stuck.is_empty() || self.lacks_voters(id, gone))
+                && register.current.iter().any(|node| self.has_forgotten(id, node))
+                && register.current.iter().filter(|node| is_up(*node)).count()
+                    <= register.majority()
+            {
+                down.extend(
+                    register.current.iter().filter(|node| !is_up(*node) && !gone.contains(node)),
+                );
+            }
+        }
+        if down.is_empty() {
+            return Ok(());
+        }
+        let detail = format!(
+            "cannot force: nodes that have lost their disks need {}, which this node does not reach; \
+             start them, or give them up",
+            self.names_of(&down)
+        );
+        Err(invalid(Invalid::Change, detail))
     }
 
     fn has_forgotten(&self, id: PartitionId, node: NodeId) -> bool {

@@ -8,7 +8,6 @@
 
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use dynamo_messages::{Failure, Invalid};
@@ -61,14 +60,12 @@ impl TransferFacts<'_> {
         let asking: Vec<PartitionId> = forced.iter().filter(is_asking).copied().collect();
         let unheard: BTreeSet<NodeId> = asking.iter().flat_map(|id| self.unheard(*id)).collect();
         let members = self.membership.members();
-        let names = unheard.difference(given_up).filter_map(|node| members.get(*node));
-        let names: Vec<String> = names.map(|member| member.details.name.clone()).collect();
+        let names = self.names_of(&(&unheard - given_up));
         let knows_no_other_node = members.iter().all(|(node, _)| node == self.base.here);
         let detail = if !names.is_empty() {
             format!(
-                "cannot force: this node has lost its disk, and {} may hold its former partitions; \
-                 start them, or give them up",
-                names.join(", ")
+                "cannot force: this node has lost its disk, and {names} may hold its former partitions; \
+                 start them, or give them up"
             )
         } else if !asking.is_empty() && self.state.has_seeds && knows_no_other_node {
             "cannot force: this node has lost its disk, and no member has answered at its `seeds`; \

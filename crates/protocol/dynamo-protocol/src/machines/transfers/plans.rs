@@ -107,6 +107,7 @@ impl TransferFacts<'_> {
             |id: &PartitionId| self.is_stuck(*id) || self.lacks_voters(*id, &all_gone);
         stuck.extend(count.partitions().filter(needs_force));
         self.check_lone_replicas(&stuck, &gone)?;
+        self.check_witnesses(&stuck, &all_gone)?;
         let (n, count) = (settled.replication(), settled.partition_count());
         let plan = rebalance(Some(&settled), &after, n, count)
             .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
@@ -256,6 +257,11 @@ impl TransferFacts<'_> {
             counted_on(self.membership.members(), &self.placement.admitted(self.registers));
         all.retain(|member| !gone.contains(&member.node));
         all
+    }
+
+    pub(super) fn names_of(&self, nodes: &BTreeSet<NodeId>) -> String {
+        let members = nodes.iter().filter_map(|node| self.membership.members().get(*node));
+        Vec::from_iter(members.map(|member| member.details.name.as_str())).join(", ")
     }
 
     fn named(&self, names: &[String]) -> Result<BTreeSet<NodeId>, Failure> {
