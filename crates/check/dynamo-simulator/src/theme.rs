@@ -116,6 +116,10 @@ impl Theme {
             Self::HealingUnderLoad => {
                 resize(options, options.founders, options.replication.get());
                 options.faults.extend([Fault::LostDisk; 2]);
+                if damages_rows_at_healing(options) {
+                    // A lost disk would rule that damage out.
+                    keep_disks(options);
+                }
             }
             Self::OlderDisk => {
                 keep_disks(options);
@@ -312,6 +316,12 @@ fn resize(options: &mut SeedOptions, nodes: u8, n: u8) {
     options.replication = Replication::new(n).expect("1 to 7");
     options.zones = options.zones.map(|zones| zones.clamp(n, nodes));
     options.faults.retain(|fault| *fault != FaultClass::OperatorsChangeMembers);
+}
+
+/// Whether the last fault of a run damages many rows of one node. Only anti-entropy mends those, whereas a
+/// lost disk is refilled by the transfers of a new epoch.
+pub(crate) fn damages_rows_at_healing(options: &SeedOptions) -> bool {
+    options.theme == Some(Theme::HealingUnderLoad) && options.seed % 5 < 2
 }
 
 fn keep_disks(options: &mut SeedOptions) {

@@ -12,7 +12,7 @@ use super::{Cluster, Happening, Host};
 use crate::disk::Crash;
 use crate::markers::Marker;
 use crate::options::FaultClass;
-use crate::theme::Theme;
+use crate::theme::{Theme, damages_rows_at_healing};
 
 /// The end of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -408,6 +408,10 @@ impl Cluster {
 
     /// Ends all faults, and waits until the cluster has settled.
     pub(super) fn heal(&mut self) {
+        if damages_rows_at_healing(&self.options) {
+            let host = self.draw_host();
+            (0..self.keys.len()).for_each(|_| self.damage(host));
+        }
         self.storm = false;
         self.clients_work = self.options.theme == Some(Theme::HealingUnderLoad);
         self.healed_at = self.now;
