@@ -52,7 +52,7 @@ async fn misbehave(bytes: &[u8], expected: CloseCode) {
     node.connected().await;
 
     let connection =
-        raw::connect(node.address, Some(&world.issue(Role::Node, "b")), raw::NODE).await.unwrap();
+        raw::connect(&world, &node, Some(&world.issue(Role::Node, "b")), raw::NODE).await.unwrap();
     raw::greet(&connection, &raw::hello(1, 1, "b", b"cluster")).await.unwrap();
     let link = node.connected().await;
     assert_eq!(link.peer.name, name("b"));
@@ -117,7 +117,7 @@ async fn an_unknown_or_repeated_lane_ends_the_connection() {
         let world = World::new();
         let mut node = world.node("a");
         let issued = world.issue(Role::Node, "b");
-        let connection = raw::connect(node.address, Some(&issued), raw::NODE).await.unwrap();
+        let connection = raw::connect(&world, &node, Some(&issued), raw::NODE).await.unwrap();
         raw::greet(&connection, &raw::hello(1, 1, "b", b"cluster")).await.unwrap();
         node.connected().await;
         let mut lanes = Vec::new();
@@ -135,7 +135,7 @@ async fn frames_sent_before_the_hello_wait_for_it() {
     let world = World::new();
     let mut node = world.node("a");
     let issued = world.issue(Role::Node, "b");
-    let connection = raw::connect(node.address, Some(&issued), raw::NODE).await.unwrap();
+    let connection = raw::connect(&world, &node, Some(&issued), raw::NODE).await.unwrap();
     let mut lane = raw::lane(&connection, 0).await;
     lane.write_all(&raw::frame(b"early")).await.unwrap();
     raw::greet(&connection, &raw::hello(1, 1, "b", b"cluster")).await.unwrap();

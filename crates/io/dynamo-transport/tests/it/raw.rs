@@ -1,35 +1,35 @@
 //! A peer that can break the protocol: plain quinn with hand-made hellos and frames, so that tests
 //! can send what an endpoint never would.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use dynamo_transport::certificates::Issued;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{Connection, ConnectionError, SendStream};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls13_signature};
+use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme, version::TLS13};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore, version::TLS13};
 
-use crate::world::{loopback, within};
+use crate::world::{Peer, World, loopback, within};
 
 pub(crate) const NODE: &[u8] = b"dynamo-node/1";
 pub(crate) const CLIENT: &[u8] = b"dynamo-client/1";
 
-/// Connects with this certificate, or with none, and accepts any server.
+/// Connects to the world's node `a`, with this certificate or with none.
 pub(crate) async fn connect(
-    address: SocketAddr,
+    world: &World,
+    node: &Peer,
     issued: Option<&Issued>,
     alpn: &[u8],
 ) -> Result<Connection, ConnectionError> {
-    let provider = Arc::new(ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider.clone())
+    let mut roots = RootCertStore::empty();
+    let authority = world.authority.certificate_pem().as_bytes();
+    roots.add(CertificateDer::from_pem_slice(authority).unwrap()).unwrap();
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
         .unwrap()
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer(provider)));
+        .with_root_certificates(roots);
     let mut tls = match issued {
         Some(issued) => builder
             .with_client_auth_cert(
@@ -42,7 +42,7 @@ pub(crate) async fn connect(
     tls.alpn_protocols = vec![alpn.to_vec()];
     let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
     let endpoint = quinn::Endpoint::client(loopback()).unwrap();
-    let connecting = endpoint.connect_with(config, address, "node.dynamo").unwrap();
+    let connecting = endpoint.connect_with(config, node.address, "a.node.dynamo").unwrap();
     within("a handshake", connecting).await
 }
 
@@ -94,44 +94,5 @@ pub(crate) fn code(error: &ConnectionError) -> u64 {
     match error {
         ConnectionError::ApplicationClosed(close) => close.error_code.into_inner(),
         other => panic!("not closed by the application: {other}"),
-    }
-}
-
-#[derive(Debug)]
-struct AcceptAnyServer(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AcceptAnyServer {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.2".to_owned()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
     }
 }

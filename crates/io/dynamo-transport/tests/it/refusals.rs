@@ -30,7 +30,7 @@ impl Server {
         alpn: &[u8],
         hello: &[u8],
     ) -> quinn::ConnectionError {
-        let connection = match raw::connect(self.node.address, issued, alpn).await {
+        let connection = match raw::connect(&self.world, &self.node, issued, alpn).await {
             Ok(connection) => connection,
             Err(error) => return error,
         };
@@ -96,7 +96,7 @@ async fn an_expired_certificate_is_refused() {
     let expired = authority.issue_for(&key, Role::Node, &name("b"), Duration::ZERO).unwrap();
     // The certificate expires when the current second ends, so try until then.
     let error = loop {
-        let connection = raw::connect(server.node.address, Some(&expired), raw::NODE).await;
+        let connection = raw::connect(&server.world, &server.node, Some(&expired), raw::NODE).await;
         match connection {
             Ok(connection) => match raw::greet(&connection, b"no hello at all").await {
                 Err(error) if is_tls(&error) => break error,
@@ -199,7 +199,7 @@ async fn a_silent_peer_times_out() {
     });
     let issued = world.issue(Role::Node, "b");
     // On a busy machine, the handshake itself may be too slow.
-    if let Ok(silent) = raw::connect(node.address, Some(&issued), raw::NODE).await {
+    if let Ok(silent) = raw::connect(&world, &node, Some(&issued), raw::NODE).await {
         crate::world::within("the end", silent.closed()).await;
     }
     until("the timeout", || node.endpoint.counters().handshakes_timed_out == 1).await;
