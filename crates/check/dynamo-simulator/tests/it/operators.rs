@@ -70,13 +70,13 @@ fn one_force_suffices_while_the_nodes_with_lost_disks_are_still_starting() {
 
 #[test]
 fn force_is_refused_while_nodes_with_lost_disks_need_a_replica_that_is_down() {
-    for lost in [1, 2] {
+    for (lost, wait) in [(1, SETTLED * 2), (2, SETTLED * 2), (1, AT_REST), (2, AT_REST)] {
         let mut script = Script::new(3);
         let hosts = script.hosts();
         script.wait(SETTLED);
         script.isolate(hosts[2], true);
         script.lose_disks(&hosts[..lost]);
-        script.wait(SETTLED * 4);
+        script.wait(wait);
         let reply = script.force(hosts[1], &[]);
         assert!(format!("{reply:?}").contains("does not reach"), "{lost} lost: {reply:?}");
     }

@@ -6,9 +6,10 @@
 
 use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::vec::Vec;
 
 use dynamo_messages::{Failure, Invalid};
-use dynamo_register::Register;
+use dynamo_register::{Memory, Register};
 use dynamo_types::{NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
@@ -49,27 +50,11 @@ impl TransferFacts<'_> {
             && voters.filter(|node| !self.has_forgotten(id, *node)).count() < register.majority()
     }
 
-    /// Refuses a force that would mend nothing. A forgetful replica takes part in the forced epoch only
-    /// if a majority of the other replicas has answered it, and a replica that is down does not answer.
-    pub(super) fn check_witnesses(
-        &self,
-        stuck: &BTreeSet<PartitionId>,
-        gone: &BTreeSet<NodeId>,
-    ) -> Result<(), Failure> {
-        let mut down = BTreeSet::new();
-        for id in self.registers.count().partitions() {
-            let (register, is_up) = (self.registers.register(id), |it| self.base.is_reachable(it));
-            if (stuck.is_empty() || self.lacks_voters(id, gone))
-                && register.current.iter().any(|node| self.has_forgotten(id, node))
-                && register.current.iter().filter(|node| is_up(*node)).count()
-                    <= register.majority()
-            {
-                down.extend(
-                    register.current.iter().filter(|node| !is_up(*node) && !gone.contains(node)),
-                );
-            }
-        }
-        if down.is_empty() {
+    /// Refuses a force that would mend none of its partitions, because replicas are down.
+    pub(super) fn check_witnesses(&self, stuck: &BTreeSet<PartitionId>) -> Result<(), Failure> {
+        let absent = |id| self.absent_witnesses(id);
+        let down: BTreeSet<NodeId> = self.registers.count().partitions().flat_map(absent).collect();
+        if down.is_empty() || stuck.iter().any(|id| absent(*id).is_empty()) {
             return Ok(());
         }
         let detail = format!(
@@ -78,6 +63,19 @@ impl TransferFacts<'_> {
             self.names_of(&down)
         );
         Err(invalid(Invalid::Change, detail))
+    }
+
+    /// The replicas that are down, if a forgetful one needs them. It takes part in a forced epoch only if
+    /// a majority of the others has answered it, as they have if it abstains.
+    fn absent_witnesses(&self, id: PartitionId) -> Vec<NodeId> {
+        let register = self.registers.register(id);
+        let (up, mut down): (Vec<_>, Vec<_>) =
+            register.current.iter().partition(|node| self.base.is_reachable(*node));
+        let are_needed = up.len() <= register.majority()
+            && up.iter().any(|node| self.has_forgotten(id, *node))
+            && !matches!(self.registers.memory(id), Memory::Abstains { .. });
+        down.retain(|node| are_needed && !self.membership.is_removed(*node));
+        down
     }
 
     fn has_forgotten(&self, id: PartitionId, node: NodeId) -> bool {

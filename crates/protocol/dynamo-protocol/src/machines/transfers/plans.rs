@@ -107,7 +107,9 @@ impl TransferFacts<'_> {
             |id: &PartitionId| self.is_stuck(*id) || self.lacks_voters(*id, &all_gone);
         stuck.extend(count.partitions().filter(needs_force));
         self.check_lone_replicas(&stuck, &gone)?;
-        self.check_witnesses(&stuck, &all_gone)?;
+        if gone.is_empty() {
+            self.check_witnesses(&stuck)?;
+        }
         let (n, count) = (settled.replication(), settled.partition_count());
         let plan = rebalance(Some(&settled), &after, n, count)
             .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
