@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::{
-    BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM, Reply, Request,
-    decode_client, encode_client,
+    ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM,
+    Reply, Request, decode_client, encode_client,
 };
 use dynamo_transport::{
     DisconnectReason, Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError,
@@ -157,10 +157,15 @@ impl NodeLink {
     /// The request in a form that the node can read. An older node would close the link on a form
     /// that it does not know.
     fn readable(&self, request: Request) -> Result<Request, AttemptError> {
-        if self.format >= LINEARIZABLE_FROM {
+        if self.format >= ATTEMPTS_FROM {
             return Ok(request);
         }
-        let (request, extras) = request.into_parts();
+        let (request, mut extras) = request.into_parts();
+        // An older node takes the attempt for the application's own retry.
+        extras.attempt = None;
+        if self.format >= LINEARIZABLE_FROM {
+            return Ok(request.with(extras));
+        }
         let (subject, needed) = if request.linearizable_bucket().is_some() {
             ("a linearizable bucket", LINEARIZABLE_FROM)
         } else if extras.condition.is_some() {

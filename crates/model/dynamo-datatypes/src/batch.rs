@@ -39,6 +39,9 @@ pub struct Applied {
     pub has_set_lifetime: bool,
     /// The deadline that this lifetime has replaced on the condition that it ends later.
     pub outlasted: Option<WallTime>,
+    /// The first limit of this store that has kept a command from running, if any. A refused script
+    /// counts as [`OutOfTime`](CommandError::OutOfTime).
+    pub exceeded: Option<CommandError>,
 }
 
 impl State {
@@ -60,9 +63,19 @@ impl State {
     ) -> (Applied, Journal, Moment) {
         let mut editor = Editor::new(self, writer);
         let must_wait = scripting::must_wait(commands, writer.interpreter);
+        let mut is_short_of_time = false;
         let outcomes = match must_wait {
             true => all_postponed(commands),
-            false => run_all(commands, |command, done| step(&mut editor, command, done)),
+            false => run_all(commands, |command, done| {
+                let was_late = command.is_script() && done.is_out_of_time();
+                let result = step(&mut editor, command, done);
+                is_short_of_time |= was_late || done.has_refused_script;
+                result
+            }),
+        };
+        let exceeded = match is_short_of_time {
+            true => Some(CommandError::OutOfTime),
+            false => outcomes.iter().find_map(exceeded_limit),
         };
         let has_failed = commands.iter().zip(&outcomes).any(|(one, its)| is_failed_write(one, its));
         // Such a state would pass for one that knows the key.
@@ -70,15 +83,19 @@ impl State {
         let must_store = writer.stores_unchanged && !must_wait && !has_failed && !is_blind;
         let (has_set_lifetime, outlasted) = (editor.has_set_lifetime(), editor.outlasted);
         let (has_changed, journal, beginning) = editor.finish(must_store);
-        (Applied { outcomes, has_changed, has_set_lifetime, outlasted }, journal, beginning)
+        (
+            Applied { outcomes, has_changed, has_set_lifetime, outlasted, exceeded },
+            journal,
+            beginning,
+        )
     }
 
     /// Answers commands without changing the state.
     ///
-    /// If some of them write, an earlier attempt has run them, and the answers describe the present
-    /// value: an increment gives the counter, and an addition or removal counts the members that are
-    /// now as it asked. A command that returns what it has removed fails as
-    /// [`ResultLost`](CommandError::ResultLost).
+    /// The answers to commands that write only describe the present value: an increment gives the
+    /// counter, and an addition or removal counts the members that are now as it asked. A command that
+    /// returns what it has removed fails as [`ResultLost`](CommandError::ResultLost). To answer a retry,
+    /// use a [`Recap`](crate::Recap).
     #[must_use]
     pub fn read(&self, now: WallTime, commands: &[Command]) -> Vec<Outcome> {
         self.read_with(now, commands, None)
@@ -142,15 +159,26 @@ fn is_failed_write(command: &Command, outcome: &Outcome) -> bool {
     !command.is_read() && matches!(outcome, Outcome::Failed(_))
 }
 
+fn exceeded_limit(outcome: &Outcome) -> Option<CommandError> {
+    use CommandError::{OutOfTime, Postponed, ResultTooLarge, TooLarge};
+    match *outcome {
+        Outcome::Failed(Postponed) => Some(ResultTooLarge),
+        Outcome::Failed(error @ (OutOfTime | ResultTooLarge | TooLarge)) => Some(error),
+        _ => None,
+    }
+}
+
 fn all_postponed(commands: &[Command]) -> Vec<Outcome> {
     vec![Outcome::Failed(CommandError::Postponed); commands.len()]
 }
 
 /// The outcomes so far.
+#[derive(Default)]
 struct Done {
     outcomes: Vec<Outcome>,
     size: usize,
     script_time: Duration,
+    has_refused_script: bool,
     /// The parts that commands have walked although their outcomes are short.
     walked: usize,
 }
@@ -161,7 +189,7 @@ fn run_all(
 ) -> Vec<Outcome> {
     use CommandError::{OutOfTime, Postponed, ResultTooLarge};
     let outcomes = Vec::with_capacity(commands.len());
-    let mut done = Done { outcomes, size: 0, script_time: Duration::ZERO, walked: 0 };
+    let mut done = Done { outcomes, ..Done::default() };
     // Commands before these places are skipped, or depend on a condition.
     let (mut skips_until, mut guards_until) = (0, 0);
     let mut is_full = false;

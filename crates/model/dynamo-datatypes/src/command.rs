@@ -388,6 +388,26 @@ impl Command {
         )
     }
 
+    /// Whether the command reads, and is neither a script nor a condition.
+    #[must_use]
+    pub fn is_plain_read(&self) -> bool {
+        self.is_read() && !self.is_script() && !matches!(self, Self::If { .. })
+    }
+
+    /// Whether these commands write, and each write replaces or deletes the whole key, whatever it holds.
+    #[must_use]
+    pub fn only_overwrite(commands: &[Self]) -> bool {
+        let mut writes = commands.iter().filter(|command| !command.is_plain_read()).peekable();
+        writes.peek().is_some() && writes.all(Self::overwrites)
+    }
+
+    fn overwrites(&self) -> bool {
+        matches!(
+            self,
+            Self::Delete | Self::Set { only_if: None, expiry: Some(_), returns_old: false, .. }
+        )
+    }
+
     /// Whether the command can only remove data.
     #[must_use]
     pub fn is_removal(&self) -> bool {

@@ -13,6 +13,7 @@
 //! - `state`: what is stored, its merge and its bytes; `view`: what a state shows at one moment.
 //! - `batch`: runs the commands of an update. `reads` and `writes` give them their meaning.
 //! - `collection`: keeps a large value decoded, and makes its versions as patches.
+//! - `recap`: the outcomes that are stored with a version, for retries.
 //! - `scripts`: what an interpreter of scripts must do.
 //! - `editor`: the changes that writes are made of, forgetting, and the folding of counters.
 //! - `numbers`: numbers as text; `codec` and `layouts`: the bytes of commands and outcomes.
@@ -31,6 +32,7 @@ mod numbers;
 mod outcome;
 mod ranges;
 mod reads;
+mod recap;
 mod repeats;
 mod replica;
 mod scripts;
@@ -49,6 +51,7 @@ pub use contents::{Contents, Kind, Score, Snapshot, Summary};
 pub use editor::Writer;
 pub use numbers::parse_integer;
 pub use outcome::{CommandError, Outcome};
+pub use recap::Recap;
 pub use replica::Replica;
 pub use scripts::{Interpreter, Script, ScriptKey, ScriptRun};
 pub use state::State;

@@ -92,7 +92,7 @@ pub enum CommandError {
     /// The command depends on what the key holds, and no complete copy of the key was at hand.
     #[error("no complete copy of the key can be reached; try again later")]
     Unavailable,
-    /// An earlier attempt has run the command, and its result cannot be told from the present value.
+    /// An earlier attempt has run the command, and its result was too long to be stored.
     #[error("an earlier attempt has run this command, and its result is lost")]
     ResultLost,
     /// There is no interpreter for a script, or a script may not make this call.

@@ -21,6 +21,7 @@ impl State {
     /// Of several writes, each fails as [`ResultLost`](CommandError::ResultLost) unless the present
     /// value shows its effect, or that of a later command that overwrites it.
     #[must_use]
+    #[deprecated(note = "the present value only suggests the outcomes; store a `Recap` instead")]
     pub fn confirm(&self, now: WallTime, commands: &[Command]) -> Vec<Outcome> {
         let mut outcomes = self.read(now, commands);
         let view = View { state: &self.visible(now), now, countdown: None };

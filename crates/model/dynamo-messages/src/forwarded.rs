@@ -82,7 +82,7 @@ impl Forwarded {
     pub fn into_message(self) -> PeerMessage {
         use PeerMessage as M;
         let Self { operation, remaining_ms, request, extras, is_in_doubt, settings } = self;
-        let is_ordinary = request.linearizable_bucket().is_none();
+        let is_ordinary = request.linearizable_bucket().is_none() && extras.attempt.is_none();
         match (request, settings) {
             (Request::Mutate(mutation), None) if is_ordinary && extras == <_>::default() => {
                 M::Forward { operation, remaining_ms, mutation }

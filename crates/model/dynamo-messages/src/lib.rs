@@ -16,6 +16,7 @@
 
 extern crate alloc;
 
+pub mod attempts;
 pub mod client;
 pub mod comparison;
 pub mod encoding;
@@ -29,6 +30,7 @@ pub mod repair;
 pub mod revocation;
 pub mod samples;
 
+pub use attempts::{ATTEMPTS_FROM, Attempt, Cancellation};
 pub use client::RENEWALS_FROM;
 pub use client::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView,

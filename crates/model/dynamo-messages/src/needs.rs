@@ -1,9 +1,12 @@
 //! The format that introduced each message, and which nodes must know it.
 
 use dynamo_types::{Bucket, Format};
-use dynamo_versioning::Record;
+use dynamo_versioning::{Content, Record};
 
-use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, SCRIPTS_FROM, TYPES_FROM};
+use crate::attempts::ATTEMPTS_FROM;
+use crate::client::{
+    EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, Request, SCRIPTS_FROM, TYPES_FROM,
+};
 use crate::comparison::COMPARISONS_FROM;
 use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
 use crate::listing::{BucketScanReply, LISTING_FROM};
@@ -56,6 +59,9 @@ impl PeerMessage {
         if self.has_record(Record::has_lifetimes) {
             return Needs::Cluster(LIFETIMES_FROM);
         }
+        if self.has_record(Record::has_twins) {
+            return Needs::Cluster(ATTEMPTS_FROM);
+        }
         if self.brings_bucket(Bucket::is_linearizable) {
             return Needs::Cluster(LINEARIZABLE_FROM);
         }
@@ -66,6 +72,12 @@ impl PeerMessage {
             return Needs::Cluster(RENEWALS_FROM);
         }
         match self {
+            Self::ForwardToHome { request, .. } if needs_attempts(request) => {
+                Needs::Cluster(ATTEMPTS_FROM)
+            }
+            Self::CancelAttempt(_) | Self::AttemptCancelled { .. } | Self::AskOutlived { .. } => {
+                Needs::Cluster(ATTEMPTS_FROM)
+            }
             Self::ForwardToHome { .. }
             | Self::Vote(_)
             | Self::Voted(_)
@@ -198,4 +210,11 @@ impl PeerMessage {
             _ => false,
         }
     }
+}
+
+/// Whether a forwarded request names its attempt, or is a renewal with a request id.
+fn needs_attempts(request: &Request) -> bool {
+    let Request::Extended { request, extras } = request else { return false };
+    let is_delete = matches!(&**request, Request::Mutate(it) if it.content == Content::Tombstone);
+    extras.attempt.is_some() || is_delete && extras.expiry.is_some()
 }

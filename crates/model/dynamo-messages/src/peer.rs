@@ -11,6 +11,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 
+use crate::attempts::Cancellation;
 use crate::client::{Mutation, Reply, Request, RequestExtras, Update};
 use crate::comparison::Fingerprint;
 use crate::linearizable::{Vote, Voted};
@@ -140,7 +141,8 @@ pub enum PeerMessage {
         /// The bucket's row at the forwarding node, as in `Buckets`.
         settings: Bytes,
     },
-    /// Asks the home of a partition to order a request for a key of a linearizable bucket.
+    /// Asks the home of a partition to order a request for a key of a linearizable bucket. It also
+    /// forwards any other write whose extras name an [`Attempt`](crate::Attempt).
     ForwardToHome {
         /// The forwarding node's name for the request.
         operation: OperationId,
@@ -155,6 +157,22 @@ pub enum PeerMessage {
     Vote(Vote),
     /// Answers `Vote`.
     Voted(Voted),
+    /// Asks a replica to keep a silent coordinator from running an update (protocol rule 15).
+    CancelAttempt(Cancellation),
+    /// Answers `CancelAttempt`.
+    AttemptCancelled {
+        /// The operation of the question.
+        operation: OperationId,
+        /// Whether the replica has answered no get of that coordinator, and will answer none.
+        is_cancelled: bool,
+    },
+    /// Like `AskCollected`. The answer also names the versions of which the replica has replaced a twin.
+    AskOutlived {
+        /// The collection check.
+        question: AskCollected,
+        /// Those of its versions that may have a twin.
+        twins: Vec<KnownRequest>,
+    },
     /// Answers a forwarded request.
     ForwardReply {
         /// The forwarding node's name for the request.

@@ -69,6 +69,10 @@ planted_bugs! {
     PutReplyCoversTooMuch = "put_reply_covers_too_much" by Simulator,
     /// A retry mints a second version.
     RetryMintsAgain = "retry_mints_again" by Simulator,
+    /// A version stays although its twin was replaced.
+    TwinSurvives = "twin_survives" by Simulator,
+    /// A replica cancels an update whose coordinator it has already answered.
+    CancelsAnswered = "cancels_answered" by Simulator,
     /// The rule for delayed messages drops an obsolete version but keeps its dot in the message's
     /// context.
     DelayedFilterKeepsContext = "delayed_filter_keeps_ctx" by Simulator,

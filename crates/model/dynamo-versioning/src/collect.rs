@@ -36,13 +36,15 @@ pub fn collectable(record: &Record, wall: WallTime, stable: &DotSet) -> bool {
 /// ([`DotClock::collected`](crate::DotClock::collected)). That includes the siblings' dots, because
 /// the siblings replaced the rest. Without them, the horizon could lie inside the clock of a sender
 /// that does not know the replacement yet, and the sender's record would bring the replaced
-/// versions back.
+/// versions back. A record that [lists twins](Record::has_twins) keeps its context, which says whether
+/// they were replaced.
 pub fn shrink(record: &mut Record, stable: &DotSet) -> bool {
     if planted(PlantedBug::PrunePerInterval) {
         return prune_per_interval(record, stable);
     }
     let shortest = record.dots().collect::<DotSet>();
-    if *record.context() == shortest || !record.context().is_subset_of(stable) {
+    if *record.context() == shortest || record.has_twins() || !record.context().is_subset_of(stable)
+    {
         return false;
     }
     record.shorten_context();

@@ -93,7 +93,11 @@ pub fn apply_put(
     // The renewals of a replaced version go with it. If they stayed, puts and renewals would claim
     // alternating dots, and each would add an interval.
     let is_seen = |dot| put.covers_all_held || put.context.contains(dot);
-    let is_replaced = |dot: &Dot| is_seen(*dot) || stored.record.renews(*dot).is_some_and(is_seen);
+    let is_replaced = |dot: &Dot| {
+        is_seen(*dot)
+            || stored.record.renews(*dot).is_some_and(is_seen)
+            || stored.record.has_twin_in(*dot, &put.context)
+    };
     let replaced: DotSet = stored.record.dots().filter(is_replaced).collect();
     if replaced.is_empty() && held >= siblings_max {
         return Err(TooManySiblings { held, max: siblings_max });

@@ -3,8 +3,9 @@
 mod encoding;
 mod lifetimes;
 mod renewals;
+mod twins;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -19,6 +20,7 @@ use crate::dot_set::DotSet;
 use crate::hybrid_clock::Hlc;
 use crate::sibling::{Content, Sibling};
 use crate::versions_digest::VersionsDigest;
+use twins::Twin;
 
 /// What a replica knows of one object: the unit that is stored, sent and hashed.
 ///
@@ -31,7 +33,8 @@ use crate::versions_digest::VersionsDigest;
 /// context that this version replaced. So a version can travel alone and still name everything that
 /// it replaced, and nothing that only its siblings replaced.
 ///
-/// A sibling may be a [renewal](crate::renew), which lets another version live longer.
+/// A sibling may be a [renewal](crate::renew), which lets another version live longer. It may also have
+/// a [twin](Self::expect_twin), which another attempt at the same write has made.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
     context: DotSet,
@@ -43,6 +46,8 @@ pub struct Record {
     claims: Vec<DotSet>,
     /// The dots of the few siblings that have a mark, each with its mark.
     marks: BTreeMap<Dot, Mark>,
+    /// The known versions of the few writes that may have several. Every piece carries all of them.
+    twins: BTreeSet<Twin>,
 }
 
 /// A part of a version for which [`Sibling`] has no field.
@@ -126,7 +131,7 @@ impl Record {
         if let (Some(first), true) = (siblings.first(), claims.is_empty() && siblings.len() > 1) {
             return Err(RecordPartsError::Claim(first.dot));
         }
-        Ok(Self { context, hlc_max, siblings, claims, marks: BTreeMap::new() })
+        Ok(Self { context, hlc_max, siblings, claims, ..Self::default() })
     }
 
     /// The dots of all versions that this record holds or knows to be replaced.
@@ -158,10 +163,10 @@ impl Record {
     }
 
     /// The version that counts where the last write wins: the one with the greatest timestamp and
-    /// dot. Renewals do not compete.
+    /// dot. Renewals and [outlived](Self::outlived) versions do not compete.
     #[must_use]
     pub fn newest(&self) -> Option<&Sibling> {
-        self.writes().max_by_key(|s| (s.hlc, s.dot))
+        self.writes().filter(|s| !self.is_outlived(s)).max_by_key(|s| (s.hlc, s.dot))
     }
 
     /// Whether the record has neither siblings nor a context.
@@ -207,7 +212,8 @@ impl Record {
     /// idempotent, and looks at nothing but dots and contexts: what depends on clocks, profiles,
     /// tombstones or request ids belongs to a [view](crate::view).
     pub fn merge(&mut self, other: &Self) -> bool {
-        let mut changed = self.merge_siblings(other);
+        let mut changed = self.merge_twins(other);
+        changed |= self.merge_siblings(other);
         if !other.context.is_subset_of(&self.context) {
             self.context.union_with(&other.context);
             changed = true;
@@ -331,6 +337,7 @@ impl Record {
                 siblings: alloc::vec![sibling.clone()],
                 claims: Vec::new(),
                 marks: self.mark_of(sibling.dot).map(|it| (sibling.dot, it)).into_iter().collect(),
+                twins: self.twins.clone(),
             },
             _ => self.clone(),
         }

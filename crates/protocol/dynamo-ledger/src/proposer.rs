@@ -222,6 +222,17 @@ impl Proposer {
             && versions.iter().map(Version::bytes).sum::<usize>() < ENTRY_BYTES
     }
 
+    /// Whether the entry takes a value that has only lost members. Full disks publish such a value, so it
+    /// passes the values that wait for them. Those have less than half of the bytes, besides the largest.
+    #[must_use]
+    pub fn has_room_for_removal(&self) -> bool {
+        let versions = &self.entry().versions;
+        let sizes = || versions.iter().map(Version::bytes);
+        // The last quarter is for tombstones.
+        versions.len() < VERSIONS_MAX / 4 * 3
+            && sizes().sum::<usize>() - sizes().max().unwrap_or(0) < 2 * ENTRY_BYTES
+    }
+
     /// The dot that the next [`write`](Self::write) must have.
     #[must_use]
     pub fn next_dot(&self) -> Dot {

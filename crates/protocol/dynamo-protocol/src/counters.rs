@@ -53,6 +53,12 @@ dynamo_types::counters! {
     contexts_refused,
     /// Retries whose version an earlier attempt had made.
     retries_recognised,
+    /// Updates that this node took over, after the replicas had cancelled a silent coordinator's attempt.
+    attempts_cancelled,
+    /// Puts and deletes that this node made although an earlier attempt may have made a version too.
+    puts_in_doubt,
+    /// Versions that this replica replaced because a twin of theirs was replaced.
+    twins_replaced,
     /// Additional replicas asked because a get took longer than usual.
     hedges_sent,
     /// Hedges that gets asked for and the hedge budget refused.

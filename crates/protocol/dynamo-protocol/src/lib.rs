@@ -52,11 +52,11 @@ pub use replica::HintCount;
 pub use dynamo_membership::{
     Formats, Genesis, GenesisError, GenesisMember, Liveness, Member, Zone,
 };
+pub use dynamo_messages::{Attempt, ListedKey, Precondition, Update, Updated};
 pub use dynamo_messages::{
     Envelope, Failure, Mutation, Options, Reply, ReplyExtras, Request, RequestExtras, decode_peer,
     encode_peer,
 };
-pub use dynamo_messages::{ListedKey, Precondition, Update, Updated};
 pub use dynamo_types::{
     Bucket, BucketPolicy, Bytes, CheckpointName, ClusterId, Degraded, Durability, Expiry, Format,
     Instant, Key, Limits, NodeId, Now, ObjectName, PartitionCount, QuorumMet, QuorumScope,

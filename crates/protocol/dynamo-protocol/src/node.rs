@@ -225,7 +225,7 @@ impl Node {
         self.end_start_if_due();
         if self.upkeep.take_checkpoint_turn(&self.base) {
             self.bucket_settings().store_refused_buckets();
-            self.base.replica.checkpoint(now, &mut self.base.counters);
+            self.base.replica.checkpoint(&mut self.base.counters);
             self.reports().resend_reports();
         }
         if self.upkeep.take_tick(&self.base) {
@@ -450,7 +450,9 @@ impl Node {
         exchanges: Exchanges { exchanges; base, membership, registers, reports }
         settling: Settling { settling; base, membership, registers, placement, exchanges }
         sampling: Sampling { sampling; base, membership, registers, buckets, time, holder }
-        homes: Homes { homes; base, membership, registers, buckets, time, holder, exchanges }
+        homes: Homes {
+            homes; base, membership, registers, placement, buckets, time, holder, exchanges
+        }
         requests: Requests {
             requests; base, membership, registers, placement, buckets, time, holder, exchanges, sampling
         }

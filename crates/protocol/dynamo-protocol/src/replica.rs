@@ -11,6 +11,7 @@
 //! | [`cache`], [`index`] | the rows that clients use, and the index of names |
 //! | [`chains`] | the large collections that clients use |
 //! | [`retries`], [`hint_space`] | the recent puts, and the room for hints |
+//! | [`witness`] | the updates that other coordinators have asked about, and the cancelled ones |
 //! | [`sightings`] | the moments from which the lifetimes of linearizable values count |
 //! | [`divergence`] | the keys of which another replica holds another value under the same dot |
 //! | [`garbage`] | the pace of garbage collection |
@@ -38,6 +39,7 @@ mod slots;
 mod store_results;
 mod stores;
 mod turns;
+mod witness;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -64,6 +66,7 @@ use retries::Retries;
 use sightings::Sightings;
 use slots::Slots;
 use stores::Stores;
+use witness::Witness;
 
 pub(crate) use cache::decode_own_row;
 pub(crate) use chains::Attempt;
@@ -78,6 +81,7 @@ pub(crate) use jobs::{
     ReplyTo, held_by,
 };
 pub(crate) use loads::LoadOwner;
+pub(crate) use retries::{recap_in, with_recap};
 pub(crate) use slots::Place;
 pub(crate) use turns::LocalUpdate;
 
@@ -215,6 +219,7 @@ pub(crate) struct Replica {
     pub(crate) chains: Chains,
     index: Index,
     retries: Retries,
+    pub(crate) witness: Witness,
     pub(crate) sightings: Sightings,
     pub(crate) divergence: Divergence,
     hints: HintSpace,
@@ -242,6 +247,7 @@ impl Replica {
         let hash_key = HashKey::derive(&config.cluster_secret);
         let puts_max = config.retries_remembered_max;
         let partitions: Vec<PartitionId> = standings.iter().map(|(id, _)| *id).collect();
+        let is_first_start = recovered.meta.is_empty() && !recovered.incomplete;
         let mut replica = Self {
             slots: Slots::new(config.bytes_in_flight_max),
             stores: Stores::new(puts_max),
@@ -251,6 +257,7 @@ impl Replica {
             chains: Chains::new(hash_key, config.formats.in_use),
             index: Index::recover(config.formats.in_use, recovered),
             retries: Retries::new(puts_max, config.timing.retry_window, hash_key),
+            witness: Witness::new(hash_key, (!is_first_start).then_some(now.monotonic)),
             sightings: Sightings::new(now.monotonic, BTreeMap::new()),
             divergence: Divergence::default(),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
@@ -315,6 +322,16 @@ impl Replica {
         request: RequestId,
     ) -> Option<KnownRequest> {
         self.retries.find(position, request)
+    }
+
+    /// Lets the memory of requests age, if all members have been reachable for long enough. Call it at every
+    /// background tick.
+    pub(crate) fn age_requests(&mut self, now: Instant, away: usize, is_cluster_whole: bool) {
+        self.retries.note_away(now, away);
+        self.witness.forget_old_cancellations(now);
+        if is_cluster_whole {
+            self.retries.advance(now);
+        }
     }
 
     /// Whether the store of a put has failed. The next start may find it on the disk all the same.

@@ -198,10 +198,12 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
 
 /// Renew the expiry of an object
 ///
-/// The request needs `expiry_ms` or `expires_at`.
+/// The request needs `expiry_ms` or `expires_at`. In a linearizable bucket, a context acts as a
+/// condition.
 #[utoipa::path(
     patch, path = "/v1/kv/{bucket}/{key}", operation_id = "renew_object",
-    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, WriteConditions),
+    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, Replaces, Retries,
+        WriteConditions),
     responses(
         (status = 204, description = "The new expiry is stored.",
             headers(
@@ -210,6 +212,7 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
             )),
         (status = 404, description = "The key has no value."),
         (status = 409, description = "The key has several values."),
+        (status = 422, description = "The Idempotency-Key was used for another write."),
     ),
 )]
 pub(crate) async fn renew(
@@ -217,22 +220,32 @@ pub(crate) async fn renew(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
-    let name = target::object(uri.path(), target::OBJECTS)?;
-    let mut query = Query::parse(uri.query())?;
-    let mut extras = RequestExtras::default();
-    extras.quorum = query.scope();
-    extras.condition = conditions::of_write(&headers)?;
-    let expiry = query.expiry()?;
-    let options = query.options(state.facts.replication)?;
-    query.finish()?;
-    let expiry = expiry.ok_or_else(|| {
+    let renewed = renew_object(&state, &uri, &headers).await;
+    if may_be_retry(&headers) { renewed.map_err(Problem::of_retry) } else { renewed }
+}
+
+async fn renew_object(
+    state: &HttpState,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Result<Response<Body>, Problem> {
+    let mut target = MutationTarget::of(state, uri, headers)?;
+    let expiry = target.extras.expiry.take().ok_or_else(|| {
         target::invalid("a PATCH renews the expiry; give `expiry_ms` or `expires_at`".to_owned())
     })?;
-    if name.bucket.is_typed() {
-        return typed::renew(&state, name, expiry, options, extras).await;
+    if target.name.bucket.is_typed() {
+        return typed::renew(state, target, expiry).await;
     }
-    let (reply, extras) =
-        ask(&state, StoreRequest::Renew { name, expiry, options }.with(extras)).await?;
+    let MutationTarget { name, contexts, request, retry, options, mut extras } = target;
+    // Only in a linearizable bucket does a renewal make a version that a condition can tell from the last.
+    let renewal = if name.bucket.is_linearizable() {
+        extras.expiry = Some(expiry);
+        let first = Mutation::new(name, Content::Tombstone, request);
+        StoreRequest::Mutate(Mutation { contexts, retry, options, ..first })
+    } else {
+        StoreRequest::Renew { name, expiry, options }
+    };
+    let (reply, extras) = ask(state, renewal.with(extras)).await?;
     match reply {
         Reply::Renewed { expires_at, receipt, .. } => {
             let mut response = Response::new(Body::empty());
@@ -275,6 +288,10 @@ pub(crate) async fn delete(
 ) -> Result<Response<Body>, Problem> {
     let deleted = match MutationTarget::of(&state, &uri, &headers) {
         Ok(target) if target.name.bucket.is_typed() => typed::delete(&state, target).await,
+        // The node would take this for a renewal.
+        Ok(target) if target.name.bucket.is_linearizable() && target.extras.expiry.is_some() => {
+            Err(target::invalid("an expiry for one object applies only to a put".to_owned()))
+        }
         Ok(target) => mutate(&state, target, Content::Tombstone).await,
         Err(problem) => Err(problem),
     };
@@ -282,7 +299,7 @@ pub(crate) async fn delete(
     if may_be_retry { deleted.map_err(Problem::of_retry) } else { deleted }
 }
 
-/// What a put and a delete have in common.
+/// What all writes have in common.
 struct MutationTarget {
     name: ObjectName,
     contexts: Vec<String>,

@@ -108,6 +108,8 @@ impl Queues {
             unfinished = match self.updater.send(&name, &batch).await {
                 Ok(updated) => {
                     batcher.note_outcomes(&batch, &updated.outcomes);
+                    let exceeded = updater::exceeded_limit(&name.bucket, &updated);
+                    batcher.note_limit(batch.len(), exceeded.is_some());
                     self.updater.deliver(&name, batch, updated, began).await
                 }
                 Err(error) => self.fail(&name, batch, &error),

@@ -3,7 +3,7 @@
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dynamo_messages::{Reply, Request, RequestExtras};
+use dynamo_messages::{Attempt as NamedAttempt, Reply, Request, RequestExtras};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::{NodeId, ObjectName, QuorumScope};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -54,6 +54,8 @@ impl CallOptions {
 pub(crate) struct Attempt {
     /// Whether an earlier attempt may have been applied.
     pub(crate) is_retry: bool,
+    /// Milliseconds since the first attempt.
+    age_ms: u32,
     /// How long the node may take, in milliseconds.
     pub(crate) timeout_ms: u32,
     /// Whether the client has named its zone, and the node is in another one.
@@ -68,6 +70,13 @@ impl Attempt {
             extras.quorum = Some(QuorumScope::Any);
         }
         extras
+    }
+
+    /// Like [`extras`](Self::extras), for a put, delete or update. The application has sent it once, so
+    /// the nodes must not let two of its attempts take effect.
+    pub(crate) fn extras_of_write(self, mut extras: RequestExtras) -> RequestExtras {
+        extras.attempt = self.is_retry.then_some(NamedAttempt::InDoubt { age_ms: self.age_ms });
+        self.extras(extras)
     }
 }
 
@@ -99,7 +108,7 @@ impl Client {
         inner.budgets().earn();
 
         let (mut attempts, mut preferred) = (0, options.preferred);
-        let mut asked = Vec::new();
+        let (mut asked, mut first_began) = (Vec::new(), None);
         loop {
             let Some(link) = self.reach(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
@@ -113,8 +122,10 @@ impl Client {
             let wait = if once { longest } else { longest.min(attempt_timeout) };
             let timeout_ms =
                 u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).clamp(1, TIMEOUT_MS_MAX);
+            let age = began.saturating_duration_since(*first_began.get_or_insert(began));
             let attempt = Attempt {
                 is_retry: !failed.certain,
+                age_ms: u32::try_from(age.as_millis()).unwrap_or(u32::MAX),
                 timeout_ms,
                 is_abroad: !options.is_linearizable() && self.is_abroad(link.node),
             };

@@ -115,7 +115,7 @@ impl Change {
                 options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
                 ..Mutation::new(name.clone(), content.clone(), id)
             })
-            .with(attempt.extras(extras))
+            .with(attempt.extras_of_write(extras))
         };
         client.call(call, request).await
     }

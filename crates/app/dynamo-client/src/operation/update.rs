@@ -16,9 +16,9 @@ use crate::outcome::{AttemptError, Failed};
 
 /// Commands for one key, under construction. Await them to send them.
 ///
-/// They run in order, and all of them take effect or none. All attempts carry one request id, so an
-/// increment counts once as long as a reachable replica remembers the earlier attempt. In a
-/// linearizable bucket, no attempt follows one whose outcome is unknown.
+/// They run in order, and all of them take effect or none. They take effect at most once: after
+/// an attempt in doubt, the client's next one only asks what became of it, unless all commands set or
+/// delete the whole key. In a linearizable bucket, no attempt follows one whose outcome is unknown.
 #[derive(Debug, Clone)]
 #[must_use = "nothing is sent until it is awaited"]
 pub struct Update<T> {
@@ -73,7 +73,8 @@ impl<T> Update<T> {
     }
 
     /// Repeats an earlier call whose outcome is unknown, under its request id and with the same
-    /// commands. If that call has run them, the result describes the present value.
+    /// commands. If that call has run them, the result is that call's, or
+    /// [`UpdateError::ResultLost`] if it was too long to be stored.
     pub fn again_as(mut self, request: RequestId) -> Self {
         (self.update.request, self.update.retry) = (request, true);
         self
@@ -110,7 +111,9 @@ impl<T> Update<T> {
             update.retry = changes && (update.retry || attempt.is_retry);
             update.options = Options { timeout_ms: Some(attempt.timeout_ms), ..options };
             was_retry.store(update.retry, Ordering::Relaxed);
-            Request::Update(update).with(attempt.extras(extras))
+            let extras =
+                if changes { attempt.extras_of_write(extras) } else { attempt.extras(extras) };
+            Request::Update(update).with(extras)
         };
         let (_, reply) =
             client.call(CallOptions { changes, ..call }, request).await.map_err(error)?;

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use dynamo_client::{DeleteError, GetError, Invalid, PutError};
-use dynamo_messages::{Failure, Mutation, Request};
-use dynamo_types::NodeId;
+use dynamo_messages::{Attempt, Failure, Mutation, Request};
+use dynamo_types::{Format, NodeId};
 use tokio::task::JoinSet;
 
 use crate::fake_cluster::{Behaviour, FakeCluster, connected, failed, healthy, in_turn, object};
 
 fn mutations(cluster: &FakeCluster) -> Vec<(NodeId, Mutation)> {
-    let mutation = |(node, request)| match request {
+    let mutation = |(node, request): (NodeId, Request)| match request.into_parts().0 {
         Request::Mutate(mutation) => (node, mutation),
         other => panic!("not a mutation: {other:?}"),
     };
@@ -31,6 +31,18 @@ async fn a_retry_repeats_the_request_id_at_the_same_coordinator_and_says_that_it
     assert!(!first.retry);
     assert!(second.retry);
     assert_eq!(first.content, second.content);
+}
+
+#[tokio::test]
+async fn a_retry_tells_a_node_of_format_5_that_the_first_attempt_is_in_doubt() {
+    for (format, is_told) in [(Format(4), false), (Format(5), true)] {
+        let cluster = FakeCluster::start_with_format(format, 3, in_turn(vec![Behaviour::HangUp]));
+        let (bucket, key) = object(1);
+        cluster.client().await.put(&bucket, &key, "v").await.unwrap();
+        let attempts = cluster.asked().into_iter().map(|(_, it)| it.into_parts().1.attempt);
+        let in_doubt = attempts.map(|it| matches!(it, Some(Attempt::InDoubt { .. })));
+        assert_eq!(Vec::from_iter(in_doubt), [false, is_told]);
+    }
 }
 
 #[tokio::test]

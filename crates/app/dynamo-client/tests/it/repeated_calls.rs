@@ -9,7 +9,7 @@ use crate::fake_cluster::{Behaviour, FakeCluster, connected, failed, healthy, in
 const EARLIER: RequestId = RequestId(7);
 
 fn retry_marks(cluster: &FakeCluster) -> Vec<bool> {
-    let mark = |(_, request)| match request {
+    let mark = |(_, request): (_, Request)| match request.plain() {
         Request::Mutate(mutation) => Some(mutation.retry),
         _ => None,
     };

@@ -18,7 +18,8 @@ async fn an_increment_is_repeated_as_a_retry_under_its_request_id() {
     let turns = vec![Behaviour::Silence, answer(Outcome::Integer(7))];
     let (cluster, client) = connected(3, in_turn(turns)).await;
     assert_eq!(counter(&client).increment(1).await, Ok(7));
-    let [(_, Request::Update(first)), (_, Request::Update(second))] = &cluster.asked()[..] else {
+    let asked = Vec::from_iter(cluster.asked().into_iter().map(|(_, it)| it.into_parts().0));
+    let [Request::Update(first), Request::Update(second)] = &asked[..] else {
         panic!("{:?}", cluster.asked());
     };
     assert_eq!((first.request, first.retry, second.retry), (second.request, false, true));

@@ -54,8 +54,12 @@ fn one_rival_wins_and_each_later_write_needs_the_current_version() {
         assert_eq!((refused.status, etag(&refused)), (412, etag(&second)), "{line}");
     }
     let old_context = ("dynamo-context", first.header("dynamo-context").unwrap());
-    assert_eq!(ask(1, "PUT kv/:b/k", &[old_context]).status, 412);
-    let renewed = ask(3, "PATCH kv/:b/k?expiry_ms=900000", &unchanged(&second));
+    for line in ["PUT kv/:b/k", "PATCH kv/:b/k?expires_at=never"] {
+        assert_eq!(ask(1, line, &[old_context]).status, 412, "{line}");
+    }
+    let once = [unchanged(&second)[0], ("idempotency-key", "renewal")];
+    let [renewed, repeated] = [3, 1].map(|node| ask(node, "PATCH kv/:b/k?expiry_ms=900000", &once));
+    assert_eq!((repeated.status, etag(&repeated)), (204, etag(&renewed)));
 
     // On one connection, a body after a 304 would garble the next answer.
     let cached = format!(r#""foreign", W/{}"#, etag(&renewed));

@@ -40,6 +40,7 @@ mod sites;
 mod slow_disks;
 mod steering;
 mod stores;
+mod twins;
 mod updates;
 mod version_skew;
 mod zones;

@@ -72,6 +72,7 @@ fn interpret(
     }
     let run = interpreter.run(script, &mut ScriptKey { now, run: &mut call });
     done.script_time += run.took;
+    done.has_refused_script |= run.is_refused;
     Ok(run)
 }
 

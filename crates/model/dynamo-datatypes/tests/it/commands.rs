@@ -287,6 +287,7 @@ fn a_repeat_confirms_only_the_writes_that_the_value_shows() {
         small.bytes_max = 40;
         state.update(writer(1), before);
         state.update(small, commands);
+        #[expect(deprecated, reason = "programs written against 0.1.3 call it")]
         state.confirm(at(11), commands)
     };
     let lost = || Failed(ResultLost);

@@ -11,5 +11,6 @@ mod histories;
 #[cfg(planted_bugs)]
 mod planted_bugs;
 mod races;
+mod recaps;
 mod scripts;
 mod words;

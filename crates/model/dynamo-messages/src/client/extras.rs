@@ -10,6 +10,7 @@ use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope};
 use dynamo_versioning::Dot;
 
 use super::{Reply, Request, TypedVersion};
+use crate::attempts::Attempt;
 use crate::linearizable::Precondition;
 
 /// The format that introduced extras, and the removal of a bucket's settings.
@@ -19,7 +20,8 @@ pub const EXTRAS_FROM: Format = Format(3);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct RequestExtras {
-    /// For a put: when its version expires, instead of the bucket's expiry.
+    /// For a put: when its version expires, instead of the bucket's expiry. In a linearizable bucket it
+    /// turns a delete into a renewal, which thus gets a request id and contexts.
     pub expiry: Option<Expiry>,
     /// For a get, put or delete: whose answers to wait for, instead of the bucket's `quorum`.
     pub quorum: Option<QuorumScope>,
@@ -28,13 +30,16 @@ pub struct RequestExtras {
     /// For a put, delete, renewal or update in a linearizable bucket: what the key must hold. Only
     /// links of format 4 or later carry it.
     pub condition: Option<Precondition>,
+    /// For a put, delete or update that its sender repeats on its own. Only links of format 5 or later
+    /// carry it.
+    pub attempt: Option<Attempt>,
 }
 
 impl RequestExtras {
     /// Whether the extras ask only for what a cluster below [`EXTRAS_FROM`] does anyway.
     #[must_use]
     pub fn suit_older_formats(&self) -> bool {
-        let Self { expiry, quorum, policy, condition } = *self;
+        let Self { expiry, quorum, policy, condition, attempt: _ } = *self;
         expiry.is_none()
             && condition.is_none()
             && quorum.unwrap_or_default() == QuorumScope::default()

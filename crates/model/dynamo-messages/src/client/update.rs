@@ -106,8 +106,8 @@ pub struct Updated {
     pub outcomes: Vec<Outcome>,
     /// What the new version had reached when the node answered; `None` if nothing was written.
     pub receipt: Option<Receipt>,
-    /// Whether an earlier attempt has run the commands. The outcomes then describe
-    /// [the present value](dynamo_datatypes::State::read).
+    /// Whether an earlier attempt has run the commands. Each outcome is then that attempt's own, or
+    /// [`ResultLost`](CommandError::ResultLost).
     pub is_repeat: bool,
 }
 
@@ -118,8 +118,8 @@ impl Updated {
         Self { outcomes, receipt, is_repeat: false }
     }
 
-    /// The place and the error of the first command that failed. A repeat has none: its commands
-    /// have run, even if the present value no longer fits them.
+    /// The place and the error of the first command that failed. A repeat has none: its version
+    /// proves that no command of an atomic update has failed.
     #[must_use]
     pub fn first_failure(&self) -> Option<(usize, CommandError)> {
         self.outcomes.iter().enumerate().find_map(|(place, outcome)| match outcome {

@@ -7,9 +7,10 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_datatypes::Kind;
 use dynamo_types::{
-    ActorId, BucketPolicy, Degraded, Expiry, QuorumMet, QuorumScope, Sla, WallTime,
+    ActorId, BucketPolicy, Degraded, Expiry, NodeId, QuorumMet, QuorumScope, RegisterTag, Sla,
+    WallTime,
 };
-use dynamo_versioning::Dot;
+use dynamo_versioning::{Dot, Hlc};
 use rkyv::Archived;
 
 use super::archive::{self, Unpack};
@@ -18,6 +19,7 @@ use super::codec::{Codec, Field, List, Read};
 use super::error::DecodeError;
 use super::frame::{HEAD_BYTES, Head, Message, split_head};
 use super::tables::{codec, read_fields, structures};
+use crate::attempts::Attempt;
 use crate::client::{Reply, ReplyExtras, Request, RequestExtras, TypedVersion};
 use crate::linearizable::Precondition;
 
@@ -26,7 +28,7 @@ structures! {
         expiry: Option<Expiry>,
         quorum: Option<QuorumScope>,
         policy: Option<BucketPolicy>,
-    } [condition]
+    } [condition] [attempt]
     ReplyExtras {
         quorum: QuorumMet,
         policies: List<BucketPolicy, BUCKETS_MAX>,
@@ -102,6 +104,38 @@ impl Codec for Precondition {
     }
 }
 
+impl Codec for Attempt {
+    type Value = Self;
+    type Flat = (u8, u32, u64, u64, u64);
+
+    fn write(attempt: &Self) -> Self::Flat {
+        match *attempt {
+            Self::Cancellable(register) => (1, 0, 0, 0, register.0.get()),
+            Self::InDoubt { age_ms } => (2, age_ms, 0, 0, 0),
+            Self::TakesOver { age_ms, sent, cancellable: None } => (3, age_ms, sent.0, 0, 0),
+            Self::TakesOver { age_ms, sent, cancellable: Some((coordinator, register)) } => {
+                (4, age_ms, sent.0, coordinator.0, register.0.get())
+            }
+        }
+    }
+
+    fn read(attempt: &Archived<Self::Flat>, field: Field<'_>) -> Read<Self> {
+        let (kind, age_ms, sent, coordinator, register) = attempt.unpack();
+        let (age_ms, sent) = (age_ms.to_native(), Hlc(sent.to_native()));
+        let register = RegisterTag::read(register, field);
+        match kind {
+            1 => register.map(Self::Cancellable),
+            2 => Ok(Self::InDoubt { age_ms }),
+            3 => Ok(Self::TakesOver { age_ms, sent, cancellable: None }),
+            4 => {
+                let cancellable = Some((NodeId(coordinator.to_native()), register?));
+                Ok(Self::TakesOver { age_ms, sent, cancellable })
+            }
+            other => Err(field.refuse_number(*other)),
+        }
+    }
+}
+
 /// A request inside a message between nodes has the frame that a client would send, with the id 0.
 impl Codec for Box<Request> {
     type Value = Self;
@@ -119,39 +153,55 @@ impl Codec for Box<Request> {
 }
 
 /// Defines the encoder of a wrapped message, and the decoder of wrapped and plain ones. Extras that
-/// use the `$newer` field travel under a second kind, with that field after the released ones.
+/// use the `$newer` field travel under a second kind, with that field after the released ones. Those that
+/// use the `$newest` field travel under a third kind, with both.
 macro_rules! wrapper {
     (
         $kind:literal $name:literal, $type:ident.$field:ident, $extras:ident,
         $newer_kind:literal with $newer:ident: $codec:ident,
-        $encode:ident, $decode:ident
+        $($newest_kind:literal with $newest:ident: $newest_codec:ident,)?
+        by $encode:ident, $decode:ident
     ) => {
         pub(super) fn $encode(head: Head, message: &$type, extras: &$extras) -> Bytes {
             let released = $extras::write(extras);
-            let archive = match &extras.$newer {
-                None => archive::write(Head::new(0), $kind, &released),
-                Some(newer) => {
+            let archive = match extras {
+                $($extras { $newest: Some(newest), $newer, .. } => {
+                    let added = (Option::<$codec>::write($newer), $newest_codec::write(newest));
+                    archive::write(Head::new(0), $newest_kind, &(released, added))
+                })?
+                $extras { $newer: Some(newer), .. } => {
                     archive::write(Head::new(0), $newer_kind, &(released, $codec::write(newer)))
                 }
+                _ => archive::write(Head::new(0), $kind, &released),
             };
             message.plain().encode(head.extended(archive[0], archive.slice(HEAD_BYTES..)))
         }
 
         #[inline]
         pub(super) fn $decode(wrapper: u8, body: &[u8], frame: &Bytes) -> Read<$type> {
-            if wrapper != $kind && wrapper != $newer_kind {
+            if !matches!(wrapper, $kind | $newer_kind $(| $newest_kind)?) {
                 return $type::decode(wrapper, body, frame);
             }
             let truncated = DecodeError::Truncated { length: frame.len() };
             let (extras, kind, body) = split(body).ok_or(truncated)?;
             let field = Field::body($name, frame);
-            let extras = if wrapper == $kind {
-                $extras::read(archive::read::<<$extras as Codec>::Flat>($name, extras)?, field)?
-            } else {
-                type Both = ($extras, $codec);
-                let both = archive::read::<<Both as Codec>::Flat>($name, extras)?;
-                let (released, newer) = Both::read(both, field)?;
-                $extras { $newer: Some(newer), ..released }
+            let extras = match wrapper {
+                $($newest_kind => {
+                    type All = ($extras, (Option<$codec>, $newest_codec));
+                    let all = archive::read::<<All as Codec>::Flat>($name, extras)?;
+                    let (released, ($newer, newest)) = All::read(all, field)?;
+                    $extras { $newer, $newest: Some(newest), ..released }
+                })?
+                $newer_kind => {
+                    type Both = ($extras, $codec);
+                    let both = archive::read::<<Both as Codec>::Flat>($name, extras)?;
+                    let (released, newer) = Both::read(both, field)?;
+                    $extras { $newer: Some(newer), ..released }
+                }
+                _ => {
+                    let released = archive::read::<<$extras as Codec>::Flat>($name, extras)?;
+                    $extras::read(released, field)?
+                }
             };
             // The table has no row for the wrapper, so wrappers cannot nest.
             Ok($type::Extended { $field: Box::new($type::decode(kind, body, frame)?), extras })
@@ -162,12 +212,13 @@ macro_rules! wrapper {
 wrapper! {
     90 "extended request", Request.request, RequestExtras,
     97 with condition: Precondition,
-    encode_request, decode_request
+    98 with attempt: Attempt,
+    by encode_request, decode_request
 }
 wrapper! {
     150 "extended reply", Reply.reply, ReplyExtras,
     155 with version: Dot,
-    encode_reply, decode_reply
+    by encode_reply, decode_reply
 }
 
 /// Splits a wrapper's body into the extras' archive, and the kind and archive of the plain message.

@@ -31,6 +31,7 @@ use super::repair;
 use super::tables::{codec, messages, read_fields, structures, tuples};
 use super::values::{KeyDigest, OptionalTag};
 use super::variants::OptionalHint;
+use crate::attempts::Cancellation;
 use crate::client::*;
 use crate::comparison::{FINGERPRINTS_MAX, Fingerprint};
 use crate::linearizable::{Vote, Voted};
@@ -180,6 +181,12 @@ messages! {
             operation: OperationId,
             fingerprints: List<Fingerprint, FINGERPRINTS_MAX>,
         },
+        202 "cancel attempt" => CancelAttempt(question: Cancellation),
+        203 "attempt cancelled" => AttemptCancelled { operation: OperationId, is_cancelled: bool },
+        204 "ask outlived" => AskOutlived {
+            question: AskCollected,
+            twins: List<KnownRequest, SIBLINGS_MAX>,
+        },
     } else |head| {
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),
@@ -214,6 +221,13 @@ structures! {
     }
     Vote { operation: OperationId, name: ObjectName, register: RegisterTag, ledger: Record }
     Voted { operation: OperationId, outcome: WriteOutcome, is_complete: bool, report: Bytes }
+    Cancellation {
+        operation: OperationId,
+        name: ObjectName,
+        request: RequestId,
+        coordinator: NodeId,
+        age_ms: u32,
+    }
     KnownRequest { request: RequestId, digest: BodyDigest, dot: Dot }
     Dot { actor: ActorId, counter: u64 }
     VersionName { dot: Dot, hlc: Hlc }
@@ -281,7 +295,7 @@ tuples! {
     Checkpoints(checkpoints: List<CheckpointName, { KnownBy::CHECKPOINTS_MAX }>)
 }
 
-// From a client. The wrappers for extras have the kinds 90 and 97.
+// From a client. The wrappers for extras have the kinds 90, 97 and 98.
 messages! {
     Request {
         64 "get" => Get { name: ObjectName, options: Options },

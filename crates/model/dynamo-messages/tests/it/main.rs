@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
 
 mod any_message;
+mod attempt_messages;
 mod change_messages;
 mod clock_messages;
 mod comparison_messages;

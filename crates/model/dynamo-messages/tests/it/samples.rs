@@ -206,6 +206,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     ];
     messages.extend(clock_messages::samples());
     messages.extend(crate::comparison_messages::samples());
+    messages.extend(crate::attempt_messages::samples());
     messages.push((
         "forward_with_settings",
         PeerMessage::ForwardWithSettings {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! version: 1 byte     context: a set of dots     greatest timestamp: 8 bytes
-//! siblings: varint    claims: 1 byte, 0 or 1
+//! siblings: varint    parts: 1 byte
 //! per sibling, ascending by dot:
 //!   actor: 8 bytes    counter: varint    timestamp: 8 bytes    flags: 1 byte
 //!   [expiry: 8 bytes] request: 16 bytes  digest: 16 bytes
@@ -10,13 +10,15 @@
 //!   [renewed version: an actor of 8 bytes and a counter as a varint]
 //!   [lifetime: microseconds as a varint]
 //!   [claim: a set of dots]
+//! [twins: varint; for each, ascending: request: 16 bytes, digest: 16 bytes, actor and counter]
 //! ```
-//! Claims follow unless a single sibling claims the whole context. Flag 1 means a tombstone,
+//! Part 1 says that claims follow, as they do unless a single sibling claims the whole context. Part 2
+//! says that twins follow. Flag 1 means a tombstone,
 //! without content type and value. Flag 2 means that there is an expiry. Flag 4, only beside
 //! flag 1, means a renewal. Flag 8, only beside flag 2 alone, means that there is a lifetime.
 //! Fixed numbers are big-endian. Decoding slices the input and copies no value.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -25,7 +27,7 @@ use dynamo_types::{ActorId, RequestId, WallTime, varint};
 use thiserror::Error;
 
 use super::lifetimes::microseconds;
-use super::{Mark, Record, RecordPartsError};
+use super::{Mark, Record, RecordPartsError, Twin};
 use crate::cursor::{Cursor, ReadFieldError};
 use crate::dot::Dot;
 use crate::dot_set::{DecodeDotSetError, DotSet};
@@ -33,6 +35,8 @@ use crate::hybrid_clock::Hlc;
 use crate::sibling::{BodyDigest, Content, Sibling};
 
 const VERSION: u8 = 1;
+const HAS_CLAIMS: u8 = 1;
+const HAS_TWINS: u8 = 2;
 const TOMBSTONE: u8 = 1;
 const EXPIRES: u8 = 2;
 const RENEWS: u8 = 4;
@@ -56,7 +60,7 @@ pub enum DecodeRecordError {
     /// A sibling has unknown flags.
     #[error("sibling has unknown flags {0:#04x}")]
     Flags(u8),
-    /// The byte that says whether claims follow is neither 0 nor 1, or is 1 without siblings.
+    /// The byte that says whether claims and twins follow is unknown, or does not fit what follows.
     #[error("record has an invalid flag for claims: {0:#04x}")]
     Claims(u8),
     /// The parts do not make a record.
@@ -89,6 +93,7 @@ impl Record {
             + siblings
             + claims
             + marks
+            + twins_len(&self.twins)
     }
 
     pub(crate) fn encode_into(&self, out: &mut Vec<u8>) {
@@ -96,12 +101,16 @@ impl Record {
         self.context.encode(out);
         out.extend_from_slice(&self.hlc_max.0.to_be_bytes());
         varint::write(out, self.siblings.len() as u64);
-        out.push(u8::from(!self.claims.is_empty()));
+        let claims = if self.claims.is_empty() { 0 } else { HAS_CLAIMS };
+        out.push(claims | if self.has_twins() { HAS_TWINS } else { 0 });
         for (place, sibling) in self.siblings.iter().enumerate() {
             encode_sibling(sibling, self.mark_of(sibling.dot), out);
             if let Some(claim) = self.claims.get(place) {
                 claim.encode(out);
             }
+        }
+        if self.has_twins() {
+            encode_twins(&self.twins, out);
         }
     }
 
@@ -119,11 +128,11 @@ impl Record {
         let context = decode_set(&mut cursor)?;
         let hlc_max = Hlc(cursor.u64()?);
         let count = cursor.varint()?;
-        let has_claims = match cursor.byte()? {
-            0 => false,
-            1 => true,
-            other => return Err(DecodeRecordError::Claims(other)),
-        };
+        let parts = cursor.byte()?;
+        if parts & !(HAS_CLAIMS | HAS_TWINS) != 0 {
+            return Err(DecodeRecordError::Claims(parts));
+        }
+        let has_claims = parts & HAS_CLAIMS != 0;
         let most = cursor.rest().len() / SIBLING_BYTES_MIN;
         let mut siblings = Vec::with_capacity(usize::try_from(count).unwrap_or(most).min(most));
         let (mut claims, mut marks) = (Vec::new(), BTreeMap::new());
@@ -136,11 +145,16 @@ impl Record {
             }
         }
         if has_claims && claims.is_empty() {
-            return Err(DecodeRecordError::Claims(1));
+            return Err(DecodeRecordError::Claims(parts));
         }
+        let twins = match parts & HAS_TWINS {
+            0 => BTreeSet::new(),
+            _ => decode_twins(&mut cursor)?.ok_or(DecodeRecordError::Claims(parts))?,
+        };
         match cursor.rest().len() {
             0 => Ok(Self {
                 marks,
+                twins,
                 ..Self::from_canonical_parts(context, hlc_max, siblings, claims)?
             }),
             more => Err(DecodeRecordError::Trailing(more)),
@@ -200,6 +214,34 @@ fn encode_sibling(sibling: &Sibling, mark: Option<Mark>, out: &mut Vec<u8>) {
         Some(Mark::Renews(version)) => encode_dot(version, out),
         Some(Mark::Lifetime(lifetime)) => varint::write(out, microseconds(lifetime)),
     }
+}
+
+fn twins_len(twins: &BTreeSet<Twin>) -> usize {
+    let count = if twins.is_empty() { 0 } else { varint::len(twins.len() as u64) };
+    count + twins.iter().map(|twin| 16 + 16 + 8 + varint::len(twin.dot.counter)).sum::<usize>()
+}
+
+fn encode_twins(twins: &BTreeSet<Twin>, out: &mut Vec<u8>) {
+    varint::write(out, twins.len() as u64);
+    for twin in twins {
+        out.extend_from_slice(&twin.request.0.to_be_bytes());
+        out.extend_from_slice(&twin.digest.0.to_be_bytes());
+        encode_dot(twin.dot, out);
+    }
+}
+
+/// `None` if the list is empty or out of order.
+fn decode_twins(cursor: &mut Cursor<'_>) -> Result<Option<BTreeSet<Twin>>, ReadFieldError> {
+    let mut twins = BTreeSet::new();
+    for _ in 0..cursor.varint()? {
+        let (request, digest) = (RequestId(cursor.u128()?), BodyDigest(cursor.u128()?));
+        let twin = Twin { request, digest, dot: decode_dot(cursor)? };
+        if twins.last().is_some_and(|last| *last >= twin) {
+            return Ok(None);
+        }
+        twins.insert(twin);
+    }
+    Ok(Some(twins).filter(|twins| !twins.is_empty()))
 }
 
 fn encode_dot(dot: Dot, out: &mut Vec<u8>) {

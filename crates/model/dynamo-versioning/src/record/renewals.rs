@@ -33,16 +33,22 @@ impl Record {
     }
 
     /// When a sibling expires, if ever: the latest of its own expiry and those of its renewals.
+    /// The renewals of its [twins](Self::expect_twin) count too.
     #[must_use]
     pub fn expiry_of(&self, sibling: &Sibling) -> Option<WallTime> {
-        let own = self.renewals().filter(|(_, version)| *version == sibling.dot);
+        let is_twin = |dot| self.twins_of(sibling.request, sibling.digest).any(|twin| twin == dot);
+        let own =
+            self.renewals().filter(|(_, version)| *version == sibling.dot || is_twin(*version));
         own.map(|(renewal, _)| renewal.expires_at).fold(sibling.expires_at, later_expiry)
     }
 
-    /// Whether a sibling is a value that has not expired by a clock that shows `wall`.
+    /// Whether a sibling is a value that has not expired by a clock that shows `wall`, and is not
+    /// [outlived](Self::outlived).
     #[must_use]
     pub fn is_alive(&self, sibling: &Sibling, wall: WallTime) -> bool {
-        !sibling.is_tombstone() && self.expiry_of(sibling).is_none_or(|at| at > wall)
+        !sibling.is_tombstone()
+            && self.expiry_of(sibling).is_none_or(|at| at > wall)
+            && !self.is_outlived(sibling)
     }
 
     /// Whether any sibling [is alive](Self::is_alive).

@@ -27,4 +27,5 @@ mod renewals;
 #[cfg(not(planted_bugs))]
 mod scripts;
 #[cfg(not(planted_bugs))]
+mod twins;
 mod versions;

@@ -86,6 +86,16 @@ fn a_renewal_only_lengthens_and_keeps_its_value_from_collection() {
 }
 
 #[test]
+fn a_renewal_counts_for_the_twin_of_its_value() {
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
+    let (first, mut second) = (a.put(DotSet::new(), 10), b.put(DotSet::new(), 10));
+    second.write.expect_twin(second.dot);
+    a.renew(first.dot, 50);
+    a.receive(&second.write);
+    assert!(a.record().writes().all(|twin| a.record().expiry_of(twin) == Some(WallTime(50))));
+}
+
+#[test]
 fn a_concurrent_put_or_delete_wins_against_a_later_renewal() {
     for deletes in [false, true] {
         let (mut a, mut b, version) = pair();

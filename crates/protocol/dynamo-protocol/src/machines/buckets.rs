@@ -9,13 +9,17 @@ mod removals;
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
 use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply, ReplyExtras};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Format, NodeId, Quorum, Replication};
+use dynamo_types::{
+    Bucket, BucketPolicy, BucketSettings, Format, NodeId, Quorum, Replication, WallTime,
+};
+use dynamo_versioning::Sibling;
 
 use crate::config::Recovered;
 use crate::effect::{Column, Lane, StoreWrite};
@@ -83,6 +87,37 @@ impl BucketsState {
         let entries = Vec::from([(bucket.clone(), row.encode())]);
         base.send(to, lane, PeerMessage::Buckets { acknowledge: None, entries });
         None
+    }
+
+    /// Sends the settings of all linearizable buckets.
+    pub(crate) fn send_linearizable(&self, base: &mut Base, route: (NodeId, Lane)) {
+        send_rows(base, route, self.table.rows().filter(|(bucket, _)| bucket.is_linearizable()));
+    }
+
+    /// Whether a value that an earlier attempt has made has the lifetime that its bucket gives now. A retry
+    /// must not acknowledge what the first attempt could not.
+    pub(crate) fn gives_lifetime_of(
+        &self,
+        base: &Base,
+        bucket: &Bucket,
+        version: &Sibling,
+    ) -> bool {
+        let entry = self.get(bucket);
+        match (version.expires_at, entry.settings.expiry) {
+            (None, None) => true,
+            (None, Some(_)) | (Some(_), None) => false,
+            // These are the bucket's first settings, so no other lifetime has existed.
+            (Some(_), Some(_)) if entry.version == 1 => true,
+            (Some(expires_at), Some(lifetime)) => {
+                // The timestamp says when the version was made, unless a fast clock has advanced it.
+                // The put may have waited for its slot after its lifetime began.
+                let (stamped, slack) = (version.hlc.wall(), base.config.timing.request_timeout);
+                let life_from =
+                    |at: WallTime| Duration::from_micros(expires_at.0.saturating_sub(at.0));
+                life_from(stamped.min(base.now.wall)).saturating_add(slack) >= lifetime
+                    && life_from(stamped) <= lifetime.saturating_add(slack)
+            }
+        }
     }
 
     /// r and w of a request: the request's own values, else the bucket's.
@@ -250,17 +285,7 @@ impl Buckets<'_> {
     /// Sends the settings of some groups of buckets, given as one bit for each group.
     pub(crate) fn send_buckets_in(&mut self, node: NodeId, groups: u64) {
         self.tell_forgotten(node);
-        let entries = self.state.table.rows_in(groups);
-        let all: Vec<(Bucket, Bytes)> =
-            entries.map(|(b, entry)| (b.clone(), entry.encode())).collect();
-        for entries in all.chunks(ENTRIES_PER_MESSAGE) {
-            let entries = entries.to_vec();
-            self.base.send(
-                node,
-                Lane::Background,
-                PeerMessage::Buckets { acknowledge: None, entries },
-            );
-        }
+        send_rows(self.base, (node, Lane::Background), self.state.table.rows_in(groups));
     }
 
     pub(crate) fn send_fingerprint(&mut self, to: NodeId) {
@@ -305,6 +330,17 @@ pub(crate) fn reply_of(bucket: Bucket, row: &BucketRow) -> Reply {
     let version = if row.is_removal { 0 } else { row.entry.version };
     let extras = ReplyExtras::of_policies([policy_of(&bucket, row)]);
     Reply::Bucket { bucket, settings: row.entry.settings, version }.with(extras)
+}
+
+fn send_rows<'a>(
+    base: &mut Base,
+    (to, lane): (NodeId, Lane),
+    rows: impl Iterator<Item = (&'a Bucket, &'a BucketRow)>,
+) {
+    let all: Vec<(Bucket, Bytes)> = rows.map(|(name, row)| (name.clone(), row.encode())).collect();
+    for entries in all.chunks(ENTRIES_PER_MESSAGE) {
+        base.send(to, lane, PeerMessage::Buckets { acknowledge: None, entries: entries.to_vec() });
+    }
 }
 
 fn policy_of(bucket: &Bucket, row: &BucketRow) -> BucketPolicy {

@@ -52,7 +52,7 @@ impl Checks<'_> {
                 let action = match (content, extras.expiry) {
                     (content @ Content::Value { .. }, expiry) => Action::Put { content, expiry },
                     (Content::Tombstone, None) => Action::Delete,
-                    // A node forwards a renewal in this form, which `check_options` refuses from clients.
+                    // A renewal with a request id has this form.
                     (Content::Tombstone, Some(expiry)) => Action::Renew(expiry),
                 };
                 let first = KeyRequest::new(name, action, options);
@@ -92,6 +92,7 @@ impl Checks<'_> {
         self.check_action(&checked.name.bucket, &checked.action)?;
         checked.seen = self.open_contexts(&checked.name, &checked.contexts)?;
         (checked.scope, checked.condition) = (extras.quorum, extras.condition);
+        checked.attempt = extras.attempt.filter(|_| !checked.name.bucket.is_linearizable());
         Ok(checked)
     }
 

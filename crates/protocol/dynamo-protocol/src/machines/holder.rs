@@ -14,6 +14,7 @@ mod walks;
 mod writes;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 
 use dynamo_ledger::LedgerNames;
 use dynamo_types::NodeId;
@@ -40,6 +41,8 @@ pub(crate) struct HolderState {
     walks: Walks,
     /// `None` until a walk needs a ledger.
     ledgers: Option<LedgerNames>,
+    /// For each connected home: the fingerprint of the bucket settings when it was last sent them.
+    told_settings: BTreeMap<NodeId, u128>,
 }
 
 pub(crate) struct Holder<'a> {
@@ -58,6 +61,11 @@ enum Asker {
 }
 
 impl HolderState {
+    /// A link has broken, perhaps with messages in it.
+    pub(crate) fn peer_lost(&mut self, node: NodeId) {
+        self.told_settings.remove(&node);
+    }
+
     /// Asserts the bound on reads, given the number of operations that this node coordinates.
     pub(crate) fn check_invariants(&self, operations: usize) {
         let bound = (PEER_READS_MAX + operations * 8) * READS_PER_QUESTION;

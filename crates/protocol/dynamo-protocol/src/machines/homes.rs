@@ -42,6 +42,7 @@ use crate::machines::checks::KeyRequest;
 use crate::machines::exchanges::ExchangesState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
+use crate::machines::placement::PlacementState;
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
 use batches::Queued;
@@ -73,6 +74,7 @@ pub(crate) struct Homes<'a> {
     pub(crate) base: &'a mut Base,
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
+    pub(crate) placement: &'a PlacementState,
     pub(crate) buckets: &'a BucketsState,
     pub(crate) time: &'a TimeState,
     pub(crate) holder: &'a mut HolderState,
@@ -189,6 +191,19 @@ impl Homes<'_> {
     fn check_may_lead(&self, partition: PartitionId) -> Result<(), Failure> {
         self.registers.write_sets(partition).iter().try_for_each(|set| {
             enough(set.iter().filter(|node| self.base.is_reachable(*node)).count(), self.majority())
+        })
+    }
+
+    /// If copies count by zone: refuses unless these replicas lie in as many zones as a majority has nodes,
+    /// in each replica set.
+    fn check_zones(
+        &self,
+        partition: PartitionId,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> Result<(), Failure> {
+        let Some(zones) = self.placement.zones() else { return Ok(()) };
+        self.registers.write_sets(partition).iter().try_for_each(|set| {
+            enough(zones.count(set.iter().filter(|node| counts(*node))), self.majority())
         })
     }
 

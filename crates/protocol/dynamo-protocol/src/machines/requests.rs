@@ -12,7 +12,7 @@
 //! A write is a [`KeyRequest`] until its coordinator is chosen, an [`intent::WriteIntent`] until its
 //! version is minted, and then an [`operations::PutOperation`], which counts the copies.
 //!
-//! `relaxed_quorum` decides on local and degraded quorums. `terms` checks a stored put against newer
+//! `takeovers` cancels the attempt of a silent coordinator. `relaxed_quorum` decides on local and degraded quorums. `terms` checks a stored put against newer
 //! settings. `operations` keeps the operations between two events.
 //!
 //! Puts and gets form one machine because they call each other: a delete without a context begins a
@@ -29,6 +29,7 @@ mod renewals;
 mod replication;
 mod settings;
 mod slow_disks;
+mod takeovers;
 mod terms;
 mod updates;
 mod writes;

@@ -28,6 +28,9 @@ const DISTANT_WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 const NOTES_PER_PERIOD: u32 = 30;
 /// A process that stood still for longer has not watched its links, which may have timed out.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// Replicas keep their memory of puts for at least this long after a member has returned, so that its
+/// hints and exchanges arrive first.
+const RETURNED_MIN: Duration = Duration::from_secs(60);
 /// Bytes of settled points that one background tick sends to each replica, unless a single point is
 /// longer. A lane drops what exceeds its queue.
 const OFFERED_BYTES_MAX: usize = 64 << 10;
@@ -94,6 +97,12 @@ impl Settling<'_> {
             self.state.awake_since = now;
         }
         self.state.ticked_at = now;
+        let period = timing.retry_window.max(RETURNED_MIN);
+        let is_there = |(node, _)| self.has_stayed_for(node, period) && self.base.is_healthy(node);
+        let is_whole = self.membership.current_members().all(is_there);
+        let members = self.membership.current_members();
+        let away = members.filter(|(node, _)| !self.base.is_healthy(*node)).count();
+        self.base.replica.age_requests(now, away, is_whole);
         if now >= self.state.note_at {
             // Points cannot advance more often than replicas compare their copies.
             let shortest = self.state.period.min(timing.anti_entropy_interval / 2);
@@ -143,12 +152,16 @@ impl Settling<'_> {
 
     /// Whether a node has been reachable for a whole settling period.
     fn has_stayed(&self, node: NodeId) -> bool {
+        self.has_stayed_for(node, self.state.period)
+    }
+
+    fn has_stayed_for(&self, node: NodeId, period: Duration) -> bool {
         let since = if node == self.base.here {
             Some(&self.state.awake_since)
         } else {
             self.state.linked_since.get(&node)
         };
-        since.is_some_and(|since| self.base.now.monotonic >= *since + self.state.period)
+        since.is_some_and(|since| self.base.now.monotonic >= *since + period)
     }
 
     /// Tells the other replicas the points of partitions in which one of them lags. Otherwise that

@@ -1,15 +1,17 @@
 //! Routes clients' requests, other nodes' messages and the disk's results to the machines.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use dynamo_membership::GossipEvent;
 use dynamo_messages::{
-    Envelope, Failure, Forwarded, Invalid, Needs, OperationId, PATCHES_FROM, PeerMessage, Reply,
-    Request, RequestExtras, WriteOutcome,
+    ATTEMPTS_FROM, Attempt, Envelope, Failure, Forwarded, Invalid, Needs, OperationId,
+    PATCHES_FROM, PeerMessage, Reply, Request, RequestExtras, WriteOutcome,
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::{BucketKind, Bytes, Instant, NodeId, Position};
+use dynamo_versioning::Hlc;
 
 use super::Node;
 use crate::effect::{Effect, Lane, LoadId};
@@ -180,6 +182,7 @@ impl Node {
         from: NodeId,
         origin: Origin,
         forwarded: Forwarded,
+        sent: Hlc,
     ) -> Result<(), Failure> {
         let Forwarded { remaining_ms, request, extras, is_in_doubt, settings, .. } = forwarded;
         if let Some((row, name)) = settings.zip(request.object()) {
@@ -194,8 +197,12 @@ impl Node {
             // next coordinator at once, as it did while this node was away.
             return Err(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
         }
-        let request =
-            KeyRequest { is_in_doubt, ..self.checks().check_key_request(request, extras)? };
+        let mut request = self.checks().check_key_request(request, extras)?;
+        request.forwarded_at = (self.membership.format() >= ATTEMPTS_FROM).then_some(sent);
+        if is_in_doubt {
+            // Below format 5, no message says more about the first attempt.
+            request.attempt.get_or_insert(Attempt::InDoubt { age_ms: 0 });
+        }
         self.dispatch(origin, request, self.base.deadline_in(remaining_ms));
         Ok(())
     }
@@ -238,13 +245,13 @@ impl Node {
             self.base.replica.clock.observe(envelope.hlc);
         }
         let comparison = self.start().compare(&envelope.message);
-        self.received(from, envelope.message);
+        self.received(from, envelope);
         if let Some(comparison) = comparison {
             self.start().compared(from, comparison);
         }
     }
 
-    fn received(&mut self, from: NodeId, message: PeerMessage) {
+    fn received(&mut self, from: NodeId, Envelope { hlc, message }: Envelope) {
         if !self.membership.accepts(from, &message) {
             self.base.counters.messages_refused += 1;
             return;
@@ -293,7 +300,7 @@ impl Node {
                 let forwarded = Forwarded::of(message).expect("each of these forwards a request");
                 let origin = Origin::Peer { node: from, operation: forwarded.operation };
                 self.base.request_began();
-                if let Err(failure) = self.begin_forwarded(from, origin, forwarded) {
+                if let Err(failure) = self.begin_forwarded(from, origin, forwarded, hlc) {
                     self.base.answer(origin, Reply::Failed(failure));
                 }
             }
@@ -348,7 +355,21 @@ impl Node {
             PeerMessage::AskBucketGroups { groups } => {
                 self.bucket_settings().send_buckets_in(from, groups)
             }
-            PeerMessage::AskCollected(asked) => self.holder().ask_collected_received(from, asked),
+            PeerMessage::AskCollected(question) => {
+                self.holder().ask_collected_received(from, question, Vec::new());
+            }
+            PeerMessage::AskOutlived { question, twins } => {
+                self.holder().ask_collected_received(from, question, twins);
+            }
+            PeerMessage::CancelAttempt(question) => {
+                let (operation, is_cancelled) =
+                    (question.operation, self.holder().cancel_attempt(&question));
+                let answer = PeerMessage::AttemptCancelled { operation, is_cancelled };
+                self.base.send(from, Lane::Foreground(0), answer);
+            }
+            PeerMessage::AttemptCancelled { operation, is_cancelled } => {
+                self.requests().cancellation_answered(operation, from, is_cancelled);
+            }
             PeerMessage::Collected { operation, dots } => {
                 self.requests().collection_check_answered(operation, from, dots)
             }

@@ -4,10 +4,10 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use dynamo_messages::{OperationId, Voted, WriteOutcome};
+use dynamo_messages::{KnownRequest, OperationId, Voted, WriteOutcome};
 use dynamo_types::{Bucket, Durability, Format, Instant, NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::{
-    Content, Dot, DotClock, DotSet, ObjectTooLarge, Put, Record, TooManySiblings,
+    Content, Dot, DotClock, DotSet, Hlc, ObjectTooLarge, Put, Record, TooManySiblings,
 };
 
 use super::{LocalUpdate, ReplicaEffect};
@@ -37,6 +37,8 @@ pub(crate) enum Job {
     CheckCollected {
         asker: CheckOrigin,
         dots: Vec<Dot>,
+        /// Those of them that may have a twin.
+        twins: Vec<KnownRequest>,
     },
     /// Collect the record or shorten its context, if the causally stable set allows it.
     Collect,
@@ -71,6 +73,10 @@ pub(crate) struct LocalPut {
     pub(crate) siblings_max: usize,
     /// The format that the stored row may have.
     pub(crate) format: Format,
+    /// Whether another attempt may have made a version of this write too, or may yet make one.
+    pub(crate) expects_twin: bool,
+    /// Takes the place of the present time in the version's timestamp.
+    pub(crate) stamp: Option<Hlc>,
 }
 
 /// How the slot makes the version of a [`LocalPut`].

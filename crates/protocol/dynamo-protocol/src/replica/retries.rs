@@ -7,15 +7,28 @@
 //!
 //! The monotonic clock measures the window. The wall clock may jump ahead for a moment, and every
 //! put would be forgotten at once (history 33).
+//!
+//! No put ages while a member is away. That member may hold a twin of its version, which only this
+//! memory can recognise (protocol rule 15).
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 use core::time::Duration;
 
+use dynamo_datatypes::Recap;
 use dynamo_messages::KnownRequest;
-use dynamo_types::{Instant, Position, RequestId};
+use dynamo_types::{Bucket, Instant, Position, RequestId};
+use dynamo_versioning::BodyDigest;
 
 use super::keyed_queue::{HashKey, KeyedQueue};
 use crate::rows::JournalEntry;
+
+/// A node notices within this time that a member is away, and a silent coordinator's puts are taken over
+/// within this time after that.
+const NOTICED_WITHIN: Duration = Duration::from_secs(5);
+/// A member that comes and goes must not lengthen the search for each forgotten put. Beyond this number,
+/// only the latest departure is kept.
+const DEPARTURES_MAX: usize = 16;
 
 /// The puts of the retry window, at most `count_max`.
 #[derive(Debug)]
@@ -25,6 +38,15 @@ pub(super) struct Retries {
     known: KeyedQueue<(RequestId, Position), Remembered>,
     count_max: usize,
     window: Duration,
+    /// Puts whose window has ended before this time may be forgotten.
+    expired_by: Instant,
+    /// The puts of the seconds in which a member went away, once later ones have pushed them out of
+    /// `known`. At most half of `count_max`.
+    set_aside: BTreeMap<(RequestId, Position), KnownRequest>,
+    /// When members went away since the cluster was last whole. At most `DEPARTURES_MAX`.
+    departures: Vec<Instant>,
+    /// How many members were away at the last tick.
+    away: usize,
     /// Puts whose store failed. The replica then stops, so the stores in flight bound their number.
     in_doubt: BTreeSet<(RequestId, Position)>,
 }
@@ -39,7 +61,36 @@ struct Remembered {
 
 impl Retries {
     pub(super) fn new(count_max: usize, window: Duration, hash_key: HashKey) -> Self {
-        Self { known: KeyedQueue::new(hash_key), count_max, window, in_doubt: BTreeSet::new() }
+        Self {
+            known: KeyedQueue::new(hash_key),
+            count_max,
+            window,
+            expired_by: Instant::ZERO,
+            set_aside: BTreeMap::new(),
+            departures: Vec::new(),
+            away: 0,
+            in_doubt: BTreeSet::new(),
+        }
+    }
+
+    /// Lets puts age until now. Call it only while all members are reachable, and have been for a while.
+    pub(super) fn advance(&mut self, now: Instant) {
+        let since_start = now.saturating_since(Instant::ZERO);
+        self.expired_by = since_start.saturating_sub(NOTICED_WITHIN).into();
+        self.set_aside.clear();
+        self.departures.clear();
+    }
+
+    /// Notes how many members are away, at every background tick.
+    pub(super) fn note_away(&mut self, now: Instant, away: usize) {
+        if away > core::mem::replace(&mut self.away, away) {
+            self.departures.truncate(DEPARTURES_MAX - 1);
+            self.departures.push(now);
+        }
+    }
+
+    pub(super) fn expired_by(&self) -> Instant {
+        self.expired_by
     }
 
     /// How long a put is remembered.
@@ -52,14 +103,13 @@ impl Retries {
     pub(super) fn remember(&mut self, now: Instant, position: Position, put: KnownRequest) {
         let key = (put.request, position);
         if self.known.get(&key).is_none() {
-            self.insert(now, key, Remembered { put, until: now + self.window, is_stored: false });
+            self.insert(key, Remembered { put, until: now + self.window, is_stored: false });
         }
     }
 
     /// Remembers a put that has reached the disk, whatever becomes of its other copies (history 41).
     pub(super) fn remember_stored(
         &mut self,
-        now: Instant,
         until: Instant,
         position: Position,
         put: KnownRequest,
@@ -68,7 +118,7 @@ impl Retries {
         if let Some(known) = self.known.get_mut(&key) {
             known.is_stored = true;
         } else {
-            self.insert(now, key, Remembered { put, until, is_stored: true });
+            self.insert(key, Remembered { put, until, is_stored: true });
         }
     }
 
@@ -93,22 +143,45 @@ impl Retries {
 
     /// The put with this request id on the object at this position.
     pub(super) fn find(&self, position: Position, request: RequestId) -> Option<KnownRequest> {
-        self.known.get(&(request, position)).map(|known| known.put)
+        let key = (request, position);
+        self.set_aside.get(&key).copied().or_else(|| self.known.get(&key).map(|known| known.put))
     }
 
     /// The number of puts that are remembered.
     pub(super) fn len(&self) -> usize {
-        self.known.key_count()
+        self.known.key_count() + self.set_aside.len()
     }
 
-    fn insert(&mut self, now: Instant, key: (RequestId, Position), known: Remembered) {
+    fn insert(&mut self, key: (RequestId, Position), known: Remembered) {
         self.known.push_back(key, known);
         while let Some(oldest) = self.known.front()
-            && (oldest.until < now || self.known.len() > self.count_max)
+            && (oldest.until < self.expired_by || self.known.len() > self.count_max)
+            && let Some((key, oldest)) = self.known.pop_front()
         {
-            self.known.pop_front();
+            let is_near = |departure: &Instant| {
+                let until = *departure + self.window;
+                until <= oldest.until + NOTICED_WITHIN && oldest.until <= until + NOTICED_WITHIN
+            };
+            if oldest.is_stored
+                && self.departures.iter().any(is_near)
+                && self.set_aside.len() < self.count_max / 2
+            {
+                self.set_aside.insert(key, oldest.put);
+            }
         }
     }
+}
+
+/// The digest under which an update's version is stored. Its lowest bits also hold the outcomes, so they
+/// reach every replica and every journal. The other 48 still tell a retry from another update.
+pub(crate) fn with_recap(body: BodyDigest, recap: Recap) -> BodyDigest {
+    BodyDigest(body.0 ^ recap.to_bits())
+}
+
+/// The outcomes in a stored digest, which are empty unless the bucket is typed. `None` if the digest
+/// belongs to another body.
+pub(crate) fn recap_in(bucket: &Bucket, stored: BodyDigest, body: BodyDigest) -> Option<Recap> {
+    Recap::from_bits(stored.0 ^ body.0).filter(|_| bucket.is_typed() || stored == body)
 }
 
 pub(super) fn known_request(entry: &JournalEntry) -> KnownRequest {
@@ -119,7 +192,7 @@ pub(super) fn known_request(entry: &JournalEntry) -> KnownRequest {
 mod tests {
     use super::*;
     use dynamo_types::ActorId;
-    use dynamo_versioning::{BodyDigest, Dot};
+    use dynamo_versioning::Dot;
 
     fn put(number: u64) -> KnownRequest {
         KnownRequest {
@@ -135,8 +208,9 @@ mod tests {
         Retries::new(3, Duration::from_nanos(WINDOW), HashKey::derive(&[1]))
     }
 
-    /// Remembers a put at this time for a whole window.
+    /// Remembers a put at this time, in a cluster that has noticed all its members until then.
     fn remember(retries: &mut Retries, at: u64, position: u128, number: u64) {
+        retries.advance(Instant(at) + NOTICED_WITHIN);
         retries.remember(Instant(at), Position(position), put(number));
     }
 
@@ -154,6 +228,26 @@ mod tests {
     }
 
     #[test]
+    fn the_puts_from_the_start_of_an_outage_outlast_the_window_and_all_later_puts() {
+        let mut retries = at_most_three();
+        let store = |retries: &mut Retries, second: u64| {
+            let now = Instant::from(Duration::from_secs(second));
+            retries.remember_stored(now + retries.window(), Position(9), put(second));
+        };
+        store(&mut retries, 50);
+        retries.advance(Duration::from_secs(60).into());
+        retries.note_away(Duration::from_secs(103).into(), 1);
+        [100, 200, 300, 400, 500].into_iter().for_each(|second| store(&mut retries, second));
+        let is_known = |retries: &Retries, id| retries.find(Position(9), RequestId(id)).is_some();
+        assert_eq!(
+            [50, 100, 200, 300].map(|id| is_known(&retries, id)),
+            [false, true, false, true]
+        );
+        retries.advance(Duration::from_secs(600).into());
+        assert!(!is_known(&retries, 100), "the cluster is whole again");
+    }
+
+    #[test]
     fn a_version_that_was_not_stored_is_not_known() {
         let mut retries = at_most_three();
         remember(&mut retries, 1, 9, 1);
@@ -168,7 +262,7 @@ mod tests {
             let mut retries = at_most_three();
             remember(&mut retries, 1, 9, 1);
             retries.forget(Position(9), &put(1));
-            retries.remember_stored(Instant(2), Instant(2 + WINDOW), Position(9), stored);
+            retries.remember_stored(Instant(2 + WINDOW), Position(9), stored);
             retries.forget(Position(9), &stored);
             assert_eq!(retries.find(Position(9), RequestId(1)), Some(stored));
         }

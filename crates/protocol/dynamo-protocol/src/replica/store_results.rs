@@ -46,7 +46,7 @@ impl Replica {
         let until = now.monotonic + self.retries.window();
         for entry in &ended.journal.entries {
             let put = known_request(entry);
-            self.retries.remember_stored(now.monotonic, until, entry.position, put);
+            self.retries.remember_stored(until, entry.position, put);
         }
         self.copies.journal_applied(&ended.journal);
         if synced {
@@ -65,7 +65,7 @@ impl Replica {
             self.slot_stored(now, key, outcome, counters);
         }
         if self.stores.needs_checkpoint() {
-            self.checkpoint(now, counters);
+            self.checkpoint(counters);
         }
     }
 

@@ -16,6 +16,7 @@
 //! Any other change is a new [`Job`], and the compiler names the matches that need an arm.
 
 mod garbage;
+mod twins;
 mod updates;
 mod writes;
 
@@ -25,7 +26,7 @@ use alloc::vec::Vec;
 use dynamo_datatypes::Interpreter;
 use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, NodeId, Now, PartitionId};
+use dynamo_types::{Durability, NodeId, Now, PartitionId, WallTime};
 use dynamo_versioning::{DotSet, HybridClock, Record};
 use smallvec::SmallVec;
 
@@ -191,7 +192,9 @@ impl<'a> Turn<'a> {
                 self.hint_taken(held, intended, &record);
                 self.result.changed |= before.corrupt;
             }
-            Job::CheckCollected { asker, dots } => self.check_collected(held, asker, dots),
+            Job::CheckCollected { asker, dots, twins } => {
+                self.check_collected(held, asker, dots, twins);
+            }
             Job::Collect => self.collect(held),
             Job::DropVersions { dots, reply_to } => self.drop_versions(held, dots, reply_to),
             Job::Replaced { dots, reply_to } => {
@@ -201,6 +204,14 @@ impl<'a> Turn<'a> {
             Job::DropCorrupt => self.result.changed |= held.stored.record.is_empty(),
             Job::DropCorruptHint(_) => self.result.changed |= before.corrupt,
         }
+    }
+
+    /// The clock and the time from which a put's version gets its timestamp.
+    fn clock_for(&self, job: &LocalPut) -> (HybridClock, WallTime) {
+        let Some(stamp) = job.stamp else { return (self.clock.clone(), self.now.wall) };
+        let mut stopped = HybridClock::new();
+        stopped.observe(stamp);
+        (stopped, WallTime(0))
     }
 
     fn check_own_dots(&mut self, dots: &DotSet) {

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use dynamo_membership::BucketRow;
 use dynamo_messages::patches::has_patchable;
 use dynamo_messages::{
-    EXTRAS_FROM, LIFETIMES_FROM, LINEARIZABLE_FROM, PATCHES_FROM, RENEWALS_FROM, REVOCATIONS_FROM,
-    TYPES_FROM,
+    ATTEMPTS_FROM, EXTRAS_FROM, LIFETIMES_FROM, LINEARIZABLE_FROM, PATCHES_FROM, RENEWALS_FROM,
+    REVOCATIONS_FROM, TYPES_FROM,
 };
 use dynamo_types::{Bucket, BucketKind, Format, NodeId};
 use dynamo_versioning::StoredRecord;
@@ -29,6 +29,7 @@ pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
     };
     let Some(bucket) = bucket_of(column, key) else { return Some(format) };
     Some(format.max(match bucket.kind() {
+        BucketKind::Plain if record().is_some_and(|it| it.has_twins()) => ATTEMPTS_FROM,
         BucketKind::Plain => Format::FIRST,
         BucketKind::Typed if record().is_some_and(|it| has_patchable(&bucket, &it)) => PATCHES_FROM,
         BucketKind::Typed => TYPES_FROM,

@@ -589,7 +589,7 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::Duration,
         default: "10min",
         reason: "How long a put is remembered for retries, unless `limits.retries_remembered_max` later \
-                 puts arrive first.",
+                 puts arrive first. The time begins once all members have been reachable for as long.",
         apply: |s, g| g.duration(seconds(1)..=HOUR).map(|v| s.timing.retry_window = v),
     },
     Setting {

@@ -126,17 +126,23 @@ pub(super) async fn get(
 /// Lengthens the life of a value, as the renewal of a plain object does.
 pub(super) async fn renew(
     state: &HttpState,
-    name: ObjectName,
+    mut target: MutationTarget,
     expiry: Expiry,
-    options: Options,
-    extras: RequestExtras,
 ) -> Result<Response<Body>, Problem> {
+    if !target.name.bucket.is_linearizable() {
+        // A context is no condition here, and two renewals do no harm.
+        (target.contexts, target.request, target.retry) = (Vec::new(), random_request_id()?, false);
+    }
     let lengthen = Command::Expire { expiry, only_if: None, comparison: Some(Comparison::Greater) };
-    let mut update = Update::new(name, vec![lengthen, Command::Describe], random_request_id()?);
-    update.options = options;
+    let (update, extras) = update_of(target, vec![lengthen, Command::Describe])?;
     let (updated, extras) = run(state, update, extras).await?;
-    let [_, Outcome::Summary(Some(summary))] = updated.outcomes[..] else {
-        return Err(no_such_object());
+    let summary = match updated.outcomes[..] {
+        [_, Outcome::Summary(Some(summary))] => summary,
+        [_, Outcome::Summary(None)] => return Err(no_such_object()),
+        _ => {
+            let detail = "an earlier attempt has run, and the value has changed since; get it";
+            return Err(Problem::new(ProblemKind::OutcomeUnknown, detail));
+        }
     };
     Ok(with_headers(with_deadline(no_content(), summary.expires_at), &updated, &extras))
 }

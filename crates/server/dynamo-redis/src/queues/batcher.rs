@@ -19,12 +19,14 @@ const LISTED_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Batcher {
     /// How many jobs of one update may list members.
     listings_max: usize,
+    /// How many jobs one update may have.
+    jobs_max: usize,
 }
 
 impl Batcher {
     /// Allows one listing in the first update, because the size of a listing is still unknown.
     pub(super) fn new() -> Self {
-        Self { listings_max: 1 }
+        Self { listings_max: 1, jobs_max: COMMANDS_MAX }
     }
 
     /// Takes the jobs that fit into one update from a queue that is not empty: at least the first.
@@ -50,8 +52,13 @@ impl Batcher {
                 && commands <= COMMANDS_MAX
                 && bytes <= UPDATE_BYTES_MAX
         };
-        let count = queue.iter().take_while(fits).count().max(1);
+        let count = queue.iter().take(self.jobs_max).take_while(fits).count().max(1);
         queue.drain(..count).collect()
+    }
+
+    /// Halves the next updates after one that was undone as a whole, and lets them grow again otherwise.
+    pub(super) fn note_limit(&mut self, jobs: usize, was_exceeded: bool) {
+        self.jobs_max = if was_exceeded { jobs / 2 } else { (self.jobs_max + 1).min(COMMANDS_MAX) };
     }
 
     /// Expects later listings to be as long as the longest one of this update.

@@ -6,7 +6,7 @@ use dynamo_datatypes::{BATCH_BYTES_MAX, CommandError, Outcome};
 use dynamo_messages::{Reply, Request, Update, Updated};
 use dynamo_service::Door;
 use dynamo_service::problem::ProblemKind;
-use dynamo_types::{Instant, ObjectName};
+use dynamo_types::{Bucket, Instant, ObjectName};
 
 use super::job::{Job, not_applied, with_overtaken};
 use crate::error::Error;
@@ -52,6 +52,17 @@ impl Updater {
         if updated.is_repeat {
             return self.deliver_repeat(batch, updated.outcomes);
         }
+        if let Some(limit) = exceeded_limit(&name.bucket, &updated) {
+            // The batcher has halved its batches, so the job that exceeds the limit ends up alone.
+            return match <[Job; 1]>::try_from(batch) {
+                Ok([job]) => {
+                    let detail = format!("none of the commands was applied, because {limit}");
+                    job.fail(Error::problem(ProblemKind::ValueTooLarge, detail));
+                    Vec::new()
+                }
+                Err(batch) => batch,
+            };
+        }
         let has_run_nothing = updated.outcomes.first().is_some_and(is_postponed);
         if has_run_nothing && batch.iter().any(|job| job.has_script) {
             return self.wait_for_interpreter(batch).await;
@@ -80,13 +91,14 @@ impl Updater {
         unfinished
     }
 
-    /// Answers the jobs of an update that an earlier attempt has run, and returns the postponed reads.
-    /// The outcomes describe the value after **all** writes, and no write may run again.
+    /// Answers the jobs of an update that an earlier attempt has run, and returns the reads that lack
+    /// their outcomes. Those would now see **all** writes of the update, and no write may run again.
     fn deliver_repeat(&self, batch: Vec<Job>, outcomes: Vec<Outcome>) -> Vec<Job> {
         let (mut outcomes, mut unfinished) = (outcomes.into_iter(), Vec::new());
         for (mut job, is_overtaken) in with_overtaken(batch) {
             let own: Vec<Outcome> = outcomes.by_ref().take(job.commands.len()).collect();
-            let is_incomplete = own.iter().any(is_postponed);
+            let is_lost = own.contains(&Outcome::Failed(CommandError::ResultLost));
+            let is_incomplete = own.iter().any(is_postponed) || is_lost && job.is_read();
             if !job.is_read() && (is_overtaken || is_incomplete) {
                 job.fail(CommandError::ResultLost.into());
             } else if is_overtaken {
@@ -141,6 +153,23 @@ impl Updater {
         overdue.into_iter().for_each(|job| job.fail(Error::no_time_for_scripts()));
         waiting
     }
+}
+
+/// The limit for which a linearizable home has undone several commands together, if it has.
+pub(super) fn exceeded_limit(bucket: &Bucket, updated: &Updated) -> Option<&'static str> {
+    let [Outcome::Failed(error), rest @ ..] = &updated.outcomes[..] else { return None };
+    let is_undone = bucket.is_linearizable()
+        && !rest.is_empty()
+        && rest.iter().all(|outcome| *outcome == Outcome::Failed(*error));
+    match error {
+        CommandError::OutOfTime => {
+            Some("a script was stopped, or the scripts are too slow together")
+        }
+        CommandError::ResultTooLarge => Some("the replies are too large for one atomic step"),
+        CommandError::TooLarge => Some("the value would grow beyond the size limit"),
+        _ => None,
+    }
+    .filter(|_| is_undone)
 }
 
 fn is_postponed(outcome: &Outcome) -> bool {

@@ -47,6 +47,26 @@ async fn neither_an_unknown_write_nor_the_rest_of_a_transaction_is_sent_again() 
 }
 
 #[tokio::test]
+async fn an_update_that_a_limit_has_undone_is_split_until_the_guilty_transaction_is_alone() {
+    let (stage, mut node) = start(|_| {});
+    let undone = |count| vec![Outcome::Failed(CommandError::TooLarge); count];
+    let mut client = stage.connect().await;
+    client.check("SELECT 100|MULTI|SET a 1|APPEND a 2|EXEC|", "+OK|+OK|+QUEUED|+QUEUED|").await;
+    node.next().await.answer(undone(2));
+    client.expect("*2|-ERR value-too-large").await;
+
+    let mut client = stage.connect().await;
+    client.check("SELECT 100|SET b 1|APPEND b 2|", "+OK|").await;
+    node.next().await.answer(undone(2));
+    for outcome in [Outcome::Flag(true), Outcome::Failed(CommandError::TooLarge)] {
+        let alone = node.next().await;
+        assert_eq!(alone.shape(), ("b", 1));
+        alone.answer(vec![outcome]);
+    }
+    client.expect("+OK|-ERR").await;
+}
+
+#[tokio::test]
 async fn flushall_passes_over_databases_that_the_token_or_the_format_lacks() {
     let (stage, mut node) = start(|_| {});
     let scope = BucketScope::parse(&["@redis-*", "@:redis-3"]).unwrap();

@@ -11,6 +11,7 @@ mod conditions;
 mod costs;
 mod deletions;
 mod full_disks;
+mod guards;
 mod lifetimes;
 mod refills;
 mod refusals;

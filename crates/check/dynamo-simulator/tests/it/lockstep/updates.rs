@@ -4,6 +4,7 @@ mod collections;
 mod hidden_shares;
 mod scripts;
 mod starts;
+mod takeovers;
 
 use core::time::Duration;
 
@@ -186,7 +187,7 @@ fn a_repeated_increment_counts_once_at_any_node() {
     for at in [cluster.replicas[1], cluster.others[0]] {
         let reply = cluster.send(at, first.clone());
         assert!(updated(&reply).is_repeat && updated(&reply).receipt.is_some());
-        assert_eq!(updated(&reply).outcomes, [Integer(2)]);
+        assert_eq!(updated(&reply).outcomes, [Integer(1)]);
     }
     first.commands = vec![Command::Increment { by: 2 }];
     assert!(is_invalid(&cluster.send(cluster.replicas[1], first), Invalid::RequestIdReused));
@@ -421,16 +422,16 @@ fn history_73_a_slow_coordinator_does_not_repeat_its_successor() {
 #[test]
 fn history_74_an_increment_in_doubt_is_not_forwarded_again() {
     let mut cluster = Typed::new(3);
-    let [home, second, third] = cluster.three();
-    cluster.script.faults().silent_links.extend([(home, second), (home, third)]);
+    let [_, second, _] = cluster.three();
+    takeovers::hide_the_runs_of_the_home(&mut cluster);
     let reply = cluster.reply(second, &[INCR]);
-    cluster.script.faults().silent_links.clear();
-    cluster.script.wait(MINUTE);
+    takeovers::heal(&mut cluster);
     assert_eq!(cluster.run(second, Command::Get), value("1"));
     assert!(is_unknown(&reply), "{reply:?}");
 
-    cluster.script.faults().silent_links.extend([(home, second), (home, third)]);
-    assert_eq!(cluster.run(second, Command::set("again")), Flag(true), "a second SET does no harm");
+    takeovers::hide_the_runs_of_the_home(&mut cluster);
+    let reply = cluster.reply(second, &[Command::set("again"), Command::Get]);
+    assert_eq!(updated(&reply).outcomes, [Flag(true), value("again")], "a SET may run twice");
 }
 
 #[test]
@@ -452,9 +453,9 @@ fn an_answered_update_without_effect_does_not_run_later() {
 #[test]
 fn a_failed_write_is_not_final_while_another_attempt_is_in_doubt() {
     let mut cluster = Typed::new(3);
-    let [home, second, third] = cluster.three();
+    let [home, second, _] = cluster.three();
     cluster.run(home, INCR);
-    cluster.script.faults().silent_links.extend([(second, home), (third, home)]);
+    takeovers::hide_the_runs_of_the_home(&mut cluster);
     assert!(is_unknown(&cluster.reply(second, &[add("a")])));
 }
 
@@ -485,7 +486,7 @@ fn a_recognised_retry_does_not_acknowledge_a_command_that_failed() {
     cluster.send(node(1), first.clone());
     first.retry = true;
     let reply = cluster.send(node(2), first);
-    assert_eq!(updated(&reply).outcomes, [Flag(true), Failed(CommandError::ResultLost)]);
+    assert_eq!(updated(&reply).outcomes, [Flag(true), Failed(CommandError::TooLarge)]);
 }
 
 /// Two `SET NX` meet in one turn of the home's slot, while some disks refuse stores.

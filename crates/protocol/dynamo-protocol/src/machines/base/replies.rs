@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 
 use dynamo_coordination::put::Copy;
-use dynamo_datatypes::{Command, DecodeError, State};
+use dynamo_datatypes::{Command, CommandError, DecodeError, Outcome, Recap, State};
 use dynamo_membership::Members;
 use dynamo_messages::{
     Failure, Invalid, OperationId, PeerMessage, Receipt, Reply, SiblingReply, Updated,
@@ -180,19 +180,35 @@ pub(crate) fn sibling_reply(record: &Record, sibling: &Sibling) -> Option<Siblin
     })
 }
 
-/// The reply to commands that an earlier attempt has run.
+/// The reply to commands that an earlier attempt has run. `version` is the one that it has made, if a
+/// replica still holds that.
 pub(crate) fn recalled(
-    record: &Record,
+    recap: Recap,
     commands: &[Command],
     atomic: bool,
+    version: Option<&Sibling>,
     now: WallTime,
-) -> Result<Updated, Failure> {
-    let state = State::of_record(record).map_err(unreadable)?;
-    // The version of an atomic update proves that none of its commands has failed.
-    let recall = if atomic { State::read } else { State::confirm };
-    let mut reply = Updated::new(recall(&state, now, commands), None);
+) -> Updated {
+    const LOST: Outcome = Outcome::Failed(CommandError::ResultLost);
+    let mut outcomes = recap.outcomes(commands, atomic);
+    // The reads after the last write have seen exactly that version.
+    let first = commands.iter().rposition(|it| !it.is_plain_read()).map_or(0, |last| last + 1);
+    if outcomes[first..].contains(&LOST)
+        && recap.all_succeeded(commands, atomic)
+        && let Some(Sibling { content: Content::Value { bytes, .. }, .. }) = version
+        && let Ok(state) = State::decode(bytes)
+    {
+        // The time of the first attempt is unknown, so a result must not depend on it.
+        let [early, late] = [WallTime(1), now].map(|at| state.read(at, &commands[first..]));
+        for (kept, (early, late)) in outcomes[first..].iter_mut().zip(early.into_iter().zip(late)) {
+            if *kept == LOST && early == late && !matches!(late, Outcome::Failed(_)) {
+                *kept = late;
+            }
+        }
+    }
+    let mut reply = Updated::new(outcomes, None);
     reply.is_repeat = true;
-    Ok(reply)
+    reply
 }
 
 pub(crate) fn unreadable(error: DecodeError) -> Failure {

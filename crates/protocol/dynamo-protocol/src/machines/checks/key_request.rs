@@ -9,12 +9,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_datatypes::Command;
 use dynamo_messages::{
-    Forwarded, Mutation, OperationId, Options, PeerMessage, Precondition, Request, RequestExtras,
-    Update,
+    ATTEMPTS_FROM, Attempt, Forwarded, Mutation, OperationId, Options, PeerMessage, Precondition,
+    Request, RequestExtras, Update,
 };
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Expiry, ObjectName, Position, QuorumScope, RequestId};
-use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet};
+use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId};
+use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Hlc};
 
 /// A get, put, delete, renewal or update, in any kind of bucket.
 #[derive(Debug, Clone)]
@@ -31,12 +31,14 @@ pub(crate) struct KeyRequest {
     pub(crate) contexts: Vec<String>,
     /// What those contexts cover.
     pub(crate) seen: ClientContext,
-    /// Equal in all attempts. Clients send none with a get or a renewal.
+    /// Equal in all attempts. Clients send none with a get, and need none with a renewal.
     pub(crate) id: Option<RequestId>,
     /// Whether any node may have got an earlier attempt.
     pub(crate) is_retry: bool,
-    /// Whether another coordinator may have run an update's commands, or may yet run them.
-    pub(crate) is_in_doubt: bool,
+    /// What a node or a native client says about its own attempts.
+    pub(crate) attempt: Option<Attempt>,
+    /// When another node has forwarded it, by that node's hybrid clock. Known from format 5.
+    pub(crate) forwarded_at: Option<Hlc>,
 }
 
 #[derive(Debug, Clone)]
@@ -78,7 +80,8 @@ impl KeyRequest {
             seen: ClientContext::default(),
             id: None,
             is_retry: false,
-            is_in_doubt: false,
+            attempt: None,
+            forwarded_at: None,
         }
     }
 
@@ -128,6 +131,7 @@ impl KeyRequest {
         operation: OperationId,
         remaining_ms: u32,
         settings: Option<Bytes>,
+        format: Format,
     ) -> PeerMessage {
         let (name, options, retry) = (self.name.clone(), self.options, self.is_retry);
         let id = || self.id.expect("a put, a delete and an update have an id");
@@ -161,8 +165,11 @@ impl KeyRequest {
             extras.expiry = None;
         }
         (extras.quorum, extras.condition) = (self.scope, self.condition);
+        extras.attempt = self.attempt.filter(|_| format >= ATTEMPTS_FROM);
         let mut forwarded = Forwarded::new(operation, remaining_ms, request, extras);
-        (forwarded.is_in_doubt, forwarded.settings) = (self.is_in_doubt, settings);
+        forwarded.is_in_doubt =
+            matches!(self.attempt, Some(Attempt::InDoubt { .. } | Attempt::TakesOver { .. }));
+        forwarded.settings = settings;
         forwarded.into_message()
     }
 }
@@ -192,7 +199,8 @@ mod tests {
         for (action, sent) in [(Action::Renew(expiry), Some(expiry)), (Action::Delete, None)] {
             let first = KeyRequest::new(name.clone(), action, options);
             let request = KeyRequest { id: Some(id), is_retry: true, ..first };
-            let got = Forwarded::of(request.to_message(OperationId(1), 100, None)).unwrap();
+            let message = request.to_message(OperationId(1), 100, None, Format::NEWEST);
+            let got = Forwarded::of(message).unwrap();
             let delete = Mutation::new(name.clone(), Content::Tombstone, id);
             assert_eq!(got.request, Request::Mutate(Mutation { retry: true, options, ..delete }));
             assert_eq!(got.extras.expiry, sent);

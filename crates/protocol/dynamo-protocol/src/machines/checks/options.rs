@@ -5,8 +5,8 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use dynamo_messages::{
-    EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM, Mutation, Options, RENEWALS_FROM, Request,
-    RequestExtras, SCRIPTS_FROM, TYPES_FROM, Update,
+    Attempt, EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM, Mutation, Options, RENEWALS_FROM,
+    Request, RequestExtras, SCRIPTS_FROM, TYPES_FROM, Update,
 };
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Profile, QuorumScope, Reconciliation};
 use dynamo_versioning::Content;
@@ -107,13 +107,22 @@ impl Checks<'_> {
         if extras == RequestExtras::default() {
             return Ok(extras);
         }
-        let is_put = matches!(request, Request::Mutate(put) if put.content != Content::Tombstone);
+        // In a linearizable bucket, a delete with an expiry stands for a renewal.
+        let is_put = matches!(request, Request::Mutate(put)
+            if put.content != Content::Tombstone || put.name.bucket.is_linearizable());
+        let is_repeated = matches!(extras.attempt, Some(Attempt::InDoubt { .. }))
+            && matches!(
+                request,
+                Request::Mutate(Mutation { retry: true, .. })
+                    | Request::Update(Update { retry: true, .. })
+            );
         let is_of_object = request.object().is_some();
         let is_of_settings = matches!(request, Request::PutBucket { .. });
         let options = [
             ("an expiry for one object", extras.expiry.is_some(), is_put, "a put"),
             ("a local quorum", extras.quorum.is_some(), is_of_object, "a get, put or delete"),
             ("a bucket policy", extras.policy.is_some(), is_of_settings, "a change of settings"),
+            ("an attempt in doubt", extras.attempt.is_some(), is_repeated, "the retry of a write"),
         ];
         for (option, _, applies, requests) in options.into_iter().filter(|option| option.1) {
             if !applies {

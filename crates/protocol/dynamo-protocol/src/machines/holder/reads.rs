@@ -2,14 +2,15 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use dynamo_messages::{
-    AskCollected, KnownRequest, OperationId, PeerMessage, PiecePlace, ReadOutcome, ReplicaRead,
-    ReplicaReadReply, VersionName,
+    AskCollected, Cancellation, KnownRequest, OperationId, PeerMessage, PiecePlace, ReadOutcome,
+    ReplicaRead, ReplicaReadReply, VersionName,
 };
 use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bytes, Format, Instant, NodeId, PartitionId, Position};
+use dynamo_types::{BucketKind, Bytes, Format, Instant, NodeId, PartitionId, Position};
 use dynamo_versioning::Record;
 use smallvec::smallvec;
 
@@ -119,19 +120,38 @@ impl Holder<'_> {
         base: Option<VersionName>,
     ) {
         let position = Position::of_object(&question.name);
+        let mut is_cancelled = false;
         if let Some(request) = question.known {
-            self.base.replica.withdraw(position, &question.name, request);
+            let (now, replica) = (self.base.now.monotonic, &mut self.base.replica);
+            // The search for an earlier attempt names no configuration. The get of an update does.
+            if question.register.is_some() && question.name.bucket.kind() == BucketKind::Typed {
+                is_cancelled = !replica.witness.admit(now, (request, position), from);
+            }
+            if !is_cancelled {
+                replica.withdraw(position, &question.name, request);
+            }
         }
         let deadline = self.base.deadline_in(question.remaining_ms);
         let mut pending = self.pending_read(Asker::Peer(from), position, question, deadline);
         pending.base = base;
         if self.is_read_stale(&pending) {
             self.answer_read(pending, smallvec![ReadOutcome::Stale]);
-        } else if self.state.reads.len() >= PEER_READS_MAX {
+        } else if is_cancelled || self.state.reads.len() >= PEER_READS_MAX {
             self.answer_read(pending, smallvec![ReadOutcome::Overloaded]);
         } else {
             self.load(pending);
         }
+    }
+
+    /// Promises to answer no get of an update's silent coordinator. Returns false if this replica may have
+    /// answered one already.
+    pub(crate) fn cancel_attempt(&mut self, question: &Cancellation) -> bool {
+        let (now, position) = (self.base.now.monotonic, Position::of_object(&question.name));
+        let (update, age) =
+            ((question.request, position), Duration::from_millis(question.age_ms.into()));
+        // A new or an old disk may hide that an earlier process was asked.
+        self.is_complete_for(self.registers.partition_of(position))
+            && self.base.replica.witness.cancel(now, update, question.coordinator, age)
     }
 
     fn load(&mut self, mut read: Box<PendingRead>) {
@@ -298,7 +318,8 @@ impl Holder<'_> {
             .question
             .known
             .is_some_and(|request| self.base.replica.is_in_doubt(position, request));
-        if is_in_doubt {
+        // A refusal stays one, because any other answer lets a cancellable update run.
+        if is_in_doubt && outcomes.as_slice() != [ReadOutcome::Overloaded] {
             outcomes = smallvec![ReadOutcome::Unsure];
         }
         let settings_version = self.buckets.get(&read.question.name.bucket).version;
@@ -336,7 +357,12 @@ impl Holder<'_> {
 
     /// Begins a collection check: a coordinator asks which of some versions this node has
     /// garbage-collected.
-    pub(crate) fn ask_collected_received(&mut self, from: NodeId, asked: AskCollected) {
+    pub(crate) fn ask_collected_received(
+        &mut self,
+        from: NodeId,
+        asked: AskCollected,
+        twins: Vec<KnownRequest>,
+    ) {
         let AskCollected { operation, name, dots, .. } = asked;
         // Only a replica has collected anything.
         if !self.registers.is_involved(self.registers.partition_of_object(&name), self.base.here) {
@@ -344,7 +370,7 @@ impl Holder<'_> {
             return self.answer_collection_check(from, operation, CheckVerdict::Unsure);
         }
         let asker = CheckOrigin::Peer { node: from, operation };
-        self.base.replica.submit(&name, Place::Own, Job::CheckCollected { asker, dots });
+        self.base.replica.submit(&name, Place::Own, Job::CheckCollected { asker, dots, twins });
     }
 
     /// Answers a collection check with the versions that were collected here, with the newer record

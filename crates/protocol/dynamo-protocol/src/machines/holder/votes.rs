@@ -58,6 +58,11 @@ impl Holder<'_> {
         if outcome == WriteOutcome::Stale {
             self.base.send(home, lane, self.registers.announcement(partition));
         }
+        // The home must not count this vote for a put under settings that are known to be old.
+        let settings = self.buckets.table().fingerprint();
+        if self.state.told_settings.insert(home, settings) != Some(settings) {
+            self.buckets.send_linearizable(self.base, (home, lane));
+        }
         self.base.send(home, lane, PeerMessage::Voted(answer));
         None
     }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_ledger::{Fate, ForcedPlan, Round, Won};
-use dynamo_messages::{Failure, Receipt, Reply};
+use dynamo_messages::{Failure, OperationId, Receipt, Reply};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, PartitionId};
 use dynamo_versioning::Hlc;
@@ -133,6 +133,11 @@ impl Homes<'_> {
         for id in home.take_proposed() {
             let Some(mut queued) = self.take_queued(id) else { continue };
             match queued.result.take() {
+                Some(result) if fate == Fate::Decided && self.is_outdated(&queued, &result) => {
+                    self.end(id);
+                    self.base.counters.puts_outdated += 1;
+                    self.refuse_queued(&queued, self.outcome_unknown(0));
+                }
                 Some(result) if fate == Fate::Decided => {
                     self.end(id);
                     self.answer_decided(queued.origin, result, receipt);
@@ -152,6 +157,21 @@ impl Homes<'_> {
         // deleted and collected long ago, and a copy that is being refilled would take them.
         self.publish(partition);
         self.home_is_free(partition);
+    }
+
+    /// Whether a put has taken an expiry from its bucket that a voter has since shown to be old.
+    fn is_outdated(&self, queued: &Queued, result: &RequestResult) -> bool {
+        let expiry = self.buckets.get(&queued.request.name.bucket).settings.expiry;
+        result.expiry_of_bucket.is_some_and(|taken| taken != expiry)
+    }
+
+    /// Whether a client's write waits for the round under way.
+    pub(super) fn has_proposed_write(&self, partition: PartitionId) -> bool {
+        let has_written = |id: &OperationId| match self.state.tasks.get(*id) {
+            Some(Task::Queued(it)) => it.result.as_ref().is_some_and(RequestResult::has_written),
+            _ => false,
+        };
+        self.state.homes.get(&partition).is_some_and(|home| home.proposed().iter().any(has_written))
     }
 
     fn answer_decided(&mut self, origin: Option<Origin>, result: RequestResult, receipt: Receipt) {

@@ -3,10 +3,11 @@
 use alloc::string::String;
 use core::time::Duration;
 
-use dynamo_datatypes::{Command, CommandError, Outcome, State, Writer};
+use dynamo_datatypes::{Command, Outcome, Recap, State, Writer};
 use dynamo_ledger::latest;
 use dynamo_messages::{
-    Failure, Invalid, KnownRequest, ObjectReply, Receipt, Reply, ReplyExtras, SiblingReply, Updated,
+    ATTEMPTS_FROM, Failure, Invalid, KnownRequest, ObjectReply, Receipt, Reply, ReplyExtras,
+    SiblingReply, Updated,
 };
 use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
 use dynamo_types::{Expiry, ObjectName, PartitionId};
@@ -22,6 +23,7 @@ use crate::machines::base::replies::{
 };
 use crate::machines::checks::{Action, Identity, KeyRequest};
 use crate::machines::time::lengthened;
+use crate::replica::{recap_in, with_recap};
 
 /// Bytes of a typed value's state, which are more than its members count. With the rest of an entry
 /// they stay far below a frame.
@@ -33,6 +35,8 @@ pub(super) struct RequestResult {
     answer: Answer,
     /// The version of the key's value afterwards.
     version: Option<Dot>,
+    /// For a put that names no expiry: the setting that it has taken from its bucket.
+    pub(super) expiry_of_bucket: Option<Option<Duration>>,
 }
 
 #[derive(Debug)]
@@ -44,11 +48,11 @@ enum Answer {
 
 impl RequestResult {
     fn unchanged(reply: Reply, version: Option<Dot>) -> Self {
-        Self { answer: Answer::Unchanged(reply), version }
+        Self { answer: Answer::Unchanged(reply), version, expiry_of_bucket: None }
     }
 
     fn written(success: Success, version: Option<Dot>) -> Self {
-        Self { answer: Answer::Written(success), version }
+        Self { answer: Answer::Written(success), version, expiry_of_bucket: None }
     }
 
     pub(super) fn has_written(&self) -> bool {
@@ -101,13 +105,16 @@ impl Homes<'_> {
         let present = self.present(partition, &key.record);
         let (result, change) = match identity.and_then(|it| self.earlier_attempt(request, it, key))
         {
-            Some(known) => (self.repeat(request, known?, &key.record)?, None),
+            Some(known) => (self.repeat(request, known?, &key.record, &present)?, None),
             None => self.evaluate(request, &present, next)?,
         };
 
         // Once a client has seen a value expired, no home with a slower clock may show it again.
         let has_expired =
             present.visible.is_empty() && !key.record.siblings().iter().all(Sibling::is_tombstone);
+        if result.has_written() {
+            self.check_zones(partition, |node| self.base.is_reachable(node))?;
+        }
         let identity = identity.filter(|_| change.is_some());
         let Some((content, End { expires_at, lifetime })) =
             change.or(has_expired.then_some(DELETION))
@@ -116,17 +123,15 @@ impl Homes<'_> {
         };
 
         let (id, digest) = match identity {
-            Some(identity) => (identity.request, identity.digest),
+            Some(identity) => (identity.request, self.digest_of(request, identity, &result)),
             None => (self.base.new_request_id(), BodyDigest(0)),
         };
-        if content != Content::Tombstone
-            && adds_data(&request.action)
-            && self.lacks_space(partition)
-        {
+        let adds_data = content != Content::Tombstone && adds_data(&request.action);
+        if adds_data && self.lacks_space(partition) {
             return Err(Failure::StorageFull);
         }
         let proposer = self.home(partition).proposer();
-        if !proposer.has_room_for(&content) {
+        if !(proposer.has_room_for(&content) || !adds_data && proposer.has_room_for_removal()) {
             return Ok(None);
         }
         let sibling = Sibling { dot: next.dot, hlc, content, expires_at, request: id, digest };
@@ -134,6 +139,23 @@ impl Homes<'_> {
         self.base.replica.sightings.note(self.base.now.monotonic, &key.record);
         key.known.push(KnownRequest { request: id, digest, dot: next.dot });
         Ok(Some(result))
+    }
+
+    /// The digest of a request's version. That of an update also holds its outcomes.
+    fn digest_of(
+        &self,
+        request: &KeyRequest,
+        identity: Identity,
+        result: &RequestResult,
+    ) -> BodyDigest {
+        match (&request.action, &result.answer) {
+            (Action::Update { commands, .. }, Answer::Written(Success::Updated(updated)))
+                if self.membership.format() >= ATTEMPTS_FROM =>
+            {
+                with_recap(identity.digest, Recap::of(commands, &updated.outcomes))
+            }
+            _ => identity.digest,
+        }
     }
 
     fn present(&mut self, partition: PartitionId, record: &Record) -> Present {
@@ -182,10 +204,12 @@ impl Homes<'_> {
             // Even the delete of an absent key makes a version, so that its retry is recognised.
             Action::Delete => (self.stored(request, None), Some(DELETION)),
             Action::Put { content, expiry } => {
-                let usual =
-                    self.buckets.get(&request.name.bucket).settings.expiry.map(Expiry::After);
-                let end = time.of_put(expiry.or(usual).unwrap_or(Expiry::Never));
-                (self.stored(request, Some(next.dot)), Some((content.clone(), end)))
+                let usual = self.buckets.get(&request.name.bucket).settings.expiry;
+                let end = time.of_put(expiry.or(usual.map(Expiry::After)).unwrap_or(Expiry::Never));
+                let expiry_of_bucket = expiry.is_none().then_some(usual);
+                let result =
+                    RequestResult { expiry_of_bucket, ..self.stored(request, Some(next.dot)) };
+                (result, Some((content.clone(), end)))
             }
             Action::Renew(expiry) => {
                 let Some(value) = value else {
@@ -255,6 +279,10 @@ impl Homes<'_> {
         if !applied.has_changed || atomic && has_failed {
             return unchanged(applied.outcomes);
         }
+        if let Some(limit) = applied.exceeded {
+            // The commands may be a transaction, of which no limit may leave one half.
+            return unchanged(alloc::vec![Outcome::Failed(limit); commands.len()]);
+        }
         let (change, version) = match state.to_version(time.likely()) {
             (_, Some(State::DELETED_AT)) => (DELETION, None),
             (Content::Value { bytes, .. }, _) if bytes.len() > STATE_BYTES_MAX => {
@@ -276,13 +304,13 @@ impl Homes<'_> {
         Ok((RequestResult::written(Success::Updated(updated), version), Some(change)))
     }
 
-    /// The version that an earlier attempt has made, or a failure if another write has used its id.
+    /// The version and the outcomes of an earlier attempt, or a failure if another write has used its id.
     fn earlier_attempt(
         &self,
         request: &KeyRequest,
         identity: Identity,
         key: &KeyState,
-    ) -> Option<Result<KnownRequest, Failure>> {
+    ) -> Option<Result<(KnownRequest, Recap), Failure>> {
         let latest = latest(&key.record).map(|s| KnownRequest {
             request: s.request,
             digest: s.digest,
@@ -292,26 +320,24 @@ impl Homes<'_> {
             key.known.iter().copied().chain(latest).find(|known| known.request == identity.request);
         let known = known
             .or_else(|| self.base.replica.known_request(request.position, identity.request))?;
-        Some(if known.digest == identity.digest { Ok(known) } else { Err(request_id_reused()) })
+        let recap = recap_in(&request.name.bucket, known.digest, identity.digest);
+        Some(recap.map(|recap| (known, recap)).ok_or_else(request_id_reused))
     }
 
     /// The result of a write that an earlier attempt has made.
     fn repeat(
         &mut self,
         request: &KeyRequest,
-        known: KnownRequest,
+        (known, recap): (KnownRequest, Recap),
         record: &Record,
+        present: &Present,
     ) -> Result<RequestResult, Failure> {
         self.base.counters.retries_recognised += 1;
+        let own = record.sibling(known.dot);
+        let unknown = Failure::OutcomeUnknown { reached: 0, needed: self.majority() };
         Ok(match &request.action {
             Action::Update { commands, atomic } => {
-                let mut updated =
-                    recalled(record, commands, *atomic, self.time.cluster_time().likely)?;
-                let own = record.sibling(known.dot);
-                if own.is_none() {
-                    // The present value would give this client the results of a later write.
-                    updated.outcomes.fill(Outcome::Failed(CommandError::ResultLost));
-                }
+                let updated = recalled(recap, commands, *atomic, own, present.time.likely());
                 let has_deleted = own.is_some_and(Sibling::is_tombstone);
                 RequestResult::written(
                     Success::Updated(updated),
@@ -319,9 +345,27 @@ impl Homes<'_> {
                 )
             }
             Action::Delete => self.stored(request, None),
-            Action::Put { .. } => self.stored(request, Some(known.dot)),
-            // Gets and renewals reach a home without an id, so only a faulty peer gets here.
-            Action::Get | Action::Renew(_) => return Err(request_id_reused()),
+            Action::Put { expiry: Some(_), .. } => self.stored(request, Some(known.dot)),
+            Action::Put { expiry: None, .. } => {
+                let bucket = &request.name.bucket;
+                let usual = self.buckets.get(bucket).settings.expiry;
+                let fits = |own: &Sibling| match record.lifetime_of(own.dot) {
+                    Some(lifetime) => Some(lifetime) == usual,
+                    None => self.buckets.gives_lifetime_of(self.base, bucket, own),
+                };
+                if !own.is_none_or(fits) {
+                    return Err(unknown);
+                }
+                let expiry_of_bucket = own.map(|_| usual);
+                RequestResult { expiry_of_bucket, ..self.stored(request, Some(known.dot)) }
+            }
+            Action::Renew(_) => {
+                // Only the version itself knows its expiry.
+                let version = present.visible.sibling(known.dot).ok_or(unknown)?.dot;
+                let expires_at = present.time.shown(present.end);
+                RequestResult::written(Success::Renewed { version, expires_at }, Some(version))
+            }
+            Action::Get => unreachable!("a get has no identity"),
         })
     }
 

@@ -197,6 +197,10 @@ impl Home {
         self.proposer.won(round, now)
     }
 
+    pub(super) fn proposed(&self) -> &[OperationId] {
+        &self.proposed
+    }
+
     pub(super) fn take_proposed(&mut self) -> Vec<OperationId> {
         take(&mut self.proposed)
     }

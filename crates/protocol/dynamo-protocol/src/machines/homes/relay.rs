@@ -6,7 +6,7 @@
 use alloc::boxed::Box;
 use alloc::vec::{self, Vec};
 
-use dynamo_messages::{Failure, OperationId, Reply};
+use dynamo_messages::{ATTEMPTS_FROM, Failure, OperationId, Reply};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Instant, NodeId, PartitionId};
 
@@ -14,7 +14,7 @@ use super::{Homes, Task};
 use crate::effect::Lane;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::Origin;
-use crate::machines::checks::KeyRequest;
+use crate::machines::checks::{Action, KeyRequest};
 
 /// A request that this node has handed to a home.
 #[derive(Debug)]
@@ -33,7 +33,16 @@ pub(super) struct Relay {
 
 impl Homes<'_> {
     /// Begins a request for a key of a linearizable bucket.
-    pub(crate) fn begin(&mut self, origin: Origin, request: KeyRequest, deadline: Instant) {
+    pub(crate) fn begin(&mut self, origin: Origin, mut request: KeyRequest, deadline: Instant) {
+        if matches!(request.action, Action::Renew(_))
+            && let Err(failure) = self.membership.require(ATTEMPTS_FROM, "a renewal with a context")
+        {
+            if !request.contexts.is_empty() {
+                return self.answer(origin, Reply::Failed(failure));
+            }
+            // An older home knows only renewals without an id.
+            (request.id, request.is_retry) = (None, false);
+        }
         let partition = self.registers.partition_of(request.position);
         if let Origin::Peer { node, .. } = origin {
             // If this node is no replica, the sender's configuration is outdated.
@@ -97,7 +106,7 @@ impl Homes<'_> {
         let lane = lane_of(request.position);
         let settings =
             self.buckets.row_to_forward(self.base, format, (node, lane), &request.name.bucket);
-        let message = request.to_message(id, self.base.remaining_ms(deadline), settings);
+        let message = request.to_message(id, self.base.remaining_ms(deadline), settings, format);
         self.base.health.request_sent(node, now);
         self.base.send(node, lane, message);
         self.keep(id, Task::Relay(relay));

@@ -249,7 +249,7 @@ impl Homes<'_> {
     /// Ends a round that has its quorum, and keeps any other.
     fn review_round(&mut self, id: OperationId, mut round: Box<QuorumRound>) {
         let (now, partition) = (self.base.now.monotonic, round.partition);
-        if !round.quorum.is_met() {
+        if !round.quorum.is_met() || self.lacks_zones(&round) {
             if !round.quorum.is_possible() {
                 let wait = self.base.config.timing.hop_timeout
                     / (1 << HALVINGS.saturating_sub(round.attempts - 1));
@@ -281,6 +281,21 @@ impl Homes<'_> {
                 self.state.ready.insert(partition);
             }
         }
+    }
+
+    /// Whether a majority has answered, but one lost zone could take too many of its copies.
+    fn lacks_zones(&mut self, round: &QuorumRound) -> bool {
+        let (partition, holds) =
+            (round.partition, |node| round.quorum.holders().any(|it| it == node));
+        self.check_zones(partition, holds).is_err()
+            && match round.subject {
+                // Reads and takeovers must not depend on zones.
+                Subject::Vote(_) => self.has_proposed_write(partition),
+                // A replica that is away keeps its vote, and with it the version.
+                Subject::Publication(_) => {
+                    self.check_zones(partition, |node| self.base.is_reachable(node)).is_ok()
+                }
+            }
     }
 
     pub(super) fn round_timeout(&mut self, id: OperationId, round: Box<QuorumRound>) {

@@ -1,11 +1,12 @@
-//! Forwards writes to the nodes that coordinate them.
+//! Forwards writes to the nodes that coordinate them, and tells each what is known of earlier attempts.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
-use dynamo_messages::{OperationId, Reply};
-use dynamo_types::{Instant, NodeId};
+use dynamo_messages::{Attempt, Failure, OperationId, Reply};
+use dynamo_types::{Instant, NodeId, RegisterTag, WallTime};
+use dynamo_versioning::Hlc;
 
 use super::Requests;
 use super::operations::{ForwardOperation, Operation};
@@ -14,46 +15,55 @@ use crate::machines::base::replies::Origin;
 use crate::machines::checks::KeyRequest;
 
 impl Requests<'_> {
-    /// Hands a write to the first of these candidates, and to the next ones if that fails.
+    /// Hands a write to the first of these candidates, and to the next ones if that fails. With a
+    /// configuration, the first attempt is cancellable.
     pub(super) fn forward(
         &mut self,
         origin: Origin,
         request: KeyRequest,
-        candidates: Vec<NodeId>,
+        (candidates, register): (Vec<NodeId>, Option<RegisterTag>),
         needed: u8,
         deadline: Instant,
     ) {
         self.base.counters.puts_forwarded += 1;
         let (usual, retry) = (self.base.config.timing.hop_timeout, request.is_retry);
         let hop_timeout = self.wait_for_value(usual, request.value_bytes(), deadline);
+        let (began, cancellable) =
+            (self.base.now.monotonic, candidates.first().copied().zip(register));
         let plan = ForwardPlan { candidates, hop_timeout, deadline, retry, needed };
-        let machine = Forward::new(plan, self.base.now.monotonic);
+        let forward = ForwardOperation {
+            machine: Forward::new(plan, began),
+            age_at_client_ms: match request.attempt {
+                Some(Attempt::InDoubt { age_ms }) => Some(age_ms),
+                _ => None,
+            },
+            origin,
+            request,
+            deadline,
+            began,
+            sent: Hlc::ZERO,
+            cancellable,
+        };
         let id = self.base.new_operation();
-        self.drive_forward(id, Box::new(ForwardOperation { machine, origin, request, deadline }));
+        self.drive_forward(id, Box::new(forward));
     }
 
     /// Carries out the effects of a forwarded write.
     pub(super) fn drive_forward(&mut self, id: OperationId, mut forward: Box<ForwardOperation>) {
-        let ForwardOperation { origin, deadline, ref mut machine, ref mut request } = *forward;
-        let mut here = None;
-        while let Some(effect) = machine.poll_effect() {
+        let (mut here, deadline) = (None, forward.deadline);
+        while let Some(effect) = forward.machine.poll_effect() {
             match effect {
                 ForwardEffect::Try { node, retry } => {
-                    (request.is_retry, request.is_in_doubt) =
-                        (retry, machine.has_attempt_in_doubt());
+                    forward.request.is_retry = retry;
+                    forward.request.attempt = forward.next_attempt(node, self.base.now.monotonic);
                     if node == self.base.here {
-                        here = Some(request.clone());
-                        continue;
+                        self.note_sending(&mut forward);
+                        here = Some(forward.request.clone());
+                    } else {
+                        self.send_attempt(id, &mut forward, node);
                     }
-                    let (route, format) =
-                        ((node, lane_of(request.position)), self.membership.format());
-                    let settings =
-                        self.buckets.row_to_forward(self.base, format, route, &request.name.bucket);
-                    let message =
-                        request.to_message(id, self.base.remaining_ms(deadline), settings);
-                    self.base.send(node, route.1, message);
                 }
-                ForwardEffect::Reply(reply) => self.answer(origin, reply),
+                ForwardEffect::Reply(reply) => self.answer(forward.origin, reply),
             }
         }
         self.keep(id, Operation::Forward(forward));
@@ -64,10 +74,64 @@ impl Requests<'_> {
         }
     }
 
+    /// Advances the hybrid clock, so that the envelope tells the coordinator when an attempt was sent.
+    fn note_sending(&mut self, forward: &mut ForwardOperation) {
+        let now = self.base.replica.clock.tick(self.base.now.wall, Hlc::ZERO);
+        if matches!(forward.request.attempt, None | Some(Attempt::Cancellable(_))) {
+            forward.sent = now;
+        }
+    }
+
+    fn send_attempt(&mut self, id: OperationId, forward: &mut ForwardOperation, node: NodeId) {
+        self.note_sending(forward);
+        let ForwardOperation { request, deadline, .. } = &*forward;
+        let (lane, format) = (lane_of(request.position), self.membership.format());
+        let settings =
+            self.buckets.row_to_forward(self.base, format, (node, lane), &request.name.bucket);
+        let message = request.to_message(id, self.base.remaining_ms(*deadline), settings, format);
+        self.base.send(node, lane, message);
+    }
+
     /// A candidate, which may be this node, answered a forwarded write.
     pub(crate) fn forward_replied(&mut self, id: OperationId, from: NodeId, reply: Reply) {
         let Some(mut forward) = self.take_forward(id) else { return };
-        forward.machine.handle(self.base.now.monotonic, ForwardEvent::Replied { from, reply });
+        if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
+            && forward.cancellable.take_if(|(node, _)| *node == from).is_some()
+        {
+            // The coordinator may only lack the answer of another replica. It may do without one now,
+            // because no attempt has been made elsewhere, and none will cancel it.
+            forward.request.attempt = None;
+            self.send_attempt(id, &mut forward, from);
+        } else {
+            forward.machine.handle(self.base.now.monotonic, ForwardEvent::Replied { from, reply });
+        }
         self.drive_forward(id, forward);
     }
+}
+
+impl ForwardOperation {
+    /// What to tell the coordinator that is tried next.
+    fn next_attempt(&mut self, node: NodeId, now: Instant) -> Option<Attempt> {
+        if let Some((_, register)) = self.cancellable.filter(|(first, _)| *first == node) {
+            return Some(Attempt::Cancellable(register));
+        }
+        let cancellable = self.cancellable.take();
+        let age_ms =
+            u32::try_from(now.saturating_since(self.began).as_millis()).unwrap_or(u32::MAX);
+        if let Some(earlier_ms) = self.age_at_client_ms {
+            return Some(Attempt::InDoubt { age_ms: age_ms.saturating_add(earlier_ms) });
+        }
+        let sent = self.sent;
+        self.sent = just_after(sent);
+        self.machine.has_attempt_in_doubt().then_some(Attempt::TakesOver {
+            age_ms,
+            sent,
+            cancellable,
+        })
+    }
+}
+
+/// The timestamp of the attempt that takes over from one with this timestamp.
+pub(super) fn just_after(sent: Hlc) -> Hlc {
+    Hlc::at(WallTime(sent.wall().0.saturating_add(2)))
 }

@@ -15,7 +15,7 @@ use dynamo_types::small_map::SmallMap;
 use dynamo_types::{
     Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RequestId,
 };
-use dynamo_versioning::{ClientContext, Dot, Record, View};
+use dynamo_versioning::{ClientContext, Dot, Record, Sibling, View};
 use smallvec::smallvec;
 
 use super::Requests;
@@ -69,9 +69,8 @@ impl GetPurpose {
     fn request(&self) -> Option<RequestId> {
         match self {
             Self::Batch(read) => read.retried,
-            Self::Answer(_) | Self::Commands(..) | Self::Write(_) => {
-                self.dependent_write().map(|intent| intent.request)
-            }
+            Self::Write(intent) => intent.write.must_run_once().then_some(intent.request),
+            Self::Answer(_) | Self::Commands(..) => None,
         }
     }
 }
@@ -96,6 +95,15 @@ impl WriteIntent {
 }
 
 impl GetOperation {
+    fn note_twins(&mut self, outcome: &ReadOutcome) {
+        let ReadOutcome::Piece { record, .. } = outcome else { return };
+        for &Sibling { request, digest, dot, .. } in record.siblings_with_twins() {
+            if self.twins.iter().all(|twin| twin.dot != dot) {
+                self.twins.push(KnownRequest { request, digest, dot });
+            }
+        }
+    }
+
     pub(super) fn quorum_met(&self) -> QuorumMet {
         if self.is_local {
             QuorumMet::Local
@@ -189,6 +197,8 @@ impl Requests<'_> {
             query,
             is_local: relaxed.local.is_some(),
             known: None,
+            has_witness: false,
+            twins: Vec::new(),
             asked: SmallMap::default(),
             asked_since: Vec::new(),
             register: self.registers.tag(partition),
@@ -301,17 +311,23 @@ impl Requests<'_> {
     /// Sends a collection check to a replica, which may be this node: it asks which of these
     /// versions the replica has garbage-collected.
     fn ask_collected(&mut self, id: OperationId, get: &GetOperation, node: NodeId, dots: Vec<Dot>) {
+        let twins: Vec<KnownRequest> =
+            get.twins.iter().filter(|twin| dots.contains(&twin.dot)).copied().collect();
         if node == self.base.here {
-            let job = Job::CheckCollected { asker: CheckOrigin::Local(id), dots };
+            let job = Job::CheckCollected { asker: CheckOrigin::Local(id), dots, twins };
             return self.base.replica.submit(&get.query.name, Place::Own, job);
         }
-        let asked = AskCollected {
+        let question = AskCollected {
             operation: id,
             name: get.query.name.clone(),
             dots,
             remaining_ms: self.base.remaining_ms(get.query.deadline),
         };
-        self.base.send(node, lane_of(get.query.position), PeerMessage::AskCollected(asked));
+        let message = match twins.is_empty() {
+            true => PeerMessage::AskCollected(question),
+            false => PeerMessage::AskOutlived { question, twins },
+        };
+        self.base.send(node, lane_of(get.query.position), message);
     }
 
     /// This node's own replica has ended a collection check.
@@ -448,6 +464,12 @@ impl Requests<'_> {
                 if get.purpose.as_ref().is_some_and(|purpose| purpose.request().is_some()) {
                     get.known = get.known.or(known);
                 }
+                let partition = self.registers.partition_of(get.query.position);
+                get.has_witness |= outcome != ReadOutcome::Overloaded
+                    && from != self.base.here
+                    && get.register == self.registers.tag(partition)
+                    && self.registers.read_set(partition).contains(from);
+                get.note_twins(&outcome);
                 // Measure the first piece only: the others arrive with it.
                 if let Some(asked) = get.asked.remove(&from) {
                     let latency = now.saturating_since(asked);

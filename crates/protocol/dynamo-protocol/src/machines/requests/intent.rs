@@ -6,8 +6,8 @@
 use alloc::boxed::Box;
 
 use dynamo_messages::Options;
-use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
-use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
+use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RegisterTag, RequestId};
+use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot, Hlc};
 
 use super::terms::Terms;
 use super::updates::Commands;
@@ -36,8 +36,7 @@ impl Write {
         }
     }
 
-    /// Whether the new version is computed from the key's value. The get of such a write fetches the
-    /// value, and asks for earlier attempts, because running twice would change the result.
+    /// Whether the new version is computed from the key's value, so that its get fetches the value.
     pub(super) fn builds_on_value(&self) -> bool {
         match self {
             Self::Update(_) => true,
@@ -45,11 +44,20 @@ impl Write {
         }
     }
 
-    /// Whether an attempt in doubt may still run, and this one would then count a second time.
-    pub(super) fn may_count_twice(&self) -> bool {
+    /// Whether a second run of the write would do harm. Its get then asks for earlier attempts.
+    pub(super) fn must_run_once(&self) -> bool {
         match self {
-            Self::Update(commands) => commands.may_count_twice(),
-            Self::Put { .. } | Self::Delete { .. } | Self::Renew { .. } => false,
+            Self::Put { .. } | Self::Delete { .. } | Self::Update(_) => true,
+            Self::Renew { .. } => false,
+        }
+    }
+
+    /// Whether the write may run beside an attempt in doubt. The versions of a put or a delete become
+    /// twins. Those of an update that only overwrites carry the time of the request.
+    pub(super) fn tolerates_rival(&self) -> bool {
+        match self {
+            Self::Update(commands) => commands.only_overwrite(),
+            Self::Put { .. } | Self::Delete { .. } | Self::Renew { .. } => true,
         }
     }
 
@@ -78,6 +86,9 @@ pub(super) struct WriteIntent {
     /// Digest of what the client sent. It is equal in all attempts.
     pub(super) digest: BodyDigest,
     pub(super) earlier: EarlierAttempts,
+    pub(super) rivals: Rivals,
+    /// When the write was first sent, if its version shall bear that time.
+    pub(super) stamp: Option<Hlc>,
     /// What the write replaces.
     pub(super) context: ClientContext,
     /// Whether the write's get has ended with fewer than r answers.
@@ -90,6 +101,20 @@ pub(super) struct WriteIntent {
     pub(super) needed: u8,
     /// Set when the version is made, or found.
     pub(super) terms: Terms,
+}
+
+/// The other attempts that a node or a native client makes on its own (protocol rule 15).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rivals {
+    /// None is known. A later one takes this attempt to be in doubt.
+    None,
+    /// A later one may cancel this attempt, until another replica has served its get under this
+    /// configuration.
+    MayCancel(RegisterTag),
+    /// An earlier one may have taken effect, or may yet take effect.
+    InDoubt,
+    /// The only earlier one has not run, and never will.
+    Cancelled,
 }
 
 /// How far a coordinator has searched for earlier attempts of a write, without finding one.

@@ -11,18 +11,18 @@ use core::time::Duration;
 use dynamo_coordination::get::INLINE_VALUE_BYTES;
 use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, KnownRequestPlan};
 use dynamo_coordination::put::{Copy, Placement};
-use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead};
+use dynamo_messages::{ATTEMPTS_FROM, Failure, Invalid, KnownRequest, OperationId, ReplicaRead};
 use dynamo_types::{Durability, Expiry, NodeId, QuorumScope, Reconciliation};
 use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
 use super::Requests;
 use super::gets::GetPurpose;
-use super::intent::{Write, WriteIntent};
+use super::intent::{Rivals, Write, WriteIntent};
 use super::operations::{GetOperation, Minting, Operation, RetryCheck};
 use super::terms::Terms;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::{OVERLOADED, Origin, receipt, request_id_reused, unreadable};
-use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutKind, PutRefusal, ReplyTo};
+use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutKind, PutRefusal, ReplyTo, recap_in};
 
 /// How long a retry waits for the remaining replicas after w have answered. A healthy replica
 /// answers in this time, and a client hardly notices it.
@@ -123,7 +123,7 @@ impl Requests<'_> {
         if !intent.write.reads_first() {
             return self.mint(intent);
         }
-        if intent.write.may_count_twice() {
+        if intent.rivals == Rivals::InDoubt && !intent.write.tolerates_rival() {
             return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
         }
         if let Some(commands) = intent.write.commands_mut() {
@@ -140,8 +140,17 @@ impl Requests<'_> {
         record: Record,
         get: &GetOperation,
     ) {
-        if get.known.is_some() {
-            return self.check_known(intent, get.known);
+        let (request, digest) = (intent.request, intent.digest);
+        let listed = record.twins_of(request, digest).next();
+        let known = get.known.or(listed.map(|dot| KnownRequest { request, digest, dot }));
+        if known.is_some() {
+            return self.check_known(intent, known);
+        }
+        if let Rivals::MayCancel(register) = intent.rivals {
+            if !get.has_witness || get.register != register {
+                return self.refuse(&intent, Failure::NotEnoughReplicas { reached: 1, needed: 2 });
+            }
+            intent.rivals = Rivals::None;
         }
         intent.has_read_degraded = get.machine.has_degraded();
         if !get.is_local {
@@ -164,11 +173,11 @@ impl Requests<'_> {
 
     /// The write's get has failed.
     pub(super) fn mint_without_get(&mut self, mut intent: WriteIntent, failure: Failure) {
+        // In a bucket that serves below its quorum, additions go on without the get.
+        let may_degrade =
+            self.relaxed_quorum(&intent.name, &intent.options, intent.scope).may_degrade;
         match intent.write {
-            // In a bucket that serves below its quorum, additions go on without the get.
-            Write::Update(_)
-                if self.relaxed_quorum(&intent.name, &intent.options, intent.scope).may_degrade =>
-            {
+            Write::Update(_) if may_degrade && !matches!(intent.rivals, Rivals::MayCancel(_)) => {
                 (intent.has_read_degraded, intent.scope) = (true, Some(QuorumScope::Any));
                 self.mint_update(intent);
             }
@@ -200,10 +209,15 @@ impl Requests<'_> {
                 (PutKind::Renewal(version), Content::Tombstone, Some(*expiry))
             }
             Write::Update(commands) => {
-                let update = self.local_update((position, &intent.name), commands);
+                let update = self.local_update(&intent, commands);
                 (PutKind::Update(update), Content::Tombstone, None)
             }
         };
+        let format = self.membership.format();
+        let is_last_write_wins = settings.reconciliation == Reconciliation::LastWriteWins;
+        let expects_twin = intent.rivals == Rivals::InDoubt
+            && matches!(kind, PutKind::Given)
+            && format >= ATTEMPTS_FROM;
         let expiry = expiry.or(settings.expiry.map(Expiry::After));
         let expires_at = expiry.and_then(|expiry| expiry.moment(self.base.now.wall));
         let place = self.preference().own_place(position);
@@ -225,15 +239,22 @@ impl Requests<'_> {
                 expires_at,
                 request: intent.request,
                 digest: intent.digest,
-                covers_all_held: settings.reconciliation == Reconciliation::LastWriteWins,
+                // A version that its twin may outlive must not take later writes with it.
+                covers_all_held: is_last_write_wins && !expects_twin,
                 // A fallback must not extend an interval, because its rows come and go
                 // (protocol rule 1).
                 may_extend: place == Place::Own,
             },
             durability,
             deadline: intent.deadline,
-            siblings_max: self.base.config.limits.siblings_max,
-            format: self.membership.format(),
+            // Such versions replace nothing where the last write wins, so the limit on twins bounds them.
+            siblings_max: match expects_twin && is_last_write_wins {
+                true => usize::MAX,
+                false => self.base.config.limits.siblings_max,
+            },
+            format,
+            expects_twin,
+            stamp: intent.stamp,
         };
         let name = intent.name.clone();
         self.keep(id, Operation::Minting(Box::new(Minting { intent, place, register })));
@@ -259,13 +280,13 @@ impl Requests<'_> {
     /// what the replicas hold of the version, and counts copies anew (protocol rule 7).
     fn send_known_again(&mut self, mut intent: WriteIntent, known: KnownRequest, record: &Record) {
         self.refresh_quorum(&mut intent);
-        if known.digest != intent.digest {
+        let Some(recap) = recap_in(&intent.name.bucket, known.digest, intent.digest) else {
             self.base.counters.puts_failed += 1;
             return self.fail(intent.origin, request_id_reused());
-        }
+        };
         self.base.counters.retries_recognised += 1;
-        if let Err(failure) = self.recall_outcomes(&mut intent, record) {
-            return self.fail(intent.origin, failure);
+        if let Some(commands) = intent.write.commands_mut() {
+            commands.recall(recap, record.sibling(known.dot), self.time.cluster_time().likely);
         }
         let Some(terms) = self.terms_of_known(&intent, record.sibling(known.dot)) else {
             let failure = self.outdated(intent.needed);

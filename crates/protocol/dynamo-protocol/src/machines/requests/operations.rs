@@ -10,7 +10,7 @@ use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_messages::{KnownRequest, OperationId, Options, VersionName};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag};
-use dynamo_versioning::Record;
+use dynamo_versioning::{Hlc, Record};
 
 use super::Requests;
 use super::gets::{GetPurpose, Query};
@@ -30,6 +30,7 @@ pub(super) enum Operation {
     Minting(Box<Minting>),
     Put(Box<PutOperation>),
     RetryCheck(Box<RetryCheck>),
+    Takeover(Box<Takeover>),
     Forward(Box<ForwardOperation>),
     SetBucket(Box<SetBucket>),
 }
@@ -43,8 +44,12 @@ pub(super) struct GetOperation {
     pub(super) query: Query,
     /// Whether the get asks only the replicas of this zone. If they fail, it begins again with all.
     pub(super) is_local: bool,
-    /// For an update: an earlier attempt, if a replica knows one.
+    /// For a write: an earlier attempt, if a replica knows one.
     pub(super) known: Option<KnownRequest>,
+    /// Whether another replica has served the get, so that an update can no longer be cancelled.
+    pub(super) has_witness: bool,
+    /// The versions in the answers that may have a twin.
+    pub(super) twins: Vec<KnownRequest>,
     /// When each replica was asked.
     pub(super) asked: SmallMap<NodeId, Instant>,
     /// The nodes that were asked for patches, each with the uncached version that it has named.
@@ -102,6 +107,14 @@ pub(super) struct RetryCheck {
     pub(super) intent: WriteIntent,
 }
 
+/// Asks the replicas to cancel an update's first attempt.
+#[derive(Debug)]
+pub(super) struct Takeover {
+    pub(super) intent: WriteIntent,
+    pub(super) waiting: Vec<NodeId>,
+    pub(super) until: Instant,
+}
+
 /// A write that this node has handed to a coordinator.
 #[derive(Debug)]
 pub(super) struct ForwardOperation {
@@ -109,6 +122,13 @@ pub(super) struct ForwardOperation {
     pub(super) origin: Origin,
     pub(super) request: KeyRequest,
     pub(super) deadline: Instant,
+    pub(super) began: Instant,
+    /// The timestamp of the last attempt: the clock in its envelope, unless it had a rival.
+    pub(super) sent: Hlc,
+    /// The age of the write at `began`, if its native client has an attempt in doubt.
+    pub(super) age_at_client_ms: Option<u32>,
+    /// The coordinator and the configuration of a cancellable attempt, while it is the only one.
+    pub(super) cancellable: Option<(NodeId, RegisterTag)>,
 }
 
 impl Requests<'_> {
@@ -119,6 +139,7 @@ impl Requests<'_> {
             Operation::Minting(minting) => Some(minting.intent.deadline),
             Operation::Put(put) => put.machine.poll_timeout(),
             Operation::RetryCheck(check) => check.machine.poll_timeout(),
+            Operation::Takeover(takeover) => Some(takeover.until),
             Operation::Forward(forward) => forward.machine.poll_timeout(),
             Operation::SetBucket(set) => Some(set.deadline),
         };
@@ -135,6 +156,7 @@ impl Requests<'_> {
         pub(super) take_get: Operation::Get => GetOperation,
         pub(super) take_minting: Operation::Minting => Minting,
         pub(super) take_put: Operation::Put => PutOperation,
+        pub(super) take_takeover: Operation::Takeover => Takeover,
         pub(super) take_forward: Operation::Forward => ForwardOperation,
         pub(super) take_set_bucket: Operation::SetBucket => SetBucket,
     }
@@ -164,6 +186,7 @@ impl Requests<'_> {
                 forward.machine.handle_timeout(now);
                 self.drive_forward(id, forward);
             }
+            Some(Operation::Takeover(takeover)) => self.check_known(takeover.intent, None),
             Some(Operation::SetBucket(set)) => self.set_bucket_timed_out(*set),
             None => {}
         }
@@ -191,7 +214,9 @@ impl Requests<'_> {
                 forward.machine.handle(now, ForwardEvent::Lost { node });
                 self.drive_forward(id, forward);
             }
-            Some(other @ (Operation::Minting(_) | Operation::SetBucket(_))) => self.keep(id, other),
+            Some(
+                other @ (Operation::Minting(_) | Operation::Takeover(_) | Operation::SetBucket(_)),
+            ) => self.keep(id, other),
             None => {}
         }
     }

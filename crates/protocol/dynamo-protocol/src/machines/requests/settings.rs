@@ -233,6 +233,7 @@ impl Requests<'_> {
             Operation::Put(put) => Some(&put.name.bucket),
             Operation::RetryCheck(check) => Some(&check.intent.name.bucket),
             Operation::Minting(minting) => Some(&minting.intent.name.bucket),
+            Operation::Takeover(takeover) => Some(&takeover.intent.name.bucket),
             Operation::Forward(_) | Operation::SetBucket(_) => None,
         }
     }

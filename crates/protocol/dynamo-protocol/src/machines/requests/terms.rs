@@ -10,7 +10,7 @@ use core::time::Duration;
 use dynamo_coordination::put::Copy;
 use dynamo_messages::Failure;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{BucketSettings, Durability, Reconciliation, WallTime};
+use dynamo_types::{BucketSettings, Durability, Reconciliation};
 use dynamo_versioning::Sibling;
 
 use super::Requests;
@@ -72,34 +72,17 @@ impl Requests<'_> {
     }
 
     /// The terms of a version that an earlier attempt has made. `None` if its lifetime is not the one
-    /// that the bucket gives now: a retry must not acknowledge what the first attempt could not.
+    /// that the bucket gives now.
     pub(super) fn terms_of_known(
         &self,
         intent: &WriteIntent,
         version: Option<&Sibling>,
     ) -> Option<Terms> {
-        let entry = self.buckets.get(&intent.name.bucket);
-        let terms = Terms::of(&intent.write, &entry.settings);
+        let bucket = &intent.name.bucket;
+        let terms = Terms::of(&intent.write, &self.buckets.get(bucket).settings);
         // A version that was replaced has no lifetime any more.
-        let Some(version) = version.filter(|_| terms.has_expiry_of_bucket) else {
-            return Some(terms);
-        };
-        let fits = match (version.expires_at, terms.expiry) {
-            (None, None) => true,
-            (None, Some(_)) | (Some(_), None) => false,
-            // These are the bucket's first settings, so no other lifetime has existed.
-            (Some(_), Some(_)) if entry.version == 1 => true,
-            (Some(expires_at), Some(lifetime)) => {
-                // The timestamp says when the version was made, unless a fast clock has advanced it.
-                // The put may have waited for its slot after its lifetime began.
-                let (stamped, slack) =
-                    (version.hlc.wall(), self.base.config.timing.request_timeout);
-                let life_from =
-                    |at: WallTime| Duration::from_micros(expires_at.0.saturating_sub(at.0));
-                life_from(stamped.min(self.base.now.wall)).saturating_add(slack) >= lifetime
-                    && life_from(stamped) <= lifetime.saturating_add(slack)
-            }
-        };
+        let version = version.filter(|_| terms.has_expiry_of_bucket);
+        let fits = version.is_none_or(|it| self.buckets.gives_lifetime_of(self.base, bucket, it));
         fits.then_some(terms)
     }
 }

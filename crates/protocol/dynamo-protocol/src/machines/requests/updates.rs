@@ -9,14 +9,14 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use dynamo_datatypes::{Command, CommandError, Outcome};
+use dynamo_datatypes::{Command, CommandError, Outcome, Recap};
 use dynamo_messages::{Failure, OperationId, Reply, Updated};
-use dynamo_types::{Instant, NodeId, ObjectName, Position, QuorumMet};
-use dynamo_versioning::{DotSet, Record};
+use dynamo_types::{Instant, NodeId, QuorumMet, WallTime};
+use dynamo_versioning::{DotSet, Record, Sibling};
 
 use super::Requests;
 use super::gets::Query;
-use super::intent::WriteIntent;
+use super::intent::{Rivals, WriteIntent};
 use super::operations::{GetOperation, Operation};
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::{Origin, recalled, unreadable};
@@ -34,8 +34,6 @@ pub(super) struct Commands {
     atomic: bool,
     /// Whether the client or a node has made an earlier attempt.
     is_retry: bool,
-    /// Whether another coordinator may have run the commands, or may yet run them.
-    is_in_doubt: bool,
     /// When the get began, unless it is a repeated one.
     first_read_began: Option<Instant>,
     /// From when the get is too old for the commands to run on it.
@@ -49,18 +47,12 @@ pub(super) struct Commands {
 }
 
 impl Commands {
-    pub(super) fn new(
-        list: Vec<Command>,
-        atomic: bool,
-        is_retry: bool,
-        is_in_doubt: bool,
-    ) -> Box<Self> {
+    pub(super) fn new(list: Vec<Command>, atomic: bool, is_retry: bool) -> Box<Self> {
         Box::new(Self {
             size: list.iter().map(Command::size).sum(),
             list: list.into(),
             atomic,
             is_retry,
-            is_in_doubt,
             first_read_began: None,
             stale_at: None,
             read: Record::new(),
@@ -70,9 +62,14 @@ impl Commands {
         })
     }
 
-    /// The replicas may not know an attempt in doubt yet, so an increment must not run again.
-    pub(super) fn may_count_twice(&self) -> bool {
-        self.is_in_doubt && !self.is_idempotent()
+    /// Whether every write replaces or deletes the whole key.
+    pub(super) fn only_overwrite(&self) -> bool {
+        Command::only_overwrite(&self.list)
+    }
+
+    /// An earlier attempt has run the commands, and made this version unless it is replaced by now.
+    pub(super) fn recall(&mut self, recap: Recap, version: Option<&Sibling>, now: WallTime) {
+        self.reply = recalled(recap, &self.list, self.atomic, version, now);
     }
 
     pub(super) fn read_begins(&mut self, now: Instant) {
@@ -91,9 +88,11 @@ impl Commands {
 }
 
 impl Requests<'_> {
-    /// With this answer, the forwarding node goes on waiting for the attempt in doubt.
+    /// Ends this attempt. A forwarding node goes on waiting for the one in doubt.
     pub(super) fn leave_to_attempt_in_doubt(&mut self, origin: Origin, needed: u8) {
-        self.fail(origin, Failure::NotEnoughReplicas { reached: 0, needed });
+        let failure = Failure::NotEnoughReplicas { reached: 0, needed };
+        let failure = self.base.write_refused(origin, true, needed, failure);
+        self.fail(origin, failure);
     }
 
     /// Hands an update to its slot. If it takes longer than a hop, the next coordinator may have
@@ -150,7 +149,7 @@ impl Requests<'_> {
         self.forward(
             origin,
             KeyRequest { id: Some(request), scope, ..first },
-            homes,
+            (homes, None),
             needed,
             deadline,
         );
@@ -158,9 +157,10 @@ impl Requests<'_> {
 
     pub(super) fn local_update(
         &self,
-        (position, name): (Position, &ObjectName),
+        intent: &WriteIntent,
         commands: &Commands,
     ) -> Box<LocalUpdate> {
+        let (position, name) = (intent.position, &intent.name);
         let is_shared = self.base.replica.chains.holds((position, name), &commands.read);
         let time = self.time.cluster_time();
         Box::new(LocalUpdate {
@@ -171,7 +171,7 @@ impl Requests<'_> {
             },
             bytes: commands.size + held_by(&commands.read, is_shared),
             atomic: commands.atomic,
-            is_in_doubt: commands.is_in_doubt,
+            has_rival: matches!(intent.rivals, Rivals::InDoubt | Rivals::Cancelled),
             stale_at: commands.stale_at,
             awaits_store: false,
             read: commands.read.clone(),
@@ -197,29 +197,16 @@ impl Requests<'_> {
             return self.keep(id, Operation::Minting(minting));
         }
         self.end(id);
-        if commands.is_in_doubt {
-            // Without a version no replica knows this attempt, so the other one may still run.
-            return self.leave_to_attempt_in_doubt(minting.intent.origin, minting.intent.needed);
-        }
         let (met, intent) = (commands.read_met, minting.intent);
+        if intent.rivals == Rivals::InDoubt {
+            // Without a version no replica knows this attempt, so the other one may still run.
+            return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
+        }
         if outcomes.contains(&Outcome::Failed(CommandError::Unavailable)) {
             // Another coordinator may reach a replica.
             return self.refuse(&intent, Failure::NotEnoughReplicas { reached: 0, needed: 1 });
         }
         self.succeed(intent.origin, Reply::Updated(Updated::new(outcomes, None)), met);
-    }
-
-    /// An earlier attempt has run an update's commands, so its outcomes come from the present value.
-    pub(super) fn recall_outcomes(
-        &self,
-        intent: &mut WriteIntent,
-        record: &Record,
-    ) -> Result<(), Failure> {
-        if let Some(commands) = intent.write.commands_mut() {
-            let now = self.time.cluster_time().likely;
-            commands.reply = recalled(record, &commands.list, commands.atomic, now)?;
-        }
-        Ok(())
     }
 
     /// Answers commands that only read, from what their get has found.

@@ -4,14 +4,16 @@
 //! `replication` distributes the copies.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
-use dynamo_messages::{Failure, Invalid, Options};
+use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, Invalid, Options};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, Position};
-use dynamo_versioning::ClientContext;
+use dynamo_types::{Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, WallTime};
+use dynamo_versioning::{ClientContext, Hlc};
 
 use super::Requests;
-use super::intent::{EarlierAttempts, Write, WriteIntent};
+use super::forwarding::just_after;
+use super::intent::{EarlierAttempts, Rivals, Write, WriteIntent};
 use super::relaxed_quorum::RelaxedQuorum;
 use super::terms::Terms;
 use super::updates::Commands;
@@ -30,8 +32,8 @@ impl Requests<'_> {
         // A renewal comes without an id, and the messages that forward it need one.
         request.id.get_or_insert_with(|| self.base.new_request_id());
         let KeyRequest { ref name, position, ref options, scope, .. } = request;
-        let needed = match self.buckets.quorum(&name.bucket, options) {
-            Ok(quorum) => quorum.w(),
+        let (r, needed) = match self.buckets.quorum(&name.bucket, options) {
+            Ok(quorum) => (quorum.r(), quorum.w()),
             Err(failure) => return self.fail(origin, failure),
         };
         let relaxed = self.relaxed_quorum(name, options, scope);
@@ -52,7 +54,22 @@ impl Requests<'_> {
         if candidates.first() == Some(&self.base.here) {
             return self.coordinate(origin, request, needed, deadline);
         }
-        self.forward(origin, request, candidates, needed, deadline);
+        let answers = relaxed.local.as_ref().map_or(r, |local| local.needed());
+        let cancellable = self.cancellable_under(&request, answers);
+        self.forward(origin, request, (candidates, cancellable), needed, deadline);
+    }
+
+    /// The configuration under which an update can be forwarded so that the replicas can cancel it. That
+    /// costs nothing if its get needs several `answers` anyway, and helps only if all replicas can be asked.
+    fn cancellable_under(&self, request: &KeyRequest, answers: u8) -> Option<RegisterTag> {
+        let partition = self.registers.partition_of(request.position);
+        let is_worth_it = matches!(request.action, Action::Update { .. })
+            && !request.is_retry
+            && answers > 1
+            && self.membership.format() >= ATTEMPTS_FROM
+            && !self.registers.is_in_transfer(partition)
+            && self.registers.read_set(partition).iter().all(|node| self.base.is_healthy(node));
+        is_worth_it.then(|| self.registers.tag(partition))
     }
 
     /// The number of nodes that can take a copy now. Fails if they are too few for the write.
@@ -110,7 +127,8 @@ impl Requests<'_> {
             let detail = "a forwarded write needs a request id".into();
             return self.fail(origin, invalid(Invalid::Option, detail));
         };
-        let KeyRequest { name, position, options, scope, seen: context, is_retry, .. } = request;
+        let KeyRequest { attempt, forwarded_at, is_retry, mut options, .. } = request;
+        let KeyRequest { name, position, scope, seen: context, .. } = request;
         self.base.counters.puts_coordinated += 1;
         let write = match request.action {
             Action::Get => unreachable!("a get has no identity"),
@@ -120,14 +138,25 @@ impl Requests<'_> {
             Action::Update { commands, atomic } => {
                 self.base.counters.updates_coordinated += 1;
                 self.base.counters.update_commands += commands.len() as u64;
-                Write::Update(Commands::new(commands, atomic, is_retry, request.is_in_doubt))
+                Write::Update(Commands::new(commands, atomic, is_retry))
             }
         };
-        let mut looks_back = match write {
-            Write::Put { .. } | Write::Delete { .. } | Write::Update(_) => is_retry,
-            // Two attempts at a renewal do no harm.
-            Write::Renew { .. } => false,
+        let is_overdue = forwarded_at.is_some_and(|sent| self.is_overdue(sent));
+        let rivals = match attempt {
+            // The sender has turned to the next coordinator by now.
+            None if is_overdue && write.commands().is_none() => Rivals::InDoubt,
+            None => Rivals::None,
+            Some(Attempt::Cancellable(register)) => Rivals::MayCancel(register),
+            Some(_) => Rivals::InDoubt,
         };
+        let overwrites = write.commands().is_some_and(Commands::only_overwrite)
+            && self.membership.format() >= ATTEMPTS_FROM;
+        let stamp = overwrites.then(|| self.time_of_request(attempt, forwarded_at));
+        if overwrites && matches!(attempt, Some(Attempt::InDoubt { .. })) {
+            // An attempt without a known time may yet arrive, and then only its get can find this one.
+            options.strict |= self.has_overlapping_quorums(&name, &options, scope);
+        }
+        let mut looks_back = (is_retry || is_overdue) && write.must_run_once();
         if planted(PlantedBug::RetryMintsAgain) {
             looks_back &= write.commands().is_some();
         }
@@ -139,6 +168,8 @@ impl Requests<'_> {
             request: id,
             digest,
             earlier: EarlierAttempts { lacks_answers: is_retry, ..EarlierAttempts::default() },
+            rivals,
+            stamp,
             context,
             has_read_degraded: false,
             options,
@@ -147,11 +178,47 @@ impl Requests<'_> {
             needed,
             terms: Terms::default(),
         };
-        if looks_back {
-            self.check_known(intent, None);
-        } else {
-            self.read_or_mint(intent);
+        match attempt {
+            // By the time that an overdue takeover asks, the replicas may have forgotten what they answered.
+            Some(Attempt::TakesOver { age_ms, cancellable: Some(first), .. }) if !is_overdue => {
+                self.take_over(intent, first, age_ms);
+            }
+            _ if looks_back => self.check_known(intent, None),
+            _ => self.read_or_mint(intent),
         }
+    }
+
+    /// Whether a strict write meets every get of the bucket, and can still do without one replica.
+    fn has_overlapping_quorums(
+        &self,
+        name: &ObjectName,
+        options: &Options,
+        scope: Option<QuorumScope>,
+    ) -> bool {
+        let n = self.registers.replication().get();
+        let quorum = self.buckets.quorum(&name.bucket, options);
+        quorum.is_ok_and(|quorum| quorum.w() < n && quorum.r() + quorum.w() > n)
+            && self.relaxed_quorum(name, options, scope).fewest_nodes().is_none()
+    }
+
+    /// The timestamp for a write that may run twice. Whenever its attempts run, neither then wins against
+    /// a write that was sent after it.
+    fn time_of_request(&mut self, attempt: Option<Attempt>, forwarded_at: Option<Hlc>) -> Hlc {
+        let wall = self.base.now.wall;
+        // The second attempt beats the first, because later commands build on the one that has answered.
+        match attempt {
+            Some(Attempt::TakesOver { sent, .. }) => just_after(sent),
+            Some(Attempt::InDoubt { age_ms }) => {
+                Hlc::at(WallTime(wall.0.saturating_sub(u64::from(age_ms) * 1000 / 2)))
+            }
+            _ => forwarded_at.unwrap_or_else(|| self.base.replica.clock.tick(wall, Hlc::ZERO)),
+        }
+    }
+
+    /// Whether a write has been on its way for so long that its sender may have tried another coordinator.
+    fn is_overdue(&self, sent: Hlc) -> bool {
+        let waited = self.time.cluster_time().likely.0.saturating_sub(sent.wall().0);
+        Duration::from_micros(waited) >= self.base.config.timing.hop_timeout
     }
 
     /// Refuses a put that its coordinator has not applied.

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use dynamo_types::{CheckpointName, Now, PartitionId};
+use dynamo_types::{CheckpointName, PartitionId};
 
 use super::Copies;
 use super::partition::Durable;
@@ -109,12 +109,12 @@ impl Replica {
     /// Checkpoints the clocks and hash trees that have changed, and deletes the journal rows that
     /// retries do not need any more. The checkpoints cover those rows. They are a synced store after
     /// that of the data, so they are never ahead of the data on disk.
-    pub(crate) fn checkpoint(&mut self, now: Now, counters: &mut Counters) {
+    pub(crate) fn checkpoint(&mut self, counters: &mut Counters) {
         if self.stores.is_stopped() {
             return;
         }
         self.copies.checkpoint_changed(&mut self.stores);
-        self.stores.trim_journal(now.monotonic);
+        self.stores.trim_journal(self.retries.expired_by());
         counters.checkpoints += u64::from(self.stores.batch_is_checkpoint());
     }
 }

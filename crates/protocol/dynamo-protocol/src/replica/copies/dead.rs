@@ -37,8 +37,7 @@ impl Copies {
     /// is, and the last write wins.
     fn is_deleted(&self, name: &ObjectName, record: &Record) -> bool {
         if record.siblings().iter().all(Sibling::is_tombstone) {
-            // With a renewal, the record waits for the settled point like an expired one.
-            return !record.has_renewals();
+            return !waits_until_settled(record);
         }
         record.newest().is_some_and(Sibling::is_tombstone)
             && self.last_write_wins.contains(&name.bucket)
@@ -56,6 +55,25 @@ impl Copies {
         self.is_deleted(name, record)
             || is_wasteful(record)
             || self.may_collect(id, &name.bucket, record)
+            || record.has_twins() && self.has_twins_to_review(id, record)
+    }
+
+    fn has_twins_to_review(&self, id: PartitionId, record: &Record) -> bool {
+        !self.outlived(id, record).is_empty()
+            || self.settled_point(id).is_some_and(|(dots, _)| record.has_needless_twins(dots))
+    }
+
+    /// The versions of a record of which this copy has replaced or collected a twin.
+    pub(in crate::replica) fn outlived(&self, id: PartitionId, record: &Record) -> DotSet {
+        let Some(Partition { clock, stable, .. }) = self.partitions.get(id) else {
+            return DotSet::new();
+        };
+        let mut outlived =
+            record.outlived(|dot| clock.includes(dot) && clock.horizon.contains(dot));
+        // A late twin is not causally stable. Beside a stable one, the other may just be in a lost row.
+        outlived.subtract(stable);
+        outlived.union_with(&record.outlived(|_| false));
+        outlived
     }
 
     /// Whether a record may be removed. Deletes need only be causally stable. Everything that expires
@@ -68,7 +86,7 @@ impl Copies {
     ) -> bool {
         let Some(partition) = self.partitions.get(id) else { return false };
         let is_stable_enough =
-            !record.has_renewals() && record.siblings().iter().all(Sibling::is_tombstone);
+            !waits_until_settled(record) && record.siblings().iter().all(Sibling::is_tombstone);
         if is_stable_enough {
             return collectable(record, self.expired_by, &partition.stable);
         }
@@ -217,6 +235,12 @@ impl Copies {
         }
         replace_lost(stored, &mut partition.mint, &partition.stable)
     }
+}
+
+/// Whether a record of tombstones waits for the settled point, like an expired one: a renewed version or a
+/// twin may still be on its way.
+fn waits_until_settled(record: &Record) -> bool {
+    record.has_renewals() || record.has_twins()
 }
 
 /// Whether an expired value stays until a home has replaced it. If one replica removed it by its own

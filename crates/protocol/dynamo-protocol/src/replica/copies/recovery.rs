@@ -184,7 +184,7 @@ impl Replica {
                 partition.changed = true;
             }
             let put = known_request(entry);
-            self.retries.remember_stored(now.monotonic, until, entry.position, put);
+            self.retries.remember_stored(until, entry.position, put);
         }
         for change in &journal.changes {
             let id = self.copies.partitions.count.partition_of(change.position);

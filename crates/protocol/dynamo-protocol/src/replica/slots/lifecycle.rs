@@ -351,7 +351,7 @@ impl Replica {
         let partition = self.copies.partition_of(key.position);
         for job in queue {
             self.slots.bytes -= job.held_bytes();
-            if let Job::CheckCollected { asker, dots } = job {
+            if let Job::CheckCollected { asker, dots, .. } = job {
                 let verdict = self.copies.check_collected(partition, &held.stored.record, dots);
                 self.effects.push_back(ReplicaEffect::CollectionChecked { asker, verdict });
             } else {

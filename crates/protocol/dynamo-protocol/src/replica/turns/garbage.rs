@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use dynamo_messages::WriteOutcome;
 use dynamo_messages::patches::lone_patchable;
+use dynamo_messages::{KnownRequest, WriteOutcome};
 use dynamo_types::{BucketKind, Durability};
 use dynamo_versioning::{Dot, DotSet, Record, drop_refused, shrink};
 
@@ -28,11 +28,14 @@ impl Turn<'_> {
             return;
         }
         let before = record.context().clone();
+        if !may_collect && self.review_twins(held) {
+            return;
+        }
         if may_collect {
             self.counters.records_collected += 1;
             let merges = name.bucket.kind() == BucketKind::Typed;
             if let Some(traces) = self.traces.as_mut().filter(|_| merges) {
-                let (name, base) = (name.clone(), record.dots().collect());
+                let (name, base) = (name.clone(), held.stored.record.dots().collect());
                 let settled = self.copies.partition(id).settled_dots().clone();
                 traces.push(TypeTrace { name, base, settled, is_complete: true, run: None });
             }
@@ -64,8 +67,19 @@ impl Turn<'_> {
         held: &RowContent,
         asker: CheckOrigin,
         dots: Vec<Dot>,
+        twins: Vec<KnownRequest>,
     ) {
         let verdict = match self.copies.check_collected(self.partition, &held.stored.record, dots) {
+            CheckVerdict::Collected(mut dots) => {
+                for twin in twins {
+                    if !dots.contains(&twin.dot)
+                        && self.has_replaced_twin_of(&held.stored.record, twin)
+                    {
+                        dots.push(twin.dot);
+                    }
+                }
+                CheckVerdict::Collected(dots)
+            }
             CheckVerdict::Newer(record)
                 if lone_patchable(&self.key.name.bucket, &record).is_some() =>
             {

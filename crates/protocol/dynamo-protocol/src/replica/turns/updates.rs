@@ -4,7 +4,8 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use dynamo_datatypes::{Applied, Command, Outcome, State, Writer};
+use dynamo_datatypes::{Applied, Command, Outcome, Recap, State, Writer};
+use dynamo_messages::ATTEMPTS_FROM;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Instant, ObjectName, WallTime};
 use dynamo_versioning::{Content, Dot, DotMint, Record};
@@ -12,7 +13,7 @@ use dynamo_versioning::{Content, Dot, DotMint, Record};
 use super::Turn;
 use crate::replica::copies::collected_of;
 use crate::replica::slots::{Place, RowContent, SlotKey};
-use crate::replica::{LocalPut, PutRefusal, ReplicaEffect};
+use crate::replica::{LocalPut, PutRefusal, ReplicaEffect, with_recap};
 use crate::trace::{CommandRun, TypeTrace};
 
 /// The longest state that is sure to pass the limit on an object, which counts its version too.
@@ -29,8 +30,8 @@ pub(crate) struct LocalUpdate {
     /// What the commands and the record hold in memory.
     pub(crate) bytes: usize,
     pub(crate) atomic: bool,
-    /// Whether another attempt may yet run. It must find this one, even if nothing changes.
-    pub(crate) is_in_doubt: bool,
+    /// Whether another attempt was made. It must find this one, even if nothing changes.
+    pub(crate) has_rival: bool,
     /// From when the slot refuses the update as stale, because its get is too old.
     pub(crate) stale_at: Option<Instant>,
     /// Whether the commands have changed nothing in a record that was not stored yet. They run again
@@ -64,8 +65,8 @@ impl Turn<'_> {
         let is_complete = place == Place::Own && self.copies.is_complete(id);
         let base = self.base_of(&held.stored.record, update.read, is_complete);
         // `apply_put` will give the version this dot and this timestamp.
-        let timestamp =
-            self.clock.clone().tick(now.wall, base.hlc_max().max(held.stored.record.hlc_max()));
+        let (mut clock, wall) = self.clock_for(job);
+        let timestamp = clock.tick(wall, base.hlc_max().max(held.stored.record.hlc_max()));
         let partition = self.copies.partition(id);
         let dot = partition.next_dot(position);
         let mut writer = Writer::new(dot, timestamp, update.now);
@@ -73,7 +74,7 @@ impl Turn<'_> {
         writer.settled = is_complete.then(|| partition.settled_dots());
         writer.is_partial = !is_complete && !update.has_read_replica;
         writer.bytes_max = update.value_bytes_max;
-        writer.stores_unchanged = update.is_in_doubt;
+        writer.stores_unchanged = update.has_rival;
         (writer.interpreter, writer.clock_doubt) = (self.interpreter, update.clock_doubt);
         writer.collection_bytes_max = update.collection_bytes_max;
         let has_failed = |outcome: &Outcome| matches!(outcome, Outcome::Failed(_));
@@ -105,6 +106,9 @@ impl Turn<'_> {
             job.put.context = base.context().clone();
             job.put.context.subtract(&history);
             job.put.context_hlc = base.hlc_max();
+            if job.format >= ATTEMPTS_FROM {
+                job.put.digest = with_recap(job.put.digest, Recap::of(&update.commands, &outcomes));
+            }
         }
         if let Some(traces) = &mut self.traces {
             let run = CommandRun {

@@ -15,8 +15,14 @@ use dynamo_versioning::{
 use super::Turn;
 use crate::replica::copies::collected_of;
 use crate::replica::slots::{Place, RowContent, SlotKey};
-use crate::replica::{IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplicaEffect, ReplyTo};
+use crate::replica::{
+    IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplicaEffect, ReplyTo, recap_in,
+};
 use crate::rows::{Hint, JournalEntry};
+
+/// A record that lists this many twins takes no further write in doubt. The list travels with each version
+/// of its key, and has about 11 KiB then.
+const TWINS_MAX: usize = 256;
 
 impl Turn<'_> {
     /// Gives a put its dot and applies it to the record, unless the put is refused or an earlier
@@ -37,17 +43,24 @@ impl Turn<'_> {
         self.check_own_dots(&job.put.context);
         self.check_reserved_dots(&job.put.context);
         let (request, digest) = (job.put.request, job.put.digest);
-        let mut earlier_attempt = self.retries.find(position, request);
+        let listed = held.stored.record.twins_of(request, digest).next();
+        let listed = listed.map(|dot| KnownRequest { request, digest, dot });
+        let mut earlier_attempt = self.retries.find(position, request).or(listed);
         if planted(PlantedBug::RetryMintsAgain) {
             earlier_attempt = None;
         }
         if let Some(known) = earlier_attempt {
             let record = held.stored.record.clone();
-            return self.effects.push_back(if known.digest == digest {
+            let is_same = recap_in(&self.key.name.bucket, known.digest, digest).is_some();
+            return self.effects.push_back(if is_same {
                 ReplicaEffect::Known { operation, known, record }
             } else {
                 refused(PutRefusal::RequestIdReused)
             });
+        }
+        self.result.changed |= self.forget_twins(&mut held.stored.record);
+        if job.expects_twin && held.stored.record.twin_count() >= TWINS_MAX {
+            return self.effects.push_back(refused(PutRefusal::Overloaded));
         }
         let renews = match core::mem::replace(&mut job.kind, PutKind::Given) {
             PutKind::Given => None,
@@ -78,18 +91,26 @@ impl Turn<'_> {
         }
         let settled =
             self.copies.settled_history(partition, place, &held.stored.record, &job.put.context);
+        // An update has added its outcomes to the digest.
+        let ((mut own_clock, wall), digest) = (self.clock_for(&job), job.put.digest);
         let (mint, known) = self.copies.mint_for(partition, position);
-        let (stored, clock) = (&mut held.stored, &mut *self.clock);
+        let (stored, clock) = (&mut held.stored, &mut own_clock);
         let applied = match renews {
-            None => apply_put(stored, mint, clock, now.wall, job.put, job.siblings_max),
+            None => apply_put(stored, mint, clock, wall, job.put, job.siblings_max),
             Some(version) => {
                 // The clock of this node's own copy says nothing about a hint.
                 let known = if place == Place::Own { known } else { &DotClock::new() };
-                Ok(apply_renewal(stored, mint, clock, now.wall, job.put, version, known))
+                Ok(apply_renewal(stored, mint, clock, wall, job.put, version, known))
             }
         };
         match applied {
             Ok(mut applied) => {
+                self.clock.observe(own_clock.last());
+                if job.expects_twin {
+                    self.counters.puts_in_doubt += 1;
+                    held.stored.record.expect_twin(applied.dot);
+                    applied.write.expect_twin(applied.dot);
+                }
                 applied.reply_context.subtract(&settled);
                 self.chains.learn((position, &self.key.name), &mut applied.write);
                 let dot = applied.dot;
@@ -189,6 +210,7 @@ impl Turn<'_> {
                 self.retries.remember(now.monotonic, position, known);
             }
         }
+        self.review_twins(held);
         match &mut job.reply_to {
             ReplyTo::State { collected, .. } => *collected = refused,
             // A vote is a write to the ledger. Its answer reports what the ledger holds after the merge.

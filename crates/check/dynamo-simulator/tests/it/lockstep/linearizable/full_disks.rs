@@ -44,6 +44,22 @@ fn full_disks_serve_reads_and_deletes_and_publish_once_they_have_room() -> Verdi
 }
 
 #[test]
+fn a_large_value_that_waits_for_room_lets_the_removal_of_a_member_pass() {
+    let (mut rig, hosts @ [a, b, _]) =
+        Rig::with(|options| options.limits.value_bytes_max = 1 << 20);
+    rig.write(a, update("set", Command::AddMembers { members: vec!["a".into(), "b".into()] }));
+    rig.await_rest();
+    rig.script
+        .faults()
+        .refused_writes
+        .extend(hosts.map(|at| (at, adds_value as fn(&StoreWrite) -> bool)));
+    rig.write(b, put("k", &"v".repeat(300_000)));
+    rig.script.wait(10 * SECOND);
+    let removal = Command::Remove { kind: dynamo_datatypes::Kind::Set, members: vec!["a".into()] };
+    assert_eq!(outcome(&rig.send(b, update("set", removal))), Outcome::Integer(1));
+}
+
+#[test]
 fn deleting_the_value_that_full_disks_refuse_puts_the_ledger_to_rest() -> Verdict {
     let (mut rig, [a, b, _]) = with_refused_publication();
     rig.delete(b, "k");

@@ -4,6 +4,7 @@ use dynamo_messages::Invalid;
 use dynamo_simulator::script::Traffic::{Exchanges, Replies, Writes};
 
 use super::*;
+use crate::lockstep::HOUR;
 
 fn retry_of(request: &Request) -> Request {
     let (mut request, extras) = request.clone().into_parts();
@@ -106,7 +107,7 @@ fn a_retried_increment_does_not_get_the_result_of_a_later_one() {
     let request = rig.identified(increment("k"));
     rig.write(a, request.clone());
     assert_eq!(outcome(&rig.send(a, increment("k"))), Outcome::Integer(2));
-    assert_ne!(outcome(&rig.send(a, retry_of(&request))), Outcome::Integer(2));
+    assert_eq!(outcome(&rig.send(a, retry_of(&request))), Outcome::Integer(1));
     assert_eq!(outcome(&rig.send(a, increment("k"))), Outcome::Integer(3));
 }
 
@@ -130,4 +131,44 @@ fn a_retry_without_a_majority_does_not_deny_its_first_attempt() {
     rig.script.isolate(b, true);
     let reply = rig.send(b, retry_of(&request));
     assert!(is_unknown(&reply), "{reply:?}");
+}
+
+#[test]
+fn history_134_the_retry_of_a_loser_is_told_that_it_has_lost() {
+    let (mut rig, [a, b, _]) = Rig::new();
+    let only_if = Some(dynamo_datatypes::Presence::Absent);
+    let claim = Command::Set { value: "1".into(), expiry: None, only_if, returns_old: false };
+    let commands = vec![claim, Command::expire(Expiry::After(MINUTE))];
+    let Request::Update(update) = increment("k") else { unreachable!() };
+    let claim = Request::Update(Update::new(update.name, commands, NEW_ID));
+    let [winner, loser] = [(); 2].map(|()| rig.identified(claim.clone()));
+    for (request, has_won) in [(&winner, true), (&loser, false), (&retry_of(&loser), false)] {
+        let reply = rig.send(b, request.clone()).into_parts().0;
+        assert!(matches!(&reply, Reply::Updated(it) if it.outcomes[0] == Outcome::Flag(has_won)));
+    }
+    assert_eq!(rig.script.counters(a).retries_recognised, 1);
+}
+
+#[test]
+fn a_renewal_treats_retries_and_contexts_as_a_put_does() {
+    let (mut rig, [a, b, _]) = Rig::new();
+    let renewal = |contexts: Vec<String>, condition| {
+        let mut extras = RequestExtras::default();
+        (extras.expiry, extras.condition) = (Some(Expiry::After(HOUR)), condition);
+        let content = Content::Tombstone;
+        Request::Mutate(Mutation { contexts, content, ..mutation("k", "") }).with(extras)
+    };
+    let mut brief = RequestExtras::default();
+    brief.expiry = Some(Expiry::After(MINUTE));
+    let Reply::Stored { context, .. } = rig.send(a, put("k", "former").with(brief)).into_parts().0
+    else {
+        panic!("a put is stored")
+    };
+    let held = rig.write(a, put("k", "present").with(brief));
+    let reply = rig.send(b, renewal(vec![context], None));
+    assert_eq!(reply, Reply::ConditionFailed { current: Some(held) });
+    let request = rig.identified(renewal(Vec::new(), Some(Precondition::Version(held))));
+    let renewed = rig.write(b, request.clone());
+    assert_ne!(renewed, held);
+    assert_eq!(rig.write(a, retry_of(&request)), renewed);
 }

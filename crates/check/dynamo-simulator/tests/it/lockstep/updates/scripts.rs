@@ -19,11 +19,10 @@ fn the_home_runs_the_scripts_of_all_nodes_in_one_order() {
 #[test]
 fn a_script_in_doubt_is_not_forwarded_again() {
     let mut cluster = Typed::new(3);
-    let [home, second, third] = cluster.three();
-    cluster.script.faults().silent_links.extend([(home, second), (home, third)]);
+    let [_, second, _] = cluster.three();
+    takeovers::hide_the_runs_of_the_home(&mut cluster);
     let reply = cluster.reply(second, &[script(&[INCR])]);
-    cluster.script.faults().silent_links.clear();
-    cluster.script.wait(MINUTE);
+    takeovers::heal(&mut cluster);
     assert_eq!(cluster.run(second, Command::Get), value("1"));
     assert!(is_unknown(&reply), "{reply:?}");
 }
@@ -75,7 +74,7 @@ fn of_two_transactions_that_watch_one_value_only_one_succeeds_also_in_a_retry() 
     assert_eq!(updated(&first).outcomes, [Flag(true), Flag(true), Flag(false), Outcome::Skipped]);
     update.retry = true;
     let repeat = cluster.send(second, update);
-    assert_eq!(updated(&repeat).outcomes[2], Failed(CommandError::ResultLost));
+    assert_eq!(updated(&repeat).outcomes, updated(&first).outcomes);
 }
 
 #[test]

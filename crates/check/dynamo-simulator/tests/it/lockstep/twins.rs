@@ -1,0 +1,149 @@
+//! A put that was sent once gets two versions, because its first coordinator falls silent (protocol rule 15).
+
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::{Attempt, Mutation, Options, Reply, Request, RequestExtras};
+use dynamo_simulator::script::{Script, Traffic};
+use dynamo_types::Profile;
+
+use super::{HOUR, MINUTE, SECOND, is_stored};
+use crate::steps::{shown, stored, strict};
+
+const PROFILES: [Profile; 2] = [Profile::BusinessLogic, Profile::Timestamp];
+
+struct Twins {
+    script: Script,
+    /// The first coordinator, which is cut off.
+    mute: HostIndex,
+    entry: HostIndex,
+    /// The context of the second coordinator's answer.
+    context: String,
+}
+
+fn keep_versions_from(script: &mut Script, to: HostIndex) {
+    for from in script.hosts() {
+        let lost = [Traffic::Writes, Traffic::Exchanges].map(|traffic| (from, to, traffic));
+        script.faults().lost_messages.extend(lost);
+    }
+}
+
+impl Twins {
+    /// Both coordinators have stored "v" under the key "k".
+    fn new(profile: Profile) -> Self {
+        let mut script = Script::lockstep_with(5, 3, |options| {
+            options.settling_period = 10 * SECOND;
+            options.timing.retry_window = 2 * SECOND;
+        });
+        script.set_profile(profile);
+        script.wait(2 * MINUTE);
+        let (replicas, others) = script.replicas_of("k");
+        let entry = others[0];
+        let context = script.write(entry, "k", "old", &[]);
+        let has_coordinated = |at: &HostIndex| script.counters(*at).puts_coordinated > 0;
+        let (mute, heard): (Vec<_>, Vec<_>) = replicas.into_iter().partition(has_coordinated);
+        let mute = mute[0];
+        let links = script.hosts().into_iter().filter(|to| *to != mute).map(|to| (mute, to));
+        script.faults().silent_links.extend(links);
+        keep_versions_from(&mut script, mute);
+        let put = Mutation { options: strict(), ..script.mutation("k", Some("v"), &[&context]) };
+        let asked = script.ask(entry, Request::Mutate(put));
+        script.wait(SECOND);
+        let context = stored(script.answer(asked).expect("the second coordinator has answered"));
+        let [first, second] = [mute, heard[0]].map(|at| script.record(at, "k"));
+        assert!(
+            first.dots().all(|dot| !second.covers(dot)) && second.has_twins(),
+            "{first:?} {second:?}"
+        );
+        script.isolate(mute, true);
+        script.faults().silent_links.clear();
+        script.faults().lost_messages.clear();
+        Self { script, mute, entry, context }
+    }
+
+    /// Replaces the first version, on the side of its coordinator alone.
+    fn replace_first(&mut self, value: Option<&str>) {
+        let alone = Options { r: Some(1), w: Some(1), ..strict() };
+        let Reply::Object(read) = self.script.get_with(self.mute, "k", alone) else { panic!() };
+        assert_eq!(read.siblings.len(), 1);
+        stored(&self.script.mutate(self.mute, "k", value, &[&read.context], alone));
+    }
+
+    /// Heals the cut. From its first moment on, all replicas together must show these values.
+    fn heal_and_expect(&mut self, values: &[&str]) {
+        self.script.isolate(self.mute, false);
+        for wait in [SECOND / 10, SECOND, MINUTE, 5 * MINUTE] {
+            self.script.wait(wait);
+            let reply = self.script.get_with(self.entry, "k", Options { r: Some(3), ..strict() });
+            assert_eq!(shown(&reply).unwrap(), values, "after {wait:?}");
+        }
+    }
+
+    fn expect_nothing_left(&mut self) {
+        self.script.wait(HOUR);
+        assert_eq!(self.script.holders("k"), []);
+    }
+}
+
+#[test]
+fn history_130_a_delete_of_the_second_version_removes_the_first_after_a_cut_of_any_length() {
+    for (profile, cut) in PROFILES.into_iter().zip([SECOND, HOUR]) {
+        let mut twins = Twins::new(profile);
+        stored(&twins.script.mutate(twins.entry, "k", None, &[&twins.context], strict()));
+        twins.script.wait(cut);
+        twins.heal_and_expect(&[]);
+        twins.expect_nothing_left();
+    }
+}
+
+#[test]
+fn history_131_a_delete_of_the_first_version_removes_the_second_after_a_cut_and_a_restart() {
+    for profile in PROFILES {
+        let mut twins = Twins::new(profile);
+        twins.replace_first(None);
+        twins.script.wait(HOUR);
+        twins.script.restart(twins.mute);
+        twins.script.await_start(twins.mute);
+        twins.heal_and_expect(&[]);
+        twins.expect_nothing_left();
+    }
+}
+
+#[test]
+fn a_get_leaves_out_the_second_version_before_it_has_reached_the_first_coordinator() {
+    let mut twins = Twins::new(Profile::BusinessLogic);
+    twins.replace_first(Some("next"));
+    keep_versions_from(&mut twins.script, twins.mute);
+    twins.heal_and_expect(&["next"]);
+    assert!(!twins.script.record(twins.mute, "k").has_twins());
+}
+
+#[test]
+fn both_versions_show_as_one_and_the_list_goes_with_the_next_put() {
+    for profile in PROFILES {
+        let mut twins = Twins::new(profile);
+        twins.heal_and_expect(&["v"]);
+        twins.script.write(twins.entry, "k", "next", &[&twins.context]);
+        twins.script.wait(HOUR);
+        for at in twins.script.holders("k") {
+            let record = twins.script.record(at, "k");
+            assert!(record.siblings().len() == 1 && !record.has_twins(), "{record:?}");
+        }
+    }
+}
+
+#[test]
+fn a_native_clients_own_retry_counts_as_sent_once() {
+    let mut script = Script::lockstep(3, 3);
+    let (replicas, _) = script.replicas_of("k");
+    let alone = Options { w: Some(1), ..Options::default() };
+    let put = Mutation { options: alone, ..script.mutation("k", Some("v"), &[]) };
+    script.isolate(replicas[0], true);
+    assert!(is_stored(&script.request(replicas[0], Request::Mutate(put.clone()))));
+    let mut extras = RequestExtras::default();
+    extras.attempt = Some(Attempt::InDoubt { age_ms: 1000 });
+    let retry = Request::Mutate(Mutation { retry: true, ..put }).with(extras);
+    let context = stored(&script.request(replicas[1], retry));
+    script.delete(replicas[1], "k", &[&context]);
+    script.isolate(replicas[0], false);
+    script.wait(MINUTE);
+    assert_eq!(script.read(replicas[0], "k").values, [""; 0]);
+}

@@ -1,0 +1,110 @@
+//! The home of a key falls silent while it has an update (protocol rule 15).
+
+use dynamo_simulator::script::Traffic;
+
+use super::*;
+
+fn remove(member: &'static str) -> Command {
+    Command::Remove { kind: Kind::Set, members: vec![member.into()] }
+}
+
+/// Three replicas, the home first, that have been at rest for a while.
+fn at_rest() -> (Typed, [HostIndex; 3]) {
+    let mut cluster = Typed::new(3);
+    cluster.script.wait(MINUTE);
+    let replicas = cluster.three();
+    (cluster, replicas)
+}
+
+/// Loses these kinds of messages from the home.
+fn lose(cluster: &mut Typed, kinds: &[Traffic]) {
+    let [home, second, third] = cluster.three();
+    let links = kinds.iter().flat_map(|kind| [(home, second, *kind), (home, third, *kind)]);
+    cluster.script.faults().lost_messages.extend(links);
+}
+
+/// The home gets the answers that it needs to run an update, but no replica learns what became of that.
+pub(super) fn hide_the_runs_of_the_home(cluster: &mut Typed) {
+    lose(cluster, &[Traffic::Writes, Traffic::Replies, Traffic::Exchanges]);
+    let [home, second, third] = cluster.three();
+    let questions = [second, third].map(|from| (from, home, Traffic::Reads));
+    cluster.script.faults().lost_messages.extend(questions);
+}
+
+pub(super) fn heal(cluster: &mut Typed) {
+    cluster.script.faults().lost_messages.clear();
+    cluster.script.wait(MINUTE);
+}
+
+#[test]
+fn history_132_a_home_that_no_replica_has_answered_never_runs_the_update() {
+    let (mut cluster, [home, second, _]) = at_rest();
+    lose(&mut cluster, &[Traffic::Reads, Traffic::Replies]);
+    assert_eq!(cluster.run(second, add("milk")), Integer(1));
+    assert_eq!(cluster.run(second, remove("milk")), Integer(1));
+    heal(&mut cluster);
+    assert_eq!(cluster.members(home), members(&[]));
+    assert_eq!(cluster.script.counters(second).attempts_cancelled, 2);
+}
+
+#[test]
+fn a_replica_that_has_cancelled_an_update_refuses_its_late_get() {
+    let (mut cluster, [home, second, third]) = at_rest();
+    let held = [second, third].map(|to| (home, to, Traffic::Reads));
+    cluster.script.faults().held_messages.extend(held);
+    // The increment fails, so the second attempt leaves no version by which the first could be recognised.
+    cluster.script.faults().lost_messages.insert((second, home, Traffic::Reads));
+    let mut update = cluster.update(&[INCR, add("a")]);
+    update.atomic = true;
+    let reply = cluster.send(second, update);
+    assert_eq!(updated(&reply).outcomes, [Integer(1), Failed(CommandError::WrongKind)]);
+    cluster.script.seen().sent.clear();
+    cluster.script.release_messages();
+    let is_refusal = |message: &PeerMessage| {
+        matches!(message, PeerMessage::ForwardReply { reply: Reply::Failed(_), .. })
+    };
+    assert!(messages(&mut cluster.script).any(is_refusal));
+}
+
+#[test]
+fn an_update_that_may_have_run_is_not_run_again() {
+    let (mut cluster, [home, second, _]) = at_rest();
+    hide_the_runs_of_the_home(&mut cluster);
+    assert!(is_unknown(&cluster.reply(second, &[add("milk")])));
+    heal(&mut cluster);
+    assert_eq!(cluster.run(second, remove("milk")), Integer(1));
+    assert_eq!(cluster.members(home), members(&[]));
+}
+
+#[test]
+fn the_next_replica_answers_with_the_outcomes_of_the_home() {
+    let (mut cluster, [home, second, _]) = at_rest();
+    cluster.run(home, add("seen"));
+    lose(&mut cluster, &[Traffic::Replies]);
+    let commands =
+        [add("seen"), remove("absent"), add("new"), Command::Members { kind: Kind::Set }];
+    let reply = cluster.reply(second, &commands);
+    assert!(updated(&reply).is_repeat);
+    assert_eq!(
+        updated(&reply).outcomes,
+        [Integer(0), Integer(0), Integer(1), members(&["new", "seen"])]
+    );
+}
+
+#[test]
+fn history_133_a_set_that_has_run_twice_stays_deleted_and_keeps_a_later_deadline() {
+    for (next, later) in
+        [(Command::Delete, SECOND), (Command::expire(Expiry::After(MINUTE)), MINUTE)]
+    {
+        let (mut cluster, [home, second, _]) = at_rest();
+        hide_the_runs_of_the_home(&mut cluster);
+        assert_eq!(cluster.run(second, Command::set("v")), Flag(true));
+        assert!(!cluster.record(home).is_empty());
+        cluster.script.isolate(home, true);
+        assert_eq!(cluster.run(second, next), Flag(true));
+        cluster.script.isolate(home, false);
+        heal(&mut cluster);
+        cluster.script.wait(later);
+        assert_eq!(cluster.run(home, Command::Get), Outcome::Value(None));
+    }
+}

@@ -1,0 +1,95 @@
+//! Lets all versions of one write end together (protocol rule 15).
+
+use alloc::vec::Vec;
+
+use dynamo_messages::KnownRequest;
+use dynamo_types::{RequestId, WallTime};
+use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Put, Record, Sibling, apply_renewal};
+
+use super::Turn;
+use crate::replica::slots::{Place, RowContent, SlotKey};
+use crate::rows::JournalEntry;
+
+impl Turn<'_> {
+    /// Adds the twins that this replica remembers, replaces outlived versions, and drops the lists that
+    /// have served. Returns whether the record has changed.
+    pub(super) fn review_twins(&mut self, held: &mut RowContent) -> bool {
+        let record = &mut held.stored.record;
+        if !record.has_twins() {
+            return false;
+        }
+        // The first attempt's version may have been replaced before any record listed it.
+        let remembered = |it: &Sibling| Some((it.dot, self.remembered(it.request, it.digest)?));
+        let pairs: Vec<(Dot, Dot)> = record.siblings_with_twins().filter_map(remembered).collect();
+        let mut has_changed = false;
+        for (sibling, twin) in pairs {
+            has_changed |= record.add_twin(sibling, twin);
+        }
+        if self.is_complete_copy() {
+            let outlived = self.copies.outlived(self.partition, record);
+            has_changed |= self.replace_outlived(held, outlived);
+            has_changed |= self.forget_twins(&mut held.stored.record);
+        }
+        self.result.changed |= has_changed;
+        has_changed
+    }
+
+    /// Drops the lists of twins that have served. Returns whether there were any.
+    pub(super) fn forget_twins(&mut self, record: &mut Record) -> bool {
+        record.has_twins()
+            && self.is_complete_copy()
+            && record.forget_twins(self.copies.partition(self.partition).settled_dots())
+    }
+
+    /// Whether this copy has replaced another version of the same write. It lacks the version itself.
+    pub(super) fn has_replaced_twin_of(&mut self, record: &Record, version: KnownRequest) -> bool {
+        self.remembered(version.request, version.digest).is_some_and(|twin| {
+            let clock = self.copies.partition(self.partition).clock();
+            let is_collected = clock.includes(twin) && clock.horizon.contains(twin);
+            twin != version.dot
+                && record.sibling(twin).is_none()
+                && (record.covers(twin) || is_collected)
+        })
+    }
+
+    fn remembered(&self, request: RequestId, digest: BodyDigest) -> Option<Dot> {
+        let known = self.retries.find(self.key.position, request)?;
+        (known.digest == digest).then_some(known.dot)
+    }
+
+    fn is_complete_copy(&self) -> bool {
+        self.key.place == Place::Own
+            && !self.result.lost
+            && self.copies.is_complete(self.partition)
+            && self.copies.remembers_promises(self.partition, Place::Own)
+    }
+
+    /// Mints a version over these. Without a new dot, hash trees would not show the other replicas that
+    /// they must drop them too. A renewal suits: it has no value, and wins against no write.
+    fn replace_outlived(&mut self, held: &mut RowContent, outlived: DotSet) -> bool {
+        let Some(version) = held.stored.record.dots().find(|dot| outlived.contains(*dot)) else {
+            return false;
+        };
+        let (partition, &SlotKey { position, .. }) = (self.partition, self.key);
+        let dot = self.copies.partition(partition).next_dot(position);
+        let request = RequestId(u128::from(dot.actor.0) << 64 | u128::from(dot.counter));
+        let digest = BodyDigest(0);
+        let put = Put {
+            context: outlived,
+            context_hlc: held.stored.record.hlc_max(),
+            content: Content::Tombstone,
+            expires_at: Some(WallTime(0)),
+            request,
+            digest,
+            covers_all_held: false,
+            may_extend: true,
+        };
+        let (mint, known) = self.copies.mint_for(partition, position);
+        apply_renewal(&mut held.stored, mint, self.clock, self.now.wall, put, version, known);
+        self.copies.minted(partition, position, held.stored.record.context(), self.now.monotonic);
+        let entry = JournalEntry { hint: false, partition, dot, position, request, digest };
+        self.result.entries.push(entry);
+        self.counters.twins_replaced += 1;
+        true
+    }
+}
