@@ -27,7 +27,7 @@ use dynamo_types::{Instant, NodeId};
 use dynamo_versioning::DotSet;
 
 use crate::http::Explained;
-use crate::observations::Observations;
+use crate::observations::{NATIVE, Observations};
 
 use dots::Dots;
 
@@ -56,6 +56,8 @@ pub struct Audit {
     pub failures: Vec<String>,
     /// When processes were killed. They may have lost what they had not synced.
     pub kills: Vec<(Instant, HostIndex)>,
+    /// Whether nodes of the last release have taken part.
+    pub had_old_programs: bool,
 }
 
 /// Builds the evidence. `nodes` are the nodes' ids in order.
@@ -97,6 +99,11 @@ pub fn gather(mut observations: Observations, audit: Audit, nodes: &[NodeId]) ->
         }
     }
     evidence.minted_unseen = second_versions::find(&observations, &evidence.minted, &visible);
+    for (id, write) in (0u32..).map(WriteId).zip(&observations.history.writes) {
+        let by_application = write.attempts.iter().filter(|attempt| attempt.host != NATIVE);
+        evidence.sent_again.extend((by_application.count() > 1).then_some(id));
+        evidence.below_format_5.extend(audit.had_old_programs.then_some(id));
+    }
     evidence.history = observations.history;
     add_retries(&mut evidence, &audit.retried, &audit.covered);
     evidence

@@ -14,8 +14,8 @@
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
-//! - `restarts`, `linearizable`, `long_life`: the scenarios of these names, likewise.
-//! - [`calls`]: how a request has ended. `clients`: runs the clients of these four scenarios.
+//! - `restarts`, `linearizable`, `long_life`, `once`: the scenarios of these names, likewise.
+//! - [`calls`]: how a request has ended. `clients`: runs the clients of these scenarios.
 //!   `redis`: connects them.
 //! - `starts`: tells clients when a node listens.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
@@ -46,6 +46,7 @@ mod long_life;
 pub mod nemesis;
 pub mod network;
 pub mod observations;
+mod once;
 pub mod paper;
 pub mod proxy;
 mod redis;

@@ -34,7 +34,7 @@ use crate::session::{Session, Way};
 use crate::starts::Protocol;
 use crate::verdict::{self, Judgement, Verdict};
 use crate::workload::Workload;
-use crate::{linearizable, long_life, restarts, typed};
+use crate::{linearizable, long_life, once, restarts, typed};
 
 /// How many clients use HTTP.
 const HTTP_CLIENTS: u16 = 6;
@@ -70,7 +70,7 @@ pub struct RunOptions {
     pub restarts: u8,
     /// The database of the Redis clients in the scenario `linearizable`.
     pub redis_database: u32,
-    /// Whether the scenario `long-life` has its full size.
+    /// Whether the scenarios `long-life` and `once` have their full sizes.
     pub full: bool,
 }
 
@@ -125,6 +125,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     }
     if options.scenario.procedure == Some(Procedure::Linearizable) {
         return Box::pin(linearizable::run(options)).await;
+    }
+    if options.scenario.procedure == Some(Procedure::Once) {
+        return Box::pin(once::run(options)).await;
     }
     if options.scenario.is_long_life() {
         return Box::pin(long_life::run(options)).await;
@@ -375,7 +378,7 @@ async fn judge(
         }
     }
     journal.note("looked at everything");
-    audit.kills = journal.kills();
+    (audit.kills, audit.had_old_programs) = (journal.kills(), options.scenario.upgrades());
     cluster.kill(&cluster.running())?;
     if let Some(panic) = cluster.panics()?.first() {
         return Ok(broken("nodes_run", panic));

@@ -75,6 +75,8 @@ pub enum Procedure {
     Linearizable,
     /// An operator replaces all nodes, and disks are lost and set back, one after the other.
     LongLife,
+    /// Clients that never retry write, read and delete new keys, under one fault after the other.
+    Once,
 }
 
 const MIXED_PROCESS: [ProcessFault; 4] =
@@ -91,7 +93,7 @@ const MIXED_NETWORK: [NetworkFault; 8] = [
 ];
 
 /// All scenarios.
-pub const ALL: [Scenario; 14] = [
+pub const ALL: [Scenario; 15] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
@@ -152,6 +154,19 @@ pub const ALL: [Scenario; 14] = [
         process: &MIXED_PROCESS,
         network: &MIXED_NETWORK,
         procedure: Some(Procedure::Redis),
+    },
+    Scenario {
+        name: "once",
+        about: "clients that never retry write and delete new keys under cuts, pauses and kills",
+        process: &[],
+        network: &[
+            NetworkFault::CutOneWay,
+            NetworkFault::Mute,
+            NetworkFault::Deafen,
+            NetworkFault::CutPair,
+            NetworkFault::Split,
+        ],
+        procedure: Some(Procedure::Once),
     },
     Scenario {
         name: "linearizable",

@@ -35,14 +35,12 @@ use crate::{calls, redis};
 use clients::Keys;
 use history::{Contents, KeyHistory};
 
-const SETTINGS: [&str; 4] = [
+const SETTINGS: [&str; 3] = [
     SERVE_REDIS,
     // Fallbacks must hand over their hints in this time, or removed members may return.
     "timing.settling_period=3s",
     // The settled point advances at most once per interval.
     "timing.anti_entropy_interval=1s",
-    // `history::PROMPT` relies on it.
-    "timing.hop_timeout=500ms",
 ];
 /// How long the faults of a round last.
 const FAULTS_LAST: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(15));

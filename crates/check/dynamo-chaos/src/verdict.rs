@@ -111,5 +111,6 @@ pub fn judge(mut evidence: Evidence) -> Judgement {
         .iter()
         .find(|(name, facts)| **facts == 0 && !MAY_FIND_NOTHING.contains(name))
         .map(|(name, _)| Verdict::Unknown(format!("{name} found nothing to look at")));
+    checked.extend(evidence.excuses.counts());
     Judgement { verdict: idle.unwrap_or(Verdict::Held), checked }
 }

@@ -8,6 +8,7 @@ use dynamo_types::{Durability, Instant, WallTime};
 use dynamo_versioning::{Dot, Hlc};
 
 use crate::causality::Ancestry;
+use crate::excuses::{self, UsedExcuses};
 use crate::history::{History, HostIndex, KeyIndex, Outcome, Read, Write, WriteId};
 use crate::invariants::settings_are_current::AcknowledgedPut;
 
@@ -166,6 +167,11 @@ pub struct Evidence {
     /// Writes that a client saw under a dot missing from `minted`. An observer outside the nodes
     /// cannot learn which dot that was.
     pub minted_unseen: BTreeSet<WriteId>,
+    /// Writes that their application sent again while an attempt was in doubt. A native client's own
+    /// attempts do not count.
+    pub sent_again: BTreeSet<WriteId>,
+    /// Writes that were sent while some node used a format below 5.
+    pub below_format_5: BTreeSet<WriteId>,
     /// When each node first reported a version of a write as stored.
     pub stored: BTreeMap<(WriteId, HostIndex), Instant>,
     /// When a client or another node handed each write to each node, in order.
@@ -241,14 +247,23 @@ pub struct Evidence {
     pub requests_after_healing: u64,
     /// Replies that break the protocol, such as a second answer or a refusal without reason.
     pub odd_replies: Vec<String>,
+    /// The excuses that the checks have used so far.
+    pub excuses: UsedExcuses,
 }
 
 impl Evidence {
-    /// Whether a write was minted more than once, which [`one_version_per_put`] judges.
-    ///
-    /// [`one_version_per_put`]: crate::invariants::one_version_per_put
+    /// Whether the guarantees let a write take effect twice. Counts the excuse, so call it only for a
+    /// finding.
     #[must_use]
-    pub fn minted_twice(&self, write: WriteId) -> bool {
+    pub fn may_take_effect_twice(&self, write: WriteId) -> bool {
+        self.has_second_version(write)
+            && (self.excuses.allow(excuses::SENT_AGAIN, self.sent_again.contains(&write))
+                || self.excuses.allow(excuses::OLD_FORMAT, self.below_format_5.contains(&write)))
+    }
+
+    /// Whether a write was minted more than once. That alone excuses nothing.
+    #[must_use]
+    pub fn has_second_version(&self, write: WriteId) -> bool {
         self.minted_unseen.contains(&write)
             || self.minted.get(&write).is_some_and(|dots| dots.len() > 1)
     }
@@ -274,13 +289,13 @@ impl Evidence {
     }
 
     /// Whether faults may have destroyed every copy that a receipt counted. A power loss destroys
-    /// the copies that were not synced; each lost disk destroys one copy.
+    /// the copies that were not synced; each lost disk of a node with the key destroys one copy.
     #[must_use]
     pub fn may_be_lost(&self, write: &Write, receipt: Receipt) -> bool {
         let buffered = self.history.key(write.key).durability == Durability::Buffered;
-        let unsynced_are_lost = buffered && since(write, &self.power_losses) > 0;
+        let unsynced_are_lost = buffered && self.losses_since(write, &self.power_losses) > 0;
         let left = if unsynced_are_lost { receipt.synced } else { receipt.copies };
-        usize::from(left) <= since(write, &self.lost_disks)
+        usize::from(left) <= self.losses_since(write, &self.lost_disks)
     }
 
     /// Whether nodes may have forgotten a write by this time, because its retry window has passed.
@@ -318,12 +333,11 @@ impl Evidence {
     #[must_use]
     pub fn replicas_may_have_lost(&self, write: &Write, receipt: Receipt) -> bool {
         let own = receipt.copies.saturating_sub(receipt.hints);
-        usize::from(own) <= since(write, &self.lost_disks)
+        usize::from(own) <= self.losses_since(write, &self.lost_disks)
     }
 
     /// Whether a read must have asked a replica that had an acknowledged write: the read is strict
     /// and began later, the two quorums overlap without hints, and no fault excuses the replicas.
-    /// Never true where the last write wins, because there a write may lose to an unrelated one.
     #[must_use]
     pub fn must_reflect(&self, read: &Read, write: &Write, receipt: Receipt) -> bool {
         let facts = self.history.key(write.key);
@@ -335,15 +349,14 @@ impl Evidence {
             && !self.may_have_moved_past(write, read.r)
     }
 
-    /// Whether the replicas that acknowledged a write must show it to every read that counts them:
-    /// no fault excuses them, and the write cannot lose to an unrelated one.
+    /// Whether the replicas that acknowledged a write must show it to every read that counts them,
+    /// because no fault excuses them.
     #[must_use]
     pub fn replicas_must_keep(&self, write: &Write, receipt: Receipt) -> bool {
         let facts = self.history.key(write.key);
         // After a rollback, a node learns what it lacks only from the other replicas.
-        let is_rolled_back = since(write, &self.rollbacks) > 0;
-        !facts.last_write_wins
-            && facts.damaged_rows == 0
+        let is_rolled_back = self.losses_since(write, &self.rollbacks) > 0;
+        facts.damaged_rows == 0
             && (facts.durability == Durability::Synced || self.power_losses.is_empty())
             && !self.replicas_may_have_lost(write, receipt)
             && !is_rolled_back
@@ -366,14 +379,32 @@ impl Evidence {
         seen.or_else(|| self.acknowledged_hlc.get(&write).copied())
     }
 
+    /// Whether the last write wins in the key's bucket, and `winner` may have won against `loser`.
+    #[must_use]
+    pub fn may_win_against(&self, winner: WriteId, loser: WriteId) -> bool {
+        let (of_winner, of_loser) = (self.history.write(winner), self.history.write(loser));
+        // A write without a known timestamp was replaced before any store or message showed it.
+        let is_later = |(winner, loser)| winner >= loser;
+        winner != loser
+            && of_winner.key == of_loser.key
+            && of_winner.outcome != Outcome::Failed
+            && self.history.key(of_loser.key).last_write_wins
+            && self.hlc_of(winner).zip(self.least_hlc_of(loser)).is_none_or(is_later)
+    }
+
+    /// Counts the losses since the client sent the write, at nodes that have stored its key.
+    fn losses_since(&self, write: &Write, losses: &[(Instant, HostIndex)]) -> usize {
+        let has_key = |host: HostIndex| {
+            let mut of_key = self.history.writes_to(write.key);
+            self.history.key(write.key).replicas.contains(&host)
+                || of_key.any(|(id, _)| self.stored.contains_key(&(id, host)))
+        };
+        losses.iter().filter(|(at, host)| *at >= write.invoked && has_key(*host)).count()
+    }
+
     /// The record that a replica holds for a key; empty if there is no row.
     #[must_use]
     pub fn held(&self, key: KeyIndex, host: HostIndex) -> HeldRecord {
         self.disks.get(&(key, host)).cloned().unwrap_or_default()
     }
-}
-
-/// Counts the losses since the client sent the write.
-fn since(write: &Write, losses: &[(Instant, HostIndex)]) -> usize {
-    losses.iter().filter(|(at, _)| *at >= write.invoked).count()
 }

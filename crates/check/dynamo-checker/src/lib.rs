@@ -14,7 +14,7 @@
 //! - [`typed`]: the history of a typed value.
 //! - [`linearizability`]: the history of a key in a linearizable bucket, and its check.
 //! - [`single_client`]: the history of a plain key with one client, and its check.
-//! - [`invariants`]: what must hold, one file per promise.
+//! - [`invariants`]: what must hold, one file per promise. [`excuses`]: the exceptions.
 //!
 //! # What it does not do
 //! It runs no cluster, reads no disk and has no clock. Without evidence a check passes with zero
@@ -22,6 +22,7 @@
 
 pub mod causality;
 pub mod evidence;
+pub mod excuses;
 pub mod history;
 pub mod invariants;
 pub mod linearizability;

@@ -8,6 +8,8 @@ use dynamo_messages::Updated;
 use dynamo_types::{Instant, ObjectName, RequestId, WallTime};
 use dynamo_versioning::{Dot, DotSet, Hlc};
 
+use crate::history::HostIndex;
+
 /// All that is known of one key in a typed bucket.
 #[derive(Debug, Clone)]
 pub struct TypedKey {
@@ -24,6 +26,8 @@ pub struct TypedKey {
     /// The rows with several versions that complete copies have stored. An incomplete copy may hold
     /// deleted data from an old disk, and nothing reads its row (history 72).
     pub merges: BTreeSet<Vec<Dot>>,
+    /// The nodes that have stored the key, as replicas or in hints.
+    pub holders: BTreeSet<HostIndex>,
     /// The versions that fallbacks have stored in hints.
     pub hinted: BTreeSet<Dot>,
     /// The versions that were made while a node, cut off from the other replicas, served an outdated
@@ -47,6 +51,7 @@ impl TypedKey {
             steps,
             rows,
             merges,
+            holders: BTreeSet::new(),
             hinted,
             made_beside_outdated_copy,
             revived_in_only_copy_at: None,
@@ -58,10 +63,10 @@ impl TypedKey {
 /// An update as its client saw it.
 #[derive(Debug, Clone)]
 pub struct ClientUpdate {
-    /// Whether running its commands twice does no harm.
-    pub is_idempotent: bool,
-    /// Whether the client has sent it again while an attempt was in doubt.
-    pub was_retried: bool,
+    /// Whether each of its commands sets or deletes the whole key.
+    pub only_overwrites: bool,
+    /// Whether its application has sent it again while an attempt was in doubt.
+    pub was_sent_again: bool,
     /// How it ended.
     pub end: End,
 }

@@ -1,5 +1,6 @@
 //! Runs many seeds in parallel and summarises them.
 
+use dynamo_checker::excuses::{self, Excuse};
 use dynamo_checker::invariants;
 
 use core::fmt;
@@ -176,8 +177,13 @@ impl fmt::Display for BatchReport {
             self.median_success_percent()
         )?;
         writeln!(f, "checked:")?;
-        for (name, count) in &self.checked {
+        for (name, count) in self.checked.iter().filter(|it| !it.0.starts_with(excuses::PREFIX)) {
             writeln!(f, "  {count:>12}  {name}")?;
+        }
+        writeln!(f, "findings that docs/use/guarantees.md allows:")?;
+        for Excuse { name, sentence } in excuses::ALL {
+            let count = self.checked.get(name).copied().unwrap_or(0);
+            writeln!(f, "  {count:>12}  {name}: \"{sentence}\"")?;
         }
         writeln!(f, "happened:")?;
         write!(f, "{}", self.markers)?;

@@ -33,7 +33,7 @@ pub struct SeedReport {
     pub markers: Markers,
     /// The sums of the state machines' counters.
     pub machine_counters: BTreeMap<&'static str, u64>,
-    /// How many facts each check looked at.
+    /// How many facts each check looked at, and how often each excuse was used.
     pub checked: BTreeMap<&'static str, u64>,
     /// The trace as text; empty unless the caller asked for it.
     pub lines: Vec<String>,
@@ -114,6 +114,7 @@ pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
             }
         }
     }
+    report.checked.extend(evidence.excuses.counts());
     report
 }
 

@@ -1,7 +1,6 @@
 //! Finds puts with a second version that a client saw, but whose dot no answer named.
 //!
-//! A retry mints such a version, or a node that forwards the put again because the first
-//! coordinator stays silent. An HTTP answer with one value does not name its dot, but the answer's
+//! Such a version excuses a finding only if its application has sent the put again. An HTTP answer with one value does not name its dot, but the answer's
 //! context covers it.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -434,6 +434,7 @@ fn a_version_that_was_seen_alone_may_be_another_one_of_its_write() {
     for (is_covered, expected) in [(true, None), (false, Some("siblings_bounded"))] {
         let mut story = Story::new();
         let (a_id, _, a) = story.put(vec![]);
+        story.recorder.attempt(a_id, HostIndex(1));
         // The write was minted again at another node. The read does not name the dot, and the
         // second version is replaced later.
         let again = story.dot();
@@ -445,15 +446,16 @@ fn a_version_that_was_seen_alone_may_be_another_one_of_its_write() {
     }
 }
 
-/// The simulator's `second_versions.rs` plays this history on whole nodes.
 #[test]
-fn a_deleted_value_may_show_again_only_as_another_version() {
-    for (is_another, beside_tombstone) in
-        [(true, true), (true, false), (false, true), (false, false)]
-    {
+fn a_deleted_value_may_show_again_only_as_the_version_of_an_applications_retry() {
+    for case in 0..8 {
+        let [is_another, beside_tombstone, is_sent_again] = [1, 2, 4].map(|bit| case & bit > 0);
         let mut story = Story::new();
         let of_mute_node = Dot { actor: ActorId(8), counter: 1 };
         let (a_id, known, a) = story.put(vec![]);
+        if is_sent_again {
+            story.recorder.attempt(a_id, HostIndex(1));
+        }
         let delete = story.begin(WriteKind::Delete, vec![known]);
         let (_, d) = story.stored(delete);
         let shown = if is_another { of_mute_node } else { a };
@@ -462,7 +464,7 @@ fn a_deleted_value_may_show_again_only_as_another_version() {
         // The next put replaces the version, so the audit cannot name its dot either.
         let (b_id, _, b) = story.put(vec![seen]);
         let audit = story.look(&[(b_id, b)], &[shown, a, d, b]);
-        let expected = (!is_another).then_some("deleted_stays_deleted");
+        let expected = (!is_another || !is_sent_again).then_some("deleted_stays_deleted");
         assert_eq!(story.broken(audit), expected, "covered: {covered:?}");
     }
 }

@@ -18,6 +18,8 @@ const CLAIMS: &str = "set_nx_replaces_nothing";
 const MEMBERS: &str = "deleted_members_stay_away";
 /// A put makes the copies that its bucket asks for, and does not expire by a former setting.
 const PUTS: &str = "puts_use_current_settings";
+/// No reply is one that the manual does not allow.
+const REPLIES: &str = "replies_are_possible";
 
 /// Judges all keys. The verdict shows one wrong reply, and counts the keys that fail each check.
 pub(super) fn judge(keys: &[KeyHistory], starts: &[Start]) -> Judgement {
@@ -27,7 +29,10 @@ pub(super) fn judge(keys: &[KeyHistory], starts: &[Start]) -> Judgement {
     for key in keys {
         let mut model = Model::default();
         for exchange in &key.exchanges {
-            let Some((check, holds)) = model.replay(key.kind, exchange) else { continue };
+            let is_odd = matches!(exchange.outcome, Err(Failure::Odd(_)));
+            let verdict =
+                if is_odd { Some((REPLIES, false)) } else { model.replay(key.kind, exchange) };
+            let Some((check, holds)) = verdict else { continue };
             *checked.entry(check).or_default() += 1;
             if !holds {
                 *failures.entry(check).or_default() += 1;

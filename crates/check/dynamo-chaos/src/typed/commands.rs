@@ -28,6 +28,7 @@ pub(super) async fn send(
     };
     match (change, redis::answer(reply)?) {
         (Change::Remove(element), Value::Int(1)) => Ok(BTreeSet::from([element])),
+        (Change::Add(_), reply @ Value::Int(..=0 | 2..)) => Err(odd(&reply)),
         (_, Value::Int(_) | Value::Okay) => {
             numbers(seen).map(BTreeSet::from_iter).map_err(|error| odd(&error.to_string()))
         }

@@ -5,13 +5,8 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::time::Duration;
 
 use crate::calls::Call;
-
-/// A command that is answered sooner had one coordinator: the node has not waited for its
-/// `timing.hop_timeout`. A slower command may have had a second one, which makes a second version.
-const PROMPT: Duration = Duration::from_millis(500);
 
 pub(super) type Element = u64;
 
@@ -48,11 +43,6 @@ pub(super) enum Change {
 pub(super) type Command = Call<Change, BTreeSet<Element>>;
 
 impl Command {
-    /// Whether the command took effect exactly once, before its answer.
-    pub(super) fn is_prompt(&self) -> bool {
-        self.is_acknowledged() && self.ended - self.began < PROMPT
-    }
-
     pub(super) fn reports_removal_of(&self, element: Element) -> bool {
         self.outcome.as_ref().is_ok_and(|removed| removed.contains(&element))
     }

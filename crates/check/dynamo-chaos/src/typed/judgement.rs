@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::history::{Change, Command, Contents, Element, KeyHistory, Kind};
+use crate::calls::Failure;
 use crate::verdict::Verdict;
 
 /// An acknowledged element stays, unless a command may have removed it.
@@ -12,7 +13,10 @@ const ADDITIONS_STAY: &str = "acknowledged_additions_stay";
 const REMOVALS_STAY: &str = "removed_elements_stay_away";
 /// A counter has each acknowledged increment once, each doubtful one at most once, and no other.
 const COUNTERS_ARE_EXACT: &str = "counters_are_exact";
-pub(super) const CHECKS: [&str; 3] = [ADDITIONS_STAY, REMOVALS_STAY, COUNTERS_ARE_EXACT];
+/// Every reply is one that the manual allows. The addition of a new element counts it.
+const REPLIES_ARE_POSSIBLE: &str = "replies_are_possible";
+pub(super) const CHECKS: [&str; 4] =
+    [ADDITIONS_STAY, REMOVALS_STAY, COUNTERS_ARE_EXACT, REPLIES_ARE_POSSIBLE];
 
 /// The check tries every subset of a counter's doubtful increments, so clients cause no more of them
 /// in one round.
@@ -32,6 +36,8 @@ pub(super) fn judge(
         let broken = || Verdict::Broken { invariant, detail, history: format!("{key}{found:?}") };
         if holds { Ok(()) } else { Err(broken()) }
     };
+    let odd = key.commands.iter().find(|command| matches!(command.outcome, Err(Failure::Odd(_))));
+    demand(REPLIES_ARE_POSSIBLE, key.commands.len(), odd.is_none(), format!("{odd:?}"))?;
     if key.kind.counts() {
         let increments = key.commands.iter().filter(|command| command.request != Change::Renew);
         let what = format!("no choice of its increments gives {}", found.count);
@@ -96,21 +102,23 @@ fn must_be_absent(key: &KeyHistory, element: Element, addition: Option<&Command>
         // All replicas had the element when the round began, so every removal sees it.
         None => !key.start.elements.contains(&element) || removals.any(Command::is_acknowledged),
         Some(addition) if addition.is_refused() => true,
-        // The second version of a slow addition may be concurrent with the removal, and then wins.
-        Some(addition) if !addition.is_prompt() => false,
         Some(addition) => removals.any(|removal| match removal.request {
-            Change::Add(_) => removal.is_acknowledged() && precedes(addition, removal),
+            Change::Add(_) => {
+                addition.is_acknowledged()
+                    && removal.is_acknowledged()
+                    && precedes(addition, removal)
+            }
             Change::Remove(_) | Change::Delete | Change::Increment(_) | Change::Renew => {
-                removal.is_prompt() && removal.reports_removal_of(element)
+                removal.reports_removal_of(element)
             }
         }),
     }
 }
 
 fn must_be_there(key: &KeyHistory, element: Element, addition: Option<&Command>) -> bool {
-    // A removal that is not prompt may take effect at any later time.
+    // A removal without an answer may take effect at any later time.
     let spares_it = |removal: &Command| match key.kind {
-        _ if !removal.is_prompt() => false,
+        _ if !removal.is_acknowledged() => false,
         Kind::String => addition.is_some_and(|addition| precedes(removal, addition)),
         _ => !removal.reports_removal_of(element),
     };
@@ -126,7 +134,6 @@ mod tests {
     use dynamo_checker::history::HostIndex;
 
     use super::*;
-    use crate::calls::Failure;
     use Change::{Add, Delete, Increment, Remove, Renew};
 
     /// How a command ends.
@@ -182,6 +189,7 @@ mod tests {
     #[test]
     fn a_missing_acknowledged_member_is_found() {
         assert_eq!(of_set(&[1], &[(Renew, DONE)]), MUST_STAY);
+        assert_eq!(of_set(&[], &[(Remove(1), Slow), (Add(1), DONE)]), MUST_STAY);
         assert_eq!(of_set(&[], &[(Add(1), Slow), (Remove(2), Lost)]), MUST_STAY);
         assert_eq!(of_set(&[1], &[(Remove(1), Refused), (Delete, Refused)]), MUST_STAY);
         // These removals were on the other side of a split.
@@ -194,7 +202,9 @@ mod tests {
         assert_eq!(of_set(&[], &[(Add(1), Refused)]), MUST_GO);
         for removal in [Remove(1), Delete] {
             assert_eq!(of_set(&[1], &[(removal, Slow)]), MUST_GO);
-            assert_eq!(of_set(&[], &[(Add(1), DONE), (removal, Removes(&[1]))]), MUST_GO);
+            for added in [DONE, Slow, Lost] {
+                assert_eq!(of_set(&[], &[(Add(1), added), (removal, Removes(&[1]))]), MUST_GO);
+            }
         }
     }
 
@@ -203,7 +213,6 @@ mod tests {
         assert_eq!(of_set(&[], &[(Add(1), Lost)]), MAY_STAY_OR_GO);
         assert_eq!(of_set(&[1], &[(Remove(1), Lost)]), MAY_STAY_OR_GO);
         assert_eq!(of_set(&[], &[(Delete, Lost), (Add(1), DONE)]), MAY_STAY_OR_GO);
-        assert_eq!(of_set(&[], &[(Add(1), Slow), (Remove(1), Removes(&[1]))]), MAY_STAY_OR_GO);
     }
 
     #[test]

@@ -11,14 +11,17 @@
 //! power after the write began: its receipt said that no copy was synced. And each lost disk may
 //! destroy one of the copies that the receipt counted.
 //!
-//! Values that expire during the run are not judged here.
+//! A value that expires during the run must stay until then: no replica removes it earlier, unless a
+//! write that replaces it has begun.
 //!
 //! The simulator damages rows only within the limits of promise 1, so damaged rows excuse nothing
 //! here.
 
 use super::Violation;
-use crate::evidence::{Evidence, HeldRecord};
-use crate::history::{Write, WriteId, WriteKind};
+use super::no_false_overwrite::supersedes;
+use crate::evidence::{Evidence, HeldRecord, RemovedValue};
+use crate::excuses::DISKS_LOST;
+use crate::history::{Write, WriteId, WriteKind, seconds};
 
 /// The check's name.
 pub const NAME: &str = "acked_write_survives";
@@ -34,13 +37,23 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             continue;
         }
         let facts = evidence.history.key(write.key);
-        if evidence.may_be_lost(write, receipt) || evidence.times_to_live.contains_key(&write.key) {
+        let may_be_lost =
+            || evidence.excuses.allow(DISKS_LOST, evidence.may_be_lost(write, receipt));
+        if evidence.times_to_live.contains_key(&write.key) {
+            for removed in evidence.removed_values.iter().filter(|removed| removed.write == id) {
+                checked += 1;
+                if is_early(evidence, removed) && !may_be_lost() {
+                    let (by, at) = (removed.by, seconds(removed.at));
+                    let detail = format!("{by} removed {id} at {at}, before its expiry");
+                    return Err(Violation::at_key(NAME, write.key, detail));
+                }
+            }
             continue;
         }
         for host in &facts.replicas {
             checked += 1;
             let held = evidence.held(write.key, *host);
-            if !survives(evidence, id, write, &held) {
+            if !survives(evidence, id, write, &held) && !may_be_lost() {
                 let have: Vec<WriteId> = held.writes().collect();
                 let detail = format!(
                     "{id} was acknowledged ({receipt:?}), and {host} has neither it nor anything \
@@ -51,6 +64,15 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         }
     }
     Ok(checked)
+}
+
+fn is_early(evidence: &Evidence, removed: &RemovedValue) -> bool {
+    let write = evidence.history.write(removed.write);
+    let replaces = |(id, other): (WriteId, &Write)| {
+        other.invoked <= removed.at && supersedes(evidence, id, removed.write)
+    };
+    !evidence.may_have_expired(write, removed.at)
+        && !evidence.history.writes_to(write.key).any(replaces)
 }
 
 fn survives(evidence: &Evidence, id: WriteId, write: &Write, held: &HeldRecord) -> bool {
@@ -72,9 +94,9 @@ fn survives(evidence: &Evidence, id: WriteId, write: &Write, held: &HeldRecord) 
 mod tests {
     use super::super::examples::{Example, KEY, REPLICAS};
     use super::*;
-    use crate::evidence::HeldRecord;
-    use dynamo_types::Durability;
-    use dynamo_types::Instant;
+    use crate::history::HostIndex;
+    use core::time::Duration;
+    use dynamo_types::{Durability, Instant, WallTime};
 
     #[test]
     fn present_or_replaced_is_fine() {
@@ -92,6 +114,30 @@ mod tests {
         let mut evidence = example.evidence(&[a]);
         evidence.disks.insert((KEY, REPLICAS[2]), HeldRecord::default());
         assert!(check(&evidence).is_err());
+    }
+
+    #[test]
+    fn only_the_disks_of_nodes_with_the_key_excuse_its_loss() {
+        for (hosts, fine) in [([0, 1], true), ([0, 4], false)] {
+            let mut example = Example::new();
+            example.acknowledged(&[]);
+            let mut evidence = example.evidence(&[]);
+            evidence.lost_disks = hosts.map(|host| (Instant(u64::MAX), HostIndex(host))).into();
+            assert_eq!(check(&evidence).is_ok(), fine, "{hosts:?}");
+        }
+    }
+
+    #[test]
+    fn a_value_with_an_expiry_stays_until_then() {
+        for (second, fine) in [(30, false), (70, true)] {
+            let mut example = Example::new();
+            let write = example.acknowledged(&[]);
+            let mut evidence = example.evidence(&[]);
+            evidence.times_to_live.insert(KEY, Duration::from_secs(60));
+            let (at, expired_at) = (Duration::from_secs(second).into(), WallTime(0));
+            evidence.removed_values.push(RemovedValue { write, by: REPLICAS[0], at, expired_at });
+            assert_eq!(check(&evidence).is_ok(), fine, "{second}");
+        }
     }
 
     #[test]

@@ -9,17 +9,16 @@
 //!
 //! Always exempt are:
 //!
-//! - values that were minted more than once ([`one_version_per_put`](super::one_version_per_put));
+//! - values that [may take effect twice](Evidence::may_take_effect_twice);
 //! - deletes whose every copy a power loss or lost disks may have destroyed;
 //! - with N=1, deleted values, once damage has made the replica
-//!   [forget the delete](Evidence::is_replacement_forgotten);
-//! - on disks, values in buckets where the last write wins: a value with a greater timestamp than
-//!   the tombstone stays.
+//!   [forget the delete](Evidence::is_replacement_forgotten).
 
 use dynamo_types::Instant;
 
 use super::Violation;
 use crate::evidence::Evidence;
+use crate::excuses::DISKS_LOST;
 use crate::history::{Read, WriteId, WriteKind};
 
 /// The check's name.
@@ -33,27 +32,21 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
     for (id, write, receipt) in evidence.history.acknowledged() {
         let facts = evidence.history.key(write.key);
-        if write.kind == WriteKind::Value || evidence.may_be_lost(write, receipt) {
+        if write.kind == WriteKind::Value {
             continue;
         }
         checked += 1;
         let came_back = |value: WriteId, by: Instant| {
             evidence.ancestry.descends(id, value)
-                && !evidence.minted_twice(value)
+                && !evidence.excuses.allow(DISKS_LOST, evidence.may_be_lost(write, receipt))
+                && !evidence.may_take_effect_twice(value)
                 && !evidence.is_replacement_forgotten(value, by)
         };
-        if !facts.last_write_wins {
-            for host in &facts.replicas {
-                let held = evidence.held(write.key, *host);
-                let back = held
-                    .versions
-                    .iter()
-                    .filter_map(|v| v.write)
-                    .find(|v| came_back(*v, Instant(u64::MAX)));
-                if let Some(value) = back {
-                    let detail = format!("{host} holds {value}, which {id} deleted");
-                    return Err(Violation::at_key(NAME, write.key, detail));
-                }
+        for host in &facts.replicas {
+            let held = evidence.held(write.key, *host);
+            if let Some(value) = held.writes().find(|v| came_back(*v, Instant(u64::MAX))) {
+                let detail = format!("{host} holds {value}, which {id} deleted");
+                return Err(Violation::at_key(NAME, write.key, detail));
             }
         }
         let reads = evidence.history.reads.iter().filter(|read| read.key == write.key);
@@ -62,7 +55,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         for read in reads.filter(must) {
             let was_deleted = |value| read.after_convergence || evidence.surely_descends(id, value);
             if let Some(value) =
-                read.writes().find(|v| came_back(*v, read.ended) && was_deleted(*v))
+                read.writes().find(|v| was_deleted(*v) && came_back(*v, read.ended))
             {
                 let detail = format!("{} answered {value}, which {id} deleted", read.host);
                 return Err(Violation::at_key(NAME, write.key, detail));
@@ -102,6 +95,22 @@ mod tests {
         example.read(&[a]);
         example.history.reads[0].after_convergence = true;
         assert!(check(&example.evidence(&[delete])).is_err());
+    }
+
+    #[test]
+    fn a_second_version_is_excused_only_if_the_application_sent_its_write_again() {
+        for last_write_wins in [false, true] {
+            let mut example = Example::new();
+            let a = example.acknowledged(&[]);
+            example.deleted(&[a]);
+            example.history.keys[0].last_write_wins = last_write_wins;
+            let mut evidence = example.evidence(&[a]);
+            evidence.minted.get_mut(&a).unwrap().extend_from_within(..);
+            assert!(check(&evidence).is_err());
+            evidence.sent_again.insert(a);
+            assert_eq!(check(&evidence), Ok(1));
+            assert_eq!(evidence.excuses.counts(), [(crate::excuses::SENT_AGAIN.name, 3)]);
+        }
     }
 
     #[test]

@@ -5,8 +5,7 @@
 //! network delivered twice are exempt, because no real connection delivers a message twice.
 //!
 //! Each refusal of a retry is also judged by itself: no replica may have stored the write before the
-//! client sent that attempt. A replica is exempt if it may have forgotten the request, or if the
-//! key's partition was transferred.
+//! client sent that attempt. A replica is exempt if it may have forgotten the request.
 
 use super::Violation;
 use crate::evidence::{Evidence, RefusedRetry};
@@ -55,7 +54,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
 /// A replica that had stored the write before the retry began, and must still have remembered it.
 fn replica_that_knew(evidence: &Evidence, retry: &RefusedRetry) -> Option<HostIndex> {
     let write = evidence.history.write(retry.write);
-    if evidence.outlived_window(write, retry.answered) || evidence.moved_keys.contains(&write.key) {
+    if evidence.outlived_window(write, retry.answered) {
         return None;
     }
     let knew = |host: &HostIndex| {

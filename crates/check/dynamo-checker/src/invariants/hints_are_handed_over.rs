@@ -11,14 +11,14 @@
 //! ways, or that the fallback keeps it in another row (histories 35 to 38).
 //!
 //! Versions that may have expired are exempt: their target refuses what it would remove at once.
-//! So are two kinds of buckets: those where the last write wins, because a greater timestamp
-//! replaces a version without having seen it, and `buffered` ones after a power loss.
+//! So are `buffered` buckets after a power loss. Where the last write wins, a greater timestamp replaces.
 
 use std::collections::BTreeSet;
 
 use dynamo_types::Durability;
 
 use super::Violation;
+use super::no_false_overwrite::supersedes;
 use crate::evidence::{Evidence, RemovedHint};
 use crate::history::{HostIndex, WriteId};
 
@@ -39,8 +39,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         let facts = evidence.history.key(key);
         let buffered = facts.durability == Durability::Buffered;
         let write = evidence.history.write(hint.write);
-        if facts.last_write_wins
-            || (buffered && !evidence.power_losses.is_empty())
+        if (buffered && !evidence.power_losses.is_empty())
             || evidence.may_have_expired(write, hint.at)
         {
             continue;
@@ -78,7 +77,7 @@ fn earlier_holders(evidence: &Evidence, hint: &RemovedHint) -> BTreeSet<HostInde
 /// The write of the hint's version, and all writes that replace it.
 fn covering_writes(evidence: &Evidence, hint: &RemovedHint) -> impl Iterator<Item = WriteId> {
     let writes = evidence.history.writes_to(evidence.history.write(hint.write).key);
-    writes.map(|(id, _)| id).filter(|id| evidence.ancestry.any_covers([*id], hint.write))
+    writes.map(|(id, _)| id).filter(|id| *id == hint.write || supersedes(evidence, *id, hint.write))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! local quorum in one zone, the get shows the put or what replaced it. After such a delete, the
 //! get shows nothing that the delete covered.
 //!
-//! Exempt are keys whose partition was transferred, keys where the last write wins, and writes
+//! Exempt are keys whose partition was transferred, and writes
 //! whose copies [a fault may have cost](Evidence::replicas_must_keep).
 
 use super::Violation;
@@ -36,7 +36,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
                 shows(evidence, read, id, &deletes) || evidence.may_have_expired(write, read.ended)
             } else {
                 !read.writes().any(|value| {
-                    evidence.surely_descends(id, value) && !evidence.minted_twice(value)
+                    evidence.surely_descends(id, value) && !evidence.may_take_effect_twice(value)
                 })
             };
             if !is_reflected {

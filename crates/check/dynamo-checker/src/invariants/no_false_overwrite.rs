@@ -1,7 +1,8 @@
 //! **Promise 2.** A put replaces exactly the versions that its context covers, never one that its
 //! client did not see.
 //!
-//! There are two checks against true causality, both only for buckets that keep siblings:
+//! There are two checks against true causality. Where the last write wins, a write with a later timestamp
+//! counts as a descendant in both.
 //!
 //! - At the end, every replica's claims are true. If a record's context covers a write that the
 //!   record does not hold, a descendant of that write is in the same context or record. Otherwise
@@ -24,10 +25,6 @@ pub const NAME: &str = "no_false_overwrite";
 pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
     for ((key, host), record) in &evidence.disks {
-        // A context also covers what had expired before its client read.
-        if evidence.history.key(*key).last_write_wins || evidence.times_to_live.contains_key(key) {
-            continue;
-        }
         // A record may still claim what a garbage-collected delete replaced, although no replica
         // holds the delete itself.
         let collected = evidence.collected.iter().copied();
@@ -35,8 +32,18 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         let known: Vec<WriteId> = here.chain(collected).collect();
         for claimed in &record.claims_replaced {
             checked += 1;
-            let replaced = known.iter().any(|other| evidence.ancestry.descends(*other, *claimed));
-            if !replaced && !evidence.minted_twice(*claimed) {
+            let replaces = |other: &WriteId| {
+                let write = evidence.history.write(*other);
+                // A context also covers what had expired before its client read.
+                let may_have_expired = *other != *claimed
+                    && write.key == *key
+                    && evidence.may_have_expired(
+                        evidence.history.write(*claimed),
+                        write.ended.unwrap_or(write.invoked),
+                    );
+                supersedes(evidence, *other, *claimed) || may_have_expired
+            };
+            if !known.iter().any(replaces) && !evidence.may_take_effect_twice(*claimed) {
                 let detail = format!(
                     "{host} claims that {claimed} was replaced, and nothing it has or claims \
                      descends from it: {known:?}"
@@ -90,11 +97,20 @@ pub(super) fn deletes_of(evidence: &Evidence, key: KeyIndex) -> Vec<WriteId> {
 
 /// Whether a read shows a write or a descendant, or may miss it because of a delete that covers it.
 pub(super) fn shows(evidence: &Evidence, read: &Read, write: WriteId, deletes: &[WriteId]) -> bool {
-    evidence.ancestry.any_covers(read.writes(), write)
+    let has_expired_winner = |(id, other)| {
+        evidence.may_win_against(id, write) && evidence.may_have_expired(other, read.ended)
+    };
+    read.writes().any(|shown| shown == write || supersedes(evidence, shown, write))
         || deletes.iter().any(|delete| {
-            evidence.ancestry.descends(*delete, write)
+            supersedes(evidence, *delete, write)
                 && evidence.history.write(*delete).invoked < read.ended
         })
+        || evidence.history.writes_to(read.key).any(has_expired_winner)
+}
+
+/// Whether `later` has replaced `earlier`, or may have won against it.
+pub(super) fn supersedes(evidence: &Evidence, later: WriteId, earlier: WriteId) -> bool {
+    evidence.ancestry.descends(later, earlier) || evidence.may_win_against(later, earlier)
 }
 
 #[cfg(test)]

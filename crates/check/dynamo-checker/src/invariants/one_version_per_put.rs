@@ -3,7 +3,8 @@
 //! first attempt.
 //!
 //! The same holds for a node that forwards a put, gets no answer from the coordinator and tries the
-//! next one.
+//! next one. This check only saves work: a second version excuses nothing in the other checks, unless its
+//! write [may take effect twice](Evidence::may_take_effect_twice).
 //!
 //! Check: a write may be minted again, unless *every* replica of its key had stored the first
 //! version before a client or node handed the write to the second minter. In that case the second

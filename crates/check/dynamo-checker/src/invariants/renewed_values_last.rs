@@ -6,7 +6,7 @@
 //! - If the new expiry outlasts the run, every read after convergence shows the value, provided that
 //!   the replicas hold it.
 //!
-//! Exempt are values that were minted twice, and renewals whose copies on replicas a fault or a
+//! Exempt are values that [may take effect twice](Evidence::may_take_effect_twice), and renewals whose copies on replicas a fault or a
 //! transfer may have cost. So is a value once a write with a later timestamp has begun, which may
 //! have replaced it.
 //!
@@ -38,7 +38,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
                 continue;
             }
             checked += 1;
-            if outlasts(removed.expired_at) {
+            if outlasts(removed.expired_at) && !evidence.may_take_effect_twice(id) {
                 let (by, at) = (removed.by, seconds(removed.at));
                 let detail = format!("{by} removed {id} at {at}, without its renewal of {asked}");
                 return Err(Violation::at_key(NAME, key, detail));
@@ -53,7 +53,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         }
         for read in evidence.history.reads.iter().filter(|r| r.key == key && r.after_convergence) {
             checked += 1;
-            if !read.writes().any(|shown| shown == id) {
+            if !read.writes().any(|shown| shown == id) && !evidence.may_take_effect_twice(id) {
                 let detail = format!("a read via {} hides {id}, renewed at {asked}", read.host);
                 return Err(Violation::at_key(NAME, key, detail));
             }
@@ -74,7 +74,6 @@ fn must_last(evidence: &Evidence, renewal: &Renewal) -> bool {
         && (facts.durability == Durability::Synced || !has_lost_power)
         && !evidence.replicas_may_have_lost(&write, receipt)
         && !evidence.may_have_moved_past(&write, u8::MAX)
-        && !evidence.minted_twice(renewal.write)
 }
 
 fn may_be_replaced(evidence: &Evidence, value: WriteId, by: Instant) -> bool {

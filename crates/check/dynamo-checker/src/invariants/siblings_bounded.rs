@@ -4,8 +4,7 @@
 //!
 //! Exceptions:
 //!
-//! - A write that was minted more than once: a context covers only the version that its client saw.
-//!   [`one_version_per_put`](super::one_version_per_put) judges whether minting it again was right.
+//! - A write that [may take effect twice](Evidence::may_take_effect_twice).
 //! - A key whose replicas have all lost their disks or returned to an earlier state: possibly no
 //!   replica remembers that a version was replaced.
 //! - With N=1, a replaced value, once damage has made the replica
@@ -58,7 +57,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     }
     for ((key, host), record) in &evidence.disks {
         let end = Instant(u64::MAX);
-        if evidence.history.key(*key).last_write_wins || may_be_forgotten(evidence, *key, end) {
+        if may_be_forgotten(evidence, *key, end) {
             continue;
         }
         checked += 1;
@@ -86,13 +85,14 @@ fn check_antichain(
     converged: bool,
     place: &str,
 ) -> Result<(), Violation> {
-    for earlier in writes.iter().filter(|write| !evidence.minted_twice(**write)) {
+    for earlier in writes {
         let replaced = |later: &&WriteId| {
             evidence.ancestry.descends(**later, *earlier)
                 && (converged || evidence.surely_descends(**later, *earlier))
         };
         if let Some(later) = writes.iter().find(replaced)
             && !evidence.is_replacement_forgotten(*earlier, by)
+            && !evidence.may_take_effect_twice(*earlier)
         {
             let detail = format!("{place} has {earlier} beside {later}, which replaced it");
             return Err(Violation::at_key(NAME, key, detail));

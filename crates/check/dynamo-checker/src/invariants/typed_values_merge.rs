@@ -3,32 +3,37 @@
 //! 1. Every outcome, every new version and every row of a complete copy matches the specification for
 //!    the updates that it knows.
 //! 2. After healing, all replicas show what the surviving updates specify. Every acknowledged update
-//!    is among them, and no failed one. An increment is there once, unless its client sent it again.
+//!    is among them, and no failed one. None is there twice, unless its application sent it again or it
+//!    only overwrites. Every answer has the outcomes of the run that survives, or says that they are lost.
 //! 3. No removed item returns: a complete copy shows the same with and without the updates that some
 //!    replica has collected.
 //!
-//! The guarantees excuse a difference from the specification in two cases.
+//! The guarantees excuse a difference from the specification after either of two events.
 //!
 //! - A node has relied on a settled version, and a concurrent one reached its first replica more than
 //!   a settling period later. It waited in a hint, or a node made it from an outdated copy while it
 //!   was cut off.
-//! - An old disk has brought back a replaced version, and no other replica exists to correct it. That
-//!   excuses only later differences.
+//! - An old disk has brought back a replaced version, and no other replica exists to correct it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_datatypes::specification::{Effect, Specification};
 use dynamo_datatypes::{Command, CommandError, Outcome, State};
+use dynamo_messages::Updated;
 use dynamo_types::{ActorId, Instant, RequestId, WallTime};
 use dynamo_versioning::{Dot, DotSet, Hlc};
 
 use super::Violation;
 use crate::evidence::Evidence;
+use crate::excuses::{DISKS_LOST, LATE_HINT, OVERWROTE_TWICE, SENT_AGAIN};
 use crate::history::seconds;
-use crate::typed::{ClientUpdate, End, Run, Step, TypedKey};
+use crate::typed::{End, Run, Step, TypedKey};
 
 /// The name of this invariant.
 pub const NAME: &str = "typed_values_merge";
+
+/// The time of what is found after the run.
+const END: Instant = Instant(u64::MAX);
 
 /// Updates, by their places in [`Replay::versions`].
 type Known = BTreeSet<usize>;
@@ -41,12 +46,10 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
     for key in &evidence.typed_keys {
         let mut replay = Replay::new(key);
-        let difference = replay.compare_with_specification().err();
-        let finding = match difference {
-            Some(_) if replay.has_late_version() => continue,
-            Some(difference) => Some(difference),
-            None => replay.judge_updates(evidence.lost_disks.len()).err(),
-        };
+        let finding = replay
+            .compare_with_specification(evidence)
+            .and_then(|()| replay.judge_updates(evidence))
+            .err();
         if let Some(finding) = finding {
             return Err(Violation {
                 invariant: NAME,
@@ -86,29 +89,33 @@ impl<'a> Replay<'a> {
         Self { key, versions, places, collected, reliances, checked: 0 }
     }
 
-    fn compare_with_specification(&mut self) -> Result<(), String> {
+    fn compare_with_specification(&mut self, evidence: &Evidence) -> Result<(), String> {
         let TypedKey { steps, rows, merges, healed, revived_in_only_copy_at: revived_at, .. } =
             self.key;
-        let is_judged = |at: Instant| revived_at.is_none_or(|revived_at| at < revived_at);
-        // All steps are replayed even after a difference, because the exemption looks at them.
-        let mut first = Ok(());
+        // Each difference with its time. All steps are replayed first, because the excuse looks at them.
+        let mut differences = Vec::new();
         for step in steps {
-            let result = self.replay(step).map_err(|why| format!("at {}, {why}", seconds(step.at)));
-            if is_judged(step.at) {
-                first = first.and(result);
+            let why = self.replay(step).err();
+            differences.extend(why.map(|why| (step.at, format!("at {}, {why}", seconds(step.at)))));
+        }
+        for row in merges {
+            let newest = row.iter().filter_map(|dot| self.time_of(*dot)).max();
+            let why =
+                self.compare("a row", row, &self.known_by(row), newest.unwrap_or(WallTime(0)));
+            let at = rows.iter().find(|(_, stored)| stored == row).map_or(END, |(at, _)| *at);
+            differences.extend(why.err().map(|why| (at, why)));
+        }
+        if let Some((now, rows)) = healed {
+            let surviving = self.surviving();
+            for row in rows {
+                let why = self.compare("a healed replica", row, &surviving, *now).err();
+                differences.extend(why.map(|why| (END, why)));
             }
         }
-        first?;
-        let is_early = |merge: &&Vec<Dot>| {
-            revived_at.is_none() || rows.iter().any(|(at, row)| row == *merge && is_judged(*at))
-        };
-        for row in merges.iter().filter(is_early) {
-            let newest = row.iter().filter_map(|dot| self.time_of(*dot)).max();
-            self.compare("a row", row, &self.known_by(row), newest.unwrap_or(WallTime(0)))?;
-        }
-        let (Some((now, rows)), None) = (healed, revived_at) else { return Ok(()) };
-        let surviving = self.surviving();
-        rows.iter().try_for_each(|row| self.compare("a healed replica", row, &surviving, *now))
+        let Some((at, why)) = differences.into_iter().min() else { return Ok(()) };
+        let excused_from = self.first_use_of_late_version().into_iter().chain(*revived_at).min();
+        let is_excused = excused_from.is_some_and(|from| from <= at);
+        if evidence.excuses.allow(LATE_HINT, is_excused) { Ok(()) } else { Err(why) }
     }
 
     fn replay(&mut self, step: &'a Step) -> Result<(), String> {
@@ -177,28 +184,38 @@ impl<'a> Replay<'a> {
         }
     }
 
-    fn judge_updates(&mut self, lost_disks: usize) -> Result<(), String> {
+    fn judge_updates(&mut self, evidence: &Evidence) -> Result<(), String> {
         if self.key.healed.is_none() {
             return Ok(());
         }
-        let surviving = self.surviving();
-        for (request, ClientUpdate { is_idempotent, was_retried, end }) in &self.key.updates {
-            let is_own = |place: &&usize| self.versions[**place].request == Some(*request);
-            let versions = surviving.iter().filter(is_own).count();
-            let finding = match end {
-                _ if versions > 1 && !is_idempotent && !was_retried => "counts twice",
-                End::Failed if versions > 0 => "has failed, but counts",
-                End::Answered(answer)
-                    if !answer.is_repeat && !self.has_given(*request, &answer.outcomes) =>
-                {
+        let (surviving, excuses) = (self.surviving(), &evidence.excuses);
+        let losses = evidence.lost_disks.iter().filter(|(_, host)| self.key.holders.contains(host));
+        let lost_disks = losses.count();
+        for (request, update) in &self.key.updates {
+            let own = surviving.iter().map(|place| &self.versions[*place]);
+            let dots: Vec<Dot> =
+                own.filter(|it| it.request == Some(*request)).map(|it| it.dot).collect();
+            let may_run_twice = || {
+                excuses.allow(SENT_AGAIN, update.was_sent_again)
+                    || excuses.allow(OVERWROTE_TWICE, update.only_overwrites)
+            };
+            let finding = match &update.end {
+                _ if dots.len() > 1 && !may_run_twice() => "counts twice",
+                End::Failed if !dots.is_empty() => "has failed, but counts",
+                End::Answered(answer) if !self.has_given(*request, answer, &[]) => {
                     "was answered with outcomes that no node has computed"
                 }
-                // Each lost disk may cost one copy.
                 End::Answered(answer)
-                    if versions == 0
-                        && answer
-                            .receipt
-                            .is_some_and(|receipt| usize::from(receipt.synced) > lost_disks) =>
+                    if !self.has_given(*request, answer, &dots) && !may_run_twice() =>
+                {
+                    "was answered by another run than the one that counts"
+                }
+                // Each lost disk may cost one copy.
+                End::Answered(Updated { receipt: Some(receipt), .. })
+                    if dots.is_empty()
+                        && receipt.synced > 0
+                        && !excuses
+                            .allow(DISKS_LOST, usize::from(receipt.synced) <= lost_disks) =>
                 {
                     "was acknowledged, but is lost"
                 }
@@ -212,13 +229,21 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    fn has_given(&self, request: RequestId, outcomes: &[Outcome]) -> bool {
-        self.runs().any(|run| run.request == Some(request) && run.outcomes == outcomes)
+    /// Whether a run of this update had the answer's outcomes. If there are `dots`, it must have made one.
+    fn has_given(&self, request: RequestId, answer: &Updated, dots: &[Dot]) -> bool {
+        let is_lost =
+            |told: &Outcome| answer.is_repeat && *told == Outcome::Failed(CommandError::ResultLost);
+        self.runs().filter(|run| run.request == Some(request)).any(|run| {
+            let mut pairs = run.outcomes.iter().zip(&answer.outcomes);
+            (dots.is_empty() || run.version.as_ref().is_some_and(|made| dots.contains(&made.0)))
+                && run.outcomes.len() == answer.outcomes.len()
+                && pairs.all(|(computed, told)| computed == told || is_lost(told))
+        })
     }
 
-    /// Whether a version missed the wait of a settled point that a node has relied on, for a reason
-    /// that the guarantees name.
-    fn has_late_version(&self) -> bool {
+    /// When a node first used a version that had missed the wait of a settled point on which a node has
+    /// relied, for a reason that the guarantees name.
+    fn first_use_of_late_version(&self) -> Option<Instant> {
         let mut arrivals: BTreeMap<usize, Instant> = BTreeMap::new();
         for (at, row) in &self.key.rows {
             self.known_by(row)
@@ -233,19 +258,21 @@ impl<'a> Replay<'a> {
                 && !version.known.contains(&settled)
                 && !version.collected.contains(&settled)
                 && due.is_some_and(|due| arrivals.get(&place).is_none_or(|at| *at > due))
-                && self.is_used(place, &arrivals)
         };
-        self.reliances.iter().any(|(dots, known)| {
-            let settled = || known.iter().filter(|place| dots.contains(self.versions[**place].dot));
-            let mut unknown = (0..self.versions.len()).filter(|place| !known.contains(place));
-            unknown.any(|place| settled().any(|settled| is_late_for(place, *settled)))
-        })
+        let late = self.reliances.iter().flat_map(|(dots, known)| {
+            let settled =
+                move || known.iter().filter(|place| dots.contains(self.versions[**place].dot));
+            let unknown = (0..self.versions.len()).filter(|place| !known.contains(place));
+            unknown.filter(move |place| settled().any(|settled| is_late_for(*place, *settled)))
+        });
+        late.filter_map(|place| self.first_use(place, &arrivals)).min()
     }
 
-    /// Whether a version has reached a replica, or any step. A lost one can change nothing.
-    fn is_used(&self, place: usize, arrivals: &BTreeMap<usize, Instant>) -> bool {
+    /// When a version first reached a replica, or any step. A lost one can change nothing.
+    fn first_use(&self, place: usize, arrivals: &BTreeMap<usize, Instant>) -> Option<Instant> {
         let dot = self.versions[place].dot;
-        arrivals.contains_key(&place) || self.key.steps.iter().any(|step| step.base.contains(&dot))
+        let step = self.key.steps.iter().find(|step| step.base.contains(&dot));
+        step.map(|step| step.at).into_iter().chain(arrivals.get(&place).copied()).min()
     }
 
     /// The updates that replicas hold after healing, or have collected.
@@ -288,10 +315,11 @@ mod tests {
     use core::time::Duration;
 
     use dynamo_datatypes::Writer;
-    use dynamo_messages::{Receipt, Updated};
+    use dynamo_messages::Receipt;
     use dynamo_types::{Bucket, Key, ObjectName};
 
     use super::*;
+    use crate::typed::ClientUpdate;
 
     fn at(second: u64) -> Instant {
         Duration::from_secs(second).into()
@@ -319,10 +347,10 @@ mod tests {
         let outcomes = state.update(Writer::new(dot(number), Hlc(number), now), &commands).outcomes;
         let answer =
             Updated::new(outcomes.clone(), Some(Receipt { synced: 2, ..Receipt::default() }));
-        let is_idempotent = commands[0].is_idempotent();
+        let only_overwrites = Command::only_overwrite(&commands);
         key.updates.insert(
             request,
-            ClientUpdate { is_idempotent, was_retried: false, end: End::Answered(answer) },
+            ClientUpdate { only_overwrites, was_sent_again: false, end: End::Answered(answer) },
         );
         let version = Some((dot(number), Hlc(number), state));
         let run = Some(Run { request: Some(request), commands, now, outcomes, version });
@@ -360,6 +388,20 @@ mod tests {
         let mut twice = two_increments();
         twice.steps[1].run.as_mut().unwrap().request = Some(RequestId(1));
         assert!(verdict(twice, &[1, 2]).unwrap_err().contains("counts twice"));
+    }
+
+    #[test]
+    fn the_answer_to_a_retry_is_that_of_its_run_or_lost() {
+        let lost = Outcome::Failed(CommandError::ResultLost);
+        for (told, fine) in
+            [(Outcome::Integer(1), true), (lost, true), (Outcome::Integer(2), false)]
+        {
+            let mut key = two_increments();
+            let mut answer = Updated::new(vec![told], None);
+            answer.is_repeat = true;
+            key.updates.get_mut(&RequestId(2)).unwrap().end = End::Answered(answer);
+            assert_eq!(verdict(key, &[1, 2]).is_ok(), fine);
+        }
     }
 
     #[test]

@@ -9,7 +9,8 @@ use dynamo_checker::history::{
 use dynamo_checker::typed::End;
 use dynamo_checker::value::{self, Provenance};
 use dynamo_messages::{
-    Failure, Invalid, Mutation, ObjectReply, Options, Reply, Request, RequestExtras,
+    ATTEMPTS_FROM, Attempt as NamedAttempt, Failure, Invalid, Mutation, ObjectReply, Options,
+    Reply, Request, RequestExtras,
 };
 use dynamo_protocol::{ClientId, Event};
 use dynamo_types::{Bucket, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
@@ -264,7 +265,7 @@ impl Cluster {
         }
         let goal = operation.goal.clone();
         operation.attempts.insert(attempt, Standing::Open);
-        let serial = operation.serial;
+        let (serial, age) = (operation.serial, now.saturating_since(operation.began));
         if let Goal::Write(id) = operation.goal {
             self.history.writes[id.index()]
                 .attempts
@@ -273,12 +274,16 @@ impl Cluster {
         if let Goal::Write(id) = operation.goal {
             self.observer.asked(now, id, host);
         }
-        if let Some(update) = self.client_update(&goal) {
-            update.was_retried |= is_retry;
-        }
+        // Every second client retries by itself, as the native client does.
+        let is_native = client % 2 == 1 && self.hosts[host.index()].newest >= ATTEMPTS_FROM;
+        let is_write = self.note_attempt(&goal, is_retry && !is_native);
         let scope =
             self.clients[client].current.as_ref().and_then(|current| self.scope_of(current));
-        let request = self.with_extras(request, scope);
+        let (request, mut extras) = self.with_extras(request, scope).into_parts();
+        let age_ms = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
+        extras.attempt =
+            (is_write && is_retry && is_native).then_some(NamedAttempt::InDoubt { age_ms });
+        let request = request.with(extras);
         let waiting = Attempt { client: Some((client, serial)), host, process: None };
         self.attempts.insert(attempt, waiting);
         self.trace
@@ -288,6 +293,20 @@ impl Cluster {
         self.schedule(latency, Happening::RequestArrives { attempt, request });
         let patience = self.options.workload.patience;
         self.schedule(patience, Happening::AttemptTimesOut { attempt });
+    }
+
+    /// Notes what may let a write take effect twice. Returns whether the goal is a write.
+    fn note_attempt(&mut self, goal: &Goal, is_sent_again: bool) -> bool {
+        if let Some(update) = self.client_update(goal) {
+            update.was_sent_again |= is_sent_again;
+            return true;
+        }
+        let &Goal::Write(id) = goal else { return false };
+        self.evidence.sent_again.extend(is_sent_again.then_some(id));
+        if self.hosts.iter().any(|host| host.disk.format < ATTEMPTS_FROM) {
+            self.evidence.below_format_5.insert(id);
+        }
+        true
     }
 
     /// Adds to a put the expiry that all puts of its bucket name, and to any request its scope.

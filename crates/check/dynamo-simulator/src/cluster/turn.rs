@@ -5,7 +5,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_checker::evidence::{RemovedHint, ReroutableHint};
 use dynamo_checker::history::{HostIndex, WriteId};
-use dynamo_messages::{Envelope, PeerMessage, Reply};
+use dynamo_messages::{Envelope, Forwarded, PeerMessage, Reply, Request};
 use dynamo_protocol::{
     ClientId, Column, Effect, Event, Lane, LoadedRow, StoreId, StoreResult, StoreWrite, rows,
 };
@@ -207,9 +207,9 @@ impl Cluster {
         if let PeerMessage::Write(write) = &envelope.message {
             write.pieces.iter().for_each(|piece| self.observe_linearizable(&write.name, piece));
         }
-        if let PeerMessage::Forward { mutation, .. }
-        | PeerMessage::ForwardExtended { mutation, .. }
-        | PeerMessage::ForwardWithSettings { mutation, .. } = &envelope.message
+        if envelope.message.forwarded().is_some()
+            && let Some(Forwarded { request: Request::Mutate(mutation), .. }) =
+                Forwarded::of(envelope.message.clone())
             && let Some(write) = WriteId::of_request(mutation.request)
             && let Some(coordinator) = self.index_of(to)
         {
@@ -438,7 +438,7 @@ impl Cluster {
             if column == Column::Objects {
                 self.observe_typed_row(host, &object, &stored.record);
             } else {
-                self.observe_typed_hint(&name, &stored.record);
+                self.observe_typed_hint(host, &name, &stored.record);
             }
             return None;
         };

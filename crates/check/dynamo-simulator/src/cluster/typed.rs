@@ -82,10 +82,10 @@ impl Cluster {
         let request = RequestId(REQUEST_PREFIX | key.updates.len() as u128);
         let mut update = Update::new(key.name.clone(), commands, request);
         if !update.is_read() {
-            let is_idempotent = update.commands.iter().all(Command::is_idempotent);
+            let only_overwrites = Command::only_overwrite(&update.commands);
             key.updates.insert(
                 request,
-                ClientUpdate { is_idempotent, was_retried: false, end: End::Unknown },
+                ClientUpdate { only_overwrites, was_sent_again: false, end: End::Unknown },
             );
         }
         update.options = self.draw_options(client, true);
@@ -147,6 +147,7 @@ impl Cluster {
     pub(super) fn observe_typed_row(&mut self, host: HostIndex, row: &Bytes, record: &Record) {
         let Some((position, name)) = rows::parse_object_key(row) else { return };
         if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
+            key.holders.insert(host);
             key.rows.push((self.now, record.dots().collect()));
             let partition = self.options.partitions.partition_of(position);
             // A node learns during its start that its disk is old.
@@ -190,8 +191,14 @@ impl Cluster {
     }
 
     /// Notes a fallback's new hint, if it is that of a typed key.
-    pub(super) fn observe_typed_hint(&mut self, name: &ObjectName, record: &Record) {
+    pub(super) fn observe_typed_hint(
+        &mut self,
+        host: HostIndex,
+        name: &ObjectName,
+        record: &Record,
+    ) {
         if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == *name) {
+            key.holders.insert(host);
             key.hinted.extend(record.dots());
         }
     }

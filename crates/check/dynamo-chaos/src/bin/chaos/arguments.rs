@@ -77,8 +77,8 @@ pub(crate) struct Arguments {
     /// this is less. `long-life` spreads its episodes over this time [default: 30; with --full, 1740].
     #[arg(long, value_parser = clap::value_parser!(u64).range(5..=SECONDS_MAX))]
     seconds: Option<u64>,
-    /// Play `long-life` with 1,024 partitions, default settings and three generations of nodes. Other
-    /// scenarios stay as they are.
+    /// Play `long-life` with 1,024 partitions, default settings and three generations of nodes, and
+    /// `once` with 100 faults. Other scenarios stay as they are.
     #[arg(long)]
     pub(crate) full: bool,
     /// Decides the faults and the clients' choices, but not their timing.

@@ -78,7 +78,7 @@ fn count(
         let kind = if write.kind == WriteKind::Value { "puts" } else { "deletes" };
         counts.add(&format!("writes: {kind}"), true);
         counts.add("writes: versions that they replaced", write.parents.len());
-        counts.add("writes: with a second version after a retry", evidence.minted_twice(id));
+        counts.add("writes: with a second version after a retry", evidence.has_second_version(id));
     }
     let (mut unexcused, mut is_empty) = (None, false);
     for read in history.reads.iter().filter(|read| read.key == key) {
