@@ -30,7 +30,9 @@ fn write(
     };
     let mut stored = StoredRecord { record: row.clone(), own: None };
     let (mut mint, mut clock) = (DotMint::new(ActorId(actor)), HybridClock::new());
-    apply_put(&mut stored, &mut mint, &mut clock, WallTime(actor), put, 10).unwrap().write
+    apply_put(&mut stored, &mut mint, &mut clock, WallTime(actor), put, 10)
+        .expect("there is room")
+        .write
 }
 
 fn dot(actor: u64) -> Dot {

@@ -12,8 +12,9 @@
 //! A write is a [`KeyRequest`] until its coordinator is chosen, an [`intent::WriteIntent`] until its
 //! version is minted, and then an [`operations::PutOperation`], which counts the copies.
 //!
-//! `takeovers` cancels the attempt of a silent coordinator. `relaxed_quorum` decides on local and degraded quorums. `terms` checks a stored put against newer
-//! settings. `operations` keeps the operations between two events.
+//! `rivals` says whether another attempt at a write may run, and `takeovers` cancels that of a silent
+//! coordinator. `relaxed_quorum` decides on local and degraded quorums. `terms` checks a stored put against
+//! newer settings. `operations` keeps the operations between two events.
 //!
 //! Puts and gets form one machine because they call each other: a delete without a context begins a
 //! get, which mints the delete.
@@ -27,6 +28,7 @@ mod patches;
 mod relaxed_quorum;
 mod renewals;
 mod replication;
+mod rivals;
 mod settings;
 mod slow_disks;
 mod takeovers;

@@ -77,6 +77,8 @@ pub(crate) struct LocalPut {
     pub(crate) expects_twin: bool,
     /// Takes the place of the present time in the version's timestamp.
     pub(crate) stamp: Option<Hlc>,
+    /// The version also replaces the held writes up to this timestamp, which lose against each of its twins.
+    pub(crate) covers_until: Option<Hlc>,
 }
 
 /// How the slot makes the version of a [`LocalPut`].

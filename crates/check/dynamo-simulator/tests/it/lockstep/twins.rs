@@ -131,6 +131,23 @@ fn both_versions_show_as_one_and_the_list_goes_with_the_next_put() {
 }
 
 #[test]
+fn where_the_last_write_wins_a_put_in_doubt_replaces_only_what_is_older_than_its_first_attempt() {
+    let mut script = Script::lockstep(3, 3);
+    script.set_profile(Profile::Timestamp);
+    let at = script.hosts()[0];
+    let mut extras = RequestExtras::default();
+    extras.attempt = Some(Attempt::InDoubt { age_ms: 1000 });
+    for (pause, versions) in [(2 * SECOND, 1), (SECOND / 2, 2)] {
+        script.write(at, "k", "earlier", &[]);
+        script.wait(pause);
+        let retry = Mutation { retry: true, ..script.mutation("k", Some("v"), &[]) };
+        stored(&script.request(at, Request::Mutate(retry).with(extras)));
+        assert_eq!(script.record(at, "k").siblings().len(), versions);
+        assert_eq!(script.read(at, "k").values, ["v"]);
+    }
+}
+
+#[test]
 fn a_native_clients_own_retry_counts_as_sent_once() {
     let mut script = Script::lockstep(3, 3);
     let (replicas, _) = script.replicas_of("k");

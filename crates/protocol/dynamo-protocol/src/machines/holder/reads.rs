@@ -134,7 +134,7 @@ impl Holder<'_> {
         let deadline = self.base.deadline_in(question.remaining_ms);
         let mut pending = self.pending_read(Asker::Peer(from), position, question, deadline);
         pending.base = base;
-        if self.is_read_stale(&pending) {
+        if !is_cancelled && self.is_read_stale(&pending) {
             self.answer_read(pending, smallvec![ReadOutcome::Stale]);
         } else if is_cancelled || self.state.reads.len() >= PEER_READS_MAX {
             self.answer_read(pending, smallvec![ReadOutcome::Overloaded]);

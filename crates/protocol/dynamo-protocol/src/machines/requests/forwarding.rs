@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
 use dynamo_messages::{Attempt, Failure, OperationId, Reply};
-use dynamo_types::{Instant, NodeId, RegisterTag, WallTime};
+use dynamo_types::{Instant, NodeId, RegisterTag};
 use dynamo_versioning::Hlc;
 
 use super::Requests;
 use super::operations::{ForwardOperation, Operation};
+use super::rivals::just_after;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::Origin;
 use crate::machines::checks::KeyRequest;
@@ -129,9 +130,4 @@ impl ForwardOperation {
             cancellable,
         })
     }
-}
-
-/// The timestamp of the attempt that takes over from one with this timestamp.
-pub(super) fn just_after(sent: Hlc) -> Hlc {
-    Hlc::at(WallTime(sent.wall().0.saturating_add(2)))
 }

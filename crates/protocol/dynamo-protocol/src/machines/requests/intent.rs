@@ -6,9 +6,10 @@
 use alloc::boxed::Box;
 
 use dynamo_messages::Options;
-use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RegisterTag, RequestId};
-use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot, Hlc};
+use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
+use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
 
+use super::rivals::{Rivals, Sending};
 use super::terms::Terms;
 use super::updates::Commands;
 use crate::machines::base::replies::Origin;
@@ -87,8 +88,7 @@ pub(super) struct WriteIntent {
     pub(super) digest: BodyDigest,
     pub(super) earlier: EarlierAttempts,
     pub(super) rivals: Rivals,
-    /// When the write was first sent, if its version shall bear that time.
-    pub(super) stamp: Option<Hlc>,
+    pub(super) sending: Sending,
     /// What the write replaces.
     pub(super) context: ClientContext,
     /// Whether the write's get has ended with fewer than r answers.
@@ -101,20 +101,6 @@ pub(super) struct WriteIntent {
     pub(super) needed: u8,
     /// Set when the version is made, or found.
     pub(super) terms: Terms,
-}
-
-/// The other attempts that a node or a native client makes on its own (protocol rule 15).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rivals {
-    /// None is known. A later one takes this attempt to be in doubt.
-    None,
-    /// A later one may cancel this attempt, until another replica has served its get under this
-    /// configuration.
-    MayCancel(RegisterTag),
-    /// An earlier one may have taken effect, or may yet take effect.
-    InDoubt,
-    /// The only earlier one has not run, and never will.
-    Cancelled,
 }
 
 /// How far a coordinator has searched for earlier attempts of a write, without finding one.

@@ -17,8 +17,9 @@ use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
 use super::Requests;
 use super::gets::GetPurpose;
-use super::intent::{Rivals, Write, WriteIntent};
+use super::intent::{Write, WriteIntent};
 use super::operations::{GetOperation, Minting, Operation, RetryCheck};
+use super::rivals::{Rivals, Sending};
 use super::terms::Terms;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::{OVERLOADED, Origin, receipt, request_id_reused, unreadable};
@@ -152,6 +153,14 @@ impl Requests<'_> {
             }
             intent.rivals = Rivals::None;
         }
+        let Sending { is_overdue, stamp, .. } = intent.sending;
+        if is_overdue
+            && intent.rivals == Rivals::None
+            && stamp.is_some_and(|at| record.hlc_max() > at)
+        {
+            // The next coordinator may have answered, and this attempt would replace a later write.
+            return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
+        }
         intent.has_read_degraded = get.machine.has_degraded();
         if !get.is_local {
             // The get may have missed a local write, which `local` would promise to have seen.
@@ -247,14 +256,15 @@ impl Requests<'_> {
             },
             durability,
             deadline: intent.deadline,
-            // Such versions replace nothing where the last write wins, so the limit on twins bounds them.
+            // Where the last write wins, such a version leaves the writes since its first sending.
             siblings_max: match expects_twin && is_last_write_wins {
                 true => usize::MAX,
                 false => self.base.config.limits.siblings_max,
             },
             format,
             expects_twin,
-            stamp: intent.stamp,
+            stamp: intent.sending.stamp,
+            covers_until: (is_last_write_wins && expects_twin).then_some(intent.sending.first),
         };
         let name = intent.name.clone();
         self.keep(id, Operation::Minting(Box::new(Minting { intent, place, register })));

@@ -7,8 +7,9 @@ use dynamo_messages::{Cancellation, OperationId, PeerMessage};
 use dynamo_types::{NodeId, RegisterTag};
 
 use super::Requests;
-use super::intent::{EarlierAttempts, Rivals, WriteIntent};
+use super::intent::{EarlierAttempts, WriteIntent};
 use super::operations::{Operation, Takeover};
+use super::rivals::Rivals;
 use crate::machines::base::lane_of;
 
 impl Requests<'_> {

@@ -16,8 +16,9 @@ use dynamo_versioning::{DotSet, Record, Sibling};
 
 use super::Requests;
 use super::gets::Query;
-use super::intent::{Rivals, WriteIntent};
+use super::intent::WriteIntent;
 use super::operations::{GetOperation, Operation};
+use super::rivals::Rivals;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::{Origin, recalled, unreadable};
 use crate::machines::checks::{Action, KeyRequest};

@@ -4,17 +4,16 @@
 //! `replication` distributes the copies.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, Invalid, Options};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, WallTime};
-use dynamo_versioning::{ClientContext, Hlc};
+use dynamo_types::{Instant, NodeId, Position, RegisterTag};
+use dynamo_versioning::ClientContext;
 
 use super::Requests;
-use super::forwarding::just_after;
-use super::intent::{EarlierAttempts, Rivals, Write, WriteIntent};
+use super::intent::{EarlierAttempts, Write, WriteIntent};
 use super::relaxed_quorum::RelaxedQuorum;
+use super::rivals::Rivals;
 use super::terms::Terms;
 use super::updates::Commands;
 use crate::machines::base::invalid;
@@ -127,7 +126,13 @@ impl Requests<'_> {
             let detail = "a forwarded write needs a request id".into();
             return self.fail(origin, invalid(Invalid::Option, detail));
         };
-        let KeyRequest { attempt, forwarded_at, is_retry, mut options, .. } = request;
+        let sending = self.sending_of(&request, deadline);
+        let rivals = Rivals::of(&request, sending);
+        let KeyRequest { attempt, is_retry, mut options, .. } = request;
+        if sending.stamp.is_some() && matches!(attempt, Some(Attempt::InDoubt { .. })) {
+            // An attempt without a known time may yet arrive, and then only its get can find this one.
+            options.strict |= self.has_overlapping_quorums(&request);
+        }
         let KeyRequest { name, position, scope, seen: context, .. } = request;
         self.base.counters.puts_coordinated += 1;
         let write = match request.action {
@@ -141,22 +146,7 @@ impl Requests<'_> {
                 Write::Update(Commands::new(commands, atomic, is_retry))
             }
         };
-        let is_overdue = forwarded_at.is_some_and(|sent| self.is_overdue(sent));
-        let rivals = match attempt {
-            // The sender has turned to the next coordinator by now.
-            None if is_overdue && write.commands().is_none() => Rivals::InDoubt,
-            None => Rivals::None,
-            Some(Attempt::Cancellable(register)) => Rivals::MayCancel(register),
-            Some(_) => Rivals::InDoubt,
-        };
-        let overwrites = write.commands().is_some_and(Commands::only_overwrite)
-            && self.membership.format() >= ATTEMPTS_FROM;
-        let stamp = overwrites.then(|| self.time_of_request(attempt, forwarded_at));
-        if overwrites && matches!(attempt, Some(Attempt::InDoubt { .. })) {
-            // An attempt without a known time may yet arrive, and then only its get can find this one.
-            options.strict |= self.has_overlapping_quorums(&name, &options, scope);
-        }
-        let mut looks_back = (is_retry || is_overdue) && write.must_run_once();
+        let mut looks_back = (is_retry || sending.is_overdue) && write.must_run_once();
         if planted(PlantedBug::RetryMintsAgain) {
             looks_back &= write.commands().is_some();
         }
@@ -169,7 +159,7 @@ impl Requests<'_> {
             digest,
             earlier: EarlierAttempts { lacks_answers: is_retry, ..EarlierAttempts::default() },
             rivals,
-            stamp,
+            sending,
             context,
             has_read_degraded: false,
             options,
@@ -180,45 +170,14 @@ impl Requests<'_> {
         };
         match attempt {
             // By the time that an overdue takeover asks, the replicas may have forgotten what they answered.
-            Some(Attempt::TakesOver { age_ms, cancellable: Some(first), .. }) if !is_overdue => {
+            Some(Attempt::TakesOver { age_ms, cancellable: Some(first), .. })
+                if !sending.is_overdue =>
+            {
                 self.take_over(intent, first, age_ms);
             }
             _ if looks_back => self.check_known(intent, None),
             _ => self.read_or_mint(intent),
         }
-    }
-
-    /// Whether a strict write meets every get of the bucket, and can still do without one replica.
-    fn has_overlapping_quorums(
-        &self,
-        name: &ObjectName,
-        options: &Options,
-        scope: Option<QuorumScope>,
-    ) -> bool {
-        let n = self.registers.replication().get();
-        let quorum = self.buckets.quorum(&name.bucket, options);
-        quorum.is_ok_and(|quorum| quorum.w() < n && quorum.r() + quorum.w() > n)
-            && self.relaxed_quorum(name, options, scope).fewest_nodes().is_none()
-    }
-
-    /// The timestamp for a write that may run twice. Whenever its attempts run, neither then wins against
-    /// a write that was sent after it.
-    fn time_of_request(&mut self, attempt: Option<Attempt>, forwarded_at: Option<Hlc>) -> Hlc {
-        let wall = self.base.now.wall;
-        // The second attempt beats the first, because later commands build on the one that has answered.
-        match attempt {
-            Some(Attempt::TakesOver { sent, .. }) => just_after(sent),
-            Some(Attempt::InDoubt { age_ms }) => {
-                Hlc::at(WallTime(wall.0.saturating_sub(u64::from(age_ms) * 1000 / 2)))
-            }
-            _ => forwarded_at.unwrap_or_else(|| self.base.replica.clock.tick(wall, Hlc::ZERO)),
-        }
-    }
-
-    /// Whether a write has been on its way for so long that its sender may have tried another coordinator.
-    fn is_overdue(&self, sent: Hlc) -> bool {
-        let waited = self.time.cluster_time().likely.0.saturating_sub(sent.wall().0);
-        Duration::from_micros(waited) >= self.base.config.timing.hop_timeout
     }
 
     /// Refuses a put that its coordinator has not applied.

@@ -62,6 +62,10 @@ impl Turn<'_> {
         if job.expects_twin && held.stored.record.twin_count() >= TWINS_MAX {
             return self.effects.push_back(refused(PutRefusal::Overloaded));
         }
+        if let Some(until) = job.covers_until {
+            let losers = held.stored.record.writes().filter(|write| write.hlc <= until);
+            job.put.context.union_with(&losers.map(|write| write.dot).collect());
+        }
         let renews = match core::mem::replace(&mut job.kind, PutKind::Given) {
             PutKind::Given => None,
             PutKind::Renewal(version) => Some(version),

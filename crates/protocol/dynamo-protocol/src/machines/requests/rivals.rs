@@ -1,0 +1,91 @@
+//! Tells from a write's envelope whether other attempts may run, and when it was first sent (protocol rule 15).
+
+use core::time::Duration;
+
+use dynamo_datatypes::Command;
+use dynamo_messages::{ATTEMPTS_FROM, Attempt};
+use dynamo_types::{Instant, RegisterTag, WallTime};
+use dynamo_versioning::Hlc;
+
+use super::Requests;
+use crate::machines::checks::{Action, KeyRequest};
+
+/// The other attempts that a node or a native client makes on its own (protocol rule 15).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rivals {
+    /// None is known. A later one takes this attempt to be in doubt.
+    None,
+    /// A later one may cancel this attempt, until another replica has served its get under this
+    /// configuration.
+    MayCancel(RegisterTag),
+    /// An earlier one may have taken effect, or may yet take effect.
+    InDoubt,
+    /// The only earlier one has not run, and never will.
+    Cancelled,
+}
+
+/// What a coordinator knows about the sending of a write.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Sending {
+    /// Whether this attempt has travelled for so long that its sender may have tried another coordinator.
+    pub(super) is_overdue: bool,
+    /// No attempt's version has an earlier timestamp. Zero if that is unknown.
+    pub(super) first: Hlc,
+    /// For an update that may run twice: the timestamp with which it does not win against a later write.
+    pub(super) stamp: Option<Hlc>,
+}
+
+impl Rivals {
+    pub(super) fn of(request: &KeyRequest, sending: Sending) -> Self {
+        match request.attempt {
+            None if sending.is_overdue && !matches!(request.action, Action::Update { .. }) => {
+                Self::InDoubt
+            }
+            None => Self::None,
+            Some(Attempt::Cancellable(register)) => Self::MayCancel(register),
+            Some(_) => Self::InDoubt,
+        }
+    }
+}
+
+impl Requests<'_> {
+    pub(super) fn sending_of(&mut self, request: &KeyRequest, deadline: Instant) -> Sending {
+        let KeyRequest { attempt, forwarded_at, .. } = *request;
+        let now = || self.time.cluster_time().likely;
+        let is_overdue = forwarded_at.is_some_and(|sent| {
+            let usual = self.base.config.timing.hop_timeout;
+            let waited = Duration::from_micros(now().0.saturating_sub(sent.wall().0));
+            waited >= usual && waited >= self.wait_for_value(usual, request.value_bytes(), deadline)
+        });
+        // The second attempt beats the first, because later commands build on the one that has answered.
+        let (first, stamp) = match attempt {
+            Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
+            Some(Attempt::InDoubt { age_ms }) => {
+                let (sent, age) =
+                    (forwarded_at.map_or_else(now, Hlc::wall), u64::from(age_ms) * 1000);
+                let before = |micros| Hlc::at(WallTime(sent.0.saturating_sub(micros)));
+                (before(age), Some(before(age / 2)))
+            }
+            _ => (forwarded_at.unwrap_or(Hlc::ZERO), forwarded_at),
+        };
+        let overwrites = self.membership.format() >= ATTEMPTS_FROM
+            && matches!(&request.action, Action::Update { commands, .. } if Command::only_overwrite(commands));
+        let (clock, wall) = (&mut self.base.replica.clock, self.base.now.wall);
+        let stamp = overwrites.then(|| stamp.unwrap_or_else(|| clock.tick(wall, Hlc::ZERO)));
+        Sending { is_overdue, first, stamp }
+    }
+
+    /// Whether a strict write meets every get of the bucket, and can still do without one replica.
+    pub(super) fn has_overlapping_quorums(&self, request: &KeyRequest) -> bool {
+        let KeyRequest { name, options, scope, .. } = request;
+        let n = self.registers.replication().get();
+        let quorum = self.buckets.quorum(&name.bucket, options);
+        quorum.is_ok_and(|quorum| quorum.w() < n && quorum.r() + quorum.w() > n)
+            && self.relaxed_quorum(name, options, *scope).fewest_nodes().is_none()
+    }
+}
+
+/// The timestamp of the attempt that takes over from one with this timestamp.
+pub(super) fn just_after(sent: Hlc) -> Hlc {
+    Hlc::at(WallTime(sent.wall().0.saturating_add(2)))
+}
