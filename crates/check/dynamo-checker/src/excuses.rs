@@ -35,7 +35,7 @@ excuses! {
         "If no replica that remembers the first attempt answers in time, the retry becomes a second write.";
     OLD_FORMAT: "below format 5",
         "Below format 5, these attempts count as retries of the application.";
-    TWIN_UNKNOWN: "the first version was known to no replica",
+    TWIN_UNKNOWN: "a read before the twins had met",
         "If a client replaces the first of them, the second one shows until it meets a replica that [remembers](#retries) the first.";
     OVERWROTE_TWICE: "a SET or DEL ran twice",
         "A plain `SET` or `DEL` may run on both coordinators";

@@ -8,7 +8,7 @@ use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_checker::value;
 use dynamo_protocol::{Column, rows};
 use dynamo_types::{ActorId, Instant, ObjectName, PartitionId, RequestId, WallTime};
-use dynamo_versioning::{Content, Dot, Hlc, Record, Sibling, StoredRecord};
+use dynamo_versioning::{BodyDigest, Content, Dot, Hlc, Record, Sibling, StoredRecord};
 
 use crate::disk::Disk;
 
@@ -18,6 +18,8 @@ pub struct Observer {
     dots: BTreeMap<(PartitionId, Dot), (KeyIndex, Option<WriteId>, u128)>,
     /// The dots of each write, in the order seen.
     pub minted: BTreeMap<WriteId, Vec<Minted>>,
+    /// For each replaced write: whether the first record that showed this had listed it among the twins.
+    pub was_listed_when_replaced: BTreeMap<WriteId, bool>,
     /// When each node first reported a version of a write as stored.
     pub stored: BTreeMap<(WriteId, HostIndex), Instant>,
     /// Dots that were seen with two different versions.
@@ -89,15 +91,19 @@ impl Observer {
         }
         let by = *self.actors.entry(sibling.dot.actor).or_insert(minter);
         minted.push(Minted { dot: sibling.dot, hlc: sibling.hlc, at: now, by });
+        let is_replaced = |dot: &Dot| record.covers(*dot) && record.sibling(*dot).is_none();
+        let covered: Vec<_> =
+            self.dots_of(partition, key).filter(|(dot, _)| is_replaced(dot)).collect();
+        for &(dot, replaced) in &covered {
+            let digest = BodyDigest(self.dots[&(partition, dot)].2);
+            let is_listed = || record.twins_of(replaced.request(), digest).any(|twin| twin == dot);
+            self.was_listed_when_replaced.entry(replaced).or_insert_with(is_listed);
+        }
         // A delete without context names no parents, but the first record that contains it shows
         // what its coordinator covered.
         if matches!(sibling.content, Content::Tombstone) {
-            let covered: Vec<Dot> = self
-                .dots_of(partition, key)
-                .map(|(dot, _)| dot)
-                .filter(|dot| record.covers(*dot) && record.sibling(*dot).is_none())
-                .collect();
-            self.first_contexts.entry(write).or_default().push(covered);
+            let dots = covered.into_iter().map(|(dot, _)| dot);
+            self.first_contexts.entry(write).or_default().push(dots.collect());
         }
     }
 

@@ -9,7 +9,8 @@
 //!
 //! Always exempt are:
 //!
-//! - values that [may take effect twice](Evidence::may_take_effect_twice);
+//! - values that [may take effect twice](Evidence::may_take_effect_twice), and before convergence
+//!   [twins](Evidence::may_show_twin);
 //! - deletes whose every copy a power loss or lost disks may have destroyed;
 //! - with N=1, deleted values, once damage has made the replica
 //!   [forget the delete](Evidence::is_replacement_forgotten).
@@ -54,9 +55,11 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             |read: &&Read| read.after_convergence || evidence.must_reflect(read, write, receipt);
         for read in reads.filter(must) {
             let was_deleted = |value| read.after_convergence || evidence.surely_descends(id, value);
-            if let Some(value) =
-                read.writes().find(|v| was_deleted(*v) && came_back(*v, read.ended))
-            {
+            if let Some(value) = read.writes().find(|v| {
+                was_deleted(*v)
+                    && came_back(*v, read.ended)
+                    && (read.after_convergence || !evidence.may_show_twin(*v))
+            }) {
                 let detail = format!("{} answered {value}, which {id} deleted", read.host);
                 return Err(Violation::at_key(NAME, write.key, detail));
             }
@@ -107,6 +110,8 @@ mod tests {
             let mut evidence = example.evidence(&[a]);
             evidence.minted.get_mut(&a).unwrap().extend_from_within(..);
             assert!(check(&evidence).is_err());
+            evidence.replaced_unlisted.insert(a);
+            assert!(check(&evidence).is_err(), "the twins have met by the end");
             evidence.sent_again.insert(a);
             assert_eq!(check(&evidence), Ok(1));
             assert_eq!(evidence.excuses.counts(), [(crate::excuses::SENT_AGAIN.name, 3)]);

@@ -36,7 +36,9 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
                 shows(evidence, read, id, &deletes) || evidence.may_have_expired(write, read.ended)
             } else {
                 !read.writes().any(|value| {
-                    evidence.surely_descends(id, value) && !evidence.may_take_effect_twice(value)
+                    evidence.surely_descends(id, value)
+                        && !evidence.may_take_effect_twice(value)
+                        && !evidence.may_show_twin(value)
                 })
             };
             if !is_reflected {

@@ -4,7 +4,8 @@
 //!
 //! Exceptions:
 //!
-//! - A write that [may take effect twice](Evidence::may_take_effect_twice).
+//! - A write that [may take effect twice](Evidence::may_take_effect_twice), and before convergence
+//!   [a twin](Evidence::may_show_twin).
 //! - A key whose replicas have all lost their disks or returned to an earlier state: possibly no
 //!   replica remembers that a version was replaced.
 //! - With N=1, a replaced value, once damage has made the replica
@@ -93,6 +94,7 @@ fn check_antichain(
         if let Some(later) = writes.iter().find(replaced)
             && !evidence.is_replacement_forgotten(*earlier, by)
             && !evidence.may_take_effect_twice(*earlier)
+            && (converged || !evidence.may_show_twin(*earlier))
         {
             let detail = format!("{place} has {earlier} beside {later}, which replaced it");
             return Err(Violation::at_key(NAME, key, detail));

@@ -437,6 +437,9 @@ impl Cluster {
             |key: &KeyIndex| transferred.contains(&self.keys[usize::from(key.0)].2);
         self.evidence.moved_keys = keys.filter(was_transferred).collect();
         self.evidence.minted = observer.minted;
+        let replaced = observer.was_listed_when_replaced.into_iter();
+        self.evidence.replaced_unlisted =
+            replaced.filter(|(_, listed)| !listed).map(|(id, _)| id).collect();
         self.evidence.stored = observer.stored;
         self.evidence.asked = observer.asked;
         self.evidence.collected = observer.collected;
