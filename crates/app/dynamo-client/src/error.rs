@@ -328,7 +328,7 @@ pub enum UpdateError {
     /// [unknown outcome](PutError::OutcomeUnknown) only through [`again_as`](crate::Update::again_as).
     #[error(transparent)]
     Write(#[from] PutError),
-    /// Applied, by an earlier attempt. The key has changed since, and no longer tells the result.
+    /// Applied, by an earlier attempt. The replicas have not kept its result.
     #[error("applied by an earlier attempt, whose result is lost")]
     ResultLost,
 }

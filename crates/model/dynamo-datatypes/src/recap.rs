@@ -7,6 +7,7 @@
 //! header: 1 if a command has failed or was skipped, else 2
 //! for each command, except the plain `SET`s after header 2:
 //!   0: lost      0x40 + flag      0x80 + an integer below 128      or the outcome's own bytes
+//!   0x42 and a score's 8 bytes      0x43 and the 8 bytes of an integer whose own bytes are more
 //! ```
 
 use alloc::vec::Vec;
@@ -15,6 +16,7 @@ use bytes::Bytes;
 
 use crate::codec::{Field, Reader, size_of};
 use crate::command::Command;
+use crate::contents::Score;
 use crate::outcome::{CommandError, Outcome};
 
 const BYTES: usize = 10;
@@ -22,6 +24,8 @@ const SOME_FAILED: u8 = 1;
 const ALL_SUCCEEDED: u8 = 2;
 const LOST: u8 = 0;
 const FLAG: u8 = 0x40;
+const SCORE: u8 = 0x42;
+const LARGE_INTEGER: u8 = 0x43;
 const SMALL_INTEGER: u8 = 0x80;
 
 /// As many outcomes of one update as fit into [`Recap::BITS`] bits.
@@ -44,11 +48,18 @@ impl Recap {
         bytes.push(if all_succeeded { ALL_SUCCEEDED } else { SOME_FAILED });
         for (command, outcome) in kept().take(BYTES - 1) {
             later_writes -= usize::from(!command.is_read());
+            let is_alone = bytes.len() == 1 && later_writes == 0;
             match *outcome {
                 Outcome::Flag(flag) => bytes.push(FLAG + u8::from(flag)),
                 Outcome::Integer(number @ 0..128) => bytes.push(SMALL_INTEGER + number as u8),
                 _ if bytes.len() + size_of(outcome) + later_writes <= BYTES => {
                     outcome.write(&mut bytes);
+                }
+                Outcome::Score(Some(score)) if is_alone => {
+                    bytes.extend([SCORE].into_iter().chain(score.to_bytes()));
+                }
+                Outcome::Integer(number) if is_alone => {
+                    bytes.extend([LARGE_INTEGER].into_iter().chain(number.to_be_bytes()));
                 }
                 _ => bytes.push(LOST),
             }
@@ -111,6 +122,8 @@ fn next_outcome(reader: &mut Reader<'_>) -> Option<Outcome> {
     }
     match u8::read(reader).ok()? {
         LOST => None,
+        SCORE => Some(Outcome::Score(Some(Score::from_bytes(reader.cursor.take(8).ok()?)?))),
+        LARGE_INTEGER => Some(Outcome::Integer(i64::from_be_bytes(reader.cursor.array().ok()?))),
         byte @ SMALL_INTEGER.. => Some(Outcome::Integer((byte - SMALL_INTEGER).into())),
         byte => Some(Outcome::Flag(byte != FLAG)),
     }

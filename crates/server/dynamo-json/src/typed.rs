@@ -33,8 +33,7 @@ pub struct ResultsBody {
     /// One result for each command, in their order.
     #[schema(value_type = Vec<serde_json::Value>)]
     results: Vec<Shown>,
-    /// Whether an earlier attempt has run the commands. The results then describe the present value,
-    /// and are null where that does not tell them.
+    /// Whether an earlier attempt has run the commands. The results are then those of that attempt.
     repeated: bool,
 }
 

@@ -177,8 +177,8 @@ pub fn describe_linearizable(failure: &Failure) -> String {
              {reached} of the {needed} needed; nothing was applied; try again, or ask another node"
         ),
         Failure::OutcomeUnknown { .. } => "a linearizable bucket needs a majority of the key's \
-             replicas, and no majority confirmed this change in time; it may still take effect, so \
-             repeat it only with a condition"
+             replicas, and no majority confirmed this change in time, or the key or its bucket's expiry \
+             has changed since an attempt; it may still take effect, so repeat it only with a condition"
             .to_owned(),
         _ => describe(failure),
     }

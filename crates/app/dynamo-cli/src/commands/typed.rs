@@ -175,7 +175,7 @@ async fn write(
     if target.request.json {
         print_results(&result, &target.object.bucket, version)?;
     }
-    if needs_value && !result.is_repeat && result.outcomes == [Outcome::Flag(false)] {
+    if needs_value && result.outcomes == [Outcome::Flag(false)] {
         return absent(target);
     }
     if !target.request.json {
@@ -252,8 +252,9 @@ fn print_results(
     updated: &Updated,
     bucket: &Bucket,
     version: Option<Version>,
-) -> std::io::Result<()> {
-    print_json(ResultsBody::new(&updated.outcomes, updated.is_repeat), bucket, version)
+) -> anyhow::Result<()> {
+    anyhow::ensure!(updated.first_lost().is_none(), dynamo_client::UpdateError::ResultLost);
+    Ok(print_json(ResultsBody::new(&updated.outcomes, updated.is_repeat), bucket, version)?)
 }
 
 fn print_receipt(

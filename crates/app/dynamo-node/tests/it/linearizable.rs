@@ -93,6 +93,16 @@ fn one_rival_wins_and_each_later_write_needs_the_current_version() {
     assert_eq!((&read.json()["value"], etag(&read)), (&json!("2"), etag(&two)));
     assert_eq!(ask(1, "GET kv/@:b/n", &[("if-none-match", etag(&two))]).status, 304);
 
+    ask(
+        1,
+        r#"POST kv/@:b/t {"commands": [{"op": "set", "value": "v", "expiry_ms": 600000}]}"#,
+        &[],
+    );
+    let [renewed, repeated] =
+        [3, 1].map(|node| ask(node, "PATCH kv/@:b/t?expiry_ms=900000", &once[1..]));
+    assert_eq!((repeated.status, etag(&repeated)), (204, etag(&renewed)));
+    assert_eq!(repeated.header("dynamo-expires-at"), renewed.header("dynamo-expires-at"));
+
     let total = |metric| (1..=3).map(|node| cluster.metric(node, metric)).sum::<u64>();
     assert_eq!(total("dynamo_request_problems_total"), 0);
     assert!(total("dynamo_conditions_failed_total") >= 11);

@@ -37,11 +37,13 @@ proptest! {
 }
 
 #[test]
-fn nine_flags_any_number_of_sets_and_a_large_count_fit() {
+fn nine_flags_any_number_of_sets_and_one_number_of_any_size_fit() {
     let mut steps = vec![(Command::set("v"), Flag(true)); 200];
     steps.extend(vec![(Command::Delete, Flag(false)); 9]);
-    for steps in [steps, vec![(Command::Increment { by: 1 }, Integer(1 << 53))]] {
-        assert!(!recalled(&steps).contains(&LOST));
+    let alone = |outcome| vec![(Command::Increment { by: 1 }, outcome)];
+    let score = Outcome::Score(dynamo_datatypes::Score::new(0.1));
+    for steps in [steps, alone(Integer(1 << 53)), alone(Integer(i64::MIN)), alone(score)] {
+        assert!(recalled(&steps).iter().eq(steps.iter().map(|(_, outcome)| outcome)));
     }
 }
 

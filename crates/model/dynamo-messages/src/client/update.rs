@@ -118,6 +118,13 @@ impl Updated {
         Self { outcomes, receipt, is_repeat: false }
     }
 
+    /// In a repeat: the place of the first command whose outcome was not kept.
+    #[must_use]
+    pub fn first_lost(&self) -> Option<usize> {
+        let lost = Outcome::Failed(CommandError::ResultLost);
+        self.outcomes.iter().position(|outcome| self.is_repeat && *outcome == lost)
+    }
+
     /// The place and the error of the first command that failed. A repeat has none: its version
     /// proves that no command of an atomic update has failed.
     #[must_use]

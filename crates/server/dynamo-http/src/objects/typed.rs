@@ -7,9 +7,10 @@ use axum::extract::{Extension, State};
 use bytes::Bytes;
 use dynamo_config::access::Permission;
 use dynamo_json::typed::{ResultsBody, SnapshotBody, UpdateBody};
-use dynamo_messages::datatypes::{Command, CommandError, Comparison, Outcome};
+use dynamo_messages::datatypes::{Command, CommandError, Comparison, Outcome, Summary};
 use dynamo_messages::{
-    Options, Reply, ReplyExtras, Request as StoreRequest, RequestExtras, Update, Updated,
+    Options, Precondition, Reply, ReplyExtras, Request as StoreRequest, RequestExtras, Update,
+    Updated,
 };
 use dynamo_service::NoRoom;
 use dynamo_types::{Expiry, ObjectName, QuorumMet, RequestId, WallTime};
@@ -83,6 +84,13 @@ async fn update_value(
     }
     let _memory = state.door.reserve_body(update.size())?;
     let (updated, extras) = run(state, update, extras).await?;
+    if let Some(index) = updated.first_lost() {
+        let detail = format!(
+            "an earlier attempt has applied the commands, and the result of commands[{index}] was \
+             not kept; get the value instead of sending them again"
+        );
+        return Err(Problem::new(ProblemKind::OutcomeUnknown, detail));
+    }
     let response = json(state, &ResultsBody::new(&updated.outcomes, updated.is_repeat));
     let response = response.map_err(|full| match updated.receipt {
         // `overloaded` would say that nothing was applied.
@@ -135,16 +143,33 @@ pub(super) async fn renew(
     }
     let lengthen = Command::Expire { expiry, only_if: None, comparison: Some(Comparison::Greater) };
     let (update, extras) = update_of(target, vec![lengthen, Command::Describe])?;
+    let mut describe = Update::new(update.name.clone(), vec![Command::Describe], RequestId(0));
+    describe.options = update.options;
     let (updated, extras) = run(state, update, extras).await?;
     let summary = match updated.outcomes[..] {
-        [_, Outcome::Summary(Some(summary))] => summary,
-        [_, Outcome::Summary(None)] => return Err(no_such_object()),
-        _ => {
-            let detail = "an earlier attempt has run, and the value has changed since; get it";
-            return Err(Problem::new(ProblemKind::OutcomeUnknown, detail));
-        }
+        [_, Outcome::Summary(summary)] => summary,
+        _ => describe_again(state, describe, extras.version.map(Precondition::Version)).await?,
     };
-    Ok(with_headers(with_deadline(no_content(), summary.expires_at), &updated, &extras))
+    let expires_at = summary.ok_or_else(no_such_object)?.expires_at;
+    Ok(with_headers(with_deadline(no_content(), expires_at), &updated, &extras))
+}
+
+/// Replicas do not keep the deadline that an earlier attempt has answered, but its version still has it.
+async fn describe_again(
+    state: &HttpState,
+    describe: Update,
+    is_that_version: Option<Precondition>,
+) -> Result<Option<Summary>, Problem> {
+    let mut extras = RequestExtras::default();
+    extras.condition = is_that_version;
+    if is_that_version.is_some()
+        && let Ok((read, _)) = run(state, describe, extras).await
+        && let [Outcome::Summary(summary)] = read.outcomes[..]
+    {
+        return Ok(summary);
+    }
+    let detail = "an earlier attempt has run, and its version cannot be read any more; get the key";
+    Err(Problem::new(ProblemKind::OutcomeUnknown, detail))
 }
 
 pub(super) async fn delete(
