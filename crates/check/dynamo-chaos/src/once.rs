@@ -164,6 +164,9 @@ async fn audit(cluster: &Cluster, visits: &Arc<[Visit]>, journal: &Journal) -> R
         all = all.and(Judgement { verdict, checked: BTreeMap::new() });
     }
     ensure!(all.verdict != Verdict::Held || !all.checked.is_empty(), "no client has ended a visit");
+    if all.verdict == Verdict::Held {
+        all.verdict = await_collection(cluster, visits).await?;
+    }
     for name in COUNTERS {
         let mut total = 0.0;
         for node in nodes() {
@@ -172,4 +175,23 @@ async fn audit(cluster: &Cluster, visits: &Arc<[Visit]>, journal: &Journal) -> R
         journal.note(&format!("{name} since the nodes' last starts: {total}"));
     }
     Ok(all)
+}
+
+/// Waits until no replica has a row of a deleted key.
+async fn await_collection(cluster: &Cluster, visits: &[Visit]) -> Result<Verdict> {
+    let (http, deadline) = (HttpClient::default(), clock::now() + SETTLE_WITHIN);
+    let (address, mut left) = (cluster.address(cluster.members()[0])?, Vec::new());
+    for visit in visits {
+        while visit.is_left_behind(&http, address).await? {
+            if clock::now() >= deadline {
+                left.push(visit);
+                break;
+            }
+            clock::pass(ASK_EVERY).await;
+        }
+    }
+    let finding = format!("its row stays, like those of {} deleted keys in all", left.len());
+    Ok(left
+        .first()
+        .map_or(Verdict::Held, |visit| visit.broken("deleted_keys_are_collected", &finding)))
 }

@@ -83,11 +83,12 @@ fn commands_over_http_take_effect_together_and_once() {
         assert_eq!(increment(node, 5, "2").json(), json!({"results": [5], "repeated": true}));
     }
     assert_eq!(increment(2, 6, "2").problem(), "request-id-reused");
+    assert_eq!(run("@b/job", json!([{"op": "set", "value": "longer than a recap"}])).status, 200);
     let take = || {
-        let commands = json!([{"op": "read"}, {"op": "delete"}]);
-        post(&cluster, 1, "@b/orders", &[("idempotency-key", "take")], commands)
+        let commands = json!([{"op": "get"}, {"op": "delete"}]);
+        post(&cluster, 1, "@b/job", &[("idempotency-key", "take")], commands)
     };
-    assert_eq!(take().json()["results"][0]["value"], "5");
+    assert_eq!(take().json()["results"][0], "longer than a recap");
     assert_eq!(take().problem(), "outcome-unknown", "null would say that there was no value");
 
     let explained = get(cluster.http(1), "/v1/explain/@b/cart").json();

@@ -25,7 +25,7 @@ use crate::verdict::Verdict;
 
 /// Every reply is that of a single run of its request. No get shows one put as two siblings.
 const REPLIES: &str = "replies_are_possible";
-/// A value that a delete has seen stays away, and so does a refused one. No row is left of it.
+/// A value that a delete has seen stays away, and so does a refused one.
 const DELETES: &str = "deleted_stays_deleted";
 /// An acknowledged value that no delete can have seen is there, once.
 const WRITES: &str = "acked_write_survives";
@@ -259,7 +259,7 @@ impl Visit {
     /// Compares the replies with each other, and with what the replicas hold.
     ///
     /// # Errors
-    /// While the replicas differ, or still have a row of a deleted key.
+    /// While the replicas differ.
     pub(super) async fn judge(&self, http: &HttpClient, node: SocketAddr) -> Result<Verdict> {
         if let Some(call) = self.impossible_call() {
             return Ok(self.broken(REPLIES, &format!("{:?} gets {:?}", call.request, call.outcome)));
@@ -271,14 +271,20 @@ impl Visit {
             Some(0) if found > 0 => DELETES,
             Some(1) if found == 0 => WRITES,
             _ if found > 1 => REPLIES,
-            _ => {
-                let is_empty = explained.replicas.iter().all(|it| it.siblings.is_empty());
-                let is_deleted = self.answer(Step::Remove) == Some(1);
-                ensure!(is_empty || !is_deleted, "{} is not collected: {explained:?}", self.name);
-                return Ok(Verdict::Held);
-            }
+            _ => return Ok(Verdict::Held),
         };
         Ok(self.broken(check, &format!("the replicas hold the value {found} times")))
+    }
+
+    /// Whether the client has deleted the key, and a replica still has its row.
+    pub(super) async fn is_left_behind(&self, http: &HttpClient, node: SocketAddr) -> Result<bool> {
+        Ok(self.answer(Step::Remove) == Some(1)
+            && http
+                .explain(node, &self.name)
+                .await?
+                .replicas
+                .iter()
+                .any(|it| !it.siblings.is_empty()))
     }
 
     fn call(&self, step: Step) -> Option<&Call<Step, usize>> {
@@ -330,7 +336,7 @@ impl Visit {
         }
     }
 
-    fn broken(&self, invariant: &'static str, what: &str) -> Verdict {
+    pub(super) fn broken(&self, invariant: &'static str, what: &str) -> Verdict {
         let detail = format!("{} ({:?}): {what}", self.name, self.kind);
         let history = self.calls.iter().map(|call| format!("  {call}\n")).collect();
         Verdict::Broken { invariant, detail, history }
