@@ -1,6 +1,7 @@
 //! Finds puts with a second version that a client saw, but whose dot no answer named.
 //!
-//! Such a version excuses a finding only if its application has sent the put again. An HTTP answer with one value does not name its dot, but the answer's
+//! Such a version excuses a finding only if its application has sent the put again.
+//! An HTTP answer with one value does not name its dot, but the answer's
 //! context covers it.
 
 use std::collections::{BTreeMap, BTreeSet};
