@@ -437,9 +437,11 @@ impl Cluster {
             |key: &KeyIndex| transferred.contains(&self.keys[usize::from(key.0)].2);
         self.evidence.moved_keys = keys.filter(was_transferred).collect();
         self.evidence.minted = observer.minted;
-        let replaced = observer.was_listed_when_replaced.into_iter();
-        self.evidence.replaced_unlisted =
-            replaced.filter(|(_, listed)| !listed).map(|(id, _)| id).collect();
+        for (write, unlisted) in observer.replaced_unlisted {
+            let Some(dot) = unlisted else { continue };
+            let holders = observer.holders.get(&(write, dot)).into_iter().flatten();
+            self.evidence.replaced_unlisted.insert(write, holders.copied().collect());
+        }
         self.evidence.stored = observer.stored;
         self.evidence.asked = observer.asked;
         self.evidence.collected = observer.collected;
