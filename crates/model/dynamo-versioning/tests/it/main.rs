@@ -28,4 +28,5 @@ mod renewals;
 mod scripts;
 #[cfg(not(planted_bugs))]
 mod twins;
+#[cfg(not(planted_bugs))]
 mod versions;
