@@ -81,6 +81,13 @@ pub enum Procedure {
 
 const MIXED_PROCESS: [ProcessFault; 4] =
     [ProcessFault::Kill, ProcessFault::KillTwo, ProcessFault::Pause, ProcessFault::KillAll];
+const CUTS_AND_SPLIT: [NetworkFault; 5] = [
+    NetworkFault::CutOneWay,
+    NetworkFault::Mute,
+    NetworkFault::Deafen,
+    NetworkFault::CutPair,
+    NetworkFault::Split,
+];
 const MIXED_NETWORK: [NetworkFault; 8] = [
     NetworkFault::CutOneWay,
     NetworkFault::Mute,
@@ -112,12 +119,7 @@ pub const ALL: [Scenario; 15] = [
         name: "cut",
         about: "links are cut, in one direction or in both",
         process: &[],
-        network: &[
-            NetworkFault::CutOneWay,
-            NetworkFault::Mute,
-            NetworkFault::Deafen,
-            NetworkFault::CutPair,
-        ],
+        network: CUTS_AND_SPLIT.split_at(4).0,
         procedure: None,
     },
     Scenario {
@@ -159,13 +161,7 @@ pub const ALL: [Scenario; 15] = [
         name: "once",
         about: "clients that never retry write and delete new keys under cuts, pauses and kills",
         process: &[],
-        network: &[
-            NetworkFault::CutOneWay,
-            NetworkFault::Mute,
-            NetworkFault::Deafen,
-            NetworkFault::CutPair,
-            NetworkFault::Split,
-        ],
+        network: &CUTS_AND_SPLIT,
         procedure: Some(Procedure::Once),
     },
     Scenario {

@@ -172,9 +172,8 @@ pub struct Evidence {
     pub sent_again: BTreeSet<WriteId>,
     /// Writes that were sent while some node used a format below 5.
     pub below_format_5: BTreeSet<WriteId>,
-    /// Writes of which a version was replaced before any record had listed it as a twin, with the nodes
-    /// that have ever stored that version.
-    pub replaced_unlisted: BTreeMap<WriteId, Vec<HostIndex>>,
+    /// Writes of which a version was replaced before any record had listed it as a twin.
+    pub replaced_unlisted: BTreeSet<WriteId>,
     /// When each node first reported a version of a write as stored.
     pub stored: BTreeMap<(WriteId, HostIndex), Instant>,
     /// When a client or another node handed each write to each node, in order.
@@ -261,23 +260,14 @@ impl Evidence {
     pub fn may_take_effect_twice(&self, write: WriteId) -> bool {
         self.has_second_version(write)
             && (self.excuses.allow(excuses::SENT_AGAIN, self.sent_again.contains(&write))
-                || self.excuses.allow(excuses::OLD_FORMAT, self.below_format_5.contains(&write))
-                || self
-                    .excuses
-                    .allow(excuses::TWIN_STAYS, self.has_twin_unknown_to_replicas(write)))
-    }
-
-    fn has_twin_unknown_to_replicas(&self, write: WriteId) -> bool {
-        let replicas = &self.history.key(self.history.write(write).key).replicas;
-        let holders = self.replaced_unlisted.get(&write);
-        holders.is_some_and(|holders| !holders.iter().any(|host| replicas.contains(host)))
+                || self.excuses.allow(excuses::OLD_FORMAT, self.below_format_5.contains(&write)))
     }
 
     /// Whether the guarantees let a read show a replaced write, because the replicas have not yet
     /// connected its versions. Counts the excuse, so call it only for a finding.
     #[must_use]
     pub fn may_show_twin(&self, write: WriteId) -> bool {
-        let applies = self.has_second_version(write) && self.replaced_unlisted.contains_key(&write);
+        let applies = self.has_second_version(write) && self.replaced_unlisted.contains(&write);
         self.excuses.allow(excuses::TWIN_UNKNOWN, applies)
     }
 

@@ -37,7 +37,6 @@ excuses! {
         "Below format 5, these attempts count as retries of the application.";
     TWIN_UNKNOWN: "a read before the twins had met",
         "If a client replaces the first of them, the second one shows until it meets a replica that [remembers](#retries) the first.";
-    TWIN_STAYS: "no replica ever stored the replaced twin", "It stays if none does.";
     OVERWROTE_TWICE: "a SET or DEL ran twice",
         "A plain `SET` or `DEL` may run on both coordinators";
     LATE_HINT: "a very late hint or an outdated copy", "A very late hint can undo a removal.";

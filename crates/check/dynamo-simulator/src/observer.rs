@@ -18,10 +18,8 @@ pub struct Observer {
     dots: BTreeMap<(PartitionId, Dot), (KeyIndex, Option<WriteId>, u128)>,
     /// The dots of each write, in the order seen.
     pub minted: BTreeMap<WriteId, Vec<Minted>>,
-    /// For each replaced write: the version that was replaced first, unless its record listed it as a twin.
-    pub replaced_unlisted: BTreeMap<WriteId, Option<Dot>>,
-    /// The nodes that have stored each version.
-    pub holders: BTreeMap<(WriteId, Dot), BTreeSet<HostIndex>>,
+    /// For each replaced write: whether its record listed the version that was replaced first as a twin.
+    pub listed_when_replaced: BTreeMap<WriteId, bool>,
     /// When each node first reported a version of a write as stored.
     pub stored: BTreeMap<(WriteId, HostIndex), Instant>,
     /// Dots that were seen with two different versions.
@@ -99,7 +97,7 @@ impl Observer {
         for &(dot, replaced) in &covered {
             let digest = BodyDigest(self.dots[&(partition, dot)].2);
             let is_listed = || record.twins_of(replaced.request(), digest).any(|twin| twin == dot);
-            self.replaced_unlisted.entry(replaced).or_insert_with(|| (!is_listed()).then_some(dot));
+            self.listed_when_replaced.entry(replaced).or_insert_with(is_listed);
         }
         // A delete without context names no parents, but the first record that contains it shows
         // what its coordinator covered.
@@ -136,7 +134,6 @@ impl Observer {
         for sibling in record.siblings() {
             if let Some(write) = WriteId::of_request(sibling.request) {
                 self.stored.entry((write, host)).or_insert(now);
-                self.holders.entry((write, sibling.dot)).or_default().insert(host);
             }
         }
     }

@@ -70,6 +70,12 @@ impl State {
         (Content::Value { bytes, content_type }, expires_at)
     }
 
+    /// When this state's version expires, as in [`to_version`](Self::to_version).
+    #[must_use]
+    pub fn expires_at(&self, now: WallTime) -> Option<WallTime> {
+        self.heading(now).1
+    }
+
     /// The content type and the expiry of this state's version.
     pub(crate) fn heading(&self, now: WallTime) -> (Bytes, Option<WallTime>) {
         let summary = View { state: &self.readable(now), now, countdown: None }.summary();

@@ -27,7 +27,7 @@ pub struct TypeTrace {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct CommandRun {
-    /// The update's id; `None` if it only reads.
+    /// The update's id; `None` if it only reads, or if a replica has made it of its own accord.
     pub request: Option<RequestId>,
     /// The commands, in their order.
     pub commands: Vec<Command>,

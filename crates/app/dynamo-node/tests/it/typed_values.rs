@@ -89,7 +89,9 @@ fn commands_over_http_take_effect_together_and_once() {
         post(&cluster, 1, "@b/job", &[("idempotency-key", "take")], commands)
     };
     assert_eq!(take().json()["results"][0], "longer than a recap");
-    assert_eq!(take().problem(), "outcome-unknown", "null would say that there was no value");
+    let repeated = take();
+    assert_eq!(repeated.problem(), "outcome-unknown", "null would say that there was no value");
+    assert!(repeated.header("dynamo-receipt").is_some(), "a program must see that it has run");
 
     let explained = get(cluster.http(1), "/v1/explain/@b/cart").json();
     let versions = explained["replicas"].as_array().unwrap().iter().map(|one| &one["siblings"][0]);

@@ -110,8 +110,8 @@ mod tests {
             let mut evidence = example.evidence(&[a]);
             evidence.minted.get_mut(&a).unwrap().extend_from_within(..);
             assert!(check(&evidence).is_err());
-            evidence.replaced_unlisted.insert(a, evidence.history.keys[0].replicas[..1].to_vec());
-            assert!(check(&evidence).is_err(), "that replica connects the twins by the end");
+            evidence.replaced_unlisted.insert(a);
+            assert!(check(&evidence).is_err(), "the replicas connect the twins by the end");
             evidence.sent_again.insert(a);
             assert_eq!(check(&evidence), Ok(1));
             assert_eq!(evidence.excuses.counts(), [(crate::excuses::SENT_AGAIN.name, 3)]);

@@ -437,11 +437,9 @@ impl Cluster {
             |key: &KeyIndex| transferred.contains(&self.keys[usize::from(key.0)].2);
         self.evidence.moved_keys = keys.filter(was_transferred).collect();
         self.evidence.minted = observer.minted;
-        for (write, unlisted) in observer.replaced_unlisted {
-            let Some(dot) = unlisted else { continue };
-            let holders = observer.holders.get(&(write, dot)).into_iter().flatten();
-            self.evidence.replaced_unlisted.insert(write, holders.copied().collect());
-        }
+        let unlisted =
+            observer.listed_when_replaced.into_iter().filter(|(_, is_listed)| !is_listed);
+        self.evidence.replaced_unlisted = unlisted.map(|(write, _)| write).collect();
         self.evidence.stored = observer.stored;
         self.evidence.asked = observer.asked;
         self.evidence.collected = observer.collected;

@@ -16,6 +16,8 @@ pub enum Traffic {
     Refusals,
     /// Reads from replicas.
     Reads,
+    /// Forwarded requests.
+    Forwards,
     /// The answers to forwarded requests.
     Replies,
     /// The exchanges of anti-entropy, refills and transfers.
@@ -36,6 +38,7 @@ impl Traffic {
             PeerMessage::Write(_) | PeerMessage::Patch { .. } => Self::Writes,
             PeerMessage::Read(_) | PeerMessage::ReadSince { .. } => Self::Reads,
             PeerMessage::PatchRefused { .. } => Self::Refusals,
+            _ if message.forwarded().is_some() => Self::Forwards,
             PeerMessage::ForwardReply { .. } => Self::Replies,
             PeerMessage::Repair(_) => Self::Exchanges,
             PeerMessage::RegisterRequest { .. } => Self::Reconfigurations,

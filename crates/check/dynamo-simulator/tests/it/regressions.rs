@@ -247,8 +247,7 @@ fn seed_6365_the_audit_waits_for_a_node_that_sees_its_clients_off() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
-/// A late first attempt and its delete meet in one hint, so the only replica never learns of that twin.
-/// The guarantees allow the other one to stay.
+/// A late first attempt and its delete meet in one hint, so only its list tells the replica of that twin.
 #[test]
 fn seed_1813_a_twin_that_only_a_fallback_has_stored_is_deleted() {
     let report = run_seed(SeedOptions::of_seed(1813, Duration::from_secs(60)), false);

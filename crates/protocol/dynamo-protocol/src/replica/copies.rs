@@ -32,7 +32,7 @@ mod scrub;
 mod settled_point;
 mod sweep;
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
@@ -83,6 +83,8 @@ pub(crate) struct Copies {
     dead_count: usize,
     /// Buckets where the last write wins, as far as this node knows.
     last_write_wins: BTreeSet<Bucket>,
+    /// Large typed records whose versions merge to a value: those versions, and when the value expires.
+    merged_to_value: BTreeMap<Position, (DotSet, WallTime)>,
     /// A version may be removed only if it expired by this time.
     expired_by: WallTime,
     scrub: Scrub,
@@ -118,6 +120,7 @@ impl Copies {
             lagging: BTreeSet::new(),
             dead_count: 0,
             last_write_wins: BTreeSet::new(),
+            merged_to_value: BTreeMap::new(),
             expired_by: WallTime(0),
             scrub: Scrub::default(),
             maintenance: Maintenance::default(),

@@ -197,6 +197,8 @@ pub(crate) enum PutRefusal {
     UnreadableState(dynamo_datatypes::DecodeError),
     /// The siblings of a typed value merge into more than a message can carry.
     MergedStateTooLarge,
+    /// An overdue `SET` or `DEL` has met a later write.
+    Overtaken,
     /// The request id was used for a different put.
     RequestIdReused,
     /// The deadline has passed, the key's queue is full, or this node cannot read the row or has

@@ -29,6 +29,11 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(5);
 /// A member that comes and goes must not lengthen the search for each forgotten put. Beyond this number,
 /// only the latest departure is kept.
 const DEPARTURES_MAX: usize = 16;
+/// A fallback lists this many versions of a key as twins until the cluster is whole again. Second attempts
+/// follow the first writes of a fault, and the lists of several fallbacks must leave room for writes in doubt.
+const LISTED_PER_KEY_MAX: u8 = 64;
+/// It counts them for this many keys, at about 40 bytes each, and lists no version of further keys.
+const LISTED_KEYS_MAX: usize = 1 << 16;
 
 /// The puts of the retry window, at most `count_max`.
 #[derive(Debug)]
@@ -45,6 +50,8 @@ pub(super) struct Retries {
     set_aside: BTreeMap<(RequestId, Position), KnownRequest>,
     /// When members went away since the cluster was last whole. At most `DEPARTURES_MAX`.
     departures: Vec<Instant>,
+    /// How many versions of each key this node has listed as a fallback since then.
+    listed: BTreeMap<Position, u8>,
     /// How many members were away at the last tick.
     away: usize,
     /// Puts whose store failed. The replica then stops, so the stores in flight bound their number.
@@ -68,6 +75,7 @@ impl Retries {
             expired_by: Instant::ZERO,
             set_aside: BTreeMap::new(),
             departures: Vec::new(),
+            listed: BTreeMap::new(),
             away: 0,
             in_doubt: BTreeSet::new(),
         }
@@ -79,6 +87,18 @@ impl Retries {
         self.expired_by = since_start.saturating_sub(NOTICED_WITHIN).into();
         self.set_aside.clear();
         self.departures.clear();
+        self.listed.clear();
+    }
+
+    /// Whether this node, as a fallback, may list one more version of a key as a twin. Counts it if so.
+    pub(super) fn may_list(&mut self, position: Position) -> bool {
+        if self.listed.len() >= LISTED_KEYS_MAX && !self.listed.contains_key(&position) {
+            return false;
+        }
+        let count = self.listed.entry(position).or_default();
+        let has_room = *count < LISTED_PER_KEY_MAX;
+        *count += u8::from(has_room);
+        has_room
     }
 
     /// Notes how many members are away, at every background tick.

@@ -89,18 +89,25 @@ async fn update_value(
             "an earlier attempt has applied the commands, and the result of commands[{index}] was \
              not kept; get the value instead of sending them again"
         );
-        return Err(Problem::new(ProblemKind::OutcomeUnknown, detail));
+        return Err(applied_without_results(detail, &updated, &extras));
     }
     let response = json(state, &ResultsBody::new(&updated.outcomes, updated.is_repeat));
     let response = response.map_err(|full| match updated.receipt {
         // `overloaded` would say that nothing was applied.
         Some(_) => {
             let detail = "the commands were applied, but the node has no memory for their results";
-            Problem::new(ProblemKind::OutcomeUnknown, detail)
+            applied_without_results(detail.into(), &updated, &extras)
         }
         None => full.into(),
     })?;
     Ok(with_headers(response, &updated, &extras))
+}
+
+/// The receipt tells a program that the commands have run, so that it stops repeating them.
+fn applied_without_results(detail: String, updated: &Updated, extras: &ReplyExtras) -> Problem {
+    let mut problem = Problem::new(ProblemKind::OutcomeUnknown, detail);
+    problem.headers.extend(updated.receipt.map(|it| (RECEIPT, receipt_value(it, extras.quorum))));
+    problem
 }
 
 /// The answer to a PUT.

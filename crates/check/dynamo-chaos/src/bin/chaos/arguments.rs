@@ -70,7 +70,7 @@ pub(crate) struct Arguments {
     /// Where the files of clusters go.
     #[arg(long, value_name = "DIRECTORY", default_value = "target/chaos")]
     pub(crate) dir: PathBuf,
-    /// Which scenario, or `all`: `long-life` beside the others, which run in turn. `all` leaves out `once`.
+    /// Which scenario, or `all`: `long-life` beside the others, which run in turn.
     #[arg(long, value_name = "NAME|all", default_value = "all", value_parser = scenarios)]
     pub(crate) scenario: Scenarios,
     /// How long clients work under faults, in each scenario. An upgrade takes about a minute even if
@@ -111,9 +111,7 @@ pub(crate) struct Scenarios(pub(crate) Vec<Scenario>);
 
 fn scenarios(name: &str) -> Result<Scenarios, String> {
     if name == "all" {
-        // `once` can find rows that stay, as the guarantees allow for typed versions that merge to nothing.
-        let all = scenario::ALL.into_iter().filter(|scenario| scenario.name != "once");
-        return Ok(Scenarios(all.collect()));
+        return Ok(Scenarios(scenario::ALL.to_vec()));
     }
     let known = || {
         let lines = scenario::ALL.map(|scenario| format!("{}: {}", scenario.name, scenario.about));

@@ -164,3 +164,25 @@ fn a_native_clients_own_retry_counts_as_sent_once() {
     script.wait(MINUTE);
     assert_eq!(script.read(replicas[0], "k").values, [""; 0]);
 }
+
+#[test]
+fn history_136_a_first_version_that_is_deleted_in_its_hint_takes_its_twin_along() {
+    let mut script = Script::lockstep_with(4, 3, |options| options.settling_period = 10 * SECOND);
+    script.wait(SECOND);
+    let (replicas, others) = script.replicas_of("k");
+    let fallback = others[0];
+    script.isolate(fallback, true);
+    let alone = Options { w: Some(1), ..Options::default() };
+    let put = Mutation { options: alone, ..script.mutation("k", Some("v"), &[]) };
+    let context = stored(&script.request(fallback, Request::Mutate(put.clone())));
+    let mut extras = RequestExtras::default();
+    extras.attempt = Some(Attempt::InDoubt { age_ms: 1000 });
+    let retry = Request::Mutate(Mutation { retry: true, ..put }).with(extras);
+    stored(&script.request(replicas[0], retry));
+    stored(&script.mutate(fallback, "k", None, &[&context], alone));
+    script.isolate(fallback, false);
+    script.wait(MINUTE);
+    assert_eq!(script.read(replicas[0], "k").values, [""; 0]);
+    script.wait(HOUR);
+    assert_eq!(script.holders("k"), []);
+}

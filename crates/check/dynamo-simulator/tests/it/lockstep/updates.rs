@@ -5,6 +5,7 @@ mod hidden_shares;
 mod scripts;
 mod starts;
 mod takeovers;
+mod void_records;
 
 use core::time::Duration;
 

@@ -13,7 +13,7 @@ use super::operations::{ForwardOperation, Operation};
 use super::rivals::just_after;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::Origin;
-use crate::machines::checks::KeyRequest;
+use crate::machines::checks::{Action, KeyRequest};
 
 impl Requests<'_> {
     /// Hands a write to the first of these candidates, and to the next ones if that fails. With a
@@ -38,6 +38,7 @@ impl Requests<'_> {
                 Some(Attempt::InDoubt { age_ms }) => Some(age_ms),
                 _ => None,
             },
+            was_sent_before: retry,
             origin,
             request,
             deadline,
@@ -122,7 +123,10 @@ impl ForwardOperation {
         if let Some(earlier_ms) = self.age_at_client_ms {
             return Some(Attempt::InDoubt { age_ms: age_ms.saturating_add(earlier_ms) });
         }
-        let sent = self.sent;
+        // Nothing bounds the timestamp of an application's earlier attempt. An update needs `sent` for
+        // its own timestamp.
+        let is_update = matches!(self.request.action, Action::Update { .. });
+        let sent = if self.was_sent_before && !is_update { Hlc::ZERO } else { self.sent };
         self.sent = just_after(sent);
         self.machine.has_attempt_in_doubt().then_some(Attempt::TakesOver {
             age_ms,

@@ -19,7 +19,7 @@ use super::Requests;
 use super::gets::GetPurpose;
 use super::intent::{Write, WriteIntent};
 use super::operations::{GetOperation, Minting, Operation, RetryCheck};
-use super::rivals::{Rivals, Sending};
+use super::rivals::Rivals;
 use super::terms::Terms;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::{OVERLOADED, Origin, receipt, request_id_reused, unreadable};
@@ -152,14 +152,6 @@ impl Requests<'_> {
                 return self.refuse(&intent, Failure::NotEnoughReplicas { reached: 1, needed: 2 });
             }
             intent.rivals = Rivals::None;
-        }
-        let Sending { is_overdue, stamp, .. } = intent.sending;
-        if is_overdue
-            && intent.rivals == Rivals::None
-            && stamp.is_some_and(|at| record.hlc_max() > at)
-        {
-            // The next coordinator may have answered, and this attempt would replace a later write.
-            return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
         }
         intent.has_read_degraded = get.machine.has_degraded();
         if !get.is_local {
@@ -381,6 +373,9 @@ impl Requests<'_> {
                 let detail =
                     "concurrent updates have made this value too large to change; delete the key";
                 invalid(Invalid::ValueTooLarge, detail.into())
+            }
+            PutRefusal::Overtaken => {
+                return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
             }
             PutRefusal::RequestIdReused => request_id_reused(),
             PutRefusal::Overloaded | PutRefusal::Stale => OVERLOADED,

@@ -125,6 +125,8 @@ pub(super) struct ForwardOperation {
     pub(super) began: Instant,
     /// The timestamp of the last attempt: the clock in its envelope, unless it had a rival.
     pub(super) sent: Hlc,
+    /// Whether the request has reached this node as a retry.
+    pub(super) was_sent_before: bool,
     /// The age of the write at `began`, if its native client has an attempt in doubt.
     pub(super) age_at_client_ms: Option<u32>,
     /// The coordinator and the configuration of a cancellable attempt, while it is the only one.

@@ -1,7 +1,5 @@
 //! Tells from a write's envelope whether other attempts may run, and when it was first sent (protocol rule 15).
 
-use core::time::Duration;
-
 use dynamo_datatypes::Command;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt};
 use dynamo_types::{Instant, RegisterTag, WallTime};
@@ -29,6 +27,8 @@ pub(super) enum Rivals {
 pub(super) struct Sending {
     /// Whether this attempt has travelled for so long that its sender may have tried another coordinator.
     pub(super) is_overdue: bool,
+    /// From when that holds for a forwarded attempt, by the cluster's time.
+    pub(super) overdue_from: Option<WallTime>,
     /// No attempt's version has an earlier timestamp. Zero if that is unknown.
     pub(super) first: Hlc,
     /// For an update that may run twice: the timestamp with which it does not win against a later write.
@@ -52,11 +52,13 @@ impl Requests<'_> {
     pub(super) fn sending_of(&mut self, request: &KeyRequest, deadline: Instant) -> Sending {
         let KeyRequest { attempt, forwarded_at, .. } = *request;
         let now = || self.time.cluster_time().likely;
-        let is_overdue = forwarded_at.is_some_and(|sent| {
+        let overdue_from = forwarded_at.map(|sent| {
             let usual = self.base.config.timing.hop_timeout;
-            let waited = Duration::from_micros(now().0.saturating_sub(sent.wall().0));
-            waited >= usual && waited >= self.wait_for_value(usual, request.value_bytes(), deadline)
+            let wait = usual.max(self.wait_for_value(usual, request.value_bytes(), deadline));
+            let micros = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
+            WallTime(sent.wall().0.saturating_add(micros))
         });
+        let is_overdue = overdue_from.is_some_and(|from| now() >= from);
         // The second attempt beats the first, because later commands build on the one that has answered.
         let (first, stamp) = match attempt {
             Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
@@ -66,13 +68,13 @@ impl Requests<'_> {
                 let before = |micros| Hlc::at(WallTime(sent.0.saturating_sub(micros)));
                 (before(age), Some(before(age / 2)))
             }
-            _ => (forwarded_at.unwrap_or(Hlc::ZERO), forwarded_at),
+            _ => (forwarded_at.filter(|_| !request.is_retry).unwrap_or(Hlc::ZERO), forwarded_at),
         };
         let overwrites = self.membership.format() >= ATTEMPTS_FROM
             && matches!(&request.action, Action::Update { commands, .. } if Command::only_overwrite(commands));
         let (clock, wall) = (&mut self.base.replica.clock, self.base.now.wall);
         let stamp = overwrites.then(|| stamp.unwrap_or_else(|| clock.tick(wall, Hlc::ZERO)));
-        Sending { is_overdue, first, stamp }
+        Sending { is_overdue, overdue_from, first, stamp }
     }
 
     /// Whether a strict write meets every get of the bucket, and can still do without one replica.

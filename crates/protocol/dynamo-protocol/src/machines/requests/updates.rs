@@ -173,6 +173,8 @@ impl Requests<'_> {
             bytes: commands.size + held_by(&commands.read, is_shared),
             atomic: commands.atomic,
             has_rival: matches!(intent.rivals, Rivals::InDoubt | Rivals::Cancelled),
+            is_overdue: intent.rivals == Rivals::None
+                && intent.sending.overdue_from.is_some_and(|from| time.likely >= from),
             stale_at: commands.stale_at,
             awaits_store: false,
             read: commands.read.clone(),

@@ -3,8 +3,11 @@
 
 use alloc::vec::Vec;
 
+use dynamo_datatypes::State;
 use dynamo_ledger::latest;
-use dynamo_types::{Bucket, ObjectName, PartitionId, Position, Reconciliation};
+use dynamo_types::{
+    Bucket, BucketKind, ObjectName, PartitionId, Position, Reconciliation, WallTime,
+};
 use dynamo_versioning::{
     Dot, DotClock, DotSet, Record, Sibling, StoredRecord, collectable, replace_lost,
     settled_history,
@@ -23,6 +26,11 @@ const WAITING_MAX: usize = DEAD_MAX / 8 * 7;
 /// A write marks a context for shortening if it has more [`spare_intervals`] than this. All
 /// replicas must mark it together: if only one shortens it, the next put brings it back.
 const ANNOUNCED_INTERVALS_MIN: usize = 6;
+/// Every sweep merges the versions of a typed record up to this size again, which takes about as long as
+/// reading them.
+const MERGED_AGAIN_BYTES_MAX: usize = 4 << 10;
+/// Larger records that are known to merge to a value, at about 200 bytes each.
+const MERGED_TO_VALUE_MAX: usize = 1 << 14;
 
 impl Copies {
     /// Records whether the last write wins in a bucket, which decides what a delete hides there.
@@ -47,7 +55,7 @@ impl Copies {
     /// Expired records count only once they can go, or those of a whole settling period would fill the
     /// table of dead records.
     pub(in crate::replica) fn is_dead_or_wasteful(
-        &self,
+        &mut self,
         id: PartitionId,
         name: &ObjectName,
         record: &Record,
@@ -56,6 +64,39 @@ impl Copies {
             || is_wasteful(record)
             || self.may_collect(id, &name.bucket, record)
             || record.has_twins() && self.has_twins_to_review(id, record)
+            || self.void_state(id, name, record).is_some()
+    }
+
+    /// The merge of settled typed versions that show nothing together, although one would show a value
+    /// alone. Also returns the time by which that holds.
+    pub(in crate::replica) fn void_state(
+        &mut self,
+        id: PartitionId,
+        name: &ObjectName,
+        record: &Record,
+    ) -> Option<(State, WallTime)> {
+        if name.bucket.kind() != BucketKind::Typed || record.siblings().len() < 2 {
+            return None;
+        }
+        let (settled, time) = self.settled_point(id)?;
+        if !record.has_living_value(time) || !record.context().is_subset_of(settled) {
+            return None;
+        }
+        let (position, dots) = (Position::of_object(name), record.dots().collect());
+        let is_known = |(versions, until): &(DotSet, WallTime)| *versions == dots && time < *until;
+        if self.merged_to_value.get(&position).is_some_and(is_known) {
+            return None;
+        }
+        // A version that is no state stays, and the commands that meet it report that.
+        let state = State::of_record(record).ok()?;
+        let until = state.expires_at(time).unwrap_or(WallTime(u64::MAX));
+        if until > time && record.value_bytes() > MERGED_AGAIN_BYTES_MAX {
+            if self.merged_to_value.len() >= MERGED_TO_VALUE_MAX {
+                self.merged_to_value.pop_first();
+            }
+            self.merged_to_value.insert(position, (dots, until));
+        }
+        (until <= time).then_some((state, time))
     }
 
     fn has_twins_to_review(&self, id: PartitionId, record: &Record) -> bool {

@@ -28,7 +28,7 @@ impl Turn<'_> {
             return;
         }
         let before = record.context().clone();
-        if !may_collect && self.review_twins(held) {
+        if !may_collect && (self.review_twins(held) || self.replace_void_versions(held)) {
             return;
         }
         if may_collect {

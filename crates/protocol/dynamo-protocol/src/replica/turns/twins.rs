@@ -4,11 +4,10 @@ use alloc::vec::Vec;
 
 use dynamo_messages::KnownRequest;
 use dynamo_types::{RequestId, WallTime};
-use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Put, Record, Sibling, apply_renewal};
+use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Record, Sibling, apply_renewal};
 
 use super::Turn;
-use crate::replica::slots::{Place, RowContent, SlotKey};
-use crate::rows::JournalEntry;
+use crate::replica::slots::{Place, RowContent};
 
 impl Turn<'_> {
     /// Adds the twins that this replica remembers, replaces outlived versions, and drops the lists that
@@ -57,7 +56,7 @@ impl Turn<'_> {
         (known.digest == digest).then_some(known.dot)
     }
 
-    fn is_complete_copy(&self) -> bool {
+    pub(super) fn is_complete_copy(&self) -> bool {
         self.key.place == Place::Own
             && !self.result.lost
             && self.copies.is_complete(self.partition)
@@ -70,25 +69,12 @@ impl Turn<'_> {
         let Some(version) = held.stored.record.dots().find(|dot| outlived.contains(*dot)) else {
             return false;
         };
-        let (partition, &SlotKey { position, .. }) = (self.partition, self.key);
-        let dot = self.copies.partition(partition).next_dot(position);
-        let request = RequestId(u128::from(dot.actor.0) << 64 | u128::from(dot.counter));
-        let digest = BodyDigest(0);
-        let put = Put {
-            context: outlived,
-            context_hlc: held.stored.record.hlc_max(),
-            content: Content::Tombstone,
-            expires_at: Some(WallTime(0)),
-            request,
-            digest,
-            covers_all_held: false,
-            may_extend: true,
-        };
-        let (mint, known) = self.copies.mint_for(partition, position);
-        apply_renewal(&mut held.stored, mint, self.clock, self.now.wall, put, version, known);
-        self.copies.minted(partition, position, held.stored.record.context(), self.now.monotonic);
-        let entry = JournalEntry { hint: false, partition, dot, position, request, digest };
-        self.result.entries.push(entry);
+        let put = self.own_put(held, outlived, (Content::Tombstone, Some(WallTime(0))));
+        let (request, digest) = (put.request, put.digest);
+        let (mint, known) = self.copies.mint_for(self.partition, self.key.position);
+        let applied =
+            apply_renewal(&mut held.stored, mint, self.clock, self.now.wall, put, version, known);
+        self.note_own_version(held, KnownRequest { request, digest, dot: applied.dot });
         self.counters.twins_replaced += 1;
         true
     }

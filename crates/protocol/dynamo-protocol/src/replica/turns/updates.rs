@@ -2,13 +2,14 @@
 //! coordinator has read. The new state becomes an ordinary put that replaces both.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_datatypes::{Applied, Command, Outcome, Recap, State, Writer};
-use dynamo_messages::ATTEMPTS_FROM;
+use dynamo_messages::{ATTEMPTS_FROM, KnownRequest};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Instant, ObjectName, WallTime};
-use dynamo_versioning::{Content, Dot, DotMint, Record};
+use dynamo_versioning::{Content, Dot, DotMint, Record, apply_put};
 
 use super::Turn;
 use crate::replica::copies::collected_of;
@@ -32,6 +33,8 @@ pub(crate) struct LocalUpdate {
     pub(crate) atomic: bool,
     /// Whether another attempt was made. It must find this one, even if nothing changes.
     pub(crate) has_rival: bool,
+    /// Whether this is a first attempt that its sender no longer waits for.
+    pub(crate) is_overdue: bool,
     /// From when the slot refuses the update as stale, because its get is too old.
     pub(crate) stale_at: Option<Instant>,
     /// Whether the commands have changed nothing in a record that was not stored yet. They run again
@@ -64,6 +67,10 @@ impl Turn<'_> {
         self.check_own_dots(update.read.context());
         let is_complete = place == Place::Own && self.copies.is_complete(id);
         let base = self.base_of(&held.stored.record, update.read, is_complete);
+        // The next coordinator may have answered, and this attempt would replace a later write.
+        if update.is_overdue && job.stamp.is_some_and(|stamp| base.hlc_max() > stamp) {
+            return Err(PutRefusal::Overtaken);
+        }
         // `apply_put` will give the version this dot and this timestamp.
         let (mut clock, wall) = self.clock_for(job);
         let timestamp = clock.tick(wall, base.hlc_max().max(held.stored.record.hlc_max()));
@@ -125,6 +132,40 @@ impl Turn<'_> {
         let operation = job.operation;
         self.effects.push_back(ReplicaEffect::CommandsRan { operation, outcomes, makes_version });
         Ok(makes_version)
+    }
+
+    /// Replaces settled versions that merge to nothing by the state of an absent key, which is collected
+    /// like that of any delete. Returns whether it did.
+    ///
+    /// The replica cannot just collect them: members send each other single versions, and one that arrives
+    /// alone shows its value (history 135).
+    pub(super) fn replace_void_versions(&mut self, held: &mut RowContent) -> bool {
+        let (id, SlotKey { name, position, .. }) = (self.partition, self.key);
+        let record = &held.stored.record;
+        let void = self.copies.void_state(id, name, record);
+        let Some((mut state, now)) = void.filter(|_| self.is_complete_copy()) else { return false };
+        let timestamp = self.clock.clone().tick(self.now.wall, record.hlc_max());
+        let partition = self.copies.partition(id);
+        let dot = partition.next_dot(*position);
+        let mut writer = Writer::new(dot, timestamp, now);
+        (writer.settled, writer.stores_unchanged) = (Some(partition.settled_dots()), true);
+        let outcomes = state.update(writer, &[]).outcomes;
+        let Ok(version) = fitted(state.to_version(now), &[], now) else { return false };
+        if let Some(traces) = &mut self.traces {
+            let version = Some((dot, timestamp, state));
+            let run =
+                Some(CommandRun { request: None, commands: Vec::new(), now, outcomes, version });
+            let (name, base) = (name.clone(), record.dots().collect());
+            let settled = partition.settled_dots().clone();
+            traces.push(TypeTrace { name, base, settled, is_complete: true, run });
+        }
+        let put = self.own_put(held, record.context().clone(), version);
+        let (request, digest) = (put.request, put.digest);
+        let (mint, _) = self.copies.mint_for(id, *position);
+        apply_put(&mut held.stored, mint, self.clock, self.now.wall, put, usize::MAX)
+            .expect("the put replaces every version");
+        self.note_own_version(held, KnownRequest { request, digest, dot });
+        true
     }
 
     /// The versions that an update builds on.

@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 
 use dynamo_datatypes::State;
 use dynamo_ledger::Report;
-use dynamo_messages::{KnownRequest, WriteOutcome};
+use dynamo_messages::{ATTEMPTS_FROM, KnownRequest, WriteOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{BucketKind, RequestId, WallTime};
 use dynamo_versioning::{
-    Dot, DotClock, Record, Sibling, apply_put, apply_renewal, check_object_size, receive_delayed,
-    receive_state,
+    BodyDigest, Content, Dot, DotClock, DotSet, Put, Record, Sibling, apply_put, apply_renewal,
+    check_object_size, receive_delayed, receive_state,
 };
 
 use super::Turn;
@@ -97,6 +98,7 @@ impl Turn<'_> {
             self.copies.settled_history(partition, place, &held.stored.record, &job.put.context);
         // An update has added its outcomes to the digest.
         let ((mut own_clock, wall), digest) = (self.clock_for(&job), job.put.digest);
+        let covers_all_held = job.put.covers_all_held;
         let (mint, known) = self.copies.mint_for(partition, position);
         let (stored, clock) = (&mut held.stored, &mut own_clock);
         let applied = match renews {
@@ -110,8 +112,16 @@ impl Turn<'_> {
         match applied {
             Ok(mut applied) => {
                 self.clock.observe(own_clock.last());
-                if job.expects_twin {
-                    self.counters.puts_in_doubt += 1;
+                self.counters.puts_in_doubt += u64::from(job.expects_twin);
+                // A delete may replace this version before any replica has seen it (history 136). Where
+                // the last write wins, the delete's timestamp beats the twin.
+                let may_end_in_hint = place != Place::Own
+                    && job.format >= ATTEMPTS_FROM
+                    && renews.is_none()
+                    && !covers_all_held
+                    && self.key.name.bucket.kind() == BucketKind::Plain
+                    && self.retries.may_list(position);
+                if job.expects_twin || may_end_in_hint {
                     held.stored.record.expect_twin(applied.dot);
                     applied.write.expect_twin(applied.dot);
                 }
@@ -137,6 +147,36 @@ impl Turn<'_> {
                 self.effects.push_back(refused(PutRefusal::TooManySiblings(too_many)));
             }
         }
+    }
+
+    /// A put that the replica makes of its own accord. Its request id is the dot that it will get.
+    pub(super) fn own_put(
+        &mut self,
+        held: &RowContent,
+        context: DotSet,
+        (content, expires_at): (Content, Option<WallTime>),
+    ) -> Put {
+        let dot = self.copies.partition(self.partition).next_dot(self.key.position);
+        Put {
+            context,
+            context_hlc: held.stored.record.hlc_max(),
+            content,
+            expires_at,
+            request: RequestId(u128::from(dot.actor.0) << 64 | u128::from(dot.counter)),
+            digest: BodyDigest(0),
+            covers_all_held: false,
+            may_extend: true,
+        }
+    }
+
+    /// Enters the version of an [own put](Self::own_put) in the dot clock and the journal.
+    pub(super) fn note_own_version(&mut self, held: &RowContent, version: KnownRequest) {
+        let (partition, position) = (self.partition, self.key.position);
+        let KnownRequest { request, digest, dot } = version;
+        self.copies.minted(partition, position, held.stored.record.context(), self.now.monotonic);
+        let entry = JournalEntry { hint: false, partition, dot, position, request, digest };
+        self.result.entries.push(entry);
+        self.result.changed = true;
     }
 
     /// Merges incoming versions into the record, except those that were replaced or collected. The

@@ -108,3 +108,30 @@ fn history_133_a_set_that_has_run_twice_stays_deleted_and_keeps_a_later_deadline
         assert_eq!(cluster.run(home, Command::Get), Outcome::Value(None));
     }
 }
+
+#[test]
+fn an_overdue_set_leaves_a_later_one_that_is_still_being_stored() {
+    let (mut cluster, [home, second, third]) = at_rest();
+    let set = |cluster: &mut Typed, at, text| {
+        let mut update = cluster.update(&[Command::set(text)]);
+        update.options = Options { r: Some(1), w: Some(1), timeout_ms: Some(20_000), strict: true };
+        let asked = cluster.script.ask(at, Request::Update(update));
+        cluster.script.wait(2 * SECOND);
+        asked
+    };
+    for kind in [Traffic::Reads, Traffic::Writes, Traffic::Exchanges] {
+        let both_ways = [second, third].map(|other| [(home, other, kind), (other, home, kind)]);
+        cluster.script.faults().lost_messages.extend(both_ways.concat());
+    }
+    cluster.script.faults().held_messages.insert((second, home, Traffic::Forwards));
+    let first = set(&mut cluster, second, "first");
+    assert_eq!(cluster.outcome(first), Flag(true));
+    cluster.script.faults().held_disks.insert(home);
+    let later = set(&mut cluster, home, "later");
+    cluster.script.release_messages();
+    cluster.script.wait(2 * SECOND);
+    cluster.script.release_disks();
+    heal(&mut cluster);
+    assert_eq!(cluster.outcome(later), Flag(true));
+    assert_eq!(cluster.run(third, Command::Get), value("later"));
+}

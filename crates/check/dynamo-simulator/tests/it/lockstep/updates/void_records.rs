@@ -1,0 +1,58 @@
+//! Concurrent versions that merge to nothing are collected (history 135).
+
+use dynamo_datatypes::{Command, Kind};
+use dynamo_messages::Options;
+use dynamo_protocol::{Column, rows};
+use dynamo_types::Expiry;
+
+use super::{MINUTE, SECOND, Typed, add, members, name, updated};
+
+fn remove(member: &'static str) -> Command {
+    Command::Remove { kind: Kind::Set, members: vec![member.into()] }
+}
+
+/// A set of "a" and "b", on which each side of a cut has run one command. The cut has healed.
+fn after_split(commands: [Command; 2]) -> Typed {
+    let mut cluster = Typed::new(3);
+    let [a, b, _] = cluster.three();
+    cluster.reply(a, &[add("a"), add("b")]);
+    cluster.script.wait(SECOND);
+    cluster.script.isolate(a, true);
+    for (at, command) in [a, b].into_iter().zip(commands) {
+        let mut update = cluster.update(&[command]);
+        update.options = Options { r: Some(1), w: Some(1), ..Options::default() };
+        assert!(updated(&cluster.send(at, update)).receipt.is_some());
+    }
+    cluster.script.isolate(a, false);
+    cluster.script.wait(10 * MINUTE);
+    cluster
+}
+
+fn rows_left(cluster: &Typed) -> usize {
+    let row = rows::object_key(&name("k"));
+    let holds = |at: &&_| cluster.script.disk(**at).peek(Column::Objects, &row).is_some();
+    cluster.replicas.iter().filter(holds).count()
+}
+
+#[test]
+fn history_135_versions_that_merge_to_nothing_leave_no_row() {
+    let new_deadline = Command::expire(Expiry::After(600 * MINUTE));
+    for commands in [[remove("a"), remove("b")], [Command::Delete, new_deadline]] {
+        let mut cluster = after_split(commands);
+        assert_eq!(rows_left(&cluster), 0);
+        assert_eq!(
+            cluster.run(cluster.replicas[0], Command::Members { kind: Kind::Set }),
+            members(&[])
+        );
+    }
+}
+
+#[test]
+fn versions_that_merge_to_a_value_stay() {
+    let mut cluster = after_split([Command::Delete, add("c")]);
+    assert_eq!(rows_left(&cluster), 3);
+    assert_eq!(
+        cluster.run(cluster.replicas[0], Command::Members { kind: Kind::Set }),
+        members(&["c"])
+    );
+}
