@@ -16,6 +16,7 @@ mod linearizable;
 mod listings;
 mod lockstep;
 mod long_life;
+mod long_work;
 mod media;
 mod membership;
 mod quorums;
@@ -95,6 +96,15 @@ pub enum Happening {
         host: HostIndex,
         /// The node's process; the event is ignored if another one runs now.
         process: u64,
+    },
+    /// Long work has ended.
+    Worked {
+        /// The node.
+        host: HostIndex,
+        /// The node's process; the event is ignored if another one runs now.
+        process: u64,
+        /// The result.
+        work: dynamo_protocol::FinishedWork,
     },
     /// A late sync has ended.
     Synced {
@@ -215,6 +225,7 @@ pub(crate) struct Host {
     gate: Option<admission::Gate>,
     process: u64,
     inbox: VecDeque<Event>,
+    finished_work: Option<dynamo_protocol::FinishedWork>,
     turn_pending: bool,
     pub(crate) paused: bool,
     /// When the armed timer fires.
@@ -414,6 +425,7 @@ impl Cluster {
                     self.commit(host);
                 }
             }
+            Happening::Worked { host, process, work } => self.end_long_work(host, process, work),
             Happening::Synced { host, process, store } => {
                 if !self.holds_late_sync(host, process, store) {
                     self.end_late_sync(host, process, store);

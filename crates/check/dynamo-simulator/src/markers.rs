@@ -178,6 +178,8 @@ markers! {
     StatesMerged = "states merged", at_least 20;
     /// A version of a collection travelled as a patch.
     Patched = "patch", at_least 200;
+    /// Commands ran as long work.
+    LongWorkRan = "long work ran", at_least 2000;
     /// A holder lacked the base of a patch.
     PatchRefused = "patch refused", at_least 20;
     /// A replica answered a read with a patch.

@@ -196,6 +196,8 @@ pub struct SeedOptions {
     pub record_cache_bytes: usize,
     /// The memory of its cache of collections, which then all get patches; `None` turns patches off.
     pub collection_cache_bytes: Option<usize>,
+    /// If set, nearly all commands are long work, which takes up to this long.
+    pub long_work_time: Option<Duration>,
     /// Whether the declared buckets have an SLA, so that the nodes sample their requests.
     pub has_slas: bool,
     /// Set if the clients' requests pass through admission.
@@ -284,6 +286,7 @@ impl SeedOptions {
             hint_bytes_max: random.magnitude(2_000, 64 << 20),
             record_cache_bytes: *Stream::new(seed, "record cache").pick(&RECORD_CACHE_BYTES),
             collection_cache_bytes: *Stream::new(seed, "collections").pick(&COLLECTION_CACHE_BYTES),
+            long_work_time: *Stream::new(seed, "long work").pick(&LONG_WORK_TIMES),
             has_slas: false,
             admission: None,
             background: draw_background(seed),
@@ -356,6 +359,10 @@ impl SeedOptions {
 /// Caches that are off, that hold a few records, or that hold all. Without a cache, more requests
 /// meet the faults of disks.
 const RECORD_CACHE_BYTES: [usize; 5] = [0, 0, 0, 2_000, 1 << 20];
+
+/// No worker, or one that is quicker or slower than a round trip.
+const LONG_WORK_TIMES: [Option<Duration>; 5] =
+    [None, None, None, Some(Duration::from_micros(300)), Some(Duration::from_millis(40))];
 
 /// Caches that are off, or that hold no collection, two, or all.
 const COLLECTION_CACHE_BYTES: [Option<usize>; 6] =

@@ -9,6 +9,7 @@ use core::time::Duration;
 use dynamo_types::WallTime;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 
+use crate::budget::Budget;
 use crate::command::{Access, Command, Condition};
 use crate::editor::journal::{Journal, Moment};
 use crate::editor::{Editor, Writer};
@@ -24,8 +25,6 @@ pub const BATCH_BYTES_MAX: usize = OBJECT_BYTES_MAX;
 /// An outcome of up to this size is never postponed. A message has room for hundreds of them beyond
 /// [`BATCH_BYTES_MAX`].
 const SHORT_BYTES_MAX: usize = 64;
-/// A walk over so many parts takes about 10 ms, for which all other clients of the node wait.
-const WALKED_MAX: usize = 50_000;
 
 /// The result of [`State::update`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,9 +38,16 @@ pub struct Applied {
     pub has_set_lifetime: bool,
     /// The deadline that this lifetime has replaced on the condition that it ends later.
     pub outlasted: Option<WallTime>,
-    /// The first limit of this store that has kept a command from running, if any. A refused script
-    /// counts as [`OutOfTime`](CommandError::OutOfTime).
+    /// The first limit of this store that has kept a command from running, if any. A refused script or
+    /// a spent budget counts as [`OutOfTime`](CommandError::OutOfTime).
     pub exceeded: Option<CommandError>,
+}
+
+impl Applied {
+    pub(crate) fn postponed(commands: &[Command]) -> Self {
+        let (outcomes, exceeded) = (all_postponed(commands), Some(CommandError::OutOfTime));
+        Self { outcomes, has_changed: false, has_set_lifetime: false, outlasted: None, exceeded }
+    }
 }
 
 impl State {
@@ -61,19 +67,21 @@ impl State {
         writer: Writer<'_>,
         commands: &[Command],
     ) -> (Applied, Journal, Moment) {
+        let usual = Budget::default();
+        let budget = writer.budget.unwrap_or(&usual);
         let mut editor = Editor::new(self, writer);
         let must_wait = scripting::must_wait(commands, writer.interpreter);
         let mut is_short_of_time = false;
         let outcomes = match must_wait {
             true => all_postponed(commands),
-            false => run_all(commands, |command, done| {
+            false => run_all(commands, budget, |command, done| {
                 let was_late = command.is_script() && done.is_out_of_time();
                 let result = step(&mut editor, command, done);
                 is_short_of_time |= was_late || done.has_refused_script;
                 result
             }),
         };
-        let exceeded = match is_short_of_time {
+        let exceeded = match is_short_of_time || budget.is_exceeded() {
             true => Some(CommandError::OutOfTime),
             false => outcomes.iter().find_map(exceeded_limit),
         };
@@ -121,6 +129,19 @@ impl State {
         commands: &[Command],
         interpreter: Option<&dyn Interpreter>,
     ) -> Vec<Outcome> {
+        self.read_within(now, countdown, commands, interpreter, &Budget::default())
+    }
+
+    /// Like [`read_with_countdown`](Self::read_with_countdown), within this budget.
+    #[must_use]
+    pub fn read_within(
+        &self,
+        now: WallTime,
+        countdown: Option<(WallTime, Duration)>,
+        commands: &[Command],
+        interpreter: Option<&dyn Interpreter>,
+        budget: &Budget,
+    ) -> Vec<Outcome> {
         let mut state = self.readable(now);
         if state.parts.repays_index(commands.len()) {
             state.to_mut().parts.build_index();
@@ -130,7 +151,7 @@ impl State {
         if !is_repeat && scripting::must_wait(commands, interpreter) {
             return all_postponed(commands);
         }
-        let mut outcomes = run_all(commands, |command, done| match command {
+        let mut outcomes = run_all(commands, budget, |command, done| match command {
             // The present value cannot tell which of two transactions with the same writes has won.
             Command::If { condition: Condition::Unchanged(_), .. } if is_repeat => {
                 Err(CommandError::ResultLost)
@@ -168,28 +189,28 @@ fn exceeded_limit(outcome: &Outcome) -> Option<CommandError> {
     }
 }
 
-fn all_postponed(commands: &[Command]) -> Vec<Outcome> {
+pub(crate) fn all_postponed(commands: &[Command]) -> Vec<Outcome> {
     vec![Outcome::Failed(CommandError::Postponed); commands.len()]
 }
 
 /// The outcomes so far.
-#[derive(Default)]
-struct Done {
+struct Done<'a> {
     outcomes: Vec<Outcome>,
     size: usize,
     script_time: Duration,
     has_refused_script: bool,
-    /// The parts that commands have walked although their outcomes are short.
-    walked: usize,
+    budget: &'a Budget,
 }
 
 fn run_all(
     commands: &[Command],
-    mut run: impl FnMut(&Command, &mut Done) -> Result<Outcome, CommandError>,
+    budget: &Budget,
+    mut run: impl FnMut(&Command, &mut Done<'_>) -> Result<Outcome, CommandError>,
 ) -> Vec<Outcome> {
     use CommandError::{OutOfTime, Postponed, ResultTooLarge};
     let outcomes = Vec::with_capacity(commands.len());
-    let mut done = Done { outcomes, ..Done::default() };
+    let mut done =
+        Done { outcomes, size: 0, script_time: Duration::ZERO, has_refused_script: false, budget };
     // Commands before these places are skipped, or depend on a condition.
     let (mut skips_until, mut guards_until) = (0, 0);
     let mut is_full = false;
@@ -209,7 +230,8 @@ fn run_all(
                 skips_until = skips_until.max(end);
             }
         }
-        let final_error = if done.is_out_of_time() { OutOfTime } else { ResultTooLarge };
+        let final_error =
+            if done.is_out_of_time() || budget.is_exceeded() { OutOfTime } else { ResultTooLarge };
         done.outcomes.push(match result {
             Ok(outcome) => outcome,
             // Sent again, the command would run without its condition.
@@ -220,7 +242,7 @@ fn run_all(
     done.outcomes
 }
 
-impl Done {
+impl Done<'_> {
     /// Counts an outcome, or refuses that of a read if there is no room.
     fn admit(&mut self, command: &Command, outcome: Outcome) -> Result<Outcome, CommandError> {
         let size = outcome.size();
@@ -234,11 +256,10 @@ impl Done {
         Ok(outcome)
     }
 
-    /// Counts a walk over all parts, or postpones its command if earlier ones have walked enough.
-    fn begin_walk(&mut self, view: View<'_>) -> Result<(), CommandError> {
-        let is_first = self.walked == 0;
-        self.walked += view.state.parts.len();
-        if is_first || self.walked <= WALKED_MAX { Ok(()) } else { Err(CommandError::Postponed) }
+    /// Takes the steps of a command, or postpones it.
+    fn begin(&self, view: View<'_>, command: &Command) -> Result<(), CommandError> {
+        let is_allowed = self.budget.allows_command(view.steps_for(command));
+        is_allowed.then_some(()).ok_or(CommandError::Postponed)
     }
 
     fn has_room_for(&self, size: usize) -> bool {
@@ -246,10 +267,8 @@ impl Done {
     }
 }
 
-fn answer(view: View<'_>, command: &Command, done: &mut Done) -> Result<Outcome, CommandError> {
-    if view.walks_for(command) {
-        done.begin_walk(view)?;
-    }
+fn answer(view: View<'_>, command: &Command, done: &mut Done<'_>) -> Result<Outcome, CommandError> {
+    done.begin(view, command)?;
     match command {
         Command::If { condition, .. } => {
             Ok(Outcome::Flag(view.holds(condition, done.outcomes.last())))
@@ -261,7 +280,7 @@ fn answer(view: View<'_>, command: &Command, done: &mut Done) -> Result<Outcome,
 fn step(
     editor: &mut Editor<'_>,
     command: &Command,
-    done: &mut Done,
+    done: &mut Done<'_>,
 ) -> Result<Outcome, CommandError> {
     editor.command_begins();
     let lacks_data = match command.access() {
@@ -278,10 +297,7 @@ fn step(
     }
     match command {
         Command::If { .. } => answer(editor.view(), command, done),
-        _ if editor.view().walks_for(command) => {
-            done.begin_walk(editor.view()).and_then(|()| editor.run(command))
-        }
         Command::Script(script) => scripting::edit(editor, script, done),
-        _ => editor.run(command),
+        _ => done.begin(editor.view(), command).and_then(|()| editor.run(command)),
     }
 }

@@ -9,7 +9,8 @@ use dynamo_types::WallTime;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 
-use crate::batch::Applied;
+use crate::batch::{Applied, all_postponed};
+use crate::budget::{Budget, CHANGE, COPY, PART_BYTES_MIN};
 use crate::codec::DecodeError;
 use crate::command::Command;
 use crate::editor::Writer;
@@ -60,7 +61,9 @@ const CHECKED_BYTES_MAX: usize = 2048;
 /// assert_eq!(set.read(&second, WallTime(0), &length, None)?, [Outcome::Integer(1001)]);
 /// # Ok::<(), DecodeError>(())
 /// ```
-#[derive(Debug, Clone)]
+///
+/// The default collection decodes the first version that it is given.
+#[derive(Debug, Clone, Default)]
 pub struct Collection {
     state: State,
     /// The length of the version that `state` shows; 0 if it shows none.
@@ -129,8 +132,27 @@ impl Collection {
         commands: &[Command],
         interpreter: Option<&dyn Interpreter>,
     ) -> Result<Vec<Outcome>, DecodeError> {
-        self.prepare(version, commands)?;
-        Ok(self.state.read_with(now, commands, interpreter))
+        self.read_within(version, now, commands, interpreter, &Budget::default())
+    }
+
+    /// Like [`read`](Self::read), within this budget.
+    ///
+    /// # Errors
+    /// As [`read`](Self::read).
+    pub fn read_within(
+        &mut self,
+        version: &Bytes,
+        now: WallTime,
+        commands: &[Command],
+        interpreter: Option<&dyn Interpreter>,
+        budget: &Budget,
+    ) -> Result<Vec<Outcome>, DecodeError> {
+        let is_ready = self.prepare(version, commands, budget)?
+            && (self.state.is_absent_by_index(now) || budget.allows(self.steps_to_hide(now)));
+        Ok(match is_ready {
+            true => self.state.read_within(now, None, commands, interpreter, budget),
+            false => all_postponed(commands),
+        })
     }
 
     /// Like [`State::update`], on this version. Makes a new version if the commands change the value,
@@ -146,9 +168,13 @@ impl Collection {
         commands: &[Command],
         is_wanted: impl FnOnce(&Applied) -> bool,
     ) -> Result<(Applied, Option<NextVersion>), DecodeError> {
-        self.prepare(version, commands)?;
+        let usual = Budget::default();
+        let budget = writer.budget.unwrap_or(&usual);
+        if !(self.prepare(version, commands, budget)? && self.may_begin(&writer, budget)) {
+            return Ok((Applied::postponed(commands), None));
+        }
         let (applied, mut journal, beginning) = self.state.edit(writer, commands);
-        if !applied.has_changed || !is_wanted(&applied) {
+        if !applied.has_changed || budget.has_failed_trial() || !is_wanted(&applied) {
             journal.roll_back(&mut self.state, beginning);
             return Ok((applied, None));
         }
@@ -160,14 +186,18 @@ impl Collection {
         let patch = patch.map(|(patch, adds_nothing)| patch.encode(adds_nothing));
         let patch =
             patch.filter(|_| self.state.is_collection() && bytes_max > writer.patches_above);
-        let edited = patch.is_none().then(|| self.state.without_index());
+        let fits = patch.as_ref().is_some_and(|patch| version.len() + patch.len() <= bytes_max);
+        let is_allowed = fits || budget.allows(self.state.entries() * COPY);
+        let edited = (patch.is_none() && is_allowed).then(|| self.state.without_index());
         journal.roll_back(&mut self.state, beginning);
+        if !is_allowed {
+            return Ok((applied, None));
+        }
         let bytes = match (patch, edited) {
-            (Some(patch), _) if version.len() + patch.len() <= bytes_max => NextBytes::Patch(patch),
+            (Some(patch), _) if fits => NextBytes::Patch(patch),
             (Some(patch), _) => {
                 // A copy would take as long as all the rest, and few commands follow on this side.
-                let Self { mut state, decoded_bytes, .. } =
-                    core::mem::replace(self, Self::of(State::default(), 0, 0));
+                let Self { mut state, decoded_bytes, .. } = core::mem::take(self);
                 Patch::decode_first(&patch)?.0.swap_with(&mut state);
                 let bytes = state.encode_patchable();
                 let next = Self::of(state, bytes.len(), decoded_bytes);
@@ -178,9 +208,29 @@ impl Collection {
         Ok((applied, Some(NextVersion { bytes, content_type, expires_at })))
     }
 
-    /// Makes the state that of this version.
-    fn prepare(&mut self, version: &Bytes, commands: &[Command]) -> Result<(), DecodeError> {
+    /// The steps to leave out the hidden parts.
+    fn steps_to_hide(&self, now: WallTime) -> usize {
+        if self.state.hides_nothing_by_index(now) { 0 } else { self.state.entries() * COPY }
+    }
+
+    /// Takes the steps of what an update does besides its commands.
+    fn may_begin(&self, writer: &Writer<'_>, budget: &Budget) -> bool {
+        let forgotten = || self.state.parts.removed_and_due(writer.settled).len();
+        budget.allows(self.steps_to_hide(writer.now)) && budget.allows(forgotten() * CHANGE)
+    }
+
+    /// Makes the state that of this version. Returns false if the budget does not allow that.
+    fn prepare(
+        &mut self,
+        version: &Bytes,
+        commands: &[Command],
+        budget: &Budget,
+    ) -> Result<bool, DecodeError> {
+        let may_decode = || budget.allows(version.len() / PART_BYTES_MIN * COPY);
         if self.length == 0 {
+            if !may_decode() {
+                return Ok(false);
+            }
             *self = Self::decode(version)?;
         }
         let mut length = version.len();
@@ -189,12 +239,18 @@ impl Collection {
         }
         while self.length > length {
             let Some((earlier, mut patch)) = self.undo.pop_front() else {
+                if !may_decode() {
+                    return Ok(false);
+                }
                 *self = Self::decode(version)?;
                 break;
             };
             self.undo_entries -= patch.entries();
             patch.swap_with(&mut self.state);
             self.length = earlier;
+        }
+        if !budget.allows((length - self.length) / PART_BYTES_MIN * CHANGE) {
+            return Ok(false);
         }
         while self.length < length {
             let (mut patch, bytes) = Patch::decode_first(&version.slice(self.length..))?;
@@ -209,14 +265,18 @@ impl Collection {
             }
         }
         // One command on a value that is never used again would not repay the index.
-        if core::mem::replace(&mut self.was_used, true) || commands.len() > 1 {
+        if self.state.parts.index().is_none() && (self.was_used || commands.len() > 1) {
+            if !budget.allows(self.state.entries() * COPY) {
+                return Ok(false);
+            }
             self.state.parts.build_index();
         }
+        self.was_used = true;
         debug_assert!(
             length > CHECKED_BYTES_MAX || length != version.len() || self.shows(version),
             "a collection equals its decoded bytes, and its index a recount"
         );
-        Ok(())
+        Ok(true)
     }
 
     fn shows(&self, version: &Bytes) -> bool {

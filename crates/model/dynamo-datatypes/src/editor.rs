@@ -5,7 +5,7 @@ pub(crate) mod journal;
 pub(crate) mod sizes;
 
 use alloc::borrow::Cow;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -17,6 +17,7 @@ use dynamo_versioning::{Dot, DotSet, Hlc};
 
 use self::journal::{Journal, Moment};
 use self::sizes::{Sizes, size_of_counter, size_of_name, size_of_value};
+use crate::budget::Budget;
 use crate::contents::Kind;
 use crate::outcome::CommandError;
 use crate::scripts::Interpreter;
@@ -27,6 +28,8 @@ use crate::view::View;
 /// A counter is folded only above this many shares. A share takes about 40 bytes, and a fold makes
 /// the counter depend on the promise behind [`Writer::settled`].
 const FOLDS_ABOVE: usize = 32;
+/// So many single changes take 16 MiB of a journal. One copy of all parts then takes the place of the rest.
+const JOURNAL_MAX: usize = 1 << 16;
 
 /// What the author of an update knows.
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +74,8 @@ pub struct Writer<'a> {
     pub countdown: Option<(WallTime, Duration)>,
     /// Whether the caller will also count a lifetime that the update sets, without `clock_doubt`.
     pub counts_lifetimes: bool,
+    /// Bounds the work of the update. `None` stands for the default budget.
+    pub budget: Option<&'a Budget>,
 }
 
 impl Writer<'_> {
@@ -93,6 +98,7 @@ impl Writer<'_> {
             clock_doubt: Duration::ZERO,
             countdown: None,
             counts_lifetimes: false,
+            budget: None,
         }
     }
 
@@ -180,7 +186,7 @@ impl<'a> Editor<'a> {
         View { state: self.state, now, countdown: new.or(countdown) }
     }
 
-    pub(crate) fn savepoint(&self) -> Savepoint {
+    pub(crate) fn savepoint(&mut self) -> Savepoint {
         let moment = self.journal.moment(self.state);
         Savepoint {
             moment,
@@ -190,6 +196,11 @@ impl<'a> Editor<'a> {
             outlasted: self.outlasted,
             has_ended_folds: self.has_ended_folds,
         }
+    }
+
+    /// Keeps all changes since the savepoint.
+    pub(crate) fn release(&mut self, savepoint: Savepoint) {
+        self.journal.release(&savepoint.moment);
     }
 
     /// Undoes all changes since the savepoint.
@@ -270,9 +281,12 @@ impl<'a> Editor<'a> {
 
     /// Removes everything that the state has seen, and hides older strings that it has not seen.
     pub(crate) fn clear(&mut self) {
-        let reset = |(id, part): (&PartId, &Part)| part.reset_copy().map(|it| (id.clone(), it));
-        let shares = self.state.parts.iter().filter_map(reset).collect();
-        self.journal.replace_all(self.state, shares);
+        // A deleted hash may still have many shares, which are all reset already.
+        if self.view().exists() {
+            let reset = |(id, part): (&PartId, &Part)| part.reset_copy().map(|it| (id.clone(), it));
+            let shares = self.state.parts.iter().filter_map(reset).collect();
+            self.journal.replace_all(self.state, shares);
+        }
         self.sizes.recount_all(self.state);
         self.state.deadlines = SmallMap::default();
         self.state.cleared = self.state.cleared.max(self.writer.timestamp);
@@ -393,9 +407,9 @@ impl<'a> Editor<'a> {
 
     /// Drops the index before so many changes that a new one would be cheaper.
     fn expect_changes(&mut self, count: usize) {
-        if count > INDEXED_ABOVE.max(self.state.parts.len() / 8) {
-            let parts = BTreeMap::clone(&self.state.parts);
-            self.journal.replace_all(self.state, parts);
+        if count > INDEXED_ABOVE.max(self.state.parts.len() / 8) || self.journal.len() > JOURNAL_MAX
+        {
+            self.journal.cover(self.state);
         }
     }
 

@@ -12,6 +12,7 @@
 //! - `contents`, `command` and `outcome`: what callers see.
 //! - `state`: what is stored, its merge and its bytes; `view`: what a state shows at one moment.
 //! - `batch`: runs the commands of an update. `reads` and `writes` give them their meaning.
+//! - `budget`: what each command costs, and the bound on the work of an update.
 //! - `collection`: keeps a large value decoded, and makes its versions as patches.
 //! - `recap`: the outcomes that are stored with a version, for retries.
 //! - `scripts`: what an interpreter of scripts must do.
@@ -22,6 +23,7 @@
 extern crate alloc;
 
 mod batch;
+mod budget;
 mod codec;
 mod collection;
 mod command;
@@ -44,6 +46,7 @@ mod view;
 mod writes;
 
 pub use batch::{Applied, BATCH_BYTES_MAX};
+pub use budget::Budget;
 pub use codec::DecodeError;
 pub use collection::{Collection, NextBytes, NextVersion};
 pub use command::{Command, Comparison, Condition, Presence, Range};

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use thiserror::Error;
 
-use crate::contents::{Score, Snapshot, Summary};
+use crate::contents::{Contents, Score, Snapshot, Summary};
 
 /// The result of one [`Command`](crate::Command), which says which variant it gives. Any command
 /// can also give `Skipped` or `Failed`.
@@ -85,8 +85,8 @@ pub enum CommandError {
     /// The result exceeds [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX), and cannot be postponed.
     #[error("the result is too large; ask for fewer members")]
     ResultTooLarge,
-    /// Earlier results have filled the reply, or scripts have used up their time. All later commands of
-    /// the update fail like this, and can be sent again as a new update.
+    /// Earlier results have filled the reply, or earlier commands have used up the update's time or
+    /// [budget](crate::Budget). All later commands fail like this, and can be sent again as a new update.
     #[error("earlier results have filled the reply; send this command again")]
     Postponed,
     /// The command depends on what the key holds, and no complete copy of the key was at hand.
@@ -98,15 +98,87 @@ pub enum CommandError {
     /// There is no interpreter for a script, or a script may not make this call.
     #[error("this node has no interpreter for scripts, or the script may not run this command")]
     NotAllowed,
-    /// Earlier scripts have used up the update's time, and a condition keeps the command from being
-    /// postponed.
-    #[error("the scripts of this transaction have used up its time; run fewer scripts in it")]
+    /// The update's time or [budget](crate::Budget) is used up. The command cannot be postponed, because it
+    /// depends on a condition, or is a script that has used up the budget alone.
+    #[error("the commands have used up the time of one transaction or script; do less in it")]
     OutOfTime,
 }
 
 impl Outcome {
+    /// The members, fields or answers in the outcome's list; 0 if it has none.
+    #[must_use]
+    pub fn element_count(&self) -> usize {
+        match self {
+            Self::Flags(list) => list.len(),
+            Self::Values(list) => list.len(),
+            Self::Members(list) => list.len(),
+            Self::Fields(list) => list.len(),
+            Self::Scores(list) => list.len(),
+            Self::Scored(list) => list.len(),
+            Self::Snapshot(Some(snapshot)) => snapshot.contents.element_count(),
+            _ => 0,
+        }
+    }
+
+    /// The memory of that list. Names and values are left out: they are slices of the state's bytes.
+    #[must_use]
+    pub fn list_memory(&self) -> usize {
+        fn of<T>(list: &Vec<T>) -> usize {
+            list.capacity() * size_of::<T>()
+        }
+        let contents = match self {
+            Self::Snapshot(Some(snapshot)) => Some(&snapshot.contents),
+            _ => None,
+        };
+        match (self, contents) {
+            (Self::Flags(list), _) => of(list),
+            (Self::Values(list), _) => of(list),
+            (Self::Scores(list), _) => of(list),
+            (Self::Members(list), _) | (_, Some(Contents::Set(list))) => of(list),
+            // The text of a counter has an allocation of its own.
+            (Self::Fields(list), _) | (_, Some(Contents::Hash(list))) => of(list) * 3 / 2,
+            (Self::Scored(list), _) | (_, Some(Contents::SortedSet(list))) => of(list),
+            _ => 0,
+        }
+    }
+
+    /// Keeps `guard` alive as long as the last name or value of the list, wherever that moves. So a store
+    /// can count the [memory of the list](Self::list_memory) until its client has it.
+    pub fn tie(&mut self, guard: impl Send + 'static) {
+        let last = match self {
+            Self::Values(list) => list.iter_mut().flatten().next_back(),
+            Self::Members(list)
+            | Self::Snapshot(Some(Snapshot { contents: Contents::Set(list), .. })) => {
+                list.last_mut()
+            }
+            Self::Fields(list)
+            | Self::Snapshot(Some(Snapshot { contents: Contents::Hash(list), .. })) => {
+                list.last_mut().map(|(name, _)| name)
+            }
+            Self::Scored(list)
+            | Self::Snapshot(Some(Snapshot { contents: Contents::SortedSet(list), .. })) => {
+                list.last_mut().map(|(name, _)| name)
+            }
+            _ => None,
+        };
+        if let Some(last) = last {
+            *last = Bytes::from_owner(Tied { bytes: core::mem::take(last), _guard: guard });
+        }
+    }
+
     /// A count or a length as an outcome.
     pub(crate) fn count(count: usize) -> Self {
         Self::Integer(i64::try_from(count).unwrap_or(i64::MAX))
+    }
+}
+
+struct Tied<G> {
+    bytes: Bytes,
+    _guard: G,
+}
+
+impl<G> AsRef<[u8]> for Tied<G> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }

@@ -6,7 +6,7 @@ use core::ops::{self, Bound, RangeBounds};
 
 use bytes::Bytes;
 
-use crate::command::{Command, Range};
+use crate::command::Range;
 use crate::contents::{Kind, Score};
 use crate::outcome::CommandError;
 use crate::reads::{from_end, saturated};
@@ -75,17 +75,9 @@ impl<'a> View<'a> {
         Ok(chosen.iter().map(|(score, name)| ((*name).clone(), *score)).collect())
     }
 
-    /// Whether a command visits all parts of an indexed state, however short its outcome is.
-    pub(crate) fn walks_for(self, command: &Command) -> bool {
-        match command {
-            Command::Digest => true,
-            Command::Range { range: range @ Range::Members { .. }, .. }
-            | Command::CountRange { range: range @ Range::Members { .. } }
-            | Command::RemoveRange { range: range @ Range::Members { .. } } => {
-                self.state.parts.index().is_some() && matches!(self.admitted_ranks(range), Ok(None))
-            }
-            _ => false,
-        }
+    /// Whether the members of a range can be counted without a walk.
+    pub(crate) fn has_index_for(self, range: &Range) -> bool {
+        self.state.parts.index().is_some() && !matches!(self.admitted_ranks(range), Ok(None))
     }
 
     /// The ranks of the members within a range's bounds, if the index can tell them.

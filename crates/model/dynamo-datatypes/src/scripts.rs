@@ -10,6 +10,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_types::WallTime;
 
+use crate::budget::Budget;
 use crate::command::Command;
 use crate::outcome::Outcome;
 
@@ -52,6 +53,7 @@ pub trait Interpreter: fmt::Debug + Send + Sync + RefUnwindSafe {
 /// The key of a script that is running.
 pub struct ScriptKey<'a> {
     pub(crate) now: WallTime,
+    pub(crate) budget: &'a Budget,
     pub(crate) run: &'a mut dyn FnMut(&mut [Command]) -> Vec<Outcome>,
 }
 
@@ -60,6 +62,12 @@ impl ScriptKey<'_> {
     #[must_use]
     pub fn now(&self) -> WallTime {
         self.now
+    }
+
+    /// The [steps](Budget) that the update has taken so far.
+    #[must_use]
+    pub fn steps(&self) -> usize {
+        self.budget.spent()
     }
 
     /// Runs commands in order, and returns the outcome of each. Later calls see their effects.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use dynamo_types::WallTime;
 use dynamo_versioning::{Content, Record};
 
+use crate::budget::{Budget, COPY};
 use crate::codec::DecodeError;
 use crate::contents::Kind;
 use crate::editor::Writer;
@@ -40,13 +41,25 @@ impl State {
     /// # Errors
     /// If the value of a version is no state.
     pub fn of_record(record: &Record) -> Result<Self, DecodeError> {
+        Self::of_record_within(record, &Budget::default())
+    }
+
+    /// Like [`of_record`](Self::of_record), within this budget.
+    ///
+    /// # Errors
+    /// Also if the budget is a trial that does not suffice.
+    pub fn of_record_within(record: &Record, budget: &Budget) -> Result<Self, DecodeError> {
         let mut states = record.siblings().iter().filter_map(|sibling| match &sibling.content {
-            Content::Value { bytes, .. } => Some(Self::decode(bytes)),
+            Content::Value { bytes, .. } => Some(Self::decode_within(bytes, budget)),
             Content::Tombstone => None,
         });
         let mut merged = states.next().transpose()?.unwrap_or_default();
         for state in states {
-            merged.merge(&state?);
+            let state = state?;
+            if !budget.allows((merged.entries() + state.entries()) * COPY) {
+                return Err(DecodeError::TooManyElements);
+            }
+            merged.merge(&state);
         }
         Ok(merged)
     }

@@ -75,14 +75,19 @@ impl State {
 
     /// Like [`visible`](Self::visible) for commands that only read, which need no reset shares.
     pub(crate) fn readable(&self, now: WallTime) -> Cow<'_, Self> {
-        let has_expired = |index: &Index| {
+        if self.is_absent_by_index(now) { Cow::Owned(Self::default()) } else { self.visible(now) }
+    }
+
+    pub(crate) fn is_absent_by_index(&self, now: WallTime) -> bool {
+        self.parts.index().is_some_and(|index| {
             let lives = self.lives();
             index.generations.keys().all(|name| lives.get(name).is_some_and(|it| it.until <= now))
-        };
-        if self.parts.index().is_some_and(has_expired) {
-            return Cow::Owned(Self::default());
-        }
-        self.visible(now)
+        })
+    }
+
+    /// Whether [`visible`](Self::visible) needs no walk.
+    pub(crate) fn hides_nothing_by_index(&self, now: WallTime) -> bool {
+        self.parts.index().is_some_and(|index| hides_nothing(index, &self.lives(), now))
     }
 
     /// The deadline that counts for each generation.

@@ -75,9 +75,10 @@ impl PeerMessage {
             Self::ForwardToHome { request, .. } if needs_attempts(request) => {
                 Needs::Cluster(ATTEMPTS_FROM)
             }
-            Self::CancelAttempt(_) | Self::AttemptCancelled { .. } | Self::AskOutlived { .. } => {
-                Needs::Cluster(ATTEMPTS_FROM)
-            }
+            Self::CancelAttempt(_)
+            | Self::AttemptCancelled { .. }
+            | Self::AskOutlived { .. }
+            | Self::ForwardWaits { .. } => Needs::Cluster(ATTEMPTS_FROM),
             Self::ForwardToHome { .. }
             | Self::Vote(_)
             | Self::Voted(_)

@@ -173,6 +173,11 @@ pub enum PeerMessage {
         /// Those of its versions that may have a twin.
         twins: Vec<KnownRequest>,
     },
+    /// A forwarded update waits for long work. Its coordinator runs, so the sender tries no other one.
+    ForwardWaits {
+        /// The forwarding node's name for the request.
+        operation: OperationId,
+    },
     /// Answers a forwarded request.
     ForwardReply {
         /// The forwarding node's name for the request.

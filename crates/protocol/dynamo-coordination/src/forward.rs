@@ -113,6 +113,14 @@ impl Forward {
         }
     }
 
+    /// A coordinator has said that it is busy with the put. If it was tried last, no other one follows while
+    /// its link lasts.
+    pub fn keep_waiting_for(&mut self, node: NodeId) {
+        if self.open.last() == Some(&node) {
+            self.hop_ends = self.plan.deadline;
+        }
+    }
+
     /// Handles the timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.done {

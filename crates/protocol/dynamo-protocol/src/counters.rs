@@ -59,6 +59,14 @@ dynamo_types::counters! {
     puts_in_doubt,
     /// Versions that this replica replaced because a twin of theirs was replaced.
     twins_replaced,
+    /// Steps of commands that ran on the state machine's thread.
+    work_steps,
+    /// Requests whose commands ran on the thread for long work.
+    long_work_runs,
+    /// Results of long work that were computed again, because their key or its partition had changed.
+    long_work_discarded,
+    /// Updates that this node has asked for, to merge the versions of a large collection.
+    merges_requested,
     /// Additional replicas asked because a get took longer than usual.
     hedges_sent,
     /// Hedges that gets asked for and the hedge budget refused.

@@ -27,6 +27,7 @@ use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::effect::{Effect, StoreId};
 use crate::event::Event;
+use crate::long_work::{FinishedWork, LongWork, LongWorkSettings};
 use crate::machines::base::replies::Origin;
 use crate::machines::base::{Base, Page};
 use crate::machines::buckets::{Buckets, BucketsState};
@@ -48,7 +49,7 @@ use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
 use crate::machines::upkeep::{Upkeep, UpkeepState};
 use crate::registers::Registers;
-use crate::replica::Replica;
+use crate::replica::{Replica, Waiter};
 
 pub use dynamo_messages::OperationId;
 
@@ -272,6 +273,9 @@ impl Node {
             self.transfers().reshare();
             self.reports().send_reports();
             self.settle();
+            while self.continue_deferred_work() {
+                self.settle();
+            }
             // Homes run last, so that all requests of the turn share their rounds.
             while self.run_homes() {
                 self.settle();
@@ -331,6 +335,41 @@ impl Node {
     /// [join tails](crate::rows::join_tails)**, as [`MemoryDisk`](crate::MemoryDisk) does.
     pub fn patch_collections(&mut self, settings: CollectionSettings) {
         self.base.replica.chains.enable(settings);
+    }
+
+    /// Gives each turn a budget for the commands of typed values, and leaves longer work to the shell. Without
+    /// this call, all commands run at once. Call it before the first event.
+    ///
+    /// After the effects of each turn, the shell must then [poll](Self::poll_long_work) for such work. It must
+    /// also give each turn its own time, and all events of a turn the same.
+    pub fn delegate_long_work(&mut self, settings: LongWorkSettings) {
+        self.base.replica.schedule.enable(settings);
+    }
+
+    /// Work to [run](LongWork::run) on another thread, and to [return](Self::finish_long_work). There is one at
+    /// a time.
+    pub fn poll_long_work(&mut self) -> Option<LongWork> {
+        let task = self.base.replica.schedule.poll_task()?;
+        self.base.counters.long_work_runs += 1;
+        Some(LongWork(task))
+    }
+
+    /// Takes the result of long work. Poll the effects afterwards.
+    ///
+    /// # Panics
+    /// The work is that of another node.
+    pub fn finish_long_work(&mut self, now: Now, FinishedWork(mut task): FinishedWork) {
+        self.time().set_time(now);
+        self.notice_pause();
+        let replica = &mut self.base.replica;
+        replica.chains.take_back((task.key.0, &task.key.1), &mut task.loan);
+        match replica.schedule.finish(task) {
+            (Waiter::Slot(key), _) => replica.wake_slot(key),
+            (Waiter::Read(id), task) => {
+                self.requests().read_finished(id, task.expect("a read gets its task").kind);
+            }
+        }
+        self.settle();
     }
 
     /// Lets the collections outside linearizable buckets grow to this size, in place of the limit on values.

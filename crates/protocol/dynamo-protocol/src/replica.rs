@@ -10,6 +10,7 @@
 //! | [`loads`] | the owner of each load |
 //! | [`cache`], [`index`] | the rows that clients use, and the index of names |
 //! | [`chains`] | the large collections that clients use |
+//! | [`schedule`] | the requests whose commands wait for the next turn, or for the shell's worker |
 //! | [`retries`], [`hint_space`] | the recent puts, and the room for hints |
 //! | [`witness`] | the updates that other coordinators have asked about, and the cancelled ones |
 //! | [`sightings`] | the moments from which the lifetimes of linearizable values count |
@@ -34,10 +35,12 @@ mod jobs;
 mod keyed_queue;
 mod loads;
 mod retries;
+mod schedule;
 mod sightings;
 mod slots;
 mod store_results;
 mod stores;
+pub(crate) mod task;
 mod turns;
 mod witness;
 
@@ -63,6 +66,7 @@ use index::Index;
 use keyed_queue::HashKey;
 use loads::Loads;
 use retries::Retries;
+use schedule::Schedule;
 use sightings::Sightings;
 use slots::Slots;
 use stores::Stores;
@@ -71,7 +75,7 @@ use witness::Witness;
 pub(crate) use cache::decode_own_row;
 pub(crate) use chains::Attempt;
 pub(crate) use copies::{
-    Garbage, NotesWait, PAGE_BYTES, PAGE_ROWS, ReportVerdict, Role, Standing, shows_all,
+    Garbage, NotesWait, PAGE_BYTES, PAGE_ROWS, ReportVerdict, Role, Standing, may_merge, shows_all,
 };
 pub(crate) use divergence::ComparedPage;
 pub use hint_space::HintCount;
@@ -82,7 +86,9 @@ pub(crate) use jobs::{
 };
 pub(crate) use loads::LoadOwner;
 pub(crate) use retries::{recap_in, with_recap};
+pub(crate) use schedule::{Overflow, Waiter};
 pub(crate) use slots::Place;
+pub(crate) use task::{Task, TaskKind};
 pub(crate) use turns::LocalUpdate;
 
 /// What waits until rows of the `meta` column are synced.
@@ -149,6 +155,10 @@ pub(crate) enum ReplicaEffect {
         operation: OperationId,
         outcomes: Vec<dynamo_datatypes::Outcome>,
         makes_version: bool,
+    },
+    /// The slot of an update waits for long work.
+    UpdateWaits {
+        operation: OperationId,
     },
     /// An earlier attempt made the put. The record holds its version, or what replaced that.
     Known {
@@ -217,6 +227,7 @@ pub(crate) struct Replica {
     pub(crate) loads: Loads,
     cache: RowCache,
     pub(crate) chains: Chains,
+    pub(crate) schedule: Schedule,
     index: Index,
     retries: Retries,
     pub(crate) witness: Witness,
@@ -255,6 +266,7 @@ impl Replica {
             loads: Loads::default(),
             cache: RowCache::new(hash_key),
             chains: Chains::new(hash_key, config.formats.in_use),
+            schedule: Schedule::default(),
             index: Index::recover(config.formats.in_use, recovered),
             retries: Retries::new(puts_max, config.timing.retry_window, hash_key),
             witness: Witness::new(hash_key, (!is_first_start).then_some(now.monotonic)),
@@ -280,9 +292,14 @@ impl Replica {
         self.effects.pop_front()
     }
 
-    /// When a late sync is due that waits for its period to end.
+    /// When a late sync is due that waits for its period to end, or a turn for deferred work.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.stores.late_syncs().poll_timeout()
+        self.stores
+            .late_syncs()
+            .poll_timeout()
+            .into_iter()
+            .chain(self.schedule.poll_timeout())
+            .min()
     }
 
     /// Stores all writes since the last call as one batch. Call it when no effect is left.
@@ -372,10 +389,10 @@ impl Replica {
 
     /// Whether no change is waiting or being stored.
     pub(crate) fn is_idle(&self) -> bool {
-        self.slots.is_empty() && self.stores.is_idle()
+        self.slots.is_empty() && self.stores.is_idle() && self.schedule.is_idle()
     }
 
     pub(crate) fn check_invariants(&self) {
-        self.slots.check_invariants(&self.loads, self.stores.slot_count());
+        self.slots.check_invariants(&self.loads, self.stores.slot_count(), &self.schedule);
     }
 }

@@ -189,7 +189,7 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
     }
     let content_type = Bytes::copy_from_slice(content_type);
     let bytes_max = state.facts.limits.value_bytes_max;
-    let memory = state.door.reserve_body(body::expected_bytes(request.body(), bytes_max))?;
+    let memory = state.door.reserve_request(body::expected_bytes(request.body(), bytes_max))?;
     let bytes = body::receive(state, request, bytes_max).await?;
     // A large value may outlive its request: it may wait for its turn, or for a slow replica.
     let bytes = if bytes.len() > SMALL_BYTES_MAX { memory.tie_to(bytes) } else { bytes };

@@ -48,6 +48,13 @@ impl Budget {
         self.started.set(clock::cpu_time());
     }
 
+    /// This much of the time so far does not count.
+    pub(crate) fn forgive(&self, time: Duration) {
+        if !time.is_zero() {
+            self.started.set((self.started.get() + time).min(clock::cpu_time()));
+        }
+    }
+
     /// Fails if the script is refused or out of time.
     pub(crate) fn check(&self) -> mlua::Result<()> {
         if self.refusal.borrow().is_some() {

@@ -14,7 +14,7 @@ pub(crate) const WORDS_MAX: usize = 2000;
 /// The targets of one assignment that are fields of tables. Nothing interrupts their stores.
 pub(crate) const STORES_MAX: u32 = 16;
 
-/// The CPU time of a script with its commands, without its compilation. The script's thread serves
+/// The CPU time of a script, without its compilation and its long commands. The script's thread serves
 /// no other request meanwhile.
 pub const TIME_MAX: Duration = Duration::from_millis(10);
 

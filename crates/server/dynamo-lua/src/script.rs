@@ -30,6 +30,12 @@ pub trait Host {
     ///
     /// An error of the command is `Ok(Value::Error)`. After a refusal, no further call follows.
     fn call(&mut self, words: Vec<Bytes>, resp: Resp) -> Result<Value, Refusal>;
+
+    /// The time of the last call that does not count against the script, because the host bounds that
+    /// work itself.
+    fn take_own_time(&mut self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// Ends a script so that no `pcall` or `xpcall` catches it. The caller then undoes the script's

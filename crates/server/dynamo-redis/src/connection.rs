@@ -48,6 +48,8 @@ pub(crate) struct Connection<S> {
     phase: Phase,
     input: BytesMut,
     output: BytesMut,
+    /// The written bytes that the output's allocation may still hold.
+    written: usize,
     /// What follows the output of a long array.
     rest: Option<ArrayRest>,
     /// Covers the input, and all requests that have no reply yet.
@@ -65,9 +67,10 @@ pub(crate) struct Connection<S> {
     idle_timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// The elements of an array that are not encoded yet.
+/// The elements of an array, or the replies of a transaction, that are not encoded yet.
 struct ArrayRest {
     elements: std::vec::IntoIter<Reply>,
+    /// The memory of their values, and of the whole list.
     bytes: usize,
     version: Version,
 }
@@ -83,15 +86,16 @@ enum Phase {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(crate) fn new(socket: S, session: Session) -> Self {
-        let shared = Arc::clone(&session.shared);
+        let (shared, budget) = (Arc::clone(&session.shared), session.budget.clone());
         Self {
             socket,
             session,
             parser: Parser::new(shared.request_bytes_max()),
-            pipeline: Pipeline::new(Arc::clone(&shared)),
+            pipeline: Pipeline::new(Arc::clone(&shared), budget),
             phase: Phase::Open,
             input: BytesMut::new(),
             output: BytesMut::new(),
+            written: 0,
             rest: None,
             request_room: Room::for_requests(),
             reply_room: Room::for_replies(),
@@ -129,7 +133,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
             }
             events = (events + 1) % EVENTS_PER_TURN;
-            if self.session.budget.renew() || events == 0 || self.output.len() > PIECE_BYTES {
+            if events == 0 || self.output.len() > PIECE_BYTES {
                 tokio::task::yield_now().await;
             }
         }
@@ -229,13 +233,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             reply = reply.without_retry();
         }
         let bytes = |elements: &[Reply]| elements.iter().map(Reply::bulk_bytes).sum();
+        let is_array = matches!(reply, Reply::Array(_));
         match reply {
             _ if self.phase == Phase::Abandoned => {}
-            Reply::Array(elements)
+            Reply::Array(elements) | Reply::Sequence(elements)
                 if let bytes @ PIECE_BYTES.. = bytes(&elements)
+                    && let bytes = bytes + elements.capacity() * size_of::<Reply>()
                     && self.reply_room.fit(&self.shared.door, buffered + bytes) =>
             {
-                Reply::ArrayHead(elements.len()).encode(version, &mut self.output);
+                if is_array {
+                    Reply::ArrayHead(elements.len()).encode(version, &mut self.output);
+                }
                 self.rest = Some(ArrayRest { elements: elements.into_iter(), bytes, version });
             }
             reply => self.put(reply, version),
@@ -291,7 +299,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             self.output.advance(written);
             self.shared.metrics.count_written(written);
-            release_if_large(&mut self.output);
+            self.written += written;
+            // Only the rest is charged, so it must not keep a much larger allocation.
+            if self.written > self.output.len().max(SMALL_BYTES_MAX) {
+                (self.output, self.written) = (BytesMut::from(&self.output[..]), 0);
+            }
         }
         self.needs_flush = written > 0;
         Poll::Ready(Ok(written))

@@ -77,7 +77,8 @@ impl LuaInterpreter {
         };
         let Script { text, keys, arguments, seed, .. } = script;
         let input = dynamo_lua::Script { text, keys, arguments, seed: *seed, resp };
-        let Run { result, took } = dynamo_lua::run(input, &mut Calls::new(script, key, now));
+        let Run { result, took } =
+            dynamo_lua::run(input, &mut Calls::new(script, key, now, self.clock));
         self.charge(took);
         match result {
             Ok(value) => ScriptRun::ended(encoded(&value, version), took),

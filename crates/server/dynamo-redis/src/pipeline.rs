@@ -7,15 +7,17 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::vec;
+use std::{mem, vec};
 
-use dynamo_service::Ticket;
+use dynamo_datatypes::{Command, Outcome};
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::Share;
+use dynamo_service::{SHORT_ELEMENTS_MAX, Ticket};
 use dynamo_types::{Bucket, Instant};
 use tokio::sync::oneshot;
 
+use crate::budget::{Budget, ReplyWork};
 use crate::error::Error;
 use crate::plan::{Finish, Plan, Task};
 use crate::queues::{Answer, Outcomes, Sender, Step};
@@ -27,6 +29,8 @@ use crate::window::{self, Window};
 pub(crate) struct Pipeline {
     shared: Arc<Shared>,
     sender: Sender,
+    /// The session's, which begins anew with each reply.
+    budget: Budget,
     calls: VecDeque<Call>,
     /// How many of the first calls have submitted all their steps.
     started: usize,
@@ -74,18 +78,31 @@ enum Work {
 struct Steps {
     unsent: vec::IntoIter<Step>,
     /// Each with its place of `redis.requests_max`.
-    sent: VecDeque<(oneshot::Receiver<Answer>, Share)>,
+    sent: VecDeque<(oneshot::Receiver<Answer>, Share, ReplyWork)>,
     answered: Vec<Outcomes>,
     /// Whether no step so far can have written anything.
     has_only_read: bool,
     /// Whether the outcomes have outgrown the node's memory, and are dropped.
     is_too_large: bool,
+    /// The memory of the lists in `answered`.
+    list_bytes: usize,
+    /// Whether a step has asked for more work than its outcomes show.
+    is_computed: bool,
     finish: Finish,
 }
 
+impl Steps {
+    /// Whether the reply must be [built](dynamo_service::Door::build) beside the listeners.
+    fn is_long(&self) -> bool {
+        let outcomes = self.answered.iter().flatten().flatten();
+        self.is_computed || outcomes.map(Outcome::element_count).sum::<usize>() > SHORT_ELEMENTS_MAX
+    }
+}
+
 impl Pipeline {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, budget: Budget) -> Self {
         Self {
+            budget,
             window: Window::new(shared.settings.timing.hop_timeout),
             sender: shared.queues.new_sender(),
             shared,
@@ -131,6 +148,8 @@ impl Pipeline {
                     answered,
                     has_only_read: true,
                     is_too_large: false,
+                    list_bytes: 0,
+                    is_computed: false,
                     finish,
                 })
             }
@@ -164,27 +183,40 @@ impl Pipeline {
         mut has_room: impl FnMut(usize) -> bool,
     ) -> Poll<(Reply, Version)> {
         while let Some(Call { work: Work::Steps(steps), .. }) = self.calls.front_mut()
-            && let Some((answered, _)) = steps.sent.front_mut()
+            && let Some((answered, ..)) = steps.sent.front_mut()
         {
             let answer = ready!(Pin::new(answered).poll(cx)).unwrap_or_else(|_| Answer::lost());
-            steps.sent.pop_front();
+            let (.., work) = steps.sent.pop_front().expect("it has just answered");
             let Answer { mut outcomes, bytes, is_read, is_large_script_reply, took, share } =
                 answer;
             drop(share);
+            steps.is_computed |= matches!(work, ReplyWork::Computes);
+            let mut kept_bytes = bytes;
+            if let ReplyWork::Combines(inputs) = work
+                && let Err(too_much) = inputs.add(bytes)
+            {
+                (outcomes, kept_bytes) = (Err(too_much), 0);
+            }
             let has_not_run = outcomes.as_ref().is_err_and(|error| !error.is_uncertain());
             steps.has_only_read &= is_read || has_not_run;
             // The records of a call's outcomes count until its reply is sent, so a call that holds most
             // of the memory would be refused again at each attempt.
             let holds_most = self.outcome_bytes > self.shared.settings.bytes_in_flight_max / 2;
             let lacks_room = |error: &Error| error.kind == ProblemKind::Overloaded;
-            if steps.has_only_read && holds_most && outcomes.as_ref().is_err_and(lacks_room) {
+            let is_starved = holds_most && outcomes.as_ref().is_err_and(lacks_room);
+            steps.list_bytes += outcomes.iter().flatten().map(Outcome::list_memory).sum::<usize>();
+            let has_long_lists =
+                !steps.answered.is_empty() && steps.list_bytes > self.shared.door.list_bytes_max();
+            if steps.has_only_read && !steps.is_too_large && (is_starved || has_long_lists) {
                 (steps.is_too_large, self.outcome_bytes) = (true, 0);
                 steps.answered.fill(Err(Error::reply_too_large()));
             }
             if steps.is_too_large && steps.has_only_read {
                 outcomes = Err(Error::reply_too_large());
-            } else if has_room(self.outcome_bytes + bytes) || !(is_read || is_large_script_reply) {
-                self.outcome_bytes += bytes;
+            } else if has_room(self.outcome_bytes + kept_bytes)
+                || !(is_read || is_large_script_reply)
+            {
+                self.outcome_bytes += kept_bytes;
             } else {
                 outcomes =
                     Err(if is_read { Error::no_room("replies") } else { Error::reply_dropped() });
@@ -193,6 +225,16 @@ impl Pipeline {
             self.steps_in_flight -= 1;
             self.window.note(bytes, is_read, took);
             self.submit_steps();
+        }
+        if let Some(Call { work, version, .. }) = self.calls.front_mut()
+            && let Work::Steps(steps) = work
+            && steps.is_long()
+            && let Work::Steps(Steps { finish, answered, .. }) =
+                mem::replace(work, Work::Done(Reply::Null))
+        {
+            let version = *version;
+            let built = self.shared.door.build(move || Ok(finish(answered).built(version)));
+            *work = Work::Alone(Box::pin(built));
         }
         if let Some(Call { work, .. }) = self.calls.front_mut()
             && let Work::Alone(task) = work
@@ -215,6 +257,7 @@ impl Pipeline {
         self.started = self.started.saturating_sub(1);
         self.request_bytes -= call.bytes;
         self.outcome_bytes = 0;
+        self.budget.renew();
         self.submit_steps();
         Poll::Ready((reply, call.version))
     }
@@ -236,7 +279,19 @@ impl Pipeline {
                         };
                         let Some(place) = place else { return };
                         let step = steps.unsent.next().expect("a step is left");
-                        steps.sent.push_back((self.shared.queues.submit(self.sender, step), place));
+                        let work = step.reply_work.clone();
+                        let answered = match &work {
+                            ReplyWork::Combines(inputs) if let Err(too_much) = inputs.add(0) => {
+                                Answer::failed(too_much).at_once()
+                            }
+                            _ if steps.is_too_large
+                                && step.commands.iter().all(Command::is_read) =>
+                            {
+                                Answer::failed(Error::reply_too_large()).at_once()
+                            }
+                            _ => self.shared.queues.submit(self.sender, step),
+                        };
+                        steps.sent.push_back((answered, place, work));
                         self.steps_in_flight += 1;
                     }
                 }

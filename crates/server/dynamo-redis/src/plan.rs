@@ -5,6 +5,7 @@ use std::pin::Pin;
 use dynamo_datatypes::{Command, CommandError, Outcome};
 use dynamo_types::ObjectName;
 
+use crate::budget::ReplyWork;
 use crate::error::Error;
 use crate::queues::{Outcomes, Step};
 use crate::reply::Reply;
@@ -62,7 +63,7 @@ impl Plan {
         let finish = |mut steps: Vec<Outcomes>| {
             Reply::from(steps.pop().unwrap_or_else(|| Err(Error::mismatch())).and_then(reply))
         };
-        Self::Steps(vec![Step { name, commands }], Box::new(finish))
+        Self::Steps(vec![Step::new(name, commands)], Box::new(finish))
     }
 
     /// One command for each of several keys. If the cluster fails one of them, the error names its
@@ -92,8 +93,16 @@ impl Plan {
                 _ => error.at(key),
             })
         };
-        let step = |(name, command)| Step { name, commands: vec![command] };
+        let step = |(name, command)| Step::new(name, vec![command]);
         Self::Steps(commands.into_iter().map(step).collect(), Box::new(finish))
+    }
+
+    /// The same plan, whose reply takes this work.
+    pub(crate) fn with_work(mut self, work: &ReplyWork) -> Self {
+        if let Self::Steps(steps, _) = &mut self {
+            steps.iter_mut().for_each(|step| step.reply_work = work.clone());
+        }
+        self
     }
 
     /// How many steps and tasks the plan has. Other clients' commands may run between any two.

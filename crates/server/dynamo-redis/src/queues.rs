@@ -20,6 +20,7 @@ use dynamo_service::Door;
 use dynamo_types::ObjectName;
 use tokio::sync::oneshot;
 
+use crate::budget::ReplyWork;
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::store::Store;
@@ -33,6 +34,13 @@ use updater::Updater;
 pub(crate) struct Step {
     pub(crate) name: ObjectName,
     pub(crate) commands: Vec<Command>,
+    pub(crate) reply_work: ReplyWork,
+}
+
+impl Step {
+    pub(crate) fn new(name: ObjectName, commands: Vec<Command>) -> Self {
+        Self { name, commands, reply_work: ReplyWork::Lists }
+    }
 }
 
 /// Identifies the source of a step, such as a connection. Its steps must seem to run in order.
@@ -87,7 +95,7 @@ impl Queues {
         name: ObjectName,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, Error>> + use<> {
-        let answered = self.submit(self.new_sender(), Step { name, commands: vec![command] });
+        let answered = self.submit(self.new_sender(), Step::new(name, vec![command]));
         async {
             match answered.await.unwrap_or_else(|_| Answer::lost()).outcomes?.pop() {
                 Some(Outcome::Failed(error)) => Err(error.into()),

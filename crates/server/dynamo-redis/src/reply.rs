@@ -3,7 +3,7 @@
 use std::fmt::{Display, Write as _};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use dynamo_datatypes::{Outcome, Score};
+use dynamo_datatypes::{BATCH_BYTES_MAX, Outcome, Score};
 use dynamo_service::problem::ProblemKind;
 
 use crate::error::Error;
@@ -40,6 +40,8 @@ pub(crate) enum Reply {
     Sequence(Vec<Self>),
     /// The reply of a script, in the client's protocol.
     Encoded(Bytes),
+    /// A long list, in the client's protocol.
+    Built(Bytes),
 }
 
 impl Reply {
@@ -83,9 +85,44 @@ impl Reply {
         }
     }
 
-    /// The length of a bulk string; 0 for any other reply.
+    /// The length of a bulk string or an encoded reply; 0 for any other.
     pub(crate) fn bulk_bytes(&self) -> usize {
-        if let Self::Bulk(bytes) = self { bytes.len() } else { 0 }
+        if let Self::Bulk(bytes) | Self::Encoded(bytes) | Self::Built(bytes) = self {
+            bytes.len()
+        } else {
+            0
+        }
+    }
+
+    /// The number of elements in all its lists.
+    pub(crate) fn element_count(&self) -> usize {
+        match self {
+            Self::Array(all) | Self::Set(all) | Self::Sequence(all) => {
+                all.iter().map(|one| 1 + one.element_count()).sum()
+            }
+            Self::Map(pairs) | Self::Pairs(pairs) => 2 * pairs.len(),
+            _ => 0,
+        }
+    }
+
+    /// The same reply with its lists encoded. An array of long values stays, because it leaves in pieces.
+    pub(crate) fn built(self, version: Version) -> Self {
+        match self {
+            Self::Sequence(replies) => {
+                Self::Sequence(replies.into_iter().map(|reply| reply.built(version)).collect())
+            }
+            Self::Array(ref elements)
+                if elements.iter().map(Self::bulk_bytes).sum::<usize>() > BATCH_BYTES_MAX =>
+            {
+                self
+            }
+            Self::Array(_) | Self::Set(_) | Self::Map(_) | Self::Pairs(_) => {
+                let mut output = BytesMut::new();
+                self.encode(version, &mut output);
+                Self::Built(output.freeze())
+            }
+            other => other,
+        }
     }
 
     /// Appends the bytes of the reply.
@@ -126,7 +163,7 @@ impl Reply {
                     value.encode(version, output);
                 }
             }
-            Self::Encoded(bytes) => output.put_slice(bytes),
+            Self::Encoded(bytes) | Self::Built(bytes) => output.put_slice(bytes),
             Self::ArrayHead(length) => line(output, b'*', length),
             Self::Sequence(replies) => replies.iter().for_each(|one| one.encode(version, output)),
         }

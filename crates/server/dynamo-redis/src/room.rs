@@ -16,7 +16,7 @@ pub(crate) struct Room {
 
 impl Room {
     pub(crate) fn for_requests() -> Self {
-        Self { reserve: Door::reserve_frame, reserved: 0, share: Share::default() }
+        Self { reserve: Door::reserve_request, reserved: 0, share: Share::default() }
     }
 
     pub(crate) fn for_replies() -> Self {

@@ -97,7 +97,9 @@ impl Group {
             && *bytes + size <= BATCH_BYTES_MAX
         {
             *bytes += size;
-            self.joined[*place].commands.extend(step.commands);
+            let joined = &mut self.joined[*place];
+            joined.commands.extend(step.commands);
+            joined.reply_work = joined.reply_work.joined(&step.reply_work);
             return Part { step: *place, commands };
         }
         let place = self.joined.len();

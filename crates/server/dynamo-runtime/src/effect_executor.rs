@@ -13,6 +13,7 @@ use dynamo_protocol::{
     ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
     StoreWrite,
 };
+use dynamo_service::memory::Memory;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_storage::{
     Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadPool, ReadPoolLimits, ScanItem,
@@ -32,6 +33,7 @@ use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
 use crate::runtime::Disk;
 use crate::waiters::{Waiter, Waiters};
+use crate::worker::Worker;
 
 /// Bound of the queue of results from the storage threads, 32 times what the event loop takes in an
 /// iteration. The threads wait while the queue is full. The event loop never waits for them, so
@@ -71,6 +73,7 @@ pub(crate) struct EffectExecutor {
     pub(crate) links: Links,
     pub(crate) peers: Peers,
     pub(crate) waiters: Waiters,
+    pub(crate) worker: Worker,
     format: DataFormat,
 }
 
@@ -79,8 +82,8 @@ impl EffectExecutor {
     pub(crate) fn start(
         Disk { engine, acknowledge_recovery, format }: Disk,
         settings: &Settings,
-        native: NativeServer,
-        peers: Peers,
+        memory: &Memory,
+        (native, peers, worker): (NativeServer, Peers, Worker),
     ) -> std::io::Result<(Self, mpsc::Receiver<Vec<Event>>)> {
         let (results, receiver) = mpsc::channel(RESULTS_MAX);
         let commit_results = results.clone();
@@ -104,17 +107,18 @@ impl EffectExecutor {
             now: Instant::ZERO,
             iteration_load_bytes: 0,
             results,
-            read_memory: ReadMemory::new(settings.bytes_in_flight_max),
-            write_load_memory: ReadMemory::for_writes(settings.bytes_in_flight_max),
+            read_memory: ReadMemory::new(memory.read_records.clone(), memory),
+            write_load_memory: ReadMemory::new(memory.loaded_rows.clone(), memory),
             admission: Admission::new(Limits::new(
                 settings.timing.request_timeout,
                 SMALL_BYTES_MAX,
             )),
-            peer_writes: PeerWrites::new(settings.bytes_in_flight_max),
+            peer_writes: PeerWrites::new(memory),
             native,
-            links: Links::new(settings.bytes_in_flight_max, settings.native_requests_max),
+            links: Links::new(memory.sending.clone(), settings.native_requests_max),
             peers,
             waiters: Waiters::default(),
+            worker,
             format,
         };
         Ok((executor, receiver))
@@ -478,8 +482,13 @@ mod tests {
         let format = DataFormat::begin(claimed, Format::FIRST).unwrap();
         let native = NativeServer::new(&NodeHandle::channel(1).0, &settings, Clock::start());
         let disk = Disk { engine, acknowledge_recovery, format };
-        let (mut executor, _results) =
-            EffectExecutor::start(disk, &settings, native, peers).unwrap();
+        let (mut executor, _results) = EffectExecutor::start(
+            disk,
+            &settings,
+            &Memory::new(0),
+            (native, peers, Worker::start().unwrap().0),
+        )
+        .unwrap();
         assert_eq!(executor.execute(Effect::IncompletenessRecorded), None);
         assert_eq!(executor.execute(Effect::IncompletenessRecorded), None, "twice does no harm");
         executor.finish();

@@ -8,7 +8,7 @@ mod status;
 use std::pin::pin;
 use std::time::Duration;
 
-use dynamo_protocol::{Event, Node};
+use dynamo_protocol::{Event, FinishedWork, Node};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::{Input, Starting};
 use dynamo_transport::Events;
@@ -30,13 +30,18 @@ pub(crate) struct Sources {
     pub(crate) inputs: mpsc::Receiver<Input>,
     /// Results of the storage threads.
     pub(crate) results: mpsc::Receiver<Vec<Event>>,
+    /// Results of the thread for long work.
+    pub(crate) finished: mpsc::Receiver<FinishedWork>,
     /// Links, frames and datagrams from the transport.
     pub(crate) events: Events,
 }
 
 impl Sources {
     fn is_empty(&self) -> bool {
-        self.inputs.is_empty() && self.results.is_empty() && self.events.is_empty()
+        self.inputs.is_empty()
+            && self.results.is_empty()
+            && self.finished.is_empty()
+            && self.events.is_empty()
     }
 }
 
@@ -85,6 +90,7 @@ impl EventLoop {
             let first = tokio::select! {
                 biased;
                 Some(events) = sources.results.recv() => First::Results(events),
+                Some(work) = sources.finished.recv() => First::Work(work),
                 event = sources.events.next() => match event {
                     Some(event) => First::Transport(event),
                     None => break,
@@ -101,6 +107,7 @@ impl EventLoop {
                 First::Results(events) => iteration.handle_results(events),
                 First::Transport(event) => iteration.handle_transport(event),
                 First::Input(input) => iteration.handle_input(input),
+                First::Work(work) => iteration.finish_long_work(work),
                 First::Timer => {}
             }
             iteration.take_waiting_inputs(&mut sources);
@@ -119,10 +126,10 @@ impl EventLoop {
         }
         let unanswered = self.executor.waiters.len();
         tracing::info!(unanswered, "the event loop ends");
-        let Sources { inputs, results, events } = sources;
+        let Sources { inputs, results, finished, events } = sources;
         // From here on, late requests fail at once, and no storage thread waits for room in the
         // queue.
-        drop((inputs, results));
+        drop((inputs, results, finished));
         self.executor.finish();
         events
     }
@@ -153,17 +160,18 @@ enum First {
     Results(Vec<Event>),
     Transport(dynamo_transport::Event),
     Input(Input),
+    Work(FinishedWork),
     Timer,
 }
 
-/// Aborts the process if the event loop panics: the state machine may be inconsistent then, and
-/// must not answer anyone.
-struct AbortOnPanic;
+/// Aborts the process if the event loop or its worker panics: the state machine may be inconsistent then,
+/// and must not answer anyone.
+pub(crate) struct AbortOnPanic;
 
 impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            tracing::error!("the event loop panicked: the process ends");
+            tracing::error!("the state machine panicked: the process ends");
             std::process::abort();
         }
     }

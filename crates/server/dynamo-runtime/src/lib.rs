@@ -39,6 +39,7 @@ mod seeds;
 mod survey;
 mod threads;
 mod waiters;
+mod worker;
 mod zones;
 
 pub use collections::collection_settings;

@@ -14,9 +14,6 @@ use dynamo_transport::{Lane, Link, LinkId, LinkSender};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Hlc;
 
-/// A single put must always fit: it sends the largest object to at most seven nodes.
-const SENDING_BYTES_MIN: usize = 8 * dynamo_types::limits::OBJECT_BYTES_MAX;
-
 /// A link to a native client.
 #[derive(Debug)]
 pub(crate) struct ClientLink {
@@ -47,20 +44,19 @@ pub(crate) struct Links {
     /// The newest link to each node, and the format that its ends agreed on.
     nodes: BTreeMap<NodeId, (LinkId, LinkSender, Format)>,
     clients: BTreeMap<LinkId, ClientLink>,
-    /// The large frames on their way to nodes. The bounds of the lanes alone would grow with the
-    /// cluster.
+    /// The large frames on their way to nodes.
     sending: Quota,
     client_requests_max: usize,
     pub(crate) counters: LinkCounters,
 }
 
 impl Links {
-    pub(crate) fn new(sending_bytes_max: usize, client_requests_max: usize) -> Self {
+    pub(crate) fn new(sending: Quota, client_requests_max: usize) -> Self {
         Self {
             peers: BTreeMap::new(),
             nodes: BTreeMap::new(),
             clients: BTreeMap::new(),
-            sending: Quota::new(sending_bytes_max.max(SENDING_BYTES_MIN)),
+            sending,
             client_requests_max,
             counters: LinkCounters::default(),
         }

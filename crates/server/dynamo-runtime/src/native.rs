@@ -17,6 +17,7 @@ use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::{Protocol, Route};
 use dynamo_service::permissions::Operation;
 use dynamo_service::problem::ProblemKind;
+use dynamo_service::quota::Share;
 use dynamo_service::{Door, Ticket};
 use dynamo_transport::{Lane, LinkId, SendError};
 use dynamo_types::Instant;
@@ -38,6 +39,8 @@ const RETRY_AFTER_MS: u32 = 20;
 #[derive(Debug)]
 pub(crate) struct NativeServer {
     pub(crate) door: Door,
+    /// The memory of all requests. A lone one may be charged with just this much.
+    bytes_max: usize,
 }
 
 /// A request that awaits its reply.
@@ -48,6 +51,8 @@ pub(crate) struct Call {
     /// The client's own id for the request.
     id: u64,
     ticket: Ticket,
+    /// The memory that the lists of an update take beyond their frame.
+    lists: Share,
     /// Only the few requests that the audit log records have a note.
     note: Option<Box<AuditNote>>,
 }
@@ -70,7 +75,8 @@ impl Call {
 
 impl NativeServer {
     pub(crate) fn new(node: &NodeHandle, settings: &Settings, clock: Clock) -> Self {
-        Self { door: Door::new(node, Protocol::Native, clock, settings.bytes_in_flight_max) }
+        let bytes_max = settings.bytes_in_flight_max;
+        Self { door: Door::new(node, Protocol::Native, clock, bytes_max), bytes_max }
     }
 
     /// Decodes a client's frame. Returns the request if it is for the state machine, and answers it
@@ -82,7 +88,8 @@ impl NativeServer {
         frame: Bytes,
         now: Instant,
     ) -> Option<(Call, Request)> {
-        let memory = self.door.reserve_frame(frame.len());
+        let frame_bytes = frame.len();
+        let memory = self.door.reserve_request(frame_bytes);
         let has_room = memory.is_ok();
         // The share stays with the value, which may wait for a slow replica after the reply.
         let frame = memory.unwrap_or_default().tie_to(frame);
@@ -114,7 +121,11 @@ impl NativeServer {
         if id & BULK_ID_BIT == 0 {
             self.door.measure(&mut ticket, || bucket_of_object(&request));
         }
-        let mut call = Call { link, id, ticket, note };
+        let lists =
+            list_memory(&request, frame_bytes).min(self.bytes_max.saturating_sub(frame_bytes));
+        let lists = self.door.reserve_request(lists);
+        let has_room = has_room && lists.is_ok();
+        let mut call = Call { link, id, ticket, lists: lists.unwrap_or_default(), note };
         let refusal = if !is_allowed {
             forbidden(&request)
         } else if matches!(request.plain(), Request::Revoke { key, .. } if *key == client.key) {
@@ -141,6 +152,10 @@ impl NativeServer {
             reply.plain(),
             Reply::Object(_) | Reply::Updated(Updated { receipt: None, .. })
         );
+        let without_room = match reply.plain() {
+            Reply::Updated(updated) => Some(without_results(updated)),
+            _ => matches!(call.ticket.route(), Route::Get | Route::List).then(overloaded),
+        };
         let mut problem = None;
         // The metrics count the reply that was encoded last.
         let mut encode = |reply: Reply| {
@@ -150,9 +165,9 @@ impl NativeServer {
             encode_client(&ClientFrame::Reply { id: call.id, reply })
         };
         let mut frame = encode(reply);
-        if matches!(call.ticket.route(), Route::Get | Route::List) {
+        if let Some(refusal) = without_room {
             let memory = self.door.reserve_reply(frame.len());
-            frame = memory.map_or_else(|_| encode(overloaded()), |memory| memory.tie_to(frame));
+            frame = memory.map_or_else(|_| encode(refusal), |memory| memory.tie_to(frame));
         }
         let sent = links.client(call.link).map(|client| {
             let error = match client.sender.send(REPLY_LANE, frame.clone()) {
@@ -179,8 +194,16 @@ impl NativeServer {
                 problem,
             });
         }
+        drop(call.lists);
         self.door.finish(call.ticket, problem);
     }
+}
+
+/// An update's size is about its frame plus twelve bytes for each element of a list. Decoded, such an
+/// element takes 32 to 64 bytes, and admission keeps a copy of a read.
+fn list_memory(request: &Request, frame_bytes: usize) -> usize {
+    let Request::Update(update) = request.plain() else { return 0 };
+    update.size().saturating_sub(frame_bytes) * 6
 }
 
 /// The name of the bucket of a get or a write; empty for other requests.
@@ -213,6 +236,17 @@ fn refuse_link(links: &mut Links, link: LinkId, error: &dyn std::fmt::Display) {
 /// The answer to a request that finds no room, or a stopping node.
 pub(crate) fn overloaded() -> Reply {
     Reply::Failed(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS })
+}
+
+/// The answer in place of results that find no room. It must not deny a write that has happened.
+pub(crate) fn without_results(updated: &Updated) -> Reply {
+    match updated.receipt {
+        None if !updated.is_repeat => overloaded(),
+        receipt => {
+            let copies = receipt.map_or(0, |receipt| receipt.copies);
+            Reply::Failed(Failure::OutcomeUnknown { reached: copies, needed: copies })
+        }
+    }
 }
 
 /// Refusing this keeps the last administrator from locking everybody out.

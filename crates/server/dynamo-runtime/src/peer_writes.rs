@@ -6,15 +6,14 @@
 use bytes::Bytes;
 use dynamo_messages::encoding::{DecodeError, decode_peer};
 use dynamo_messages::{Envelope, PeerMessage, ReplicaWriteReply, Voted, WriteOutcome};
+use dynamo_service::memory::Memory;
 use dynamo_service::quota::Quota;
-use dynamo_types::limits::OBJECT_BYTES_MAX;
 
 use crate::native;
 
 /// The memory for the writes of other nodes.
 #[derive(Debug)]
 pub(crate) struct PeerWrites {
-    /// Separate from `copies`: a put that has begun needs room for its copies to succeed.
     forwarded: Quota,
     copies: Quota,
 }
@@ -28,11 +27,8 @@ pub(crate) enum Intake {
 }
 
 impl PeerWrites {
-    /// A forwarded put is copied for the disk and for each replica, so an eighth of `bytes_max` is
-    /// admitted.
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        let forwarded = Quota::new((bytes_max / 8).max(OBJECT_BYTES_MAX));
-        Self { forwarded, copies: Quota::new(bytes_max) }
+    pub(crate) fn new(memory: &Memory) -> Self {
+        Self { forwarded: memory.forwarded.clone(), copies: memory.copies.clone() }
     }
 
     /// Counts the large `frame` from which `envelope` was decoded, if it holds a write.
@@ -83,7 +79,7 @@ mod tests {
         let (operation, mutation) = (OperationId(7), Mutation::new(name, content, RequestId(1)));
         let message = PeerMessage::Forward { operation, remaining_ms: 1000, mutation };
         let envelope = Envelope { hlc: Hlc(0), message };
-        let writes = PeerWrites::new(0);
+        let writes = PeerWrites::new(&Memory::new(0));
         let admit = || writes.admit(envelope.clone(), encode_peer(&envelope)).unwrap();
         let first = admit();
         assert!(matches!(first, Intake::Admitted(_)) && writes.bytes() > 9 << 20);

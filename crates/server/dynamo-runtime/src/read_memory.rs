@@ -9,13 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use dynamo_messages::encoding::{DecodeError, decode_peer};
-use dynamo_messages::{Envelope, PeerMessage, ReadOutcome};
-use dynamo_protocol::LoadedRow;
+use dynamo_messages::{Envelope, PeerMessage, ReadOutcome, Reply, Updated};
+use dynamo_protocol::{LoadedRow, ResultMemory};
+use dynamo_service::memory::{Memory, Results};
 use dynamo_service::quota::{Quota, SMALL_BYTES_MAX};
-use dynamo_types::limits::OBJECT_BYTES_MAX;
 
-/// A single get must always fit: at most seven replicas answer, each with the largest object.
-const BYTES_MIN: usize = 7 * OBJECT_BYTES_MAX;
+use crate::native;
 
 /// The memory for reads. Clones share it.
 #[derive(Debug, Clone)]
@@ -24,22 +23,14 @@ pub(crate) struct ReadMemory(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     quota: Quota,
+    results: Results,
     refusals: AtomicU64,
 }
 
 impl ReadMemory {
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        Self::of(bytes_max.max(BYTES_MIN))
-    }
-
-    /// Memory for the rows that writes load. Such a row is copied three times on its way back to the
-    /// disk, so a quarter of `bytes_max` is admitted.
-    pub(crate) fn for_writes(bytes_max: usize) -> Self {
-        Self::of((bytes_max / 4).max(OBJECT_BYTES_MAX))
-    }
-
-    fn of(bytes_max: usize) -> Self {
-        Self(Arc::new(Shared { quota: Quota::new(bytes_max), refusals: 0.into() }))
+    /// Counts records in this `quota` of the node's memory.
+    pub(crate) fn new(quota: Quota, memory: &Memory) -> Self {
+        Self(Arc::new(Shared { quota, results: memory.results.clone(), refusals: 0.into() }))
     }
 
     /// Counts a row from the disk, or drops it if there is no room.
@@ -56,6 +47,9 @@ impl ReadMemory {
     pub(crate) fn decode(&self, frame: Bytes) -> Result<Envelope, DecodeError> {
         let large = (frame.len() > SMALL_BYTES_MAX).then(|| frame.clone());
         let mut envelope = decode_peer(frame)?;
+        if let PeerMessage::ForwardReply { reply, .. } = &mut envelope.message {
+            self.hold_results(reply);
+        }
         let PeerMessage::ReadReply(reply) = &mut envelope.message else { return Ok(envelope) };
         if let Some(frame) = large {
             match self.0.quota.hold(frame) {
@@ -70,6 +64,14 @@ impl ReadMemory {
         Ok(envelope)
     }
 
+    /// Counts the results of an update that another node has run, or replaces them if there is no room.
+    fn hold_results(&self, reply: &mut Reply) {
+        let Some(updated) = updated_in(reply) else { return };
+        if !self.0.results.hold(&mut updated.outcomes) {
+            *reply = native::without_results(updated);
+        }
+    }
+
     /// How many reads this node, or a replica that it asked, has refused as overloaded.
     pub(crate) fn refusals(&self) -> u64 {
         self.0.refusals.load(Ordering::Relaxed)
@@ -81,17 +83,28 @@ impl ReadMemory {
     }
 }
 
+fn updated_in(reply: &mut Reply) -> Option<&mut Updated> {
+    match reply {
+        Reply::Extended { reply, .. } => updated_in(reply),
+        Reply::Updated(updated) => Some(updated),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use dynamo_types::limits::OBJECT_BYTES_MAX;
+
     use super::*;
 
     #[test]
     fn rows_beyond_the_bound_fail_until_other_reads_end() {
-        let memory = ReadMemory::new(0);
+        let all = Memory::new(0);
+        let memory = ReadMemory::new(all.read_records.clone(), &all);
         let row = Bytes::from(vec![0; OBJECT_BYTES_MAX]);
         let is_found = |row: &LoadedRow| matches!(row, LoadedRow::Found(_));
         let rows: Vec<_> = (0..24).map(|_| memory.admit(row.clone())).filter(is_found).collect();
-        assert_eq!((rows.len(), memory.bytes()), (7, BYTES_MIN));
+        assert_eq!((rows.len(), memory.bytes()), (7, 7 * OBJECT_BYTES_MAX));
         assert_eq!(memory.refusals(), 17);
         drop(rows);
         assert!(is_found(&memory.admit(row)));

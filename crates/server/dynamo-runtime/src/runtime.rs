@@ -7,7 +7,7 @@ use std::{fmt, io};
 
 use dynamo_config::settings::Settings;
 use dynamo_membership::Genesis;
-use dynamo_protocol::Node;
+use dynamo_protocol::{LongWorkSettings, Node};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::{MemberNames, SharedExpiries};
@@ -22,6 +22,7 @@ use crate::formats::DataFormat;
 use crate::native::NativeServer;
 use crate::peers::Peers;
 use crate::survey::Survey;
+use crate::worker::Worker;
 use crate::{copies, seeds};
 
 /// Bound of the event loop's input queue: more than an iteration takes, and less than a tenth of a
@@ -54,7 +55,7 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// Starts the storage threads and the search at the seeds. Must be called within Tokio's runtime.
+    /// Starts the threads for storage and for long work, and the search at the seeds. Must be called within Tokio's runtime.
     ///
     /// # Errors
     /// The system refuses to start a thread.
@@ -76,7 +77,13 @@ impl Runtime {
         let native = NativeServer::new(&handle, settings, clock);
         let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
         let expiries = survey.expiries.clone();
-        let (executor, results) = EffectExecutor::start(disk, settings, native, peers)?;
+        let memory = handle.memory(settings.bytes_in_flight_max);
+        let mut long_work = LongWorkSettings::default();
+        long_work.memory = Some(Arc::new(memory.results.clone()));
+        machine.delegate_long_work(long_work);
+        let (worker, finished) = Worker::start()?;
+        let (executor, results) =
+            EffectExecutor::start(disk, settings, memory, (native, peers, worker))?;
         let event_loop = EventLoop::new(machine, clock, executor, survey, handle.starting());
         let watch =
             |seed: &String| seeds::watch(Arc::clone(endpoint), directory.clone(), seed.clone());
@@ -88,7 +95,7 @@ impl Runtime {
             names,
             expiries,
             event_loop,
-            sources: Sources { inputs, results, events },
+            sources: Sources { inputs, results, finished, events },
             watchers,
         })
     }

@@ -4,19 +4,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_types::Instant;
+use tokio::sync::Semaphore;
+use tokio::task::JoinError;
 
 use crate::audit::{Audit, Entry};
 use crate::clock::Clock;
 use crate::input::NodeHandle;
+use crate::memory::Memory;
 use crate::metrics::{Outcome, Protocol, RequestMetrics, Route};
 use crate::problem::ProblemKind;
 use crate::quota::{Quota, Share};
 use crate::sla::Meter;
 
+/// Lists with more elements than this are [built](Door::build) beside the
+/// listeners. Shorter ones take a tenth of a millisecond, which is about what the change of threads costs.
+pub const SHORT_ELEMENTS_MAX: usize = 1_000;
+
 /// Admits and counts the requests of one listener.
 ///
 /// Each check is a method of its own, so that a listener can put its protocol's checks between them.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Door {
     protocol: Protocol,
     clock: Clock,
@@ -25,6 +32,8 @@ pub struct Door {
     request_bytes: Quota,
     /// Separate from `request_bytes`, so that slow readers cannot block writes.
     reply_bytes: Quota,
+    builder: Arc<Semaphore>,
+    list_bytes_max: usize,
 }
 
 /// The bound that a request has reached. The client may try again soon.
@@ -50,11 +59,49 @@ pub struct Ticket {
 }
 
 impl Door {
-    /// Requests may hold `bytes_max` of memory, and replies as much again.
+    /// The requests at all doors of a node may hold `bytes_max` of memory, and their replies as much again.
     pub fn new(node: &NodeHandle, protocol: Protocol, clock: Clock, bytes_max: usize) -> Self {
-        let (request_bytes, reply_bytes) = (Quota::new(bytes_max), Quota::new(bytes_max));
+        let Memory { requests: request_bytes, replies: reply_bytes, builder, results, .. } =
+            node.memory(bytes_max).clone();
         let (metrics, audit) = (node.metrics.clone(), node.audit());
-        Self { protocol, clock, metrics, audit, request_bytes, reply_bytes }
+        Self {
+            protocol,
+            clock,
+            metrics,
+            audit,
+            request_bytes,
+            reply_bytes,
+            builder,
+            list_bytes_max: results.0.max() / 4 * 3,
+        }
+    }
+
+    /// Parses or encodes something long. The work of all listeners takes turns on a thread of its own, so
+    /// it holds up no other request, and only one piece of it takes memory that is not reserved yet.
+    pub fn build<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
+        &self,
+        work: W,
+    ) -> impl Future<Output = T> + Send + use<T, W> {
+        let builder = Arc::clone(&self.builder);
+        // A task of its own, so that a caller which is not polled cannot keep the turn.
+        let task = tokio::spawn(async move {
+            let _turn = builder.acquire().await.expect("nothing closes the semaphore");
+            tokio::task::spawn_blocking(work).await
+        });
+        async move {
+            match task.await.and_then(|built| built).map_err(JoinError::try_into_panic) {
+                Ok(built) => built,
+                Err(Ok(panic)) => std::panic::resume_unwind(panic),
+                // The runtime is ending, and drops this task too.
+                Err(Err(_cancelled)) => std::future::pending().await,
+            }
+        }
+    }
+
+    /// What the lists in the outcomes of one reply may take. More would starve other clients.
+    #[must_use]
+    pub fn list_bytes_max(&self) -> usize {
+        self.list_bytes_max
     }
 
     /// Writes a line of the audit log.
@@ -71,13 +118,8 @@ impl Door {
         }
     }
 
-    /// Reserves memory for a body, before the listener reads it.
-    pub fn reserve_body(&self, bytes: usize) -> Result<Share, NoRoom> {
-        self.request_bytes.take(bytes).ok_or(NoRoom::RequestBytes)
-    }
-
-    /// Reserves memory for a frame that has arrived whole. A small frame always has room.
-    pub fn reserve_frame(&self, bytes: usize) -> Result<Share, NoRoom> {
+    /// Reserves memory for a request: for a body, before the listener reads it. A small one always has room.
+    pub fn reserve_request(&self, bytes: usize) -> Result<Share, NoRoom> {
         self.request_bytes.take_for_buffer(bytes).ok_or(NoRoom::RequestBytes)
     }
 
@@ -149,12 +191,12 @@ mod tests {
     }
 
     #[test]
-    fn a_body_above_the_bound_is_alone_and_blocks_neither_replies_nor_small_frames() {
+    fn a_body_above_the_bound_is_alone_and_blocks_neither_replies_nor_small_requests() {
         let door = door();
-        let alone = door.reserve_body(1000).unwrap();
-        assert!(door.reserve_body(1).is_err() && door.reserve_frame(SMALL_BYTES_MAX + 1).is_err());
-        assert!(door.reserve_frame(1).is_ok() && door.reserve_reply(SMALL_BYTES_MAX + 1).is_ok());
+        let alone = door.reserve_request(1 << 20).unwrap();
+        assert!(door.reserve_request(SMALL_BYTES_MAX + 1).is_err());
+        assert!(door.reserve_request(1).is_ok() && door.reserve_reply(SMALL_BYTES_MAX + 1).is_ok());
         drop(alone);
-        assert!(door.reserve_body(100).is_ok());
+        assert!(door.reserve_request(SMALL_BYTES_MAX + 1).is_ok());
     }
 }

@@ -1,7 +1,7 @@
 //! The inputs of the event loop, and the handle that sends them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use dynamo_messages::{Failure, Reply, Request};
 use dynamo_types::Instant;
@@ -9,6 +9,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::audit::Audit;
+use crate::memory::Memory;
 use crate::metrics::RequestMetrics;
 pub use crate::metrics::status::NodeStatus;
 use dynamo_overview::Overview;
@@ -92,6 +93,7 @@ pub struct NodeHandle {
     /// Shared by all listeners, which each count their own clients.
     pub(crate) metrics: RequestMetrics,
     audit: Audit,
+    memory: Arc<OnceLock<Memory>>,
 }
 
 impl NodeHandle {
@@ -99,8 +101,13 @@ impl NodeHandle {
     #[must_use]
     pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
-        let (is_copy, starting, metrics, audit) = Default::default();
-        (Self { inputs, is_copy, starting, metrics, audit }, receiver)
+        let (is_copy, starting, metrics, audit, memory) = Default::default();
+        (Self { inputs, is_copy, starting, metrics, audit, memory }, receiver)
+    }
+
+    /// The node's memory. The first call makes it, for this `limits.bytes_in_flight_max`.
+    pub fn memory(&self, bytes_max: usize) -> &Memory {
+        self.memory.get_or_init(|| Memory::new(bytes_max))
     }
 
     /// The audit log that the doors of all listeners write to.

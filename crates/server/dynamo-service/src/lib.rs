@@ -23,10 +23,11 @@
 //! 1. [`Ticket::new`] notes its arrival, and [`Door::measure`] its bucket.
 //! 2. The table of tokens, or [`permissions::of_certificate`], gives the client's `Credential`. That
 //!    checks the bucket, and the permission that [`permissions::Operation`] names.
-//! 3. [`Ticket::take_place`] and [`Door::reserve_body`] reserve room, before the body is read.
+//! 3. [`Ticket::take_place`] and [`Door::reserve_request`] reserve room, before the body is read.
 //! 4. [`input::NodeHandle::ask`] turns a `Request` into a `Reply`. A new operation is a new variant
 //!    of both, with a row in [`permissions`].
-//! 5. [`Door::reserve_reply`] reserves room for a reply that holds values.
+//! 5. [`Door::reserve_reply`] reserves room for a reply that holds values. [`Door::build`] parses or
+//!    encodes what is long.
 //! 6. [`Door::finish`] counts the request, with the [`problem::ProblemKind`] of a refusal or failure.
 //!    A listener waits for the reply and counts it even if the client has given up.
 //! 7. [`Door::audit`] logs a refusal, a sign-in, or a request that needs the permission `admin`.
@@ -37,6 +38,7 @@ mod door;
 mod expiries;
 pub mod input;
 mod member_names;
+pub mod memory;
 pub mod metrics;
 pub mod pace;
 pub mod permissions;
@@ -46,7 +48,7 @@ mod revocation;
 pub mod sla;
 pub mod sockets;
 
-pub use door::{Door, NoRoom, Ticket};
+pub use door::{Door, NoRoom, SHORT_ELEMENTS_MAX, Ticket};
 pub use expiries::SharedExpiries;
 pub use member_names::MemberNames;
 pub use revocation::revocation_of;

@@ -11,28 +11,39 @@ pub const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// An amount that is lent out in shares. Clones draw on the same amount.
 #[derive(Debug, Clone)]
-pub struct Quota {
-    taken: Arc<AtomicUsize>,
+pub struct Quota(Arc<Amount>);
+
+#[derive(Debug)]
+struct Amount {
+    taken: AtomicUsize,
     max: usize,
+    /// Each share counts there too.
+    whole: Option<Quota>,
 }
 
 /// A part of a quota, given back when dropped. The default is the empty share.
 #[derive(Debug, Default)]
-pub struct Share(Option<(Arc<AtomicUsize>, usize)>);
+pub struct Share(Option<(Quota, usize)>);
 
 impl Quota {
     /// A quota of which nothing is taken.
     pub fn new(max: usize) -> Self {
-        Self { taken: Arc::default(), max }
+        Self(Arc::new(Amount { taken: 0.into(), max, whole: None }))
+    }
+
+    /// A quota of at most `max` whose shares also count in this one. The parts may add up to more than the
+    /// whole.
+    #[must_use]
+    pub fn part(&self, max: usize) -> Self {
+        let (max, whole) = (max.min(self.0.max), Some(self.clone()));
+        Self(Arc::new(Amount { taken: 0.into(), max, whole }))
     }
 
     /// Takes a share if there is room. An amount above the whole quota is granted only while no
     /// other share exists.
     pub fn take(&self, amount: usize) -> Option<Share> {
-        let amount = amount.min(self.max);
-        let update = |taken: usize| taken.checked_add(amount).filter(|sum| *sum <= self.max);
-        self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update).ok()?;
-        Some(Share(Some((Arc::clone(&self.taken), amount))))
+        let amount = amount.min(self.0.max);
+        self.0.add(amount).then(|| Share(Some((self.clone(), amount))))
     }
 
     /// Takes the share for a buffer, which is empty up to [`SMALL_BYTES_MAX`].
@@ -45,9 +56,32 @@ impl Quota {
         Some(self.take_for_buffer(buffer.len())?.tie_to(buffer))
     }
 
+    pub(crate) fn max(&self) -> usize {
+        self.0.max
+    }
+
     /// The sum of all shares.
     pub fn taken(&self) -> usize {
-        self.taken.load(Ordering::Relaxed)
+        self.0.taken.load(Ordering::Relaxed)
+    }
+}
+
+impl Amount {
+    fn add(&self, amount: usize) -> bool {
+        let update = |taken: usize| taken.checked_add(amount).filter(|sum| *sum <= self.max);
+        if self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update).is_err() {
+            return false;
+        }
+        let fits = self.whole.as_ref().is_none_or(|whole| whole.0.add(amount));
+        if !fits {
+            self.taken.fetch_sub(amount, Ordering::Relaxed);
+        }
+        fits
+    }
+
+    fn subtract(&self, amount: usize) {
+        self.taken.fetch_sub(amount, Ordering::Relaxed);
+        self.whole.iter().for_each(|whole| whole.0.subtract(amount));
     }
 }
 
@@ -60,8 +94,8 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        if let Some((taken, amount)) = &self.0 {
-            taken.fetch_sub(*amount, Ordering::Relaxed);
+        if let Some((quota, amount)) = &self.0 {
+            quota.0.subtract(*amount);
         }
     }
 }
@@ -80,6 +114,17 @@ impl AsRef<[u8]> for Tied {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_share_needs_room_in_its_part_and_in_the_whole() {
+        let whole = Quota::new(10);
+        let [first, second] = [8; 2].map(|max| whole.part(max));
+        let share = first.take(7).unwrap();
+        assert!(first.take(2).is_none() && second.take(4).is_none());
+        assert_eq!([&whole, &first, &second].map(Quota::taken), [7, 7, 0]);
+        drop(share);
+        assert!(second.take(8).is_some());
+    }
 
     #[test]
     fn a_large_buffer_counts_until_its_last_slice_is_dropped_and_a_small_one_never() {

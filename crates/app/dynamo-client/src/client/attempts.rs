@@ -72,6 +72,11 @@ impl Attempt {
         extras
     }
 
+    /// The same attempt, for a write that the application itself may have sent at any earlier time.
+    pub(crate) fn of_unknown_age(self) -> Self {
+        Self { age_ms: u32::MAX, ..self }
+    }
+
     /// Like [`extras`](Self::extras), for a put, delete or update. The application has sent it once, so
     /// the nodes must not let two of its attempts take effect.
     pub(crate) fn extras_of_write(self, mut extras: RequestExtras) -> RequestExtras {

@@ -109,6 +109,7 @@ impl Change {
         self.check(&content)?;
         let Self { client, name, contexts, request: id, repeats, options, extras, call } = self;
         let request = |attempt: Attempt| {
+            let attempt = if repeats { attempt.of_unknown_age() } else { attempt };
             Request::Mutate(Mutation {
                 contexts: contexts.clone(),
                 retry: repeats || attempt.is_retry,

@@ -280,6 +280,7 @@ impl Cluster {
         let process = state.process;
         state.gate = None;
         state.inbox.clear();
+        state.finished_work = None;
         state.turn_pending = false;
         state.paused = false;
         state.armed = None;
@@ -347,6 +348,7 @@ impl Cluster {
         let settling_period = self.options.settling_period;
         let record_cache_bytes = self.options.record_cache_bytes;
         let collections = self.options.collection_cache_bytes.map(CollectionSettings::new);
+        let long_work = self.options.long_work_time.map(|_| super::long_work::settings());
         let gate = self.options.admission.map(Gate::new);
         let dial_time =
             if self.options.lockstep { Duration::ZERO } else { 2 * crate::network::RECONNECT_MAX };
@@ -376,6 +378,7 @@ impl Cluster {
                     collections.patches_above = 0;
                     machine.patch_collections(collections);
                 }
+                long_work.into_iter().for_each(|settings| machine.delegate_long_work(settings));
                 machine.trace_types();
                 machine.set_interpreter(std::sync::Arc::new(crate::toy_scripts::ToyInterpreter));
                 if by_zone {

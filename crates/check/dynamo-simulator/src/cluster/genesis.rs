@@ -270,6 +270,7 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
         gate: None,
         process: 0,
         inbox: VecDeque::new(),
+        finished_work: None,
         turn_pending: false,
         paused: false,
         armed: None,

@@ -51,6 +51,10 @@ impl Cluster {
         if state.paused {
             return;
         }
+        let clock = state.now(now);
+        if let Some((work, machine)) = state.finished_work.take().zip(state.machine.as_mut()) {
+            machine.finish_long_work(clock, work);
+        }
         let count = state.inbox.len().min(TURN_EVENTS_MAX);
         let (mut events, mut effects) = core::mem::take(&mut self.turn_buffers);
         for _ in 0..count {
@@ -96,6 +100,7 @@ impl Cluster {
             self.end_waits(host, &mut events);
         }
         self.turn_buffers = (events, effects);
+        self.begin_long_work(host);
         self.arm_timer(host);
         if !self.host(host).inbox.is_empty() {
             self.schedule_turn(host);

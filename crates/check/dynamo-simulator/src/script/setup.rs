@@ -202,6 +202,7 @@ fn calm(nodes: u8) -> SeedOptions {
         hint_bytes_max: 64 << 20,
         record_cache_bytes: 0,
         collection_cache_bytes: None,
+        long_work_time: None,
         has_slas: false,
         admission: None,
         background: BudgetConfig::default(),

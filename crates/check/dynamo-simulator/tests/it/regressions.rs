@@ -247,6 +247,14 @@ fn seed_6365_the_audit_waits_for_a_node_that_sees_its_clients_off() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
+/// A coordinator's refusal of a cancellable update arrives twice. The second copy must not end the attempt
+/// that has followed the first.
+#[test]
+fn seed_3211_a_doubled_refusal_lets_no_update_run_twice() {
+    let report = run_seed(SeedOptions::of_seed(3211, Duration::from_secs(60)), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// A late first attempt and its delete meet in one hint, so only its list tells the replica of that twin.
 #[test]
 fn seed_1813_a_twin_that_only_a_fallback_has_stored_is_deleted() {

@@ -11,9 +11,13 @@ use crate::state::parts::Parts;
 use crate::state::patch::{Patch, changes};
 use crate::state::{Deadline, Part, PartId, Run, State, Tag};
 
-/// The changes of a state's parts, oldest first.
+/// The changes of a state's parts, oldest first. Each open [`Moment`] keeps at most one copy of all parts.
 #[derive(Default)]
-pub(crate) struct Journal(Vec<Undo>);
+pub(crate) struct Journal {
+    undos: Vec<Undo>,
+    /// Whether all parts were replaced since the last open moment. That undoes all later changes too.
+    is_covered: bool,
+}
 
 enum Undo {
     /// What one part was before.
@@ -28,29 +32,57 @@ pub(crate) struct Moment {
     cleared: Hlc,
     deadlines: SmallMap<Tag, Deadline>,
     length: usize,
+    was_covered: bool,
 }
 
 impl Journal {
     pub(super) fn set(&mut self, state: &mut State, id: &PartId, part: Option<Part>) {
-        self.0.push(Undo::One(id.clone(), state.parts.set(id, part)));
+        let old = state.parts.set(id, part);
+        if !self.is_covered {
+            self.undos.push(Undo::One(id.clone(), old));
+        }
     }
 
     pub(super) fn replace_all(&mut self, state: &mut State, parts: BTreeMap<PartId, Part>) {
-        self.0.push(Undo::All(core::mem::replace(&mut state.parts, parts.into())));
+        let old = core::mem::replace(&mut state.parts, parts.into());
+        if !core::mem::replace(&mut self.is_covered, true) {
+            self.undos.push(Undo::All(old));
+        }
     }
 
-    pub(super) fn moment(&self, state: &State) -> Moment {
+    /// Drops the index, and keeps one copy of all parts instead of their further changes.
+    pub(super) fn cover(&mut self, state: &mut State) {
+        if self.is_covered {
+            state.parts.unindexed();
+        } else {
+            self.replace_all(state, BTreeMap::clone(&state.parts));
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.undos.len()
+    }
+
+    /// Opens a moment. Roll back to it or release it before any earlier one.
+    pub(super) fn moment(&mut self, state: &State) -> Moment {
         let State { runs, cleared, deadlines, .. } = state;
         let (runs, deadlines) = (runs.clone(), deadlines.clone());
-        Moment { runs, cleared: *cleared, deadlines, length: self.0.len() }
+        let was_covered = core::mem::take(&mut self.is_covered);
+        Moment { runs, cleared: *cleared, deadlines, length: self.undos.len(), was_covered }
+    }
+
+    /// Keeps the changes since that moment.
+    pub(super) fn release(&mut self, moment: &Moment) {
+        if moment.was_covered {
+            self.undos.truncate(moment.length);
+            self.is_covered = true;
+        }
     }
 
     /// Undoes all changes since that moment.
     pub(crate) fn roll_back(&mut self, state: &mut State, moment: Moment) {
-        let mut undone = self.0.split_off(moment.length);
-        if let Some(first) = undone.iter().position(|undo| matches!(undo, Undo::All(_))) {
-            undone.truncate(first + 1);
-        }
+        let undone = self.undos.split_off(moment.length);
+        self.is_covered = moment.was_covered;
         for undo in undone.into_iter().rev() {
             match undo {
                 Undo::One(id, part) => _ = state.parts.set(&id, part),
@@ -65,7 +97,7 @@ impl Journal {
     /// [adds nothing](State::adds_nothing_to). `None` if all parts were replaced.
     pub(crate) fn patch(&self, state: &State, beginning: &Moment) -> Option<(Patch, bool)> {
         let mut originals = BTreeMap::new();
-        for undo in &self.0 {
+        for undo in &self.undos {
             let Undo::One(id, part) = undo else { return None };
             originals.entry(id).or_insert(part.as_ref());
         }

@@ -16,6 +16,8 @@ use crate::state::{Body, Part, PartId, State};
 const ITEM_BYTES: usize = 16;
 /// The same for the increments to a field.
 const SHARE_BYTES: usize = 32;
+/// The digits of the sum of a thousand shares of 64 bits.
+const SUM_DIGITS_MAX: usize = 22;
 /// Removed counters may take this many times the limit. They pile up while nothing settles, and the
 /// state must stay small enough for a message.
 const REMOVED_LIMITS_MAX: usize = 4;
@@ -177,7 +179,17 @@ pub(crate) fn size_of_counter(kind: Kind, name: &[u8]) -> usize {
     if kind == Kind::String { 0 } else { name.len() + SHARE_BYTES }
 }
 
-/// A string may take the whole limit, as a plain value may.
+/// A string may take the whole limit, as a plain value may. A field that holds a number counts no more than a
+/// counter, because a backup or a copy holds counters as such fields.
 pub(super) fn size_of_value(kind: Kind, name: &[u8], value: &[u8]) -> usize {
+    if kind == Kind::Hash && value.len() + ITEM_BYTES > SHARE_BYTES && is_sum(value) {
+        return size_of_counter(kind, name);
+    }
     name.len() + value.len() + if kind == Kind::String { 0 } else { ITEM_BYTES }
+}
+
+/// Whether a counter could have this text. Concurrent increments may take it a little beyond 64 bits.
+fn is_sum(value: &[u8]) -> bool {
+    let digits = value.strip_prefix(b"-").unwrap_or(value);
+    digits.len() <= SUM_DIGITS_MAX && digits.iter().all(u8::is_ascii_digit)
 }

@@ -13,8 +13,10 @@ use smallvec::SmallVec;
 
 use super::patch::Patch;
 use super::{Body, Deadline, Fold, Life, NEVER, Part, PartId, Run, Share, State, Sum, Tag};
+use crate::budget::{Budget, CHANGE, COPY, PART_BYTES_MIN};
 use crate::codec::{DecodeError, Field, Reader, Sink};
 use crate::contents::{Kind, Score};
+use crate::reads::saturated;
 
 /// The first byte of a state.
 const LAYOUT: u8 = 1;
@@ -73,6 +75,10 @@ impl State {
     /// Refuses everything that [`encode`](Self::encode) would not have written, unless it is
     /// [patchable](Self::is_patchable) and its patches give a valid state.
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
+        Self::decode_within(bytes, &Budget::default())
+    }
+
+    pub(crate) fn decode_within(bytes: &Bytes, budget: &Budget) -> Result<Self, DecodeError> {
         let mut input = Input { reader: Reader::new(bytes), dots: SmallVec::new() };
         match input.get()? {
             LAYOUT | PATCHABLE_LAYOUT => {}
@@ -82,10 +88,11 @@ impl State {
             cleared: input.timestamp()?,
             runs: input.few_entries(Input::run)?,
             deadlines: input.few_entries(Input::deadline)?,
-            parts: input.parts()?.into(),
+            parts: input.parts(budget)?.into(),
         };
         if Self::is_patchable(bytes) {
             let mut rest = bytes.slice(bytes.len() - input.reader.cursor.rest().len()..);
+            spend(budget, rest.len() / PART_BYTES_MIN * CHANGE)?;
             while !rest.is_empty() {
                 let (mut patch, length) = Patch::decode_first(&rest)?;
                 patch.swap_with(&mut state);
@@ -217,8 +224,9 @@ impl Input<'_> {
     }
 
     /// A count, and that many parts in their order.
-    fn parts(&mut self) -> Result<BTreeMap<PartId, Part>, DecodeError> {
+    fn parts(&mut self, budget: &Budget) -> Result<BTreeMap<PartId, Part>, DecodeError> {
         let (count, mut map) = (self.get::<u64>()?, BTreeMap::new());
+        spend(budget, saturated(count).saturating_mul(COPY))?;
         if count > NODE_ENTRIES {
             let list = (0..count).map(|_| self.part()).collect::<Result<Vec<_>, _>>()?;
             require(list.is_sorted_by(|a, b| a.0 < b.0), "the order of entries")?;
@@ -292,6 +300,10 @@ fn is_valid(id: &PartId, part: &Part) -> bool {
         (Kind::SortedSet, Body::Value(value)) => Score::from_bytes(value).is_some(),
         (Kind::Set | Kind::SortedSet, Body::Share(_) | Body::Fold(_)) => false,
     }
+}
+
+fn spend(budget: &Budget, steps: usize) -> Result<(), DecodeError> {
+    budget.allows(steps).then_some(()).ok_or(DecodeError::TooManyElements)
 }
 
 fn require(holds: bool, what: &'static str) -> Result<(), DecodeError> {

@@ -145,12 +145,3 @@ fn a_collection_equals_the_states_of_its_versions() {
     let patches: usize = (0..90).map(|seed| play(seed).unwrap()).sum();
     assert!(patches > 2_000, "{patches} patches");
 }
-
-#[test]
-fn commands_that_walk_a_large_value_for_a_short_outcome_do_not_share_an_update() {
-    let members = (0..30_000).map(|number| number.to_string().into()).collect();
-    let mut replica = Replica::new(ActorId(1));
-    replica.run(at(1), Command::AddMembers { members });
-    let outcomes = replica.state().read(at(1), &[Command::Digest, Command::Digest]);
-    assert!(matches!(outcomes[..], [Outcome::Value(_), Outcome::Failed(CommandError::Postponed)]));
-}

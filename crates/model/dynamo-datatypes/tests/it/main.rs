@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
 
+mod budgets;
 mod bytes;
 mod collections;
 mod commands;

@@ -187,6 +187,7 @@ messages! {
             question: AskCollected,
             twins: List<KnownRequest, SIBLINGS_MAX>,
         },
+        205 "forward waits" => ForwardWaits { operation: OperationId },
     } else |head| {
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),

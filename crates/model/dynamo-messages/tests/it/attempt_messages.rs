@@ -45,6 +45,7 @@ pub(crate) fn samples() -> Vec<(&'static str, PeerMessage)> {
         ("cancel_attempt", PeerMessage::CancelAttempt(cancellation)),
         ("attempt_cancelled", PeerMessage::AttemptCancelled { operation, is_cancelled: true }),
         ("ask_outlived", PeerMessage::AskOutlived { question, twins }),
+        ("forward_waits", PeerMessage::ForwardWaits { operation }),
         ("write_with_twins", PeerMessage::Write(write)),
     ]
 }

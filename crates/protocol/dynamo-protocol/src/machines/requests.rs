@@ -22,9 +22,11 @@
 mod forwarding;
 mod gets;
 mod intent;
+mod merges;
 mod minting;
 mod operations;
 mod patches;
+mod reads;
 mod relaxed_quorum;
 mod renewals;
 mod replication;
@@ -57,6 +59,7 @@ use crate::machines::sampling::{Sampling, SamplingState};
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
 use gets::{GetPurpose, Query};
+use merges::Merges;
 use operations::Operation;
 use settings::{GATED_MAX, Gated};
 use slow_disks::SlowDisks;
@@ -69,6 +72,7 @@ pub(crate) struct RequestsState {
     gated: VecDeque<Gated>,
     /// Results that `Node` has yet to pass to `homes`, which bounds its reads.
     keys_found: VecDeque<KeyFound>,
+    merges: Merges,
     read_latency: LatencyTracker,
     hedges: HedgeBudget,
     read_repair: ReadRepair,
@@ -94,6 +98,7 @@ impl RequestsState {
             operations: Table::new(Owner::Requests),
             gated: VecDeque::new(),
             keys_found: VecDeque::new(),
+            merges: Merges::default(),
             read_latency: LatencyTracker::new(),
             hedges: HedgeBudget::new(),
             read_repair: ReadRepair::new(),

@@ -22,7 +22,7 @@ use crate::machines::checks::KeyRequest;
 use crate::machines::holder::{OwnAnswer, OwnReply};
 use crate::machines::listings::ListPurpose;
 use crate::machines::transfers::{Commit, TransferFacts};
-use crate::replica::{CheckOrigin, LoadOwner, MetaTag, ReplicaEffect, ReplyTo};
+use crate::replica::{CheckOrigin, LoadOwner, MetaTag, ReplicaEffect, ReplyTo, Waiter};
 
 /// The answer to a request beyond the limit, and to a commit while too many others wait for the disk.
 const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
@@ -367,6 +367,9 @@ impl Node {
                 let answer = PeerMessage::AttemptCancelled { operation, is_cancelled };
                 self.base.send(from, Lane::Foreground(0), answer);
             }
+            PeerMessage::ForwardWaits { operation } => {
+                self.requests().forward_waits(operation, from)
+            }
             PeerMessage::AttemptCancelled { operation, is_cancelled } => {
                 self.requests().cancellation_answered(operation, from, is_cancelled);
             }
@@ -505,6 +508,23 @@ impl Node {
         !ready.is_empty()
     }
 
+    /// Wakes a request that has waited in the schedule, or begins a merge. Returns false if there was neither.
+    pub(super) fn continue_deferred_work(&mut self) -> bool {
+        match self.base.replica.schedule.next(self.base.now.monotonic) {
+            Some(Waiter::Slot(key)) => self.base.replica.wake_slot(key),
+            Some(Waiter::Read(id)) => self.requests().resume_read(id),
+            None => {
+                let Some(merge) = self.requests().poll_merge() else { return false };
+                if let Err(failure) =
+                    self.begin_for_key(Origin::Repair, merge, RequestExtras::default())
+                {
+                    self.base.answer(Origin::Repair, Reply::Failed(failure));
+                }
+            }
+        }
+        true
+    }
+
     /// Passes on a delete that empties a bucket, or the reply to one. Returns false if there was neither.
     fn continue_deletions(&mut self) -> bool {
         if let Some((deletion, reply)) = self.base.poll_answered_delete() {
@@ -597,6 +617,7 @@ impl Node {
                 ReplicaEffect::CommandsRan { operation, outcomes, makes_version } => {
                     self.requests().commands_ran(operation, outcomes, makes_version);
                 }
+                ReplicaEffect::UpdateWaits { operation } => self.requests().update_waits(operation),
                 ReplicaEffect::Known { operation, known, record } => {
                     self.requests().known_here(operation, known, &record);
                 }

@@ -8,7 +8,7 @@
 //! current or stored, so no store, failure or repair can make it wrong.
 
 mod chain;
-mod commands;
+mod loans;
 
 use alloc::vec::Vec;
 
@@ -26,6 +26,7 @@ use crate::rows::begins_with;
 use chain::Chain;
 
 pub(crate) use chain::Attempt;
+pub(crate) use loans::Loan;
 
 /// When a collection begins anew, the requests under way still use its previous chain.
 const CHAINS_PER_KEY: usize = 2;

@@ -32,19 +32,20 @@ mod scrub;
 mod settled_point;
 mod sweep;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 use dynamo_merkle::TreeKey;
-use dynamo_types::{ActorId, Bucket, Instant, PartitionId, Position, WallTime};
-use dynamo_versioning::{Dot, DotClock, DotMint, DotSet, Record};
+use dynamo_types::{ActorId, Bucket, Instant, ObjectName, PartitionId, Position, WallTime};
+use dynamo_versioning::{Dot, DotClock, DotMint, DotSet, Hlc, Record};
 
 use super::slots::{Place, SlotKey};
 use crate::config::NodeConfig;
 use crate::effect::StoreWrite;
 use crate::rows::{self, CheckpointNames, JournalRow};
+pub(crate) use dead::may_merge;
 use maintenance::Maintenance;
 use partition::{Partition, Partitions};
 use scrub::Scrub;
@@ -83,8 +84,8 @@ pub(crate) struct Copies {
     dead_count: usize,
     /// Buckets where the last write wins, as far as this node knows.
     last_write_wins: BTreeSet<Bucket>,
-    /// Large typed records whose versions merge to a value: those versions, and when the value expires.
-    merged_to_value: BTreeMap<Position, (DotSet, WallTime)>,
+    /// A large typed record with several settled versions. The next sweep finds any others again.
+    to_merge: Option<(ObjectName, Hlc)>,
     /// A version may be removed only if it expired by this time.
     expired_by: WallTime,
     scrub: Scrub,
@@ -120,7 +121,7 @@ impl Copies {
             lagging: BTreeSet::new(),
             dead_count: 0,
             last_write_wins: BTreeSet::new(),
-            merged_to_value: BTreeMap::new(),
+            to_merge: None,
             expired_by: WallTime(0),
             scrub: Scrub::default(),
             maintenance: Maintenance::default(),

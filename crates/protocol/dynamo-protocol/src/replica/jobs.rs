@@ -4,7 +4,8 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use dynamo_messages::{KnownRequest, OperationId, Voted, WriteOutcome};
+use dynamo_datatypes::Command;
+use dynamo_messages::{ATTEMPTS_FROM, KnownRequest, OperationId, Voted, WriteOutcome};
 use dynamo_types::{Bucket, Durability, Format, Instant, NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::{
     Content, Dot, DotClock, DotSet, Hlc, ObjectTooLarge, Put, Record, TooManySiblings,
@@ -241,6 +242,23 @@ impl Job {
             PutKind::Update(update) if update.awaits_store => update.stale_at = Some(now),
             PutKind::Given | PutKind::Renewal(_) | PutKind::Update(_) => {}
         }
+    }
+
+    /// Notes that the job's slot waits in the schedule. Returns the news of that, once for each update.
+    pub(super) fn begin_wait(&mut self) -> Option<ReplicaEffect> {
+        let Self::Put(LocalPut { operation, kind: PutKind::Update(update), format, .. }) = self
+        else {
+            return None;
+        };
+        // No other coordinator runs such an update meanwhile, so its get may grow old (protocol rule 15).
+        if *format >= ATTEMPTS_FROM
+            && !update.awaits_store
+            && !Command::only_overwrite(&update.commands)
+        {
+            update.stale_at = None;
+        }
+        let is_news = !core::mem::replace(&mut update.has_waited, true);
+        is_news.then_some(ReplicaEffect::UpdateWaits { operation: *operation })
     }
 
     /// Whether the job is a part of a client's request. Only such a job uses the cache.

@@ -16,14 +16,15 @@
 //!
 //! # Who may change a slot
 //!
-//! Only [`lifecycle`] does, at five events. The rest of the replica can only ask [`Slots`] questions.
+//! Only [`lifecycle`] does, at six events. The rest of the replica can only ask [`Slots`] questions.
 //!
 //! | event | the slot |
 //! |---|---|
 //! | `submit` | queues the job; a new slot loads its record |
 //! | `withdraw` | drops the waiting puts of one request |
-//! | `slot_loaded` | runs a [turn](super::turns), and then stores its record or closes |
+//! | `slot_loaded` | runs a [turn](super::turns), and then stores its record, waits or closes |
 //! | `slot_stored` | answers the jobs of that turn, and then runs another or closes |
+//! | `wake_slot` | loads its record again, after it has waited in the [schedule](super::schedule) |
 //! | `distrust_rows` | writes its next record whole |
 
 mod lifecycle;
@@ -38,6 +39,7 @@ use dynamo_versioning::{DotSet, Record, StoredRecord};
 use super::Job;
 use super::cache::{CachedRow, decode_own_row};
 use super::loads::{LoadOwner, Loads};
+use super::schedule::Schedule;
 use super::turns::Awaiting;
 use crate::effect::{Column, LoadId};
 use crate::rows::{self, Hint};
@@ -122,7 +124,7 @@ impl SlotKey {
 
 /// The slots of all keys with changes in progress.
 ///
-/// - An open slot waits for exactly one load or one store. During its turn it is not in `open`.
+/// - An open slot waits for exactly one load or one store, or has one place in the schedule. During its turn it is not in `open`.
 /// - `bytes` is what all jobs hold that wait or are being stored. Only a lone job may exceed
 ///   `bytes_max`.
 #[derive(Debug)]
@@ -146,6 +148,8 @@ struct Slot {
 enum State {
     Loading(LoadId),
     Storing(Box<Storing>),
+    /// It keeps no row meanwhile, so nothing that happens to the partition can make one stale.
+    Scheduled,
 }
 
 /// A changed record that is being stored.
@@ -179,7 +183,7 @@ impl Slots {
     /// The slots whose stores have not ended, each with the record that its store replaces.
     pub(super) fn being_stored(&self) -> impl Iterator<Item = (&SlotKey, &Record)> {
         self.open.iter().filter_map(|(key, slot)| match &slot.state {
-            State::Loading(_) => None,
+            State::Loading(_) | State::Scheduled => None,
             State::Storing(storing) => Some((key, &storing.before.stored.record)),
         })
     }
@@ -188,6 +192,7 @@ impl Slots {
     pub(super) fn may_be_collecting(&self, key: &SlotKey) -> bool {
         self.open.get(key).is_some_and(|slot| match &slot.state {
             State::Loading(_) => true,
+            State::Scheduled => false,
             State::Storing(storing) => storing.awaiting.is_empty(),
         })
     }
@@ -203,8 +208,8 @@ impl Slots {
     }
 
     /// Asserts the invariants, given how many slots the stores know of.
-    pub(super) fn check_invariants(&self, loads: &Loads, in_stores: usize) {
-        let (mut loading, mut bytes) = (0, 0);
+    pub(super) fn check_invariants(&self, loads: &Loads, in_stores: usize, schedule: &Schedule) {
+        let (mut loading, mut scheduled, mut bytes) = (0, 0, 0);
         for (key, slot) in &self.open {
             assert!(slot.queue.len() <= JOBS_PER_SLOT_MAX, "a slot's queue is bounded");
             bytes += slot.queue.iter().map(Job::held_bytes).sum::<usize>();
@@ -216,11 +221,19 @@ impl Slots {
                     loading += 1;
                 }
                 State::Storing(storing) => bytes += storing.bytes,
+                State::Scheduled => {
+                    assert!(
+                        schedule.waiting_slots().any(|it| it == key),
+                        "the schedule wakes a slot"
+                    );
+                    scheduled += 1;
+                }
             }
         }
         assert_eq!(loading, loads.slot_count(), "no load has lost its slot");
+        assert_eq!(scheduled, schedule.waiting_slots().count(), "a slot waits in one place");
         assert_eq!(
-            self.open.len() - loading,
+            self.open.len() - loading - scheduled,
             in_stores,
             "a slot that stores is in exactly one batch"
         );

@@ -21,6 +21,7 @@ mod updates;
 mod writes;
 
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use dynamo_datatypes::Interpreter;
@@ -34,6 +35,7 @@ use super::chains::Chains;
 use super::copies::Copies;
 use super::hint_space::HintSpace;
 use super::retries::Retries;
+use super::schedule::Schedule;
 use super::sightings::Sightings;
 use super::slots::{Place, RowContent, SlotKey};
 use super::{Effects, Job, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
@@ -54,14 +56,17 @@ pub(super) struct Turn<'a> {
     result: TurnResult,
     /// Jobs that begin the next turn, after this one's store has ended.
     postponed: Vec<Job>,
+    /// Whether an update has had its trial.
+    has_tried: bool,
     copies: &'a mut Copies,
     chains: &'a mut Chains,
+    schedule: &'a mut Schedule,
     retries: &'a mut Retries,
     sightings: &'a mut Sightings,
     hints: &'a HintSpace,
     clock: &'a mut HybridClock,
     traces: Option<&'a mut Vec<TypeTrace>>,
-    interpreter: Option<&'a dyn Interpreter>,
+    interpreter: Option<&'a Arc<dyn Interpreter>>,
     effects: &'a mut Effects,
     counters: &'a mut Counters,
 }
@@ -86,6 +91,8 @@ pub(super) struct TurnResult {
     pub(super) bytes: usize,
     /// Whether a job was a part of a client's request.
     pub(super) serves_client: bool,
+    /// Whether the first job that is left waits in the schedule.
+    pub(super) is_scheduled: bool,
 }
 
 impl TurnResult {
@@ -105,6 +112,7 @@ impl<'a> Turn<'a> {
         let Replica {
             copies,
             chains,
+            schedule,
             retries,
             sightings,
             hints,
@@ -128,16 +136,19 @@ impl<'a> Turn<'a> {
                 barriers: Vec::new(),
                 bytes: 0,
                 serves_client: false,
+                is_scheduled: false,
             },
             postponed: Vec::new(),
+            has_tried: false,
             copies,
             chains,
+            schedule,
             retries,
             sightings,
             hints,
             clock,
             traces: traces.as_mut(),
-            interpreter: interpreter.as_deref(),
+            interpreter: interpreter.as_ref(),
             effects,
             counters,
         }
@@ -164,10 +175,14 @@ impl<'a> Turn<'a> {
     }
 
     /// A collection check may not report a change that is not stored yet. And after a collection,
-    /// the horizon covers the collected versions only once that is stored.
+    /// the horizon covers the collected versions only once that is stored. A put also waits while the worker
+    /// has the dot that it would take.
     fn must_wait(&self, job: &Job) -> bool {
         let is_check = matches!(job, Job::CheckCollected { .. });
-        (is_check && self.result.changed) || self.result.collected.is_some()
+        (is_check && self.result.changed)
+            || self.result.collected.is_some()
+            || self.result.is_scheduled
+            || matches!(job, Job::Put(_)) && self.schedule.has_taken_dot(self.partition, self.key)
     }
 
     /// Applies one job to `held`, which has the changes of the turn's earlier jobs.

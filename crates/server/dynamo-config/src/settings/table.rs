@@ -497,8 +497,8 @@ pub static SETTINGS: &[Setting] = &[
         key: "limits.bytes_in_flight_max",
         kind: Kind::Bytes,
         default: "256MiB",
-        reason: "Bytes of values in progress at once. Requests, replica writes, reads and responses \
-                 each have this much.",
+        reason: "Bytes of values in progress at once. Requests have this much, and reads and \
+                 replica writes a quarter more each.",
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.bytes_in_flight_max = v),
     },
     Setting {

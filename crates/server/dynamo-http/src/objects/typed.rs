@@ -7,12 +7,13 @@ use axum::extract::{Extension, State};
 use bytes::Bytes;
 use dynamo_config::access::Permission;
 use dynamo_json::typed::{ResultsBody, SnapshotBody, UpdateBody};
-use dynamo_messages::datatypes::{Command, CommandError, Comparison, Outcome, Summary};
+use dynamo_messages::datatypes::{Command, CommandError, Comparison, Outcome, Snapshot, Summary};
 use dynamo_messages::{
     Options, Precondition, Reply, ReplyExtras, Request as StoreRequest, RequestExtras, Update,
     Updated,
 };
-use dynamo_service::NoRoom;
+use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_service::{Door, NoRoom, SHORT_ELEMENTS_MAX};
 use dynamo_types::{Expiry, ObjectName, QuorumMet, RequestId, WallTime};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use serde::Serialize;
@@ -35,6 +36,9 @@ const BODY_MARGIN_BYTES: usize = 64 << 10;
 /// Strings and numbers in a body. Each takes over a hundred bytes while it is parsed, and a value of
 /// the default size holds fewer.
 const JSON_VALUES_MAX: usize = 250_000;
+
+/// A longer body is parsed beside the listeners, like a list of more than `SHORT_ELEMENTS_MAX`.
+const SHORT_TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// Run commands on a typed value
 ///
@@ -82,16 +86,17 @@ async fn update_value(
     if !update.is_read() {
         client.require(Permission::Write, Some(bucket.as_str()))?;
     }
-    let _memory = state.door.reserve_body(update.size())?;
-    let (updated, extras) = run(state, update, extras).await?;
+    let _memory = state.door.reserve_request(update.size())?;
+    let (mut updated, extras) = run(state, update, extras).await?;
     if let Some(index) = updated.first_lost() {
         let detail = format!(
-            "an earlier attempt has applied the commands, and the result of commands[{index}] was \
+            "an attempt has applied the commands, and the result of commands[{index}] was \
              not kept; get the value instead of sending them again"
         );
         return Err(applied_without_results(detail, &updated, &extras));
     }
-    let response = json(state, &ResultsBody::new(&updated.outcomes, updated.is_repeat));
+    let (outcomes, is_repeat) = (std::mem::take(&mut updated.outcomes), updated.is_repeat);
+    let response = json(state, outcomes, move |all| ResultsBody::new(all, is_repeat)).await;
     let response = response.map_err(|full| match updated.receipt {
         // `overloaded` would say that nothing was applied.
         Some(_) => {
@@ -127,10 +132,17 @@ pub(super) async fn get(
 ) -> Result<Response<Body>, Problem> {
     let mut update = Update::new(name, vec![Command::Read], RequestId(0));
     update.options = options;
-    let (updated, extras) = run(state, update, extras).await?;
+    let (mut updated, extras) = run(state, update, extras).await?;
     let response = match &updated.outcomes[..] {
-        [Outcome::Snapshot(Some(snapshot))] => {
-            with_deadline(json(state, &SnapshotBody::new(snapshot))?, snapshot.expires_at)
+        &[Outcome::Snapshot(Some(Snapshot { expires_at, .. }))] => {
+            let body = |outcomes: &[Outcome]| match outcomes {
+                [Outcome::Snapshot(found)] => found.as_ref().map(SnapshotBody::new),
+                _ => None,
+            };
+            with_deadline(
+                json(state, std::mem::take(&mut updated.outcomes), body).await?,
+                expires_at,
+            )
         }
         [Outcome::Snapshot(None)] => no_such_object().into_response(),
         _ => return Err(unexpected(Reply::Updated(updated))),
@@ -193,13 +205,20 @@ async fn receive_commands(
     request: Request<Body>,
 ) -> Result<Vec<Command>, Problem> {
     let bytes_max = 2 * state.facts.limits.value_bytes_max + BODY_MARGIN_BYTES;
-    let _memory = state.door.reserve_body(body::expected_bytes(request.body(), bytes_max))?;
+    let _memory = state.door.reserve_request(body::expected_bytes(request.body(), bytes_max))?;
     let bytes = body::receive(state, request, bytes_max).await?;
-    if dynamo_text::decode(&bytes).is_ok_and(|text| count_commas(&text) >= JSON_VALUES_MAX) {
+    match bytes.len() <= SHORT_TEXT_BYTES_MAX {
+        true => parse_commands(&bytes),
+        false => state.door.build(move || parse_commands(&bytes)).await,
+    }
+}
+
+fn parse_commands(bytes: &[u8]) -> Result<Vec<Command>, Problem> {
+    if dynamo_text::decode(bytes).is_ok_and(|text| count_commas(&text) >= JSON_VALUES_MAX) {
         let detail = format!("the body has over {JSON_VALUES_MAX} values; send several requests");
         return Err(Problem::new(ProblemKind::ValueTooLarge, detail));
     }
-    let commands = body::parse_json(&bytes).and_then(UpdateBody::decode);
+    let commands = body::parse_json(bytes).and_then(UpdateBody::decode);
     commands.map_err(|detail| Problem::new(ProblemKind::InvalidCommand, detail))
 }
 
@@ -258,9 +277,12 @@ async fn run(
     let kind = match error {
         CommandError::Unavailable if is_retry => ProblemKind::OutcomeUnknown,
         CommandError::Unavailable => ProblemKind::NotEnoughReplicas,
-        CommandError::TooLarge | CommandError::ResultTooLarge => ProblemKind::ValueTooLarge,
+        CommandError::TooLarge | CommandError::ResultTooLarge | CommandError::OutOfTime => {
+            ProblemKind::ValueTooLarge
+        }
         CommandError::Postponed => {
-            let detail = "the results together are too large; send fewer commands at once";
+            let detail =
+                "the results together are too large, or the commands too long; send fewer at once";
             return Err(Problem::new(ProblemKind::ValueTooLarge, detail));
         }
         _ => ProblemKind::CommandRefused,
@@ -268,11 +290,34 @@ async fn run(
     Err(Problem::new(kind, format!("commands[{index}]: {error}")))
 }
 
-fn json(state: &HttpState, body: &impl Serialize) -> Result<Response<Body>, NoRoom> {
-    let bytes = serde_json::to_vec(body).expect("strings and finite numbers can be written");
-    // Give spare capacity back, because a response counts by its length.
-    let bytes = Bytes::from(bytes.into_boxed_slice());
-    Ok(json_response(state.door.reserve_reply(bytes.len())?.tie_to(bytes).into()))
+/// The response with the JSON that `body` makes of some outcomes.
+async fn json<B: Serialize>(
+    state: &HttpState,
+    outcomes: Vec<Outcome>,
+    body: impl FnOnce(&[Outcome]) -> B + Send + 'static,
+) -> Result<Response<Body>, NoRoom> {
+    let bytes: usize = outcomes.iter().map(Outcome::size).sum();
+    let elements: usize = outcomes.iter().map(Outcome::element_count).sum();
+    let is_short = bytes <= SMALL_BYTES_MAX && elements <= SHORT_ELEMENTS_MAX;
+    let encode = move |door: &Door| {
+        let text = serde_json::to_vec(&body(&outcomes))
+            .expect("strings and finite numbers can be written");
+        // Give spare capacity back, because a response counts by its length.
+        let text = Bytes::from(text.into_boxed_slice());
+        Ok(door.reserve_reply(text.len())?.tie_to(text))
+    };
+    let text = if is_short {
+        encode(&state.door)
+    } else {
+        // The values wait for their turn, and may keep a whole record in memory meanwhile.
+        let (door, waiting) = (state.door.clone(), state.door.reserve_reply(bytes)?);
+        let encode = move || {
+            drop(waiting);
+            encode(&door)
+        };
+        state.door.build(encode).await
+    };
+    Ok(json_response(text?.into()))
 }
 
 fn no_content() -> Response<Body> {

@@ -57,7 +57,8 @@ pub(crate) fn run_command(
         }
         Some(words) => host.call(words, resp).map_err(|refusal| budget.refuse(refusal))?,
     };
-    // The conversion begins with a check of the budget, which charges the command's time.
+    budget.forgive(host.take_own_time());
+    // The conversion begins with a check of the budget, which charges the rest of the command's time.
     let converted = to_lua::reply(lua, budget, &reply, resp)?;
     let error = converted.as_table().filter(|_| matches!(reply, Value::Error(_)));
     // A script that encodes the error shows this field of Redis.

@@ -255,3 +255,22 @@ fn endless_recursion_is_refused() {
         );
     });
 }
+
+#[test]
+fn the_time_that_the_host_calls_its_own_does_not_count() {
+    struct Slow(Duration);
+
+    impl Host for Slow {
+        fn call(&mut self, _: Vec<Bytes>, _: Resp) -> Result<Value, Refusal> {
+            self.0 = run(script(&"while true do end".into()), &mut Commands::default()).took;
+            Ok(Value::Null)
+        }
+
+        fn take_own_time(&mut self) -> Duration {
+            self.0
+        }
+    }
+
+    let text = "redis.call('a') redis.call('b') return 1".into();
+    assert_eq!(run(script(&text), &mut Slow(Duration::ZERO)).result, Ok(Value::Integer(1)));
+}

@@ -1,10 +1,12 @@
 //! `redis.call`: a script's commands, translated like those of a client and run on the script's key.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Script, ScriptKey};
 use dynamo_lua::{Host, Refusal, Resp, Value};
+use dynamo_service::clock::Clock;
 use dynamo_service::problem::ProblemKind;
 use dynamo_types::{Bucket, WallTime};
 
@@ -24,6 +26,10 @@ static ANY_BUCKET: LazyLock<Bucket> = LazyLock::new(|| Bucket::redis(0));
 /// checked only after the call.
 const STEPS_MAX: usize = 4;
 
+/// Commands of this many steps have only the update's budget to answer to. Shorter ones count against the
+/// script's time, so that a loop of them ends like any other.
+const LONG_STEPS_MIN: usize = 4_000;
+
 /// Answers the calls of one script.
 pub(crate) struct Calls<'a, 'k> {
     script: &'a Script,
@@ -31,6 +37,9 @@ pub(crate) struct Calls<'a, 'k> {
     key: Option<&'a mut ScriptKey<'k>>,
     now: WallTime,
     seeds: Seeds,
+    clock: Clock,
+    /// The time of the long commands of the current call.
+    own_time: Duration,
 }
 
 impl<'a, 'k> Calls<'a, 'k> {
@@ -38,8 +47,9 @@ impl<'a, 'k> Calls<'a, 'k> {
         script: &'a Script,
         key: Option<&'a mut ScriptKey<'k>>,
         now: WallTime,
+        clock: Clock,
     ) -> Self {
-        Self { script, key, now, seeds: Seeds::new(script.seed) }
+        Self { script, key, now, seeds: Seeds::new(script.seed), clock, own_time: Duration::ZERO }
     }
 
     fn plan(&mut self, words: Vec<Bytes>) -> Result<Plan, Error> {
@@ -80,7 +90,13 @@ impl<'a, 'k> Calls<'a, 'k> {
             return Err(Refusal { code: ABORTED, text });
         }
         let run = |step: Step| {
-            self.key.as_mut().map(|key| key.call(step.commands)).ok_or_else(Error::mismatch)
+            let key = self.key.as_mut().ok_or_else(Error::mismatch)?;
+            let (began, steps) = (self.clock.monotonic(), key.steps());
+            let outcomes = key.call(step.commands);
+            if key.steps() - steps >= LONG_STEPS_MIN {
+                self.own_time += self.clock.monotonic().saturating_since(began);
+            }
+            Ok(outcomes)
         };
         Ok(steps.into_iter().map(run).collect())
     }
@@ -95,6 +111,10 @@ impl Host for Calls<'_, '_> {
             Err(error) => error.into(),
         };
         value_of(reply, resp)
+    }
+
+    fn take_own_time(&mut self) -> Duration {
+        std::mem::take(&mut self.own_time)
     }
 }
 
@@ -134,7 +154,7 @@ fn value_of(reply: Reply, resp: Resp) -> Result<Value, Refusal> {
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             Value::Array(all(pairs.into_iter().flat_map(<[Reply; 2]>::from).collect())?)
         }
-        Reply::ArrayHead(_) | Reply::Sequence(_) | Reply::Encoded(_) => {
+        Reply::ArrayHead(_) | Reply::Sequence(_) | Reply::Encoded(_) | Reply::Built(_) => {
             return value_of(Error::mismatch().into(), resp);
         }
     })

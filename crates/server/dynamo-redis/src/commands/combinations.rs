@@ -10,13 +10,11 @@ use dynamo_types::ObjectName;
 use super::Planned;
 use super::sets::Operator;
 use crate::arguments::Arguments;
+use crate::budget::{BYTES_MAX, Inputs, ReplyWork};
 use crate::error::Error;
 use crate::numbers;
 use crate::plan::{Plan, unexpected};
 use crate::reply::Reply;
-
-/// What a client can do if the keys exceed the budget.
-const ADVICE: &str = "combine fewer or smaller keys";
 
 /// The members of one key. Those of a plain set have the score 1.
 type Input = Vec<(Bytes, Score)>;
@@ -62,22 +60,24 @@ pub(super) fn sintercard(mut arguments: Arguments) -> Planned {
     }
     let reads = reads(&mut arguments, keys, &Command::Members { kind: Kind::Set })?;
     let (options, budget) = (Options::read(&mut arguments, keys, Output::Count)?, arguments.budget);
-    Ok(Plan::each(reads, move |outcomes| {
-        budget.spend(outcomes.iter().map(Outcome::size).sum(), ADVICE)?;
+    let plan = Plan::each(reads, move |outcomes| {
+        budget.spend(outcomes.iter().map(Outcome::size).sum(), Inputs::ADVICE)?;
         Ok(options.reply(inputs(outcomes)?, Output::Count))
-    }))
+    });
+    Ok(plan.with_work(&ReplyWork::Combines(Inputs::new(BYTES_MAX))))
 }
 
 fn plan_sorted(mut arguments: Arguments, output: Output) -> Planned {
     let keys = key_count(&mut arguments)?;
     let reads = reads(&mut arguments, keys, &Command::Read)?;
     let (options, budget) = (Options::read(&mut arguments, keys, output), arguments.budget);
-    Ok(Plan::each(reads, move |outcomes| {
-        budget.spend(outcomes.iter().map(Outcome::size).sum(), ADVICE)?;
+    let plan = Plan::each(reads, move |outcomes| {
+        budget.spend(outcomes.iter().map(Outcome::size).sum(), Inputs::ADVICE)?;
         // For sorted sets, Redis looks at the keys before it looks at the options.
         let inputs = inputs(outcomes)?;
         Ok(options?.reply(inputs, output))
-    }))
+    });
+    Ok(plan.with_work(&ReplyWork::Combines(Inputs::new(BYTES_MAX))))
 }
 
 fn key_count(arguments: &mut Arguments) -> Result<usize, Error> {

@@ -5,6 +5,7 @@ use dynamo_datatypes::{Command, CommandError, Outcome};
 
 use super::Planned;
 use crate::arguments::Arguments;
+use crate::budget::ReplyWork;
 use crate::error::Error;
 use crate::plan::{Plan, unexpected};
 use crate::reply::Reply;
@@ -31,14 +32,15 @@ struct Run {
 pub(super) fn lcs(mut arguments: Arguments) -> Planned {
     let reads = vec![(arguments.key()?, Command::Get), (arguments.key()?, Command::Get)];
     let (options, budget) = (Options::read(&mut arguments), arguments.budget);
-    Ok(Plan::each(reads, move |outcomes| {
+    let plan = Plan::each(reads, move |outcomes| {
         let [first, second] = outcomes.try_into().map_err(|_| Error::mismatch())?;
         // Redis looks at the keys before it looks at the options.
         let (first, second, options) = (string(first)?, string(second)?, options?);
         let cells = (first.len() + 1).saturating_mul(second.len() + 1);
         budget.spend(cells.saturating_mul(size_of::<Length>()), "compare shorter strings")?;
         Ok(options.reply(&first, &runs(&first, &second)))
-    }))
+    });
+    Ok(plan.with_work(&ReplyWork::Computes))
 }
 
 fn string(outcome: Outcome) -> Result<Bytes, Error> {

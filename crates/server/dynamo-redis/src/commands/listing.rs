@@ -16,6 +16,7 @@ use dynamo_types::{Bucket, Key, ObjectName, Position};
 use super::keys::type_name;
 use super::{Planned, Session, sorted_sets};
 use crate::arguments::Arguments;
+use crate::budget::ReplyWork;
 use crate::error::Error;
 use crate::plan::{Plan, unexpected};
 use crate::reply::Reply;
@@ -88,6 +89,8 @@ pub(super) fn scan_members(mut arguments: Arguments, kind: Kind) -> Planned {
         Kind::Hash => Command::Fields,
         Kind::SortedSet => sorted_sets::ALL,
     };
+    let has_pattern = filter.as_ref().is_ok_and(|filter| filter.pattern != "*");
+    let work = if has_pattern { ReplyWork::Computes } else { ReplyWork::Lists };
     let page = |outcome| -> Result<Reply, Error> {
         let entries: Vec<(Bytes, Option<Bytes>)> = match outcome {
             Outcome::Members(members) => members.into_iter().map(|one| (one, None)).collect(),
@@ -104,7 +107,7 @@ pub(super) fn scan_members(mut arguments: Arguments, kind: Kind) -> Planned {
         let flat = matching.into_iter().flat_map(|(name, value)| [Some(name), value]).flatten();
         Ok(Reply::Array(vec!["0".into(), Reply::array(flat)]))
     };
-    Ok(Plan::one_with(name, command, |outcome| page(outcome).into()))
+    Ok(Plan::one_with(name, command, |outcome| page(outcome).into()).with_work(&work))
 }
 
 pub(super) fn keys(session: &mut Session, mut arguments: Arguments) -> Planned {

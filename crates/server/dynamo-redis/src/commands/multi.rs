@@ -12,6 +12,10 @@ use crate::reply::Reply;
 use crate::request::Request;
 use crate::transaction::{self, Transaction};
 
+/// Commands such as `COMMAND LIST` have their replies at once. So many elements take half a MiB, and a
+/// millisecond.
+const READY_ELEMENTS_MAX: usize = 10_000;
+
 pub(super) fn multi(session: &mut Session, _: Arguments) -> Planned {
     if session.transaction.is_some() {
         return Err(Error::mistake("MULTI calls can not be nested"));
@@ -40,10 +44,20 @@ pub(super) fn exec(session: &mut Session, _: Arguments) -> Planned {
     let selected = session.database.clone();
     let (mut must_be_atomic, mut refusal) = (false, None);
     session.is_executing = true;
+    let mut elements = 0;
     let plan = |Request { words, .. }| {
+        if elements > READY_ELEMENTS_MAX {
+            let detail =
+                format!("the replies about the server have over {READY_ELEMENTS_MAX} elements");
+            refusal = Some(Error::problem(ProblemKind::ValueTooLarge, detail));
+            return Plan::reply(Reply::Null);
+        }
         // A `SELECT` in the transaction, or a reload, may have changed what the client may do.
         let allowed = find(&words).and_then(|spec| spec.check_access(session).map(|()| spec));
         let planned = allowed.and_then(|spec| run(session, spec, words));
+        if let Ok(Plan::Reply(reply)) = &planned {
+            elements += reply.element_count();
+        }
         if session.bucket().is_linearizable() || guard.is_some() {
             match &planned {
                 Ok(plan) => must_be_atomic |= plan.parts() > 0,

@@ -96,7 +96,7 @@ fn run(
             Err(error) => error.loud().into(),
         })
     };
-    let step = Step { name, commands: vec![Command::Script(Box::new(script))] };
+    let step = Step::new(name, vec![Command::Script(Box::new(script))]);
     Ok(Plan::Steps(vec![step], Box::new(finish)))
 }
 

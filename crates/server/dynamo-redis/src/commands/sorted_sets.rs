@@ -4,12 +4,13 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Outcome, Range, Score};
+use dynamo_service::SHORT_ELEMENTS_MAX;
 
 use super::Planned;
 use super::expiry::{comparison, presence};
 use super::members::{first, random_count};
 use crate::arguments::{Arguments, integer};
-use crate::budget::Budget;
+use crate::budget::{Budget, ReplyWork};
 use crate::error::Error;
 use crate::numbers;
 use crate::plan::{Plan, unexpected};
@@ -157,7 +158,9 @@ pub(super) fn zrandmember(mut arguments: Arguments) -> Planned {
             Some(_) => Outcome::Scored(chosen).into(),
         })
     };
-    Ok(Plan::one_with(name, ALL, |outcome| reply(outcome).into()))
+    let is_long = count.is_some_and(|count| count.unsigned_abs() > SHORT_ELEMENTS_MAX as u64);
+    let work = if is_long { ReplyWork::Computes } else { ReplyWork::Lists };
+    Ok(Plan::one_with(name, ALL, |outcome| reply(outcome).into()).with_work(&work))
 }
 
 /// At most `count` distinct members. If `count` is negative, exactly that many, with repetitions.

@@ -51,7 +51,7 @@ pub(super) fn load(session: &mut Session, mut arguments: Arguments) -> Planned {
         && known_scripts::named(sha1.as_bytes()).is_none();
     let Some(value) = loaded.text.filter(|_| is_shared) else { return Ok(Plan::Reply(reply)) };
     let store = Command::Set { value, expiry: Some(KEPT_FOR), only_if: None, returns_old: false };
-    let step = Step { name: stored_name(sha1.as_bytes()), commands: vec![store] };
+    let step = Step::new(stored_name(sha1.as_bytes()), vec![store]);
     let finish = move |steps: Vec<Outcomes>| {
         // This node has the script all the same, and other nodes ask the client for it.
         if let Some(Err(error)) = steps.first() {

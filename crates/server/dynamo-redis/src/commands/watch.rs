@@ -12,6 +12,7 @@ use dynamo_types::ObjectName;
 
 use super::{Planned, Session};
 use crate::arguments::Arguments;
+use crate::budget::ReplyWork;
 use crate::error::Error;
 use crate::plan::{Plan, unexpected};
 use crate::queues::{Outcomes, Step};
@@ -145,9 +146,11 @@ impl Guard {
         let replies = plans.len();
         let joined = transaction::join(plans).filter(|_| !has_selected);
         let (steps, finish) = joined.ok_or_else(not_one_update)?;
-        let mut commands = match <[Step; 1]>::try_from(steps) {
-            Ok([step]) if step.name == self.name => step.commands,
-            Err(steps) if steps.is_empty() => Vec::new(),
+        let (mut commands, reply_work) = match <[Step; 1]>::try_from(steps) {
+            Ok([step]) if step.name == self.name => {
+                (step.commands, step.reply_work.joined(&ReplyWork::Lists))
+            }
+            Err(steps) if steps.is_empty() => (Vec::new(), ReplyWork::Lists),
             Ok(_) | Err(_) => return Err(not_one_update()),
         };
         let guarded = u8::try_from(commands.len()).map_err(|_| not_one_update())?;
@@ -166,7 +169,7 @@ impl Guard {
             });
             replies.map_err(Error::loud).into()
         };
-        let step = Step { name: self.name, commands };
+        let step = Step { name: self.name, commands, reply_work };
         Ok(Plan::Sequence(vec![Plan::Steps(vec![step], Box::new(finish))]))
     }
 }

@@ -98,6 +98,10 @@ impl Job {
         self.outcomes.iter().map(Outcome::size).sum()
     }
 
+    pub(super) fn list_memory(&self) -> usize {
+        self.outcomes.iter().map(Outcome::list_memory).sum()
+    }
+
     pub(super) fn succeed(self, door: &Door, took: Option<Duration>) {
         let is_read = self.is_read();
         let bytes = self.outcome_bytes();
@@ -142,7 +146,14 @@ impl Answer {
         Self::failed(Error::problem(ProblemKind::OutcomeUnknown, "the node has stopped"))
     }
 
-    fn failed(error: Error) -> Self {
+    /// This answer, for a step that needs no queue.
+    pub(crate) fn at_once(self) -> oneshot::Receiver<Self> {
+        let (answer, answered) = oneshot::channel();
+        answer.send(self).expect("the receiver is here");
+        answered
+    }
+
+    pub(crate) fn failed(error: Error) -> Self {
         Self {
             outcomes: Err(error),
             bytes: 0,

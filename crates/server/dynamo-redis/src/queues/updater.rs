@@ -84,6 +84,8 @@ impl Updater {
                 let detail = "the replies are too large for one atomic step, or the scripts too slow; \
                               do less at once";
                 job.fail(Error::problem(ProblemKind::ValueTooLarge, detail));
+            } else if job.is_read() && job.list_memory() > self.door.list_bytes_max() {
+                job.fail(Error::reply_too_large());
             } else {
                 unfinished.push(job);
             }

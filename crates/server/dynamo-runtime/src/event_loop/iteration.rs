@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use dynamo_admission::{Admission, Refusal, Verdict};
 use dynamo_messages::Request;
-use dynamo_protocol::{ClientId, Effect, Event, Node};
+use dynamo_protocol::{ClientId, Effect, Event, FinishedWork, Node};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::Input;
 use dynamo_types::{Instant, Now};
@@ -86,6 +86,9 @@ impl<'a> Iteration<'a> {
             let Ok(events) = sources.results.try_recv() else { break };
             self.handle_results(events);
         }
+        if let Ok(work) = sources.finished.try_recv() {
+            self.finish_long_work(work);
+        }
         self.review_disk();
         for _ in 0..INPUTS_PER_SOURCE_MAX {
             let Some(event) = sources.events.try_next() else { break };
@@ -101,6 +104,13 @@ impl<'a> Iteration<'a> {
         self.executor.note_results(&events);
         for event in events {
             self.handle(event);
+        }
+    }
+
+    pub(super) fn finish_long_work(&mut self, work: FinishedWork) {
+        self.node.finish_long_work(self.now, work);
+        if self.batch_per_event {
+            self.execute_effects();
         }
     }
 
@@ -185,6 +195,9 @@ impl<'a> Iteration<'a> {
         // Replies make room for waiting requests, which may also be answered in this iteration.
         while self.end_waits() {
             self.execute_effects();
+        }
+        if let Some(work) = self.node.poll_long_work() {
+            self.executor.worker.submit(work);
         }
     }
 

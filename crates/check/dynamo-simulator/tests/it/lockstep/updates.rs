@@ -2,6 +2,7 @@
 
 mod collections;
 mod hidden_shares;
+mod long_work;
 mod scripts;
 mod starts;
 mod takeovers;

@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 
 use dynamo_coordination::put::Copy;
-use dynamo_datatypes::{Command, CommandError, DecodeError, Outcome, Recap, State};
+use dynamo_datatypes::{Budget, Command, CommandError, DecodeError, Kind, Outcome, Recap, State};
 use dynamo_membership::Members;
 use dynamo_messages::{
     Failure, Invalid, OperationId, PeerMessage, Receipt, Reply, SiblingReply, Updated,
@@ -20,6 +20,11 @@ use crate::event::ClientId;
 /// The refusal of an overloaded node. A queue usually drains within this time.
 pub(crate) const OVERLOADED: Failure = Failure::Overloaded { retry_after_ms: 200 };
 
+/// The reads of a retry run on the state machine's thread, so they are lost beyond a few milliseconds. A
+/// string needs no decoding, and may have any size.
+const RECALLED_BYTES_MAX: usize = 128 << 10;
+const RECALLED_STEPS_MAX: usize = 200_000;
+
 /// Where a request came from, and so where its answer goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
@@ -31,6 +36,8 @@ pub(crate) enum Origin {
     Forward(OperationId),
     /// An operation of this node that deletes a page of keys.
     Deletion(OperationId),
+    /// This node, which repairs something and needs no answer.
+    Repair,
 }
 
 /// The reply to a write that reaches its quorum, still without its receipt.
@@ -90,6 +97,7 @@ impl Base {
                 self.send(node, Lane::Foreground(0), message);
             }
             Origin::Deletion(deletion) => self.answered_deletes.push_back((deletion, reply)),
+            Origin::Repair => {}
             Origin::Forward(_) => unreachable!("a machine answers its own forwarding operations"),
         }
     }
@@ -142,7 +150,7 @@ fn refusal_of_retry(failure: Failure, needed: u8, origin: Origin) -> Failure {
         | Failure::Overloaded { .. }
         | Failure::StorageFull
         | Failure::StorageFailed => match origin {
-            Origin::Client(_) | Origin::Deletion(_) => {
+            Origin::Client(_) | Origin::Deletion(_) | Origin::Repair => {
                 Failure::OutcomeUnknown { reached: 0, needed }
             }
             // The node that forwarded the put tries the next coordinator, which may reach the
@@ -195,11 +203,21 @@ pub(crate) fn recalled(
     let first = commands.iter().rposition(|it| !it.is_plain_read()).map_or(0, |last| last + 1);
     if outcomes[first..].contains(&LOST)
         && recap.all_succeeded(commands, atomic)
-        && let Some(Sibling { content: Content::Value { bytes, .. }, .. }) = version
+        && let Some(Sibling { content: Content::Value { bytes, content_type }, .. }) = version
+        && (bytes.len() <= RECALLED_BYTES_MAX
+            || Kind::of_content_type(content_type) == Some(Kind::String))
         && let Ok(state) = State::decode(bytes)
     {
         // The time of the first attempt is unknown, so a result must not depend on it.
-        let [early, late] = [WallTime(1), now].map(|at| state.read(at, &commands[first..]));
+        let [early, late] = [WallTime(1), now].map(|at| {
+            state.read_within(
+                at,
+                None,
+                &commands[first..],
+                None,
+                &Budget::trial(RECALLED_STEPS_MAX),
+            )
+        });
         for (kept, (early, late)) in outcomes[first..].iter_mut().zip(early.into_iter().zip(late)) {
             if *kept == LOST && early == late && !matches!(late, Outcome::Failed(_)) {
                 *kept = late;

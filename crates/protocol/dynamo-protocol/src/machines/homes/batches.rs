@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use dynamo_datatypes::Command;
 use dynamo_ledger::{Fate, ForcedPlan, Round, Won};
 use dynamo_messages::{Failure, OperationId, Receipt, Reply};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -15,7 +16,7 @@ use super::home::{Step, Work};
 use super::reads::{Batch, KeyRead};
 use super::{Homes, Task};
 use crate::machines::base::replies::{OVERLOADED, Origin};
-use crate::machines::checks::{Identity, KeyRequest};
+use crate::machines::checks::{Action, Identity, KeyRequest};
 
 /// A request at its home.
 #[derive(Debug)]
@@ -83,10 +84,16 @@ impl Homes<'_> {
     /// Runs the requests of a batch whose keys are read, and proposes the result.
     fn run_batch(&mut self, partition: PartitionId, mut batch: Batch) {
         let mut requests = core::mem::take(&mut batch.requests).into_iter();
+        let mut resting = None;
         while batch.has_budget()
             && let Some(id) = requests.next()
         {
             let Some(mut queued) = self.take_queued(id) else { continue };
+            if let Some(until) = self.rest_for(&queued, &batch) {
+                self.keep(id, Task::Queued(queued));
+                resting = Some((id, until));
+                break;
+            }
             match batch.key(&queued.request.name).and_then(|key| self.run(partition, &queued, key))
             {
                 Ok(result) => {
@@ -102,8 +109,13 @@ impl Homes<'_> {
         }
         let now = self.next_timestamp(Hlc::ZERO);
         let home = self.home(partition);
-        home.requeue(requests.collect());
-        let Some(round) = home.propose(now) else { return self.home_is_free(partition) };
+        home.requeue(resting.map(|(id, _)| id).into_iter().chain(requests).collect());
+        let Some(round) = home.propose(now) else {
+            let Some((_, until)) = resting else { return self.home_is_free(partition) };
+            home.wait();
+            let id = self.base.new_operation();
+            return self.keep(id, Task::Pause { partition, until });
+        };
         if planted(PlantedBug::ReadsWithoutRound) {
             // Only a batch with writes gets its round.
             if round.proposal().is_empty() {
@@ -112,6 +124,14 @@ impl Homes<'_> {
         }
         // Even a batch of reads needs the vote: it shows that no other home has taken over.
         self.begin_vote(partition, round);
+    }
+
+    /// Until when commands on a large value must let other requests go first (protocol rule 16).
+    fn rest_for(&self, Queued { request, .. }: &Queued, batch: &Batch) -> Option<Instant> {
+        let Action::Update { commands, .. } = &request.action else { return None };
+        let bytes =
+            batch.value_bytes_of(&request.name) + commands.iter().map(Command::size).sum::<usize>();
+        self.base.replica.schedule.rest_for(self.base.now.monotonic, bytes)
     }
 
     /// A majority has agreed.

@@ -1,9 +1,10 @@
 //! Runs one request on the latest version of its key. Its result holds only once its batch is decided.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_datatypes::{Command, Outcome, Recap, State, Writer};
+use dynamo_datatypes::{Budget, Command, Outcome, Recap, State, Writer};
 use dynamo_ledger::latest;
 use dynamo_messages::{
     ATTEMPTS_FROM, Failure, Invalid, KnownRequest, ObjectReply, Receipt, Reply, ReplyExtras,
@@ -19,7 +20,7 @@ use super::lifetimes::{End, HomeTime};
 use super::reads::KeyState;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::{
-    Success, recalled, request_id_reused, sibling_reply, unreadable,
+    OVERLOADED, Success, recalled, request_id_reused, sibling_reply, unreadable,
 };
 use crate::machines::checks::{Action, Identity, KeyRequest};
 use crate::machines::time::lengthened;
@@ -28,6 +29,10 @@ use crate::replica::{recap_in, with_recap};
 /// Bytes of a typed value's state, which are more than its members count. With the rest of an entry
 /// they stay far below a frame.
 const STATE_BYTES_MAX: usize = 8 * LINEARIZABLE_VALUE_BYTES_MAX;
+
+/// The steps after which an update's further commands are refused. They run on the state machine's thread,
+/// for about 45 ms.
+const STEPS_MAX: usize = 3_000_000;
 
 /// The result of a request.
 #[derive(Debug)]
@@ -106,7 +111,13 @@ impl Homes<'_> {
         let (result, change) = match identity.and_then(|it| self.earlier_attempt(request, it, key))
         {
             Some(known) => (self.repeat(request, known?, &key.record, &present)?, None),
-            None => self.evaluate(request, &present, next)?,
+            None => {
+                let budget = Budget::new(STEPS_MAX);
+                let evaluated = self.evaluate(request, &present, next, &budget);
+                self.base.replica.schedule.spend_at_home(self.base.now.monotonic, &budget);
+                self.base.counters.work_steps += budget.spent() as u64;
+                evaluated?
+            }
         };
 
         // Once a client has seen a value expired, no home with a slower clock may show it again.
@@ -177,6 +188,7 @@ impl Homes<'_> {
         request: &KeyRequest,
         present: &Present,
         next: Next,
+        budget: &Budget,
     ) -> Result<(RequestResult, Option<Change>), Failure> {
         let &Present { ref visible, end, time } = present;
         let value = visible.newest();
@@ -228,7 +240,7 @@ impl Homes<'_> {
                 )
             }
             Action::Update { commands, atomic } => {
-                self.run_commands(commands, *atomic, present, next)?
+                self.run_commands(commands, *atomic, present, next, budget)?
             }
         })
     }
@@ -239,27 +251,30 @@ impl Homes<'_> {
         atomic: bool,
         present: &Present,
         next: Next,
+        budget: &Budget,
     ) -> Result<(RequestResult, Option<Change>), Failure> {
         let &Present { ref visible, end, time } = present;
         let current = visible.dots().next();
-        let unchanged = |outcomes| {
-            Ok((
-                RequestResult::unchanged(Reply::Updated(Updated::new(outcomes, None)), current),
-                None,
-            ))
+        let held = |mut outcomes: Vec<Outcome>| {
+            let has_room = self.base.replica.schedule.hold(&mut outcomes);
+            has_room.then(|| Updated::new(outcomes, None)).ok_or(OVERLOADED)
         };
-        let mut state = State::of_record(visible).map_err(unreadable)?;
+        let unchanged = |outcomes| {
+            Ok((RequestResult::unchanged(Reply::Updated(held(outcomes)?), current), None))
+        };
+        let mut state = State::of_record_within(visible, budget).map_err(unreadable)?;
         let countdown = time.shown(end).zip(end.lifetime);
         if let Some((deadline, _)) = countdown {
             state.move_deadline(deadline);
         }
         let interpreter = self.base.replica.interpreter.as_deref();
         if commands.iter().all(Command::is_read) {
-            return unchanged(state.read_with_countdown(
+            return unchanged(state.read_within(
                 time.likely(),
                 countdown,
                 commands,
                 interpreter,
+                budget,
             ));
         }
         // No update is concurrent with this one, so it continues the last run, and the state need not
@@ -268,7 +283,7 @@ impl Homes<'_> {
         settled.insert(next.dot);
         let mut writer = Writer::new(next.dot, next.hlc, time.likely());
         writer.previous = current.filter(|dot| dot.actor == next.dot.actor);
-        writer.settled = Some(&settled);
+        (writer.settled, writer.budget) = (Some(&settled), Some(budget));
         writer.bytes_max =
             self.base.config.limits.value_bytes_max.min(LINEARIZABLE_VALUE_BYTES_MAX);
         (writer.interpreter, writer.clock_doubt) = (interpreter, time.doubt());
@@ -300,7 +315,7 @@ impl Homes<'_> {
                 ((content, end), Some(next.dot))
             }
         };
-        let updated = Updated::new(applied.outcomes, None);
+        let updated = held(applied.outcomes)?;
         Ok((RequestResult::written(Success::Updated(updated), version), Some(change)))
     }
 

@@ -178,7 +178,8 @@ impl Home {
         (!is_needless).then_some(round)
     }
 
-    pub(super) fn vote_began(&mut self) {
+    /// A vote or a rest has begun.
+    pub(super) fn wait(&mut self) {
         self.stage = Stage::Waiting;
     }
 

@@ -58,6 +58,10 @@ impl Batch {
         self.value_bytes < VALUE_BYTES_MAX
     }
 
+    pub(super) fn value_bytes_of(&self, name: &ObjectName) -> usize {
+        self.keys.get(name).map_or(0, |key| key.record.value_bytes())
+    }
+
     /// The state of a key for its next request, or why it could not be read.
     pub(super) fn key(&mut self, name: &ObjectName) -> Result<&mut KeyState, Failure> {
         let key = self.keys.get_mut(name).expect("a batch reads the keys of all its requests");

@@ -54,7 +54,7 @@ impl Subject {
 impl Homes<'_> {
     pub(super) fn begin_vote(&mut self, partition: PartitionId, ledger_round: Round) {
         self.base.counters.ledger_rounds += 1;
-        self.home(partition).vote_began();
+        self.home(partition).wait();
         let name = self.state.names.of(partition);
         self.begin_round(partition, name, Subject::Vote(Box::new(ledger_round)), 0);
     }

@@ -4,13 +4,14 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
-use dynamo_messages::{Attempt, Failure, OperationId, Reply};
+use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, OperationId, PeerMessage, Reply};
 use dynamo_types::{Instant, NodeId, RegisterTag};
 use dynamo_versioning::Hlc;
 
 use super::Requests;
 use super::operations::{ForwardOperation, Operation};
 use super::rivals::just_after;
+use crate::effect::Lane;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::Origin;
 use crate::machines::checks::{Action, KeyRequest};
@@ -94,8 +95,29 @@ impl Requests<'_> {
         self.base.send(node, lane, message);
     }
 
+    /// A candidate, which may be this node, says that the write waits for long work.
+    pub(crate) fn forward_waits(&mut self, id: OperationId, from: NodeId) {
+        let Some(mut forward) = self.take_forward(id) else { return };
+        forward.machine.keep_waiting_for(from);
+        let origin = forward.origin;
+        self.keep(id, Operation::Forward(forward));
+        // A former home has passed the update on.
+        self.say_that_it_waits(origin);
+    }
+
+    /// Tells the node that has forwarded an update, if any, that the update waits for long work.
+    pub(super) fn say_that_it_waits(&mut self, origin: Origin) {
+        match origin {
+            Origin::Peer { node, operation } if self.membership.format() >= ATTEMPTS_FROM => {
+                self.base.send(node, Lane::Foreground(0), PeerMessage::ForwardWaits { operation });
+            }
+            Origin::Forward(forward) => self.forward_waits(forward, self.base.here),
+            Origin::Peer { .. } | Origin::Client(_) | Origin::Deletion(_) | Origin::Repair => {}
+        }
+    }
+
     /// A candidate, which may be this node, answered a forwarded write.
-    pub(crate) fn forward_replied(&mut self, id: OperationId, from: NodeId, reply: Reply) {
+    pub(crate) fn forward_replied(&mut self, mut id: OperationId, from: NodeId, reply: Reply) {
         let Some(mut forward) = self.take_forward(id) else { return };
         if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
             && forward.cancellable.take_if(|(node, _)| *node == from).is_some()
@@ -103,6 +125,9 @@ impl Requests<'_> {
             // The coordinator may only lack the answer of another replica. It may do without one now,
             // because no attempt has been made elsewhere, and none will cancel it.
             forward.request.attempt = None;
+            // Under its old id, a second copy of this refusal would pass for that of the new attempt.
+            self.end(id);
+            id = self.base.new_operation();
             self.send_attempt(id, &mut forward, from);
         } else {
             forward.machine.handle(self.base.now.monotonic, ForwardEvent::Replied { from, reply });

@@ -255,7 +255,7 @@ impl Requests<'_> {
                         self.succeed(origin, reply, get.quorum_met());
                     }
                     Some(GetPurpose::Commands(origin, commands)) => {
-                        self.answer_commands(origin, commands, &record, &get);
+                        self.answer_commands(origin, commands, record, &get);
                     }
                     Some(GetPurpose::Write(intent)) => self.mint_after_get(*intent, record, &get),
                     Some(GetPurpose::Batch(read)) => {

@@ -16,6 +16,7 @@ use super::Requests;
 use super::gets::{GetPurpose, Query};
 use super::intent::WriteIntent;
 use super::patches::SentPatch;
+use super::reads::Read;
 use super::settings::SetBucket;
 use super::terms::Terms;
 use crate::machines::base::replies::{Origin, Success};
@@ -27,6 +28,7 @@ use crate::replica::Place;
 #[derive(Debug)]
 pub(super) enum Operation {
     Get(Box<GetOperation>),
+    Read(Box<Read>),
     Minting(Box<Minting>),
     Put(Box<PutOperation>),
     RetryCheck(Box<RetryCheck>),
@@ -138,6 +140,7 @@ impl Requests<'_> {
     pub(super) fn keep(&mut self, id: OperationId, operation: Operation) {
         let at = match &operation {
             Operation::Get(get) => get.machine.poll_timeout(),
+            Operation::Read(read) => Some(read.until),
             Operation::Minting(minting) => Some(minting.intent.deadline),
             Operation::Put(put) => put.machine.poll_timeout(),
             Operation::RetryCheck(check) => check.machine.poll_timeout(),
@@ -175,6 +178,7 @@ impl Requests<'_> {
                 get.machine.handle_timeout(now);
                 self.drive_get(id, get);
             }
+            Some(Operation::Read(read)) => self.refuse_read(&read),
             Some(Operation::Minting(minting)) => self.minting_timed_out(&minting.intent),
             Some(Operation::Put(mut put)) => {
                 put.machine.handle_timeout(now);
@@ -217,7 +221,10 @@ impl Requests<'_> {
                 self.drive_forward(id, forward);
             }
             Some(
-                other @ (Operation::Minting(_) | Operation::Takeover(_) | Operation::SetBucket(_)),
+                other @ (Operation::Read(_)
+                | Operation::Minting(_)
+                | Operation::Takeover(_)
+                | Operation::SetBucket(_)),
             ) => self.keep(id, other),
             None => {}
         }

@@ -80,9 +80,11 @@ impl Requests<'_> {
     ) -> Option<QuorumScope> {
         match origin {
             Origin::Peer { node, .. } if !self.is_in_own_zone(node) => Some(QuorumScope::Any),
-            Origin::Peer { .. } | Origin::Client(_) | Origin::Forward(_) | Origin::Deletion(_) => {
-                scope
-            }
+            Origin::Peer { .. }
+            | Origin::Client(_)
+            | Origin::Forward(_)
+            | Origin::Deletion(_)
+            | Origin::Repair => scope,
         }
     }
 

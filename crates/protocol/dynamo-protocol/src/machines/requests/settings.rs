@@ -230,6 +230,7 @@ impl Requests<'_> {
     pub(super) fn bucket_of(&self, id: OperationId) -> Option<&Bucket> {
         match self.state.operations.get(id)? {
             Operation::Get(get) => Some(&get.query.name.bucket),
+            Operation::Read(read) => Some(&read.name.bucket),
             Operation::Put(put) => Some(&put.name.bucket),
             Operation::RetryCheck(check) => Some(&check.intent.name.bucket),
             Operation::Minting(minting) => Some(&minting.intent.name.bucket),

@@ -1,8 +1,7 @@
 //! Updates of typed values: commands that the key's home runs on what it reads.
 //!
 //! An update is a put whose content the slot computes. It first gets the key, and then takes the
-//! path of a put through `minting` and `replication`. Commands that only read end with the get, on
-//! whichever node has received them.
+//! path of a put through `minting` and `replication`. `reads` answers commands that only read.
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -12,19 +11,17 @@ use alloc::vec::Vec;
 use dynamo_datatypes::{Command, CommandError, Outcome, Recap};
 use dynamo_messages::{Failure, OperationId, Reply, Updated};
 use dynamo_types::{Instant, NodeId, QuorumMet, WallTime};
-use dynamo_versioning::{DotSet, Record, Sibling};
+use dynamo_versioning::{Record, Sibling};
 
 use super::Requests;
-use super::gets::Query;
 use super::intent::WriteIntent;
 use super::operations::{GetOperation, Operation};
 use super::rivals::Rivals;
 use crate::machines::base::lane_of;
-use crate::machines::base::replies::{Origin, recalled, unreadable};
+use crate::machines::base::replies::{Origin, recalled};
 use crate::machines::checks::{Action, KeyRequest};
 use crate::machines::time::{clock_doubt, lengthened};
-use crate::replica::{LocalUpdate, Replica, held_by};
-use crate::trace::{CommandRun, TypeTrace};
+use crate::replica::{LocalUpdate, held_by};
 
 /// What an update adds to a put.
 #[derive(Debug)]
@@ -173,10 +170,16 @@ impl Requests<'_> {
             bytes: commands.size + held_by(&commands.read, is_shared),
             atomic: commands.atomic,
             has_rival: matches!(intent.rivals, Rivals::InDoubt | Rivals::Cancelled),
-            is_overdue: intent.rivals == Rivals::None
-                && intent.sending.overdue_from.is_some_and(|from| time.likely >= from),
+            overdue_stamp: intent.sending.stamp.filter(|_| {
+                let is_overdue =
+                    intent.sending.overdue_from.is_some_and(|from| time.likely >= from);
+                is_overdue && intent.rivals == Rivals::None
+            }),
             stale_at: commands.stale_at,
             awaits_store: false,
+            may_miss_value: intent.rivals == Rivals::InDoubt
+                && commands.read_met == QuorumMet::Degraded,
+            has_waited: false,
             read: commands.read.clone(),
             has_read_replica: commands.has_read_replica,
             now: time.likely,
@@ -184,6 +187,13 @@ impl Requests<'_> {
             value_bytes_max: self.base.config.limits.value_bytes_max,
             collection_bytes_max: self.base.replica.collection_bytes_max,
         })
+    }
+
+    /// The update's slot waits in the schedule. The question of a second coordinator would withdraw the
+    /// update, and that coordinator could not run it either (history 137).
+    pub(crate) fn update_waits(&mut self, id: OperationId) {
+        let Some(Operation::Minting(minting)) = self.state.operations.get(id) else { return };
+        self.say_that_it_waits(minting.intent.origin);
     }
 
     /// The slot has run the commands. If they make a version, the slot mints it next.
@@ -196,6 +206,9 @@ impl Requests<'_> {
         let Some(mut minting) = self.take_minting(id) else { return };
         let Some(commands) = minting.intent.write.commands_mut() else { return drop(self.end(id)) };
         if makes_version {
+            // Clients expect a lost result only where another attempt has run.
+            commands.reply.is_repeat |=
+                outcomes.contains(&Outcome::Failed(CommandError::ResultLost));
             commands.reply.outcomes = outcomes;
             return self.keep(id, Operation::Minting(minting));
         }
@@ -210,37 +223,5 @@ impl Requests<'_> {
             return self.refuse(&intent, Failure::NotEnoughReplicas { reached: 0, needed: 1 });
         }
         self.succeed(intent.origin, Reply::Updated(Updated::new(outcomes, None)), met);
-    }
-
-    /// Answers commands that only read, from what their get has found.
-    pub(super) fn answer_commands(
-        &mut self,
-        origin: Origin,
-        commands: Vec<Command>,
-        record: &Record,
-        get: &GetOperation,
-    ) {
-        let outcomes = match self.read_commands(&get.query, &commands, record) {
-            Ok(outcomes) => outcomes,
-            Err(failure) => return self.fail(origin, failure),
-        };
-        if let Some(traces) = &mut self.base.replica.traces {
-            let (now, outcomes) = (self.time.cluster_time().likely, outcomes.clone());
-            let run = Some(CommandRun { request: None, commands, now, outcomes, version: None });
-            let (name, base) = (get.query.name.clone(), record.dots().collect());
-            traces.push(TypeTrace { name, base, settled: DotSet::new(), is_complete: false, run });
-        }
-        self.succeed(origin, Reply::Updated(Updated::new(outcomes, None)), get.quorum_met());
-    }
-
-    fn read_commands(
-        &mut self,
-        query: &Query,
-        commands: &[Command],
-        record: &Record,
-    ) -> Result<Vec<Outcome>, Failure> {
-        let (key, now) = ((query.position, &query.name), self.time.cluster_time().likely);
-        let Replica { chains, interpreter, .. } = &mut self.base.replica;
-        chains.read(key, record, now, commands, interpreter.as_deref()).map_err(unreadable)
     }
 }

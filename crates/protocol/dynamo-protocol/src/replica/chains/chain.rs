@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_datatypes::{Collection, DecodeError};
+use dynamo_datatypes::Collection;
 use dynamo_messages::VersionName;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
@@ -57,10 +57,6 @@ impl Chain {
         let mut buffer = (settings.new_buffer)(capacity_for(bytes.len()));
         let bytes = buffer.append(bytes);
         Self { buffer, bytes, versions: VecDeque::new(), decoded: None, receivers: Vec::new() }
-    }
-
-    pub(super) fn with_decoded(self, decoded: Box<Collection>) -> Self {
-        Self { decoded: Some(decoded), ..self }
     }
 
     pub(super) fn memory(&self) -> usize {
@@ -116,17 +112,13 @@ impl Chain {
         Some(self.bytes.slice(..length + patches.len()))
     }
 
-    /// Runs commands on the decoded collection. `version` must be a slice of this chain.
-    pub(super) fn run<T>(
-        &mut self,
-        version: &Bytes,
-        commands: impl FnOnce(&mut Collection) -> Result<T, DecodeError>,
-    ) -> Result<T, DecodeError> {
-        let decode = || Collection::decode(version).map(Box::new);
-        let mut decoded = self.decoded.take().map_or_else(decode, Ok)?;
-        let result = commands(&mut decoded)?;
+    pub(super) fn take_decoded(&mut self) -> Box<Collection> {
+        self.decoded.take().unwrap_or_default()
+    }
+
+    /// The collection must show a version of this chain, or none.
+    pub(super) fn put_decoded(&mut self, decoded: Box<Collection>) {
         self.decoded = Some(decoded);
-        Ok(result)
     }
 
     /// Notes that a version is sent to a node. Returns the base of its patch, or `None` if it must

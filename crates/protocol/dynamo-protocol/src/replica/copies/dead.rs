@@ -3,13 +3,14 @@
 
 use alloc::vec::Vec;
 
-use dynamo_datatypes::State;
+use dynamo_datatypes::{Budget, State};
 use dynamo_ledger::latest;
+use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::{
     Bucket, BucketKind, ObjectName, PartitionId, Position, Reconciliation, WallTime,
 };
 use dynamo_versioning::{
-    Dot, DotClock, DotSet, Record, Sibling, StoredRecord, collectable, replace_lost,
+    Dot, DotClock, DotSet, Hlc, Record, Sibling, StoredRecord, collectable, replace_lost,
     settled_history,
 };
 
@@ -26,11 +27,11 @@ const WAITING_MAX: usize = DEAD_MAX / 8 * 7;
 /// A write marks a context for shortening if it has more [`spare_intervals`] than this. All
 /// replicas must mark it together: if only one shortens it, the next put brings it back.
 const ANNOUNCED_INTERVALS_MIN: usize = 6;
-/// Every sweep merges the versions of a typed record up to this size again, which takes about as long as
-/// reading them.
-const MERGED_AGAIN_BYTES_MAX: usize = 4 << 10;
-/// Larger records that are known to merge to a value, at about 200 bytes each.
-const MERGED_TO_VALUE_MAX: usize = 1 << 14;
+/// What the sweep may spend on the versions of one typed record: about 3 ms. The key's home merges longer
+/// ones, as long work.
+const MERGE_STEPS_MAX: usize = 200_000;
+/// Twice the longest timeout of the update that merges them.
+const MERGED_WITHIN_MICROS: u64 = 2 * 1000 * TIMEOUT_MS_MAX as u64;
 
 impl Copies {
     /// Records whether the last write wins in a bucket, which decides what a delete hides there.
@@ -82,21 +83,19 @@ impl Copies {
         if !record.has_living_value(time) || !record.context().is_subset_of(settled) {
             return None;
         }
-        let (position, dots) = (Position::of_object(name), record.dots().collect());
-        let is_known = |(versions, until): &(DotSet, WallTime)| *versions == dots && time < *until;
-        if self.merged_to_value.get(&position).is_some_and(is_known) {
-            return None;
+        let trial = Budget::trial(MERGE_STEPS_MAX);
+        let state = State::of_record_within(record, &trial);
+        if trial.is_exceeded() && may_merge(record, time, self.expired_by) {
+            self.to_merge = Some((name.detached(), record.hlc_max()));
         }
         // A version that is no state stays, and the commands that meet it report that.
-        let state = State::of_record(record).ok()?;
-        let until = state.expires_at(time).unwrap_or(WallTime(u64::MAX));
-        if until > time && record.value_bytes() > MERGED_AGAIN_BYTES_MAX {
-            if self.merged_to_value.len() >= MERGED_TO_VALUE_MAX {
-                self.merged_to_value.pop_first();
-            }
-            self.merged_to_value.insert(position, (dots, until));
-        }
-        (until <= time).then_some((state, time))
+        let state = state.ok()?;
+        (state.expires_at(time) == Some(State::DELETED_AT)).then_some((state, time))
+    }
+
+    /// The last record that was too long for [`void_state`](Self::void_state), with its newest timestamp.
+    pub(crate) fn take_record_to_merge(&mut self) -> Option<(ObjectName, Hlc)> {
+        self.to_merge.take()
     }
 
     fn has_twins_to_review(&self, id: PartitionId, record: &Record) -> bool {
@@ -276,6 +275,13 @@ impl Copies {
         }
         replace_lost(stored, &mut partition.mint, &partition.stable)
     }
+}
+
+/// Whether the store may merge typed versions of its own accord. An update removes what has expired, so none
+/// may expire between the `settled` time and the update: another node may have lengthened its life (history 63).
+pub(crate) fn may_merge(record: &Record, settled: WallTime, now: WallTime) -> bool {
+    let latest = WallTime(now.0.saturating_add(MERGED_WITHIN_MICROS));
+    record.siblings().iter().filter_map(|it| it.expires_at).all(|at| at <= settled || at > latest)
 }
 
 /// Whether a record of tombstones waits for the settled point, like an expired one: a renewed version or a

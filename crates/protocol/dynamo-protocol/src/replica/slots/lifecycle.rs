@@ -18,6 +18,7 @@ use crate::effect::{Column, StoreWrite};
 use crate::event::LoadedRow;
 use crate::replica::cache::CachedRow;
 use crate::replica::hint_space::HintChange;
+use crate::replica::schedule::Waiter;
 use crate::replica::stores::{RecordStore, RowChange};
 use crate::replica::turns::{Turn, TurnResult};
 use crate::replica::{Job, LoadOwner, Replica, ReplicaEffect, ReplyTo};
@@ -54,7 +55,7 @@ impl Replica {
         position: Position,
         name: &ObjectName,
         place: Place,
-        job: Job,
+        mut job: Job,
     ) {
         let (slots, stopped) = (&mut self.slots, self.stores.is_stopped());
         let bytes = job.held_bytes();
@@ -77,18 +78,34 @@ impl Replica {
             if slot.queue.len() >= JOBS_PER_SLOT_MAX {
                 return self.effects.extend(job.refusal(false));
             }
+            if matches!(slot.state, State::Scheduled) {
+                self.effects.extend(job.begin_wait());
+            }
             slots.bytes += bytes;
             return slot.queue.push_back(job);
         }
         slots.bytes += bytes;
+        self.begin_load(key, VecDeque::from([job]));
+    }
+
+    /// Continues a slot that has waited in the schedule.
+    pub(crate) fn wake_slot(&mut self, key: SlotKey) {
+        let Some(Slot { state: State::Scheduled, queue }) = self.slots.open.remove(&key) else {
+            unreachable!("a slot waits until it is woken");
+        };
+        self.begin_load(key, queue);
+    }
+
+    fn begin_load(&mut self, key: SlotKey, queue: VecDeque<Job>) {
         let load = self.loads.begin(LoadOwner::Slot(key.clone()));
-        let may_be_cached = place == Place::Own && job.serves_client() && !self.index.is_building();
-        if !(may_be_cached && self.load_from_cache(load, position, name)) {
+        let may_be_cached = key.place == Place::Own
+            && queue.front().is_some_and(Job::serves_client)
+            && !self.index.is_building();
+        if !(may_be_cached && self.load_from_cache(load, key.position, &key.name)) {
             let (column, key) = key.row();
             self.effects.push_back(ReplicaEffect::Load { load, column, key });
         }
-        let slot = Slot { state: State::Loading(load), queue: VecDeque::from([job]) };
-        self.slots.open.insert(key, slot);
+        self.slots.open.insert(key, Slot { state: State::Loading(load), queue });
     }
 
     /// Refuses the waiting puts of a request. Another node has asked whether this replica knows the
@@ -131,6 +148,7 @@ impl Replica {
             LoadedRow::Damaged => None,
             LoadedRow::Failed => {
                 counters.loads_failed += 1;
+                self.schedule.has_run(|| Waiter::Slot(key));
                 return self.refuse_waiting(queue);
             }
         };
@@ -202,9 +220,11 @@ impl Replica {
         counters: &mut Counters,
     ) {
         if self.stores.is_stopped() {
+            self.schedule.has_run(|| Waiter::Slot(key.clone()));
             return self.close_stopped_slot(&key, &before, queue);
         }
         let (after, mut result) = Turn::new(self, now, &key, counters).run(&before, &mut queue);
+        self.schedule.has_run(|| Waiter::Slot(key.clone()));
         self.stores.add_barriers(core::mem::take(&mut result.barriers));
         if result.lost {
             // Until all other members have been asked, this copy may not report anything as
@@ -215,9 +235,15 @@ impl Replica {
             let state = State::Storing(self.begin_store(&key, before, after, result));
             self.slots.open.insert(key, Slot { state, queue });
         } else {
-            assert!(queue.is_empty(), "a job waits for the next turn only behind a change");
             self.slots.bytes -= result.bytes;
             self.stores.answer_unchanged(result.awaiting, result.durability, &mut self.effects);
+            if !queue.is_empty() {
+                self.effects.extend(queue.iter_mut().filter_map(Job::begin_wait));
+                if !result.is_scheduled {
+                    self.schedule.wait_for_dot(key.clone());
+                }
+                self.slots.open.insert(key, Slot { state: State::Scheduled, queue });
+            }
         }
     }
 

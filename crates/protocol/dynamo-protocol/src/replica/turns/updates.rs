@@ -1,27 +1,34 @@
 //! Runs the commands of an update in the key's slot, on the merge of the row and of what the
 //! coordinator has read. The new state becomes an ordinary put that replaces both.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_datatypes::{Applied, Command, Outcome, Recap, State, Writer};
+use dynamo_datatypes::{Command, CommandError, Outcome, Recap, State, Writer};
 use dynamo_messages::{ATTEMPTS_FROM, KnownRequest};
-use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Instant, ObjectName, WallTime};
-use dynamo_versioning::{Content, Dot, DotMint, Record, apply_put};
+use dynamo_versioning::{Content, Dot, DotMint, DotSet, Hlc, Record, apply_put};
 
 use super::Turn;
 use crate::replica::copies::collected_of;
+use crate::replica::schedule::{Overflow, Waiter};
 use crate::replica::slots::{Place, RowContent, SlotKey};
+use crate::replica::task::{self, Computed, Next, Task, TaskKind, UpdateTask, fitted};
 use crate::replica::{LocalPut, PutRefusal, ReplicaEffect, with_recap};
 use crate::trace::{CommandRun, TypeTrace};
 
-/// The longest state that is sure to pass the limit on an object, which counts its version too.
-const STATE_BYTES_MAX: usize = OBJECT_BYTES_MAX - 1024;
-
-/// What a state that had to shed shares leaves free for the next updates.
-const ROOM_AFTER_SHEDDING: usize = 1 << 20;
+/// What has become of an update's commands.
+pub(super) enum Ran {
+    /// The job's put is filled in.
+    WithVersion,
+    WithoutVersion,
+    /// They run again once the turn's store has ended.
+    NotBeforeStore,
+    /// They run again when the schedule wakes the slot.
+    NotYet,
+}
 
 /// An update that this node coordinates.
 #[derive(Debug, Clone)]
@@ -33,13 +40,17 @@ pub(crate) struct LocalUpdate {
     pub(crate) atomic: bool,
     /// Whether another attempt was made. It must find this one, even if nothing changes.
     pub(crate) has_rival: bool,
-    /// Whether this is a first attempt that its sender no longer waits for.
-    pub(crate) is_overdue: bool,
+    /// For a `SET` or `DEL` that its sender no longer waits for: it does not run on a later write than this.
+    pub(crate) overdue_stamp: Option<Hlc>,
     /// From when the slot refuses the update as stale, because its get is too old.
     pub(crate) stale_at: Option<Instant>,
     /// Whether the commands have changed nothing in a record that was not stored yet. They run again
     /// when that store has ended.
     pub(crate) awaits_store: bool,
+    /// Whether an attempt in doubt may have deleted a value that this one's degraded get has missed.
+    pub(crate) may_miss_value: bool,
+    /// Whether its slot has waited in the schedule.
+    pub(crate) has_waited: bool,
     /// What the update's get has found.
     pub(crate) read: Record,
     pub(crate) has_read_replica: bool,
@@ -52,53 +63,64 @@ pub(crate) struct LocalUpdate {
 }
 
 impl Turn<'_> {
-    /// Runs the commands, and fills in the job's put. Returns whether there is a version to mint.
+    /// Runs the commands, and fills in the job's put.
     pub(super) fn run_commands(
         &mut self,
         held: &RowContent,
-        update: LocalUpdate,
+        update: &mut LocalUpdate,
         job: &mut LocalPut,
-    ) -> Result<bool, PutRefusal> {
+    ) -> Result<Ran, PutRefusal> {
         let (now, id, &SlotKey { position, place, .. }) = (self.now, self.partition, self.key);
-        if update.stale_at.is_some_and(|stale_at| now.monotonic >= stale_at) {
+        let is_stale = update.stale_at.is_some_and(|stale_at| now.monotonic >= stale_at);
+        // Another get would send a `SET` or `DEL` to the end of the worker's queue, again and again. Its
+        // timestamp loses against every later write, so it may run unless it would replace one.
+        let may_run_late = update.has_waited
+            && job.format >= ATTEMPTS_FROM
+            && Command::only_overwrite(&update.commands);
+        if is_stale && !may_run_late {
             return Err(PutRefusal::Stale);
         }
         // If this machine was reverted, the get may show versions that this process has forgotten.
         self.check_own_dots(update.read.context());
         let is_complete = place == Place::Own && self.copies.is_complete(id);
-        let base = self.base_of(&held.stored.record, update.read, is_complete);
+        let base =
+            self.base_of(&held.stored.record, core::mem::take(&mut update.read), is_complete);
         // The next coordinator may have answered, and this attempt would replace a later write.
-        if update.is_overdue && job.stamp.is_some_and(|stamp| base.hlc_max() > stamp) {
+        if update.overdue_stamp.is_some_and(|stamp| base.hlc_max() > stamp) {
             return Err(PutRefusal::Overtaken);
         }
-        // `apply_put` will give the version this dot and this timestamp.
-        let (mut clock, wall) = self.clock_for(job);
-        let timestamp = clock.tick(wall, base.hlc_max().max(held.stored.record.hlc_max()));
-        let partition = self.copies.partition(id);
-        let dot = partition.next_dot(position);
-        let mut writer = Writer::new(dot, timestamp, update.now);
-        writer.previous = last_own_write(held, place, partition.mint());
-        writer.settled = is_complete.then(|| partition.settled_dots());
-        writer.is_partial = !is_complete && !update.has_read_replica;
-        writer.bytes_max = update.value_bytes_max;
-        writer.stores_unchanged = update.has_rival;
-        (writer.interpreter, writer.clock_doubt) = (self.interpreter, update.clock_doubt);
-        writer.collection_bytes_max = update.collection_bytes_max;
-        let has_failed = |outcome: &Outcome| matches!(outcome, Outcome::Failed(_));
-        let is_wanted =
-            |applied: &Applied| !(update.atomic && applied.outcomes.iter().any(has_failed));
-        let (outcomes, version) = self
-            .chains
-            .update((position, &update.name), &base, writer, &update.commands, is_wanted)
-            .map_err(PutRefusal::UnreadableState)?;
-
-        let version =
-            version.map(|version| fitted(version, &update.commands, update.now)).transpose()?;
-
-        let makes_version = version.is_some();
-        if update.awaits_store && !makes_version {
-            return Ok(false);
+        if is_stale && job.stamp.is_none_or(|stamp| base.hlc_max() > stamp) {
+            return Err(PutRefusal::Stale);
         }
+        let writer = self.writer_for(held, (update, job), &base, is_complete);
+        let finished = self.take_finished(update, &base, &writer, is_complete);
+        let (computed, relied_on) = match finished {
+            Some(finished) => finished,
+            None => match self.try_commands(held, (update, job), &base, is_complete) {
+                Ok(computed) => (computed, None),
+                Err(later) => {
+                    update.read = base;
+                    return Ok(later);
+                }
+            },
+        };
+        let (mut outcomes, next) = computed?;
+        let makes_version = next.is_some();
+        if update.awaits_store && !makes_version {
+            return Ok(Ran::NotBeforeStore);
+        }
+        if !self.schedule.hold(&mut outcomes) {
+            return Err(PutRefusal::Overloaded);
+        }
+        let version = match next {
+            Some(Next::Whole(version)) => Some(version),
+            Some(Next::Chained(next)) => {
+                let version =
+                    self.chains.version_after((position, &update.name), &base, next, &writer);
+                Some(fitted(version, &update.commands, update.now)?)
+            }
+            None => None,
+        };
         let traced_state = match &version {
             Some((Content::Value { bytes, .. }, _)) if self.traces.is_some() => {
                 Some(State::decode(bytes).map_err(PutRefusal::UnreadableState)?)
@@ -113,9 +135,6 @@ impl Turn<'_> {
             job.put.context = base.context().clone();
             job.put.context.subtract(&history);
             job.put.context_hlc = base.hlc_max();
-            if job.format >= ATTEMPTS_FROM {
-                job.put.digest = with_recap(job.put.digest, Recap::of(&update.commands, &outcomes));
-            }
         }
         if let Some(traces) = &mut self.traces {
             let run = CommandRun {
@@ -123,15 +142,124 @@ impl Turn<'_> {
                 commands: update.commands.to_vec(),
                 now: update.now,
                 outcomes: outcomes.clone(),
-                version: traced_state.map(|state| (dot, timestamp, state)),
+                version: traced_state.map(|state| (writer.dot, writer.timestamp, state)),
             };
-            let settled = self.copies.partition(id).settled_dots().clone();
-            let (name, base) = (update.name, base.dots().collect());
+            let settled =
+                relied_on.unwrap_or_else(|| self.copies.partition(id).settled_dots().clone());
+            let (name, base) = (update.name.clone(), base.dots().collect());
             traces.push(TypeTrace { name, base, settled, is_complete, run: Some(run) });
+        }
+        if makes_version {
+            if update.may_miss_value {
+                doubt_first_delete(&update.commands, &mut outcomes);
+            }
+            if job.format >= ATTEMPTS_FROM {
+                job.put.digest = with_recap(job.put.digest, Recap::of(&update.commands, &outcomes));
+            }
         }
         let operation = job.operation;
         self.effects.push_back(ReplicaEffect::CommandsRan { operation, outcomes, makes_version });
-        Ok(makes_version)
+        Ok(if makes_version { Ran::WithVersion } else { Ran::WithoutVersion })
+    }
+
+    /// An update's writer, without what it borrows. `apply_put` will give the version its dot and timestamp.
+    fn writer_for(
+        &mut self,
+        held: &RowContent,
+        (update, job): (&LocalUpdate, &LocalPut),
+        base: &Record,
+        is_complete: bool,
+    ) -> Writer<'static> {
+        let (mut clock, wall) = self.clock_for(job);
+        let timestamp = clock.tick(wall, base.hlc_max().max(held.stored.record.hlc_max()));
+        let partition = self.copies.partition(self.partition);
+        let mut writer = Writer::new(partition.next_dot(self.key.position), timestamp, update.now);
+        writer.previous = last_own_write(held, self.key.place, partition.mint());
+        writer.is_partial = !is_complete && !update.has_read_replica;
+        writer.bytes_max = update.value_bytes_max;
+        writer.collection_bytes_max = update.collection_bytes_max;
+        writer.patches_above = self.chains.patches_above();
+        writer.stores_unchanged = update.has_rival;
+        writer.clock_doubt = update.clock_doubt;
+        writer
+    }
+
+    /// Runs the commands now if they are short. Otherwise they wait, or go to the worker.
+    fn try_commands(
+        &mut self,
+        held: &RowContent,
+        (update, job): (&LocalUpdate, &mut LocalPut),
+        base: &Record,
+        is_complete: bool,
+    ) -> Result<Computed, Ran> {
+        let (now, slot, key) = (self.now.monotonic, self.key, (self.key.position, &update.name));
+        // Being woken entitles a slot to one full trial, however many updates it has.
+        let is_first = !core::mem::replace(&mut self.has_tried, true);
+        let waiter = (is_first && self.schedule.has_woken()).then(|| Waiter::Slot(slot.clone()));
+        let trial = self.schedule.trial(now, waiter);
+        let mut writer: Writer<'_> = self.writer_for(held, (update, job), base, is_complete);
+        let settled = is_complete.then(|| self.copies.partition(self.partition).settled_dots());
+        (writer.settled, writer.interpreter) = (settled, self.interpreter.map(Arc::as_ref));
+        writer.budget = Some(&trial.budget);
+        let mut loan = self.chains.lend(key, base);
+        let computed = task::update(base, &mut loan, writer, &update.commands, update.atomic);
+        self.schedule.spend(now, &trial.budget);
+        self.counters.work_steps += trial.budget.spent() as u64;
+        // The worker gets only a row that is stored, because its slot will load that again.
+        let overflow = (trial.has_failed() && !update.awaits_store)
+            .then(|| self.schedule.overflow(&trial, Waiter::Slot(slot.clone())));
+        if overflow != Some(Overflow::Delegates) {
+            self.chains.take_back(key, &mut loan);
+            return match overflow {
+                Some(_) => Err(Ran::NotYet),
+                None if trial.has_failed() => Err(Ran::NotBeforeStore),
+                None => Ok(computed),
+            };
+        }
+        // The result holds the timestamp, so the job's clock stands still from here on.
+        let (timestamp, settled) = (writer.timestamp, settled.cloned());
+        job.stamp.get_or_insert(timestamp);
+        let writer = self.writer_for(held, (update, job), base, is_complete);
+        let task = Task {
+            key: (key.0, key.1.clone()),
+            record: base.clone(),
+            loan,
+            commands: Arc::clone(&update.commands),
+            interpreter: self.interpreter.cloned(),
+            kind: TaskKind::Update(Box::new(UpdateTask {
+                writer,
+                settled,
+                atomic: update.atomic,
+                computed: None,
+            })),
+        };
+        self.schedule.delegate(Waiter::Slot(slot.clone()), Some(self.partition), task);
+        Err(Ran::NotYet)
+    }
+
+    /// The worker's result, if the update would compute the same now. Also returns the settled versions on
+    /// which it has relied.
+    fn take_finished(
+        &mut self,
+        update: &LocalUpdate,
+        base: &Record,
+        writer: &Writer<'_>,
+        is_complete: bool,
+    ) -> Option<(Computed, Option<DotSet>)> {
+        let Task { record, commands, kind, .. } = *self.schedule.take_finished(self.key)?;
+        let TaskKind::Update(task) = kind else {
+            unreachable!("the task of a slot is an update");
+        };
+        let UpdateTask { writer: then, settled, computed, .. } = *task;
+        let inputs = |it: &Writer<'_>| {
+            (it.dot, it.timestamp, it.now, it.previous, it.is_partial, it.stores_unchanged)
+        };
+        let is_same = Arc::ptr_eq(&commands, &update.commands)
+            && inputs(&then) == inputs(writer)
+            && settled.is_some() == is_complete
+            && record.dots().eq(base.dots());
+        self.counters.long_work_discarded += u64::from(!is_same);
+        computed.filter(|_| is_same).map(|computed| (computed, settled))
     }
 
     /// Replaces settled versions that merge to nothing by the state of an absent key, which is collected
@@ -188,28 +316,11 @@ impl Turn<'_> {
     }
 }
 
-/// Refuses a version that no message could carry. A removal sheds the shares of removed counters instead,
-/// which are all that a deleted key holds (history 122).
-fn fitted(
-    (content, expires_at): (Content, Option<WallTime>),
-    commands: &[Command],
-    now: WallTime,
-) -> Result<(Content, Option<WallTime>), PutRefusal> {
-    let bytes = match &content {
-        Content::Value { bytes, .. } if bytes.len() > STATE_BYTES_MAX => bytes,
-        Content::Value { .. } | Content::Tombstone => return Ok((content, expires_at)),
-    };
-    let only_removes = commands.iter().all(|one| one.is_read() || one.is_removal());
-    if !only_removes && expires_at != Some(State::DELETED_AT) {
-        return Err(PutRefusal::MergedStateTooLarge);
-    }
-    let mut state = State::decode(bytes).map_err(PutRefusal::UnreadableState)?;
-    state.shed_removed_shares(bytes.len() - STATE_BYTES_MAX + ROOM_AFTER_SHEDDING);
-    match state.to_version(now) {
-        (Content::Value { bytes, .. }, _) if bytes.len() > STATE_BYTES_MAX => {
-            Err(PutRefusal::MergedStateTooLarge)
-        }
-        version => Ok(version),
+/// "There was no value" would be a guess, because the other attempt may have deleted one (history 138).
+fn doubt_first_delete(commands: &[Command], outcomes: &mut [Outcome]) {
+    let first_write = commands.iter().zip(outcomes).find(|(command, _)| !command.is_read());
+    if let Some((Command::Delete, outcome @ Outcome::Flag(false))) = first_write {
+        *outcome = Outcome::Failed(CommandError::ResultLost);
     }
 }
 

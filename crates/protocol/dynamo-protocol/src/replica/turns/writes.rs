@@ -14,6 +14,7 @@ use dynamo_versioning::{
 };
 
 use super::Turn;
+use super::updates::Ran;
 use crate::replica::copies::collected_of;
 use crate::replica::slots::{Place, RowContent, SlotKey};
 use crate::replica::{
@@ -76,14 +77,20 @@ impl Turn<'_> {
                 // it (history 75).
                 update.awaits_store = self.result.changed;
                 let again = update.awaits_store.then(|| PutKind::Update(update.clone()));
-                match (self.run_commands(held, *update, &mut job), again) {
-                    (Ok(true), _) => None,
-                    (Ok(false), Some(kind)) => {
-                        return self.postponed.push(Job::Put(LocalPut { kind, ..job }));
+                let kind = match self.run_commands(held, &mut update, &mut job) {
+                    Ok(Ran::WithVersion) => None,
+                    Ok(Ran::WithoutVersion) => return,
+                    Ok(Ran::NotBeforeStore) => again,
+                    Ok(Ran::NotYet) => {
+                        self.result.is_scheduled = true;
+                        Some(PutKind::Update(update))
                     }
-                    (Ok(false), None) => return,
-                    (Err(refusal), _) => return self.effects.push_back(refused(refusal)),
+                    Err(refusal) => return self.effects.push_back(refused(refusal)),
+                };
+                if let Some(kind) = kind {
+                    return self.postponed.push(Job::Put(LocalPut { kind, ..job }));
                 }
+                None
             }
         };
         // The state of a deleted key takes the place of a tombstone, which always passes.

@@ -135,3 +135,14 @@ fn an_overdue_set_leaves_a_later_one_that_is_still_being_stored() {
     assert_eq!(cluster.outcome(later), Flag(true));
     assert_eq!(cluster.run(third, Command::Get), value("later"));
 }
+
+#[test]
+fn history_138_a_deaf_node_does_not_say_that_its_delete_found_nothing() {
+    let (mut cluster, [home, second, third]) = at_rest();
+    cluster.script.faults().silent_links.extend([(home, second), (third, second)]);
+    assert_eq!(cluster.run(home, INCR), Integer(1));
+    let asked = cluster.ask(second, Command::Delete);
+    cluster.script.wait(21 * SECOND);
+    assert_eq!(cluster.run(home, Command::Get), Outcome::Value(None));
+    assert_eq!(cluster.outcome(asked), Failed(CommandError::ResultLost));
+}

@@ -3,6 +3,7 @@
 use dynamo_datatypes::{Command, Kind};
 use dynamo_messages::Options;
 use dynamo_protocol::{Column, rows};
+use dynamo_simulator::script::Script;
 use dynamo_types::Expiry;
 
 use super::{MINUTE, SECOND, Typed, add, members, name, updated};
@@ -13,7 +14,10 @@ fn remove(member: &'static str) -> Command {
 
 /// A set of "a" and "b", on which each side of a cut has run one command. The cut has healed.
 fn after_split(commands: [Command; 2]) -> Typed {
-    let mut cluster = Typed::new(3);
+    after_split_of(Typed::new(3), commands)
+}
+
+fn after_split_of(mut cluster: Typed, commands: [Command; 2]) -> Typed {
     let [a, b, _] = cluster.three();
     cluster.reply(a, &[add("a"), add("b")]);
     cluster.script.wait(SECOND);
@@ -55,4 +59,17 @@ fn versions_that_merge_to_a_value_stay() {
         cluster.run(cluster.replicas[0], Command::Members { kind: Kind::Set }),
         members(&["c"])
     );
+}
+
+#[test]
+fn the_home_merges_versions_that_are_too_long_for_the_sweep() {
+    let mut cluster = Typed::of(Script::lockstep_with(3, 3, |options| {
+        (options.settling_period, options.limits.value_bytes_max) = (10 * SECOND, 1 << 20);
+    }));
+    let members = (0..10_000).map(|number| number.to_string().into()).collect();
+    cluster.run(cluster.replicas[0], Command::AddMembers { members });
+    let new_deadline = Command::expire(Expiry::After(600 * MINUTE));
+    let cluster = after_split_of(cluster, [Command::Delete, new_deadline]);
+    assert_eq!(rows_left(&cluster), 0);
+    assert!(cluster.replicas.iter().any(|at| cluster.script.counters(*at).merges_requested > 0));
 }

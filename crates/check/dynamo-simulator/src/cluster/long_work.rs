@@ -1,0 +1,61 @@
+//! The shell's worker for long work, and its memory for results (protocol rule 16).
+
+use core::sync::atomic::{AtomicU32, Ordering};
+use core::time::Duration;
+use std::sync::Arc;
+
+use dynamo_checker::history::HostIndex;
+use dynamo_datatypes::Outcome;
+use dynamo_protocol::{FinishedWork, LongWorkSettings, ResultMemory};
+
+use super::{Cluster, Happening};
+use crate::markers::Marker;
+
+/// One in so many lists of members finds no room.
+const LISTS_PER_REFUSAL: u32 = 16;
+
+/// Budgets so small that a few members make long work.
+pub(super) fn settings() -> LongWorkSettings {
+    let mut settings = LongWorkSettings::default();
+    (settings.turn_steps, settings.request_steps, settings.free_steps) = (200, 130, 40);
+    settings.memory = Some(Arc::new(ScarceMemory::default()));
+    settings
+}
+
+#[derive(Debug, Default)]
+struct ScarceMemory {
+    lists: AtomicU32,
+}
+
+impl ResultMemory for ScarceMemory {
+    fn hold(&self, outcomes: &mut [Outcome]) -> bool {
+        outcomes.iter().all(|outcome| outcome.element_count() < 2)
+            || self.lists.fetch_add(1, Ordering::Relaxed) % LISTS_PER_REFUSAL
+                != LISTS_PER_REFUSAL - 1
+    }
+}
+
+impl Cluster {
+    /// Runs the work that a turn has delegated. Its result returns later.
+    pub(super) fn begin_long_work(&mut self, host: HostIndex) {
+        let state = &mut self.hosts[host.index()];
+        let work = state.machine.as_mut().and_then(|machine| machine.poll_long_work());
+        let (Some(work), Some(longest)) = (work, self.options.long_work_time) else { return };
+        let process = state.process;
+        self.markers.hit(Marker::LongWorkRan);
+        let time = match self.options.lockstep {
+            true => longest,
+            false => self.random.duration(Duration::from_micros(1), longest),
+        };
+        // Unlike disks and links, the worker takes its time in lockstep too.
+        self.queue.push(self.now + time, Happening::Worked { host, process, work: work.run() });
+    }
+
+    /// Keeps the result for the node's next turn.
+    pub(super) fn end_long_work(&mut self, host: HostIndex, process: u64, work: FinishedWork) {
+        if self.is_current(host, process) {
+            self.host(host).finished_work = Some(work);
+            self.schedule_turn(host);
+        }
+    }
+}

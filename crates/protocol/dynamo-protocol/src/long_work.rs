@@ -1,0 +1,57 @@
+//! What a shell needs to run long work on a thread of its own (protocol rule 16).
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use core::fmt::Debug;
+use core::panic::RefUnwindSafe;
+
+use dynamo_datatypes::Outcome;
+
+use crate::replica::Task;
+
+/// The settings of [`Node::delegate_long_work`](crate::Node::delegate_long_work), in the steps of a
+/// [`Budget`](dynamo_datatypes::Budget).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct LongWorkSettings {
+    /// What the commands of all requests may take in one turn. Further ones wait for the next.
+    pub turn_steps: usize,
+    /// A request that needs more is long work.
+    pub request_steps: usize,
+    /// A request that needs no more never waits.
+    pub free_steps: usize,
+    /// Bounds the memory of results. Without it, every result has room.
+    pub memory: Option<Arc<dyn ResultMemory>>,
+}
+
+/// Turns of about 6 ms, requests of 3 ms, and 100 µs that are free.
+impl Default for LongWorkSettings {
+    fn default() -> Self {
+        Self { turn_steps: 400_000, request_steps: 200_000, free_steps: 6_000, memory: None }
+    }
+}
+
+/// The shell's memory for the results of commands.
+pub trait ResultMemory: Debug + Send + Sync + RefUnwindSafe {
+    /// Counts these outcomes until they are [dropped](Outcome::tie). Returns false if there is no room. The
+    /// node then refuses their request as overloaded, and changes nothing.
+    fn hold(&self, outcomes: &mut [Outcome]) -> bool;
+}
+
+/// Commands that would hold up the state machine.
+#[derive(Debug)]
+#[must_use = "the node begins no other long work until this has returned"]
+pub struct LongWork(pub(crate) Box<Task>);
+
+/// Pass this to [`Node::finish_long_work`](crate::Node::finish_long_work).
+#[derive(Debug)]
+#[must_use = "the node begins no other long work until this has returned"]
+pub struct FinishedWork(pub(crate) Box<Task>);
+
+impl LongWork {
+    /// Computes, on any thread. This does no IO, and may take a second.
+    pub fn run(mut self) -> FinishedWork {
+        self.0.run();
+        FinishedWork(self.0)
+    }
+}

@@ -1,0 +1,99 @@
+//! All budgets of a node's memory for requests in progress, in one place.
+//!
+//! They form three groups, so that neither readers nor uploads can crowd out the writes that have begun.
+//! The budgets of a group share its total.
+
+use std::sync::Arc;
+
+use dynamo_messages::datatypes::Outcome;
+use dynamo_protocol::ResultMemory;
+use dynamo_types::limits::OBJECT_BYTES_MAX;
+use tokio::sync::Semaphore;
+
+use crate::quota::{Quota, SMALL_BYTES_MAX};
+
+/// A single get must always fit: at most seven replicas answer, each with the largest object.
+const READ_BYTES_MIN: usize = 7 * OBJECT_BYTES_MAX;
+/// A single put must always fit: it sends the largest object to at most seven nodes.
+const SENDING_BYTES_MIN: usize = 8 * OBJECT_BYTES_MAX;
+/// A group has room for its largest single request in each of its budgets, however low the setting is.
+const GROUP_BYTES_MIN: usize = 14 * OBJECT_BYTES_MAX;
+
+/// The budgets of one node. Clones draw on the same ones.
+#[derive(Debug, Clone)]
+pub struct Memory {
+    /// The requests of all clients. This is a group of its own.
+    pub(crate) requests: Quota,
+    /// The replies that clients have not read yet.
+    pub(crate) replies: Quota,
+    /// The records that reads have loaded or received.
+    pub read_records: Quota,
+    /// The lists in the results of commands.
+    pub results: Results,
+    /// The rows that writes load.
+    pub loaded_rows: Quota,
+    /// The puts that other nodes forward. A put that has begun needs room for its copies, so those are apart.
+    pub forwarded: Quota,
+    /// The copies that other nodes send.
+    pub copies: Quota,
+    /// The frames on their way to nodes. The bounds of the lanes alone would grow with the cluster.
+    pub sending: Quota,
+    /// The right to parse or build a long text. There is one, which bounds the memory of that work.
+    pub(crate) builder: Arc<Semaphore>,
+}
+
+impl Memory {
+    /// The budgets for this `limits.bytes_in_flight_max`. Together they take 3.5 times as much.
+    #[must_use]
+    pub fn new(bytes_max: usize) -> Self {
+        let group = || Quota::new(bytes_max.saturating_add(bytes_max / 4).max(GROUP_BYTES_MIN));
+        let (reading, writing) = (group(), group());
+        Self {
+            requests: Quota::new(bytes_max),
+            replies: reading.part(bytes_max),
+            read_records: reading.part(bytes_max.max(READ_BYTES_MIN)),
+            results: Results(reading.part((bytes_max / 2).max(2 * OBJECT_BYTES_MAX))),
+            // Such a row is copied three times on its way back to the disk.
+            loaded_rows: writing.part((bytes_max / 4).max(OBJECT_BYTES_MAX)),
+            // Such a put is copied for the disk and for each replica.
+            forwarded: writing.part((bytes_max / 8).max(OBJECT_BYTES_MAX)),
+            copies: writing.part(bytes_max),
+            sending: writing.part(bytes_max.max(SENDING_BYTES_MIN)),
+            builder: Arc::new(Semaphore::new(1)),
+        }
+    }
+}
+
+/// The budget for the lists in results, from the run of their commands until they are encoded.
+#[derive(Debug, Clone)]
+pub struct Results(pub(crate) Quota);
+
+impl ResultMemory for Results {
+    fn hold(&self, outcomes: &mut [Outcome]) -> bool {
+        let bytes = outcomes.iter().map(Outcome::list_memory).sum();
+        if bytes <= SMALL_BYTES_MAX {
+            return true;
+        }
+        let Some(share) = self.0.take(bytes).map(Arc::new) else { return false };
+        outcomes.iter_mut().for_each(|outcome| outcome.tie(Arc::clone(&share)));
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn a_list_counts_at_its_size_in_memory_until_it_is_dropped() {
+        let results = Results(Quota::new(500_000));
+        let list = || vec![Outcome::Members(vec![Bytes::new(); 10_000])];
+        let mut first = list();
+        assert!(results.hold(&mut first) && !results.hold(&mut list()));
+        assert_eq!((results.0.taken(), &first), (10_000 * size_of::<Bytes>(), &list()));
+        drop(first);
+        assert!(results.hold(&mut list()));
+    }
+}
