@@ -20,7 +20,7 @@ use crate::simulate::{self, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clients, clock, crates, drill, examples, image, model, openapi,
-    package, paper, release, s3, scripts, semver, setup, shop, soak, test, tidy,
+    package, paper, release, s3, scripts, semver, setup, shop, soak, sweep, test, tidy,
 };
 pub(crate) use checks::{Checks, Done};
 pub(crate) use inputs::{Input, named_paths};
@@ -36,12 +36,13 @@ const RUNS_AT_ONCE: u64 = 1_000;
 /// Each planted bug must be found within so many seeds, or the checks have lost their teeth.
 const PLANTED_WITHIN: u64 = 200;
 const SIMULATOR: &str = "dynamo-simulator";
-const NOT_QUICK: [&str; 10] = [
+const NOT_QUICK: [&str; 11] = [
     "crates",
     "semver",
     "package",
     "image",
     "soak",
+    "sweep",
     "drill",
     "chaos",
     "upgrade",
@@ -51,7 +52,7 @@ const NOT_QUICK: [&str; 10] = [
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Fewer seeds, no planted bugs, no model, no packages, no image, no soak, no drill and no
+    /// Fewer seeds, no planted bugs, no model, no packages, no image, no soak, no sweep, no drill and no
     /// chaos: for the minutes before a commit.
     #[arg(long)]
     quick: bool,
@@ -213,6 +214,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         }),
         partial_step("image", inputs(&[NODE, COMMAND], &["LICENSE", image::DEPLOY]), image),
         step("soak", inputs(&[NODE, CHAOS], &[]), soak::run_briefly),
+        step("sweep", inputs(&[NODE, CHAOS], &[]), sweep::run_briefly),
         partial_step("drill", inputs(&[NODE, COMMAND, CHAOS], &[]), drill::run_one),
         step("chaos", inputs(&[NODE, COMMAND, CHAOS], &[]), chaos::run_without_upgrade),
         partial_step("upgrade", inputs(&[NODE, CHAOS], &[]), move |it| upgrade(it, end)),

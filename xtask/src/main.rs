@@ -4,7 +4,7 @@
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
+//! [`fuzz`], [`soak`], [`sweep`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
 //! [`image`], [`deploy`], [`optimise`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
@@ -47,6 +47,7 @@ mod shared_cache;
 mod shop;
 mod simulate;
 mod soak;
+mod sweep;
 mod test;
 mod tidy;
 mod tools;
@@ -96,6 +97,8 @@ enum Task {
     Drill(Passed),
     /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
     Soak(Passed),
+    /// Send every kind of request to the largest values, and fail if one takes a node's memory or time.
+    Sweep(Passed),
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
     /// Measure local nodes, alone or beside another store or the last release: see docs/operate/performance.md.
@@ -157,6 +160,7 @@ fn main() -> ExitCode {
         Task::Chaos(passed) => chaos::run(&workspace, passed),
         Task::Drill(passed) => drill::run(&workspace, passed),
         Task::Soak(passed) => soak::run(&workspace, passed),
+        Task::Sweep(passed) => sweep::run(&workspace, passed),
         Task::Cluster(options) => cluster::run(&workspace, options),
         Task::Bench(passed) => bench::run(&workspace, passed),
         Task::Browser(options) => browser::run(&workspace, &options),

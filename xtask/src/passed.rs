@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn options_reach_the_programs_as_typed_with_and_without_two_dashes() {
-        for task in ["simulate", "replay", "chaos", "drill", "soak", "paper", "bench"] {
+        for task in ["simulate", "replay", "chaos", "drill", "soak", "sweep", "paper", "bench"] {
             for typed in ["", "--help", "-- --seed 7", "--seed=7 --keep -- --verbose", "7 -h"] {
                 let words = ["xtask", task].into_iter().chain(typed.split_whitespace());
                 let (Task::Simulate(passed)
@@ -96,6 +96,7 @@ mod tests {
                 | Task::Chaos(passed)
                 | Task::Drill(passed)
                 | Task::Soak(passed)
+                | Task::Sweep(passed)
                 | Task::Paper(passed)
                 | Task::Bench(passed)) = Arguments::try_parse_from(words).unwrap().task
                 else {

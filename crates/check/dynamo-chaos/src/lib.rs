@@ -24,6 +24,7 @@
 //! - [`paper`]: repeats the paper's experiments on real nodes.
 //! - [`network`]: the proxy alone, for a local cluster in several sites.
 //! - [`soak`]: finds resources that keep growing on nodes whose periods are shortened.
+//! - [`sweep`]: finds requests that take too much of a node's memory or time.
 //!
 //! # What it does not do
 //! A run does not repeat packet by packet. The seed decides the faults, the clients and their
@@ -56,6 +57,7 @@ pub mod scenario;
 pub mod session;
 pub mod soak;
 mod starts;
+pub mod sweep;
 pub mod typed;
 pub mod verdict;
 pub mod workload;

@@ -10,6 +10,7 @@ use dynamo_chaos::network::NetworkOptions;
 use dynamo_chaos::paper::PaperOptions;
 use dynamo_chaos::scenario::{self, Scenario};
 use dynamo_chaos::soak::SoakOptions;
+use dynamo_chaos::sweep::SweepOptions;
 use dynamo_types::Bucket;
 use dynamo_types::limits::LINEARIZABLE_REDIS_DATABASES_FROM as REDIS_DATABASE;
 
@@ -50,6 +51,9 @@ pub(crate) enum Command {
     /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
     #[command(override_usage = "cargo xtask soak [--profile PROFILE] [OPTIONS]")]
     Soak(SoakOptions),
+    /// Send every kind of request to the largest values, and fail if one takes a node's memory or time.
+    #[command(override_usage = "cargo xtask sweep [--profile PROFILE] [OPTIONS]")]
+    Sweep(SweepOptions),
     /// Repeat the paper's experiments on real nodes.
     #[command(override_usage = "cargo xtask paper [EXPERIMENT] [--profile PROFILE] [OPTIONS]")]
     #[command(after_help = PAPER_ON_MODELS)]

@@ -23,6 +23,7 @@ use dynamo_chaos::paper::{self, PaperOptions};
 use dynamo_chaos::run::{self, RunOptions};
 use dynamo_chaos::scenario::Scenario;
 use dynamo_chaos::soak::{self, SoakOptions};
+use dynamo_chaos::sweep::{self, SweepOptions};
 use dynamo_chaos::verdict::Verdict;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
@@ -38,6 +39,10 @@ fn main() -> ExitCode {
     let CommandLine { command, scenarios } = CommandLine::parse();
     if let Some(Command::Soak(options)) = &command {
         return run_on(Builder::new_current_thread(), run_soak(options));
+    }
+    if let Some(Command::Sweep(options)) = &command {
+        // With more threads, the clients of a crowd do not delay the small gets.
+        return run_on(Builder::new_multi_thread(), run_sweep(options));
     }
     if let Some(Command::Paper(options)) = &command {
         return run_on(Builder::new_current_thread(), run_paper(options));
@@ -135,6 +140,11 @@ async fn run_soak(options: &SoakOptions) -> Result<ExitCode> {
         console::complain(&format!("samples and logs: {}", directory.path.display()));
     }
     outcome.map(|()| ExitCode::SUCCESS)
+}
+
+async fn run_sweep(options: &SweepOptions) -> Result<ExitCode> {
+    let directory = RunDirectory::new(&options.dir, "sweep", 0, false)?;
+    Box::pin(sweep::run(options, &directory.path)).await.map(|()| ExitCode::SUCCESS)
 }
 
 async fn run_paper(options: &PaperOptions) -> Result<ExitCode> {

@@ -1,0 +1,258 @@
+//! The most expensive form of every request.
+
+use bytes::Bytes;
+use dynamo_messages::datatypes::{Command, Kind, Script};
+use dynamo_messages::{ClusterChange, Mutation, Options, Request, Update};
+use dynamo_types::{BucketSettings, Expiry, Profile, Replication, RequestId};
+use dynamo_versioning::Content;
+
+use super::options::Way;
+use super::stage::Target;
+
+/// The kind of value that a case works on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Value {
+    /// A plain object with the most bytes of siblings.
+    Object,
+    String,
+    Set,
+    /// Its fields are counters.
+    Hash,
+    SortedSet,
+}
+
+/// One request. `name` is that of its command, route or native operation.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Case {
+    pub(super) name: &'static str,
+    pub(super) value: Option<Value>,
+    pub(super) form: Form,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Form {
+    /// The words behind the command's name. `load::words` explains those in capitals.
+    Redis(&'static str),
+    /// The method and the target, and then the body. `load::http_request` explains the capitals.
+    Http(&'static str, &'static str),
+    Native(fn(&Target, RequestId) -> Request),
+}
+
+impl Case {
+    pub(super) fn can_go(&self, way: Way) -> bool {
+        match (way, self.form) {
+            (Way::Alone | Way::Pipeline | Way::Crowd, _) => true,
+            (Way::Transaction, Form::Redis(_)) => true,
+            (Way::Script, Form::Redis(words)) => !words.contains("OTHER"),
+            (Way::Keys, Form::Redis(words)) => words.contains("KEYS") || words.contains("ENTRIES"),
+            (Way::Transaction | Way::Script | Way::Keys, Form::Http(..) | Form::Native(_)) => false,
+        }
+    }
+}
+
+const TYPED: &[Value] = &[Value::String, Value::Set, Value::Hash, Value::SortedSet];
+const ANY: &[Value] = &[Value::Object, Value::String, Value::Set, Value::Hash, Value::SortedSet];
+const OBJECT: &[Value] = &[Value::Object];
+const STRING: &[Value] = &[Value::String];
+const SET: &[Value] = &[Value::Set];
+const HASH: &[Value] = &[Value::Hash];
+const SORTED_SET: &[Value] = &[Value::SortedSet];
+const NONE: &[Value] = &[];
+
+/// The values, the names of the commands, and the words that they all take.
+#[rustfmt::skip]
+const REDIS: &[(&[Value], &str, &str)] = &[
+    (STRING, "get getdel strlen incr decr", "KEY"),
+    (STRING, "getex", "KEY ex 1000"),
+    (STRING, "getrange substr", "KEY 0 -1"),
+    (STRING, "getset setnx append", "KEY VALUE"),
+    (TYPED, "set", "KEY VALUE"),
+    (STRING, "setex psetex", "KEY 1000000 VALUE"),
+    (STRING, "setrange", "KEY 0 VALUE"),
+    (STRING, "incrby decrby incrbyfloat", "KEY 1"),
+    (STRING, "mget", "KEYS"),
+    (STRING, "mset", "ENTRIES"),
+    (STRING, "msetnx", "KEY VALUE"),
+    (STRING, "lcs", "KEY KEY"),
+
+    (TYPED, "del exists", "KEYS"),
+    (HASH, "unlink touch", "KEYS"),
+    (TYPED, "type memory|usage ttl persist", "KEY"),
+    (HASH, "pttl expiretime pexpiretime", "KEY"),
+    (TYPED, "expire", "KEY 1000"),
+    (HASH, "pexpire expireat pexpireat", "KEY 1"),
+    (TYPED, "rename", "KEY OTHER"),
+    (HASH, "renamenx", "KEY OTHER"),
+    (&[Value::Set, Value::SortedSet], "sort sort_ro", "KEY alpha"),
+    (SET, "scan", "0 count 1000"),
+    (SET, "keys", "*"),
+    (SET, "dbsize randomkey flushdb flushall", ""),
+
+    (HASH, "hset hmset", "KEY FIELDS"),
+    (HASH, "hsetnx hincrby hincrbyfloat", "KEY 000 1"),
+    (HASH, "hdel hmget", "KEY MEMBERS"),
+    (HASH, "hget hexists hstrlen", "KEY 000"),
+    (HASH, "hgetall hlen hkeys hvals", "KEY"),
+    (HASH, "hrandfield", "KEY -400000 withvalues"),
+    (HASH, "hscan", "KEY 0 match *0*"),
+
+    (SET, "sadd srem smismember", "KEY MEMBERS"),
+    (SET, "spop", "KEY 1000000"),
+    (SET, "smembers scard", "KEY"),
+    (SET, "sismember", "KEY 000"),
+    (SET, "srandmember", "KEY -1000000"),
+    (SET, "sscan", "KEY 0"),
+    (SET, "sunion sinter sdiff", "KEYS"),
+    (SET, "sintercard", "COUNT KEYS"),
+
+    (SORTED_SET, "zadd", "KEY SCORES"),
+    (SORTED_SET, "zincrby", "KEY 1 000"),
+    (SORTED_SET, "zrem zmscore", "KEY MEMBERS"),
+    (SORTED_SET, "zremrangebyscore zcount", "KEY -inf +inf"),
+    (SORTED_SET, "zremrangebyrank", "KEY 0 -1"),
+    (SORTED_SET, "zremrangebylex zlexcount zrangebylex", "KEY - +"),
+    (SORTED_SET, "zrevrangebylex", "KEY + -"),
+    (SORTED_SET, "zscore zrank zrevrank", "KEY 000"),
+    (SORTED_SET, "zcard", "KEY"),
+    (SORTED_SET, "zrange zrevrange", "KEY 0 -1 withscores"),
+    (SORTED_SET, "zrangebyscore", "KEY -inf +inf withscores"),
+    (SORTED_SET, "zrevrangebyscore", "KEY +inf -inf withscores"),
+    (SORTED_SET, "zrandmember", "KEY -60000 withscores"),
+    (SORTED_SET, "zscan", "KEY 0"),
+    (SORTED_SET, "zunion zinter zdiff zintercard", "COUNT KEYS"),
+
+    (TYPED, "watch", "KEY"),
+    (SET, "eval eval_ro", "return(redis.call('smembers',KEYS[1])) 1 KEY"),
+    (NONE, "eval", "repeat(tostring)(1)until(false) 0"),
+    (SET, "evalsha evalsha_ro", "0000000000000000000000000000000000000000 1 KEY"),
+    (NONE, "script|load script|exists echo ping config|get client|setname auth", "VALUE"),
+    (NONE, "client|setinfo", "lib-name VALUE"),
+    (NONE, "client|no-evict", "on"),
+    (NONE, "select", "1"),
+    (NONE, "multi exec discard unwatch hello quit reset info role lolwut time", ""),
+    (NONE, "script|flush script|kill script|help memory|help config|help", ""),
+    (NONE, "client|id client|getname client|info client|getredir client|trackinginfo client|help", ""),
+    (NONE, "command command|docs command|count command|list command|help", ""),
+];
+
+/// The values, the route's name in the OpenAPI description, its request line, and its body.
+#[rustfmt::skip]
+const HTTP: &[(&[Value], &str, &str, &str)] = &[
+    (ANY, "get_object", "GET /v1/kv/BUCKET/KEY", ""),
+    (OBJECT, "put_object", "PUT /v1/kv/BUCKET/KEY", "VALUE"),
+    (ANY, "renew_object", "PATCH /v1/kv/BUCKET/KEY?expiry_ms=1000000", ""),
+    (ANY, "delete_object", "DELETE /v1/kv/BUCKET/KEY", ""),
+    (SET, "update_value", "POST /v1/kv/BUCKET/KEY", r#"{"commands":[{"op":"add-members","members":[MEMBERS]},{"op":"read"}]}"#),
+    (SORTED_SET, "update_value", "POST /v1/kv/BUCKET/KEY", r#"{"commands":[{"op":"range"},{"op":"range"},{"op":"range"}]}"#),
+    (ANY, "explain_key", "GET /v1/explain/BUCKET/KEY", ""),
+    (ANY, "list_keys", "GET /v1/kv/BUCKET", ""),
+    (HASH, "delete_bucket", "DELETE /v1/buckets/BUCKET", ""),
+    (HASH, "list_buckets", "GET /v1/buckets", ""),
+    (NONE, "get_bucket", "GET /v1/buckets/other", ""),
+    (NONE, "put_bucket", "PUT /v1/buckets/other", "{}"),
+    (NONE, "get_measurements", "GET /v1/buckets/other/measurements", ""),
+    (NONE, "plan_change", "POST /v1/cluster/plan", "{}"),
+    (NONE, "commit_change", "POST /v1/cluster/commit", "{}"),
+    (NONE, "cancel_transfers", "POST /v1/cluster/cancel", ""),
+    (NONE, "force_change", "POST /v1/cluster/force", "{}"),
+    (NONE, "revoke_certificate", "POST /v1/cluster/revocations", "VALUE"),
+    (NONE, "list_revocations", "GET /v1/cluster/revocations", ""),
+    (NONE, "list_transfers", "GET /v1/transfers", ""),
+    (NONE, "get_cluster", "GET /v1/cluster", ""),
+    (NONE, "get_ring", "GET /v1/ring", ""),
+    (NONE, "get_overview", "GET /v1/overview", ""),
+    (NONE, "get_metrics", "GET /metrics", ""),
+    (NONE, "get_liveness", "GET /healthz", ""),
+    (NONE, "get_readiness", "GET /readyz", ""),
+    (NONE, "get_description", "GET /v1/openapi.json", ""),
+    (NONE, "get_page", "GET /", ""),
+    (NONE, "sign_in", "POST /sign-in", "VALUE"),
+    (NONE, "sign_out", "POST /sign-out", ""),
+];
+
+type Make = fn(&Target, RequestId) -> Request;
+
+/// The values, the operation's name in the table of permissions, and its request.
+#[rustfmt::skip]
+const NATIVE: &[(&[Value], &str, Make)] = &[
+    (OBJECT, "Get", |to, _| Request::Get { name: to.name.clone(), options: Options::default() }),
+    (OBJECT, "Mutate", |to, id| {
+        let content = Content::Value { bytes: to.value.clone(), content_type: Bytes::new() };
+        Request::Mutate(Mutation::new(to.name.clone(), content, id))
+    }),
+    (OBJECT, "Renew", |to, _| Request::Renew { name: to.name.clone(), expiry: Expiry::Never, options: Options::default() }),
+    (TYPED, "Update (reading)", |to, id| update(to, id, vec![Command::Read])),
+    (SET, "Update (reading)", |to, id| update(to, id, vec![Command::Contains { kind: Kind::Set, members: to.members.clone() }])),
+    (TYPED, "Update", |to, id| update(to, id, vec![Command::expire(Expiry::Never), Command::Read])),
+    (HASH, "Update", |to, id| update(to, id, vec![Command::Delete; 100])),
+    (SET, "Update (script)", |to, id| update(to, id, vec![Command::Script(Box::new(Script::new(to.value.clone())))])),
+    (ANY, "Explain", |to, _| Request::Explain { name: to.name.clone(), timeout_ms: None }),
+    (OBJECT, "List", |to, _| Request::List { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
+    (SET, "ListFrom", |to, _| Request::ListFrom { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
+    (HASH, "BucketSizes", |_, _| Request::BucketSizes { after: None, options: Options::default() }),
+    (HASH, "DeleteKeys", |to, _| Request::DeleteKeys { bucket: to.name.bucket.clone(), after: None, options: Options::default() }),
+    (NONE, "GetBucket", |to, _| Request::GetBucket { bucket: to.name.bucket.clone() }),
+    (NONE, "PutBucket", |to, _| Request::PutBucket { bucket: to.name.bucket.clone(), settings: settings() }),
+    (NONE, "RemoveBucket", |to, _| Request::RemoveBucket { bucket: to.name.bucket.clone() }),
+    (NONE, "Measurements", |to, _| Request::Measurements { bucket: to.name.bucket.clone() }),
+    (NONE, "ListBuckets", |_, _| Request::ListBuckets),
+    (NONE, "Overview", |_, _| Request::Overview),
+    (NONE, "Cluster", |_, _| Request::Cluster),
+    (NONE, "Ring", |_, _| Request::Ring),
+    (NONE, "Transfers", |_, _| Request::Transfers),
+    (NONE, "PlanChange", |_, _| Request::PlanChange { changes: leave() }),
+    (NONE, "CommitChange", |_, _| Request::CommitChange { changes: leave(), plan: 0 }),
+    (NONE, "CancelMoves", |_, _| Request::CancelMoves),
+    (NONE, "ForceMoves", |_, _| Request::ForceMoves { given_up: Vec::new(), commit: false }),
+    (NONE, "Revocations", |_, _| Request::Revocations),
+    (NONE, "Revoke", |_, _| Request::Revoke { key: [7; 32], holder: "nobody".into() }),
+];
+
+fn update(to: &Target, id: RequestId, commands: Vec<Command>) -> Request {
+    Request::Update(Update::new(to.name.clone(), commands, id))
+}
+
+fn settings() -> BucketSettings {
+    BucketSettings::of_profile(
+        Profile::default(),
+        Replication::new(1).expect("one replica is allowed"),
+    )
+}
+
+fn leave() -> Vec<ClusterChange> {
+    vec![ClusterChange::Leave { node: "node-1".into() }]
+}
+
+/// One case for each request and each of its values.
+pub(super) fn all() -> Vec<Case> {
+    let redis = REDIS.iter().flat_map(|&(values, names, words)| {
+        names.split(' ').map(move |name| (values, name, Form::Redis(words)))
+    });
+    let http =
+        HTTP.iter().map(|&(values, name, line, body)| (values, name, Form::Http(line, body)));
+    let native = NATIVE.iter().map(|&(values, name, make)| (values, name, Form::Native(make)));
+    let cases = redis.chain(http).chain(native).flat_map(|(values, name, form)| {
+        let values = values.iter().copied().map(Some).chain(values.is_empty().then_some(None));
+        values.map(move |value| Case { name, value, form })
+    });
+    cases.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use dynamo_service::permissions::Operation;
+
+    use super::*;
+
+    #[test]
+    fn every_native_request_has_a_case_of_its_name() {
+        let target = Target::new("b", "k", 1 << 10, 1).unwrap();
+        for (_, name, make) in NATIVE {
+            assert_eq!(Operation::of(&make(&target, RequestId(1))).name, *name);
+        }
+        let names: BTreeSet<&str> = NATIVE.iter().map(|(_, name, _)| *name).collect();
+        assert_eq!(names, Operation::ALL.iter().map(|operation| operation.name).collect());
+    }
+}

@@ -1,0 +1,99 @@
+//! The command line of the sweep.
+
+use std::path::PathBuf;
+
+use clap::{ValueEnum, value_parser};
+
+use super::cases::{Case, Value};
+
+/// Which trials to run.
+#[derive(Debug, Clone, clap::Args)]
+#[command(args_override_self = true)]
+pub struct SweepOptions {
+    /// The names of the cases to run, such as `del,get_object,Update`; all by default.
+    #[arg(long, value_delimiter = ',')]
+    cases: Vec<String>,
+    /// The states of the values; all by default.
+    #[arg(long, value_delimiter = ',')]
+    states: Vec<State>,
+    /// The ways to send each case; all by default.
+    #[arg(long, value_delimiter = ',')]
+    ways: Vec<Way>,
+    /// The nodes of the cluster. The state `versions` always has three.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=3))]
+    pub(super) nodes: u8,
+    /// Make values and requests this many times smaller than their limits.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..=256))]
+    pub(super) shrink: u16,
+    /// Report the waits of small gets, but do not judge them, as for programs that are not optimised.
+    #[arg(long)]
+    pub(super) no_times: bool,
+    /// Run `dynamo-node` of any release from this directory instead of building it.
+    #[arg(long, value_name = "DIRECTORY", default_value = "target/release")]
+    pub(super) binaries: PathBuf,
+    /// Where the files of the clusters go.
+    #[arg(long, value_name = "DIRECTORY", default_value = "target/chaos")]
+    pub dir: PathBuf,
+}
+
+/// The state of a case's value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum State {
+    /// In use.
+    Cached,
+    /// Just deleted. A hash of counters keeps its shares then.
+    Deleted,
+    /// Too large for the cache of collections.
+    Uncached,
+    /// In a linearizable bucket.
+    Linearizable,
+    /// Written on both sides of a split.
+    Versions,
+}
+
+/// How a case is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Way {
+    /// Once.
+    Alone,
+    /// A hundred times, without waiting for replies.
+    Pipeline,
+    /// A hundred times in one transaction.
+    Transaction,
+    /// A hundred times in one script.
+    Script,
+    /// With as many keys as a request may have.
+    Keys,
+    /// From 400 connections, of which a quarter never reads.
+    Crowd,
+}
+
+impl SweepOptions {
+    pub(super) fn includes(&self, case: &str) -> bool {
+        self.cases.is_empty() || self.cases.iter().any(|name| name == case)
+    }
+
+    pub(super) fn states(&self) -> Vec<State> {
+        if self.states.is_empty() { State::value_variants() } else { &self.states }.to_vec()
+    }
+
+    /// The first request for a key merges its versions, so that state gets only the last of the ways.
+    pub(super) fn ways(&self, state: State) -> Vec<Way> {
+        let ways = if self.ways.is_empty() { Way::value_variants() } else { &self.ways };
+        ways[if state == State::Versions { ways.len() - 1 } else { 0 }..].to_vec()
+    }
+}
+
+impl State {
+    /// Whether the state can change what a case costs.
+    pub(super) fn suits(self, case: &Case) -> bool {
+        match case.value {
+            None => self == Self::Cached,
+            // A plain object always has siblings, and no cache holds one of this size.
+            Some(Value::Object) => matches!(self, Self::Cached | Self::Linearizable),
+            Some(Value::String) => !matches!(self, Self::Deleted | Self::Uncached),
+            Some(Value::Hash) => true,
+            Some(Value::Set | Value::SortedSet) => self != Self::Deleted,
+        }
+    }
+}

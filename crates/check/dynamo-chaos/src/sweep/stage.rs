@@ -1,0 +1,306 @@
+//! The sweep's cluster, and the largest values in each state.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use dynamo_testbed::{Cluster, NodeProgram};
+use dynamo_types::{Bucket, Key, ObjectName};
+
+use super::cases::{Case, Value};
+use super::options::{State, SweepOptions};
+use crate::clock::{now, pause};
+use crate::cluster::SERVE_REDIS;
+use crate::http::{Answer, Change, HttpClient};
+use crate::redis::{Cmd, Connection, Value as Reply, command};
+
+/// The default limits on a value and on a collection.
+const VALUE_BYTES_MAX: usize = 1 << 20;
+const COLLECTION_BYTES_MAX: usize = 4 << 20;
+/// With one more sibling of the largest size, an object would be too large.
+const SIBLINGS: usize = 16;
+/// The members that a request names: with a score or a value each, they fill a Redis request.
+const NAMED_MAX: usize = 60_000;
+/// The members of one command that fills a value.
+const FILLED_AT_ONCE: usize = 20_000;
+/// A start, or the filling of a value after a crowd has left, takes a few seconds.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Running nodes whose values are in one state. All requests go to the first node.
+#[derive(Debug)]
+pub(super) struct Stage {
+    pub(super) cluster: Cluster,
+    pub(super) http: HttpClient,
+    pub(super) state: State,
+    pub(super) shrink: usize,
+    /// Whether the deleted hash is known to have its shares still.
+    deleted_at: Option<tokio::time::Instant>,
+}
+
+/// The key of a trial, and the largest arguments for it.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub(super) name: ObjectName,
+    pub(super) value: Bytes,
+    pub(super) members: Vec<Bytes>,
+}
+
+impl Target {
+    pub(super) fn new(bucket: &str, key: &str, value_bytes: usize, members: usize) -> Result<Self> {
+        let name = ObjectName {
+            bucket: Bucket::parse(bucket.to_owned())?,
+            key: Key::new(key.to_owned())?,
+        };
+        let members = (0..members).map(|number| member(number).into()).collect();
+        Ok(Self { name, value: vec![b'v'; value_bytes].into(), members })
+    }
+}
+
+/// Three characters, so that a collection has as many members as its limit allows. The first is "000".
+fn member(number: usize) -> Vec<u8> {
+    const DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+    [62 * 62, 62, 1].map(|unit| DIGITS[number / unit % 62]).to_vec()
+}
+
+impl Stage {
+    pub(super) async fn start(
+        options: &SweepOptions,
+        state: State,
+        directory: &Path,
+    ) -> Result<Self> {
+        let small_cache =
+            (state == State::Uncached).then_some("storage.collection_cache_bytes=1MiB");
+        let program = NodeProgram::new(options.binaries.join("dynamo-node"))
+            .with_settings([SERVE_REDIS, "threads=1"].into_iter().chain(small_cache));
+        let nodes = if state == State::Versions { 3 } else { options.nodes };
+        let cluster =
+            Cluster::create(&program, directory, nodes.into(), &format!("--replication {nodes}"))?;
+        cluster.turn_on_ready_files()?;
+        let (http, shrink) = (HttpClient::default(), options.shrink.into());
+        let mut stage = Self { cluster, http, state, shrink, deleted_at: None };
+        stage.launch(stage.cluster.numbers()).await?;
+        stage.put(&super::probe::name(), "small".into()).await?;
+        Ok(stage)
+    }
+
+    async fn launch(&mut self, numbers: impl Iterator<Item = usize> + Clone) -> Result<()> {
+        numbers.clone().try_for_each(|number| self.cluster.launch(number))?;
+        let until = now() + PATIENCE;
+        for number in numbers {
+            while self.cluster.listening(number)?.is_none() {
+                self.cluster.check_running()?;
+                ensure!(now() < until, "node {number} does not listen");
+                pause().await;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn nodes(&self) -> usize {
+        self.cluster.numbers().count()
+    }
+
+    pub(super) fn http_address(&self) -> SocketAddr {
+        self.cluster.http(1)
+    }
+
+    pub(super) fn redis_address(&self, number: usize) -> Result<SocketAddr> {
+        self.cluster
+            .listening(number)?
+            .and_then(|it| it.redis)
+            .context("the node serves no Redis clients")
+    }
+
+    pub(super) fn database(&self) -> u32 {
+        if self.state == State::Linearizable { 100 } else { 0 }
+    }
+
+    pub(super) async fn redis(&self) -> Result<Connection> {
+        self.redis_at(1).await
+    }
+
+    async fn redis_at(&self, number: usize) -> Result<Connection> {
+        let mut connection = Connection::open(self.redis_address(number)?, PATIENCE).await?;
+        connection.call(command(("SELECT", self.database()))).await?.extract_error()?;
+        Ok(connection)
+    }
+
+    fn target(&self, number: usize, value: Option<Value>) -> Result<Target> {
+        let typed = Bucket::of_redis_database(self.database()).context("no such database")?;
+        let bucket = match value {
+            None => "other",
+            Some(Value::Object) if self.state == State::Linearizable => ":objects",
+            Some(Value::Object) => "objects",
+            Some(_) => typed.as_str(),
+        };
+        let key = match value {
+            Some(_) if self.state == State::Versions => format!("k{number}"),
+            Some(value) => format!("{value:?}"),
+            None => "none".to_owned(),
+        };
+        let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
+        Target::new(bucket, &key, VALUE_BYTES_MAX / self.shrink, named)
+    }
+
+    /// The members of the largest value, or its bytes. Some room stays for the additions of a split.
+    fn size_of(&self, value: Value) -> usize {
+        let limit =
+            if self.state == State::Linearizable { VALUE_BYTES_MAX } else { COLLECTION_BYTES_MAX };
+        let room = limit / self.shrink - 100;
+        match value {
+            Value::Object | Value::String => VALUE_BYTES_MAX / self.shrink,
+            Value::Set => room / (3 + 16),
+            Value::SortedSet => room / (3 + 8 + 16),
+            Value::Hash => room / (3 + 32),
+        }
+    }
+
+    /// Brings the value of a case into the stage's state, whatever earlier trials have done to it.
+    pub(super) async fn prepare(&mut self, number: usize, case: &Case) -> Result<Target> {
+        let target = self.target(number, case.value)?;
+        match (case.value, self.state) {
+            (None, _) | (_, State::Versions) => {}
+            (Some(Value::Object), _) => self.fill_object(&target).await?,
+            (Some(value), State::Deleted) => {
+                // The shares are forgotten once the delete has settled, which takes over a minute.
+                let mut redis = self.redis().await?;
+                let key = target.name.key.as_bytes();
+                let is_absent = redis.call(command(("EXISTS", &key[..]))).await? == Reply::Int(0);
+                if !is_absent
+                    || self.deleted_at.is_none_or(|at| now() - at > Duration::from_secs(45))
+                {
+                    self.fill(value, &target).await?;
+                    redis.call(command(("DEL", &key[..]))).await?.extract_error()?;
+                    self.deleted_at = Some(now());
+                }
+            }
+            (Some(value), _) => self.fill(value, &target).await?,
+        }
+        Ok(target)
+    }
+
+    /// Makes a typed value as large as it may be. A node that is still busy may refuse some commands.
+    async fn fill(&self, value: Value, target: &Target) -> Result<()> {
+        let (key, size) = (&target.name.key.as_bytes()[..], self.size_of(value));
+        let length = match value {
+            Value::Object | Value::String => "STRLEN",
+            Value::Set => "SCARD",
+            Value::Hash => "HLEN",
+            Value::SortedSet => "ZCARD",
+        };
+        let (mut redis, until) = (self.redis().await?, now() + PATIENCE);
+        loop {
+            let found = redis.call(command((length, key))).await?;
+            if found == Reply::Int(size.try_into()?) {
+                return Ok(());
+            }
+            ensure!(now() < until, "cannot fill the {value:?} to {size}: {length} says {found:?}");
+            // A deleted hash would keep its shares, and soon refuse new counters.
+            if !matches!(found, Reply::Int(length) if length <= size.try_into()?) {
+                redis.call(command(("DEL", key))).await?;
+            }
+            for first in (0..size).step_by(FILLED_AT_ONCE) {
+                let members = (first..size.min(first + FILLED_AT_ONCE)).map(member);
+                let commands: Vec<Cmd> = match value {
+                    Value::Object | Value::String if first > 0 => break,
+                    Value::Object | Value::String => vec![command(("SET", key, &target.value[..]))],
+                    Value::Set => vec![command(("SADD", key, Vec::from_iter(members)))],
+                    Value::Hash => {
+                        members.map(|field| command(("HINCRBY", key, field, 1))).collect()
+                    }
+                    Value::SortedSet => {
+                        let scored =
+                            members.zip(first..).map(|(name, number)| (number % 1000, name));
+                        vec![command(("ZADD", key, Vec::from_iter(scored)))]
+                    }
+                };
+                redis.pipeline(&commands).await?;
+            }
+        }
+    }
+
+    async fn fill_object(&self, target: &Target) -> Result<()> {
+        let wanted = if self.state == State::Linearizable { 1 } else { SIBLINGS };
+        let until = now() + PATIENCE;
+        loop {
+            let found = self
+                .http
+                .get(self.http_address(), &target.name, crate::http::Query::default())
+                .await;
+            match found {
+                Ok(Answer::Object(values, _)) if values.len() >= wanted => return Ok(()),
+                Ok(Answer::Object(values, _)) => {
+                    for _ in values.len()..wanted {
+                        self.put(&target.name, target.value.clone()).await?;
+                    }
+                }
+                other => {
+                    ensure!(now() < until, "cannot read {}: {other:?}", target.name);
+                    pause().await;
+                }
+            }
+        }
+    }
+
+    async fn put(&self, name: &ObjectName, value: Bytes) -> Result<()> {
+        let (put, until) = (Change::new(name, Some(value)), now() + PATIENCE);
+        loop {
+            match self.http.change(self.http_address(), &put).await {
+                Ok(Answer::Stored(..)) => return Ok(()),
+                other if now() >= until => bail!("cannot put {name}: {other:?}"),
+                _ => pause().await,
+            }
+        }
+    }
+
+    /// Gives each case a key of its own, which the first node and the others have changed apart.
+    pub(super) async fn make_versions(&mut self, cases: &[&Case]) -> Result<()> {
+        let mut keys = Vec::new();
+        for (number, case) in cases.iter().enumerate() {
+            let (value, target) =
+                (case.value.context("no value")?, self.target(number, case.value)?);
+            self.fill(value, &target).await?;
+            keys.push(target.name.key);
+        }
+        for (side, lifetime) in [(2..=3, 100_000), (1..=1, 200_000)] {
+            self.cluster.kill(1..=3)?;
+            self.launch(side.clone()).await?;
+            let (mut redis, until) = (self.redis_at(*side.start()).await?, now() + PATIENCE);
+            for key in &keys {
+                let expire = || command(("EXPIRE", &key.as_bytes()[..], lifetime));
+                while redis.call(expire()).await? != Reply::Int(1) {
+                    ensure!(now() < until + PATIENCE, "nodes {side:?} do not change {key} alone");
+                    pause().await;
+                }
+            }
+        }
+        self.cluster.kill(1..=3)?;
+        self.launch(1..=3).await?;
+        self.put(&super::probe::name(), "small".into()).await
+    }
+
+    /// Lets the peaks of resident memory begin anew.
+    pub(super) fn reset_peaks(&self) -> Result<()> {
+        let ids = self.cluster.numbers().filter_map(|number| self.cluster.process(number));
+        ids.map(|process| process.child().id())
+            .try_for_each(|id| Ok(fs_err::write(format!("/proc/{id}/clear_refs"), "5")?))
+    }
+
+    /// Fails if a node has ended.
+    pub(super) fn peak_memory_bytes(&self) -> Result<u64> {
+        let mut processes =
+            self.cluster.numbers().filter_map(|number| self.cluster.process(number));
+        processes.try_fold(0, |most, process| Ok(process.usage()?.peak_memory_bytes.max(most)))
+    }
+
+    pub(super) async fn check_nobody_was_down(&self) -> Result<()> {
+        for number in self.cluster.numbers() {
+            let metrics = self.http.metrics(self.cluster.http(number)).await?;
+            let judged = metrics.total("dynamo_members_judged_down_total")?;
+            ensure!(judged == 0.0, "node {number} has judged a member down");
+        }
+        Ok(())
+    }
+}
