@@ -1,7 +1,8 @@
 //! Bounds the work that the listener itself does for one reply.
 //!
-//! `LCS`, `ZUNION` and the like compute beside the node's thread, one at a time. Their time grows with the memory that
-//! they go through, so the budget counts bytes. All commands of a transaction make one reply, and share it.
+//! `LCS`, `ZUNION` and the like compute beside the node's thread, one at a time. Their time grows with the
+//! memory that they go through, so the budget counts bytes. All commands of a transaction make one reply,
+//! and share it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -55,7 +55,8 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// Starts the threads for storage and for long work, and the search at the seeds. Must be called within Tokio's runtime.
+    /// Starts the threads for storage and for long work, and the search at the seeds. Must be called within
+    /// Tokio's runtime.
     ///
     /// # Errors
     /// The system refuses to start a thread.

@@ -16,8 +16,8 @@ use crate::problem::ProblemKind;
 use crate::quota::{Quota, Share};
 use crate::sla::Meter;
 
-/// Lists with more elements than this are [built](Door::build) beside the
-/// listeners. Shorter ones take a tenth of a millisecond, which is about what the change of threads costs.
+/// Lists with more elements than this are [built](Door::build) beside the listeners. Shorter ones take
+/// a tenth of a millisecond, which is about what the change of threads costs.
 pub const SHORT_ELEMENTS_MAX: usize = 1_000;
 
 /// Admits and counts the requests of one listener.
