@@ -106,7 +106,7 @@ impl Time<'_> {
             // This node's clock has jumped ahead, and only the others can tell whether it is right.
             self.state.ask_clocks_at = now.monotonic;
         }
-        self.base.replica.copies.set_expired_by(self.state.time.earliest);
+        self.base.replica.copies.set_time(self.state.time);
         // Hybrid clocks and journal rows take the latest time too: a new version must not seem to
         // be older than it is.
         self.base.now = Now { wall: self.state.time.latest, ..now };

@@ -37,6 +37,7 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use bytes::Bytes;
+use dynamo_membership::ClusterTime;
 use dynamo_merkle::TreeKey;
 use dynamo_types::{ActorId, Bucket, Instant, ObjectName, PartitionId, Position, WallTime};
 use dynamo_versioning::{Dot, DotClock, DotMint, DotSet, Hlc, Record};
@@ -88,6 +89,8 @@ pub(crate) struct Copies {
     to_merge: Option<(ObjectName, Hlc)>,
     /// A version may be removed only if it expired by this time.
     expired_by: WallTime,
+    /// No update that begins now takes the time for later than this.
+    latest_time: WallTime,
     scrub: Scrub,
     pub(crate) maintenance: Maintenance,
 }
@@ -123,14 +126,15 @@ impl Copies {
             last_write_wins: BTreeSet::new(),
             to_merge: None,
             expired_by: WallTime(0),
+            latest_time: WallTime(0),
             scrub: Scrub::default(),
             maintenance: Maintenance::default(),
         }
     }
 
-    /// Takes the earliest that the cluster's time can be. Only what has expired by then may go.
-    pub(crate) fn set_expired_by(&mut self, earliest: WallTime) {
-        self.expired_by = earliest;
+    /// Takes the cluster's time. Only what has expired by the earliest that it can be may go.
+    pub(crate) fn set_time(&mut self, time: ClusterTime) {
+        (self.expired_by, self.latest_time) = (time.earliest, time.latest.max(time.likely));
     }
 
     /// The state of a partition, which is created empty at its first use.

@@ -236,10 +236,10 @@ impl Job {
 
     /// Makes an update that has waited for a failed store repeat its get: the other replicas may
     /// have stored what this one could not.
-    pub(super) fn awaited_store_failed(&mut self, now: Instant) {
+    pub(super) fn awaited_store_failed(&mut self) {
         let Self::Put(put) = self else { return };
         match &mut put.kind {
-            PutKind::Update(update) if update.awaits_store => update.stale_at = Some(now),
+            PutKind::Update(update) if update.awaits_store => update.needs_new_get = true,
             PutKind::Given | PutKind::Renewal(_) | PutKind::Update(_) => {}
         }
     }
@@ -251,10 +251,7 @@ impl Job {
             return None;
         };
         // No other coordinator runs such an update meanwhile, so its get may grow old (protocol rule 15).
-        if *format >= ATTEMPTS_FROM
-            && !update.awaits_store
-            && !Command::only_overwrite(&update.commands)
-        {
+        if *format >= ATTEMPTS_FROM && !Command::only_overwrite(&update.commands) {
             update.stale_at = None;
         }
         let is_news = !core::mem::replace(&mut update.has_waited, true);

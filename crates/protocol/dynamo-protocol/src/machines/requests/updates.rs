@@ -177,6 +177,7 @@ impl Requests<'_> {
             }),
             stale_at: commands.stale_at,
             awaits_store: false,
+            needs_new_get: false,
             may_miss_value: intent.rivals == Rivals::InDoubt
                 && commands.read_met == QuorumMet::Degraded,
             has_waited: false,

@@ -85,7 +85,7 @@ impl Copies {
         }
         let trial = Budget::trial(MERGE_STEPS_MAX);
         let state = State::of_record_within(record, &trial);
-        if trial.is_exceeded() && may_merge(record, time, self.expired_by) {
+        if trial.is_exceeded() && may_merge(record, time, self.latest_time) {
             self.to_merge = Some((name.detached(), record.hlc_max()));
         }
         // A version that is no state stays, and the commands that meet it report that.

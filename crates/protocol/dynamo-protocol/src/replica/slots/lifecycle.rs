@@ -187,7 +187,7 @@ impl Replica {
             self.update_cache(&key, row_to_cache.filter(|_| applied));
         }
         if !applied {
-            queue.iter_mut().for_each(|job| job.awaited_store_failed(now.monotonic));
+            queue.iter_mut().for_each(Job::awaited_store_failed);
         }
         self.slots.bytes -= bytes;
         self.stores.answer(awaiting, outcome, &mut self.effects);

@@ -47,6 +47,8 @@ pub(crate) struct LocalUpdate {
     /// Whether the commands have changed nothing in a record that was not stored yet. They run again
     /// when that store has ended.
     pub(crate) awaits_store: bool,
+    /// Whether that store has failed. The slot then refuses the update as stale, however young its get is.
+    pub(crate) needs_new_get: bool,
     /// Whether an attempt in doubt may have deleted a value that this one's degraded get has missed.
     pub(crate) may_miss_value: bool,
     /// Whether its slot has waited in the schedule.
@@ -77,7 +79,7 @@ impl Turn<'_> {
         let may_run_late = update.has_waited
             && job.format >= ATTEMPTS_FROM
             && Command::only_overwrite(&update.commands);
-        if is_stale && !may_run_late {
+        if update.needs_new_get || is_stale && !may_run_late {
             return Err(PutRefusal::Stale);
         }
         // If this machine was reverted, the get may show versions that this process has forgotten.
@@ -85,11 +87,13 @@ impl Turn<'_> {
         let is_complete = place == Place::Own && self.copies.is_complete(id);
         let base =
             self.base_of(&held.stored.record, core::mem::take(&mut update.read), is_complete);
+        // An incomplete copy does not build on all of its row, but the new timestamp beats all of it.
+        let newest = base.hlc_max().max(held.stored.record.hlc_max());
         // The next coordinator may have answered, and this attempt would replace a later write.
-        if update.overdue_stamp.is_some_and(|stamp| base.hlc_max() > stamp) {
+        if update.overdue_stamp.is_some_and(|stamp| newest > stamp) {
             return Err(PutRefusal::Overtaken);
         }
-        if is_stale && job.stamp.is_none_or(|stamp| base.hlc_max() > stamp) {
+        if is_stale && job.stamp.is_none_or(|stamp| newest > stamp) {
             return Err(PutRefusal::Stale);
         }
         let writer = self.writer_for(held, (update, job), &base, is_complete);

@@ -113,3 +113,13 @@ fn a_read_after_the_deadline_asks_for_no_merge() {
     assert_eq!(cluster.run(third, LENGTH), Integer(0));
     assert_eq!(cluster.script.counters(third).merges_requested, 0);
 }
+
+#[test]
+fn history_75_a_delete_that_has_waited_repeats_its_get_after_a_failed_store() {
+    let mut cluster = with_set();
+    let home = cluster.replicas[0];
+    let asked = [0; 2].map(|_| cluster.ask(home, Command::Delete));
+    cluster.script.faults().full_disks.insert(home);
+    cluster.script.wait(2 * SECOND);
+    assert_eq!(asked.map(|asked| cluster.outcome(asked)), [Flag(true), Flag(false)]);
+}
