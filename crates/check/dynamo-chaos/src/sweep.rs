@@ -30,7 +30,7 @@ use cases::Case;
 use options::{State, Way};
 use stage::Stage;
 
-/// What `docs/use/limits.md` promises for a node with default settings.
+/// The resident memory that a node with default settings may reach.
 const MEMORY_BYTES_MAX: u64 = 2 << 30;
 /// The time that the serving thread may compute while a small get waits.
 const WAIT_MAX: Duration = Duration::from_millis(100);
