@@ -119,7 +119,12 @@ pub const ALL: [Scenario; 15] = [
         name: "cut",
         about: "links are cut, in one direction or in both",
         process: &[],
-        network: CUTS_AND_SPLIT.split_at(4).0,
+        network: &[
+            NetworkFault::CutOneWay,
+            NetworkFault::Mute,
+            NetworkFault::Deafen,
+            NetworkFault::CutPair,
+        ],
         procedure: None,
     },
     Scenario {

@@ -87,7 +87,9 @@ pub enum CommandError {
     ResultTooLarge,
     /// Earlier results have filled the reply, or earlier commands have used up the update's time or
     /// [budget](crate::Budget). All later commands fail like this, and can be sent again as a new update.
-    #[error("earlier results have filled the reply; send this command again")]
+    #[error(
+        "earlier commands have filled the reply or used up the update's time; send this command again"
+    )]
     Postponed,
     /// The command depends on what the key holds, and no complete copy of the key was at hand.
     #[error("no complete copy of the key can be reached; try again later")]
@@ -143,7 +145,8 @@ impl Outcome {
     }
 
     /// Keeps `guard` alive as long as the last name or value of the list, wherever that moves. So a store
-    /// can count the [memory of the list](Self::list_memory) until its client has it.
+    /// can count the [memory of the list](Self::list_memory) until its client has it. Lists of flags or
+    /// scores keep no guard: they are smaller than the list of names in their command.
     pub fn tie(&mut self, guard: impl Send + 'static) {
         let last = match self {
             Self::Values(list) => list.iter_mut().flatten().next_back(),

@@ -67,6 +67,8 @@ dynamo_types::counters! {
     long_work_discarded,
     /// Updates that this node has asked for, to merge the versions of a large collection.
     merges_requested,
+    /// Updates that this node has asked for by itself, and that have failed.
+    own_updates_failed,
     /// Additional replicas asked because a get took longer than usual.
     hedges_sent,
     /// Hedges that gets asked for and the hedge budget refused.

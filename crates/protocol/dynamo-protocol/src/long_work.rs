@@ -9,6 +9,9 @@ use dynamo_datatypes::Outcome;
 
 use crate::replica::Task;
 
+/// What one piece of work may take on the state machine's thread: about 3 ms.
+pub(crate) const SHORT_STEPS_MAX: usize = 200_000;
+
 /// The settings of [`Node::delegate_long_work`](crate::Node::delegate_long_work), in the steps of a
 /// [`Budget`](dynamo_datatypes::Budget).
 #[derive(Debug, Clone)]
@@ -27,7 +30,12 @@ pub struct LongWorkSettings {
 /// Turns of about 6 ms, requests of 3 ms, and 100 µs that are free.
 impl Default for LongWorkSettings {
     fn default() -> Self {
-        Self { turn_steps: 400_000, request_steps: 200_000, free_steps: 6_000, memory: None }
+        Self {
+            turn_steps: 400_000,
+            request_steps: SHORT_STEPS_MAX,
+            free_steps: 6_000,
+            memory: None,
+        }
     }
 }
 

@@ -261,3 +261,10 @@ fn seed_1813_a_twin_that_only_a_fallback_has_stored_is_deleted() {
     let report = run_seed(SeedOptions::of_seed(1813, Duration::from_secs(60)), false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
+
+/// A replica collects both versions of a delete, restarts, and gets one of them back (history 139).
+#[test]
+fn seed_3832_a_collected_twin_that_returns_is_not_outlived() {
+    let report = run_seed(SeedOptions::of_seed(3832, Duration::from_secs(60)), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}

@@ -234,13 +234,11 @@ impl Job {
         values + JOB_BYTES
     }
 
-    /// Makes an update that has waited for a failed store repeat its get: the other replicas may
+    /// Makes an update that is queued behind a failed store repeat its get: the other replicas may
     /// have stored what this one could not.
     pub(super) fn awaited_store_failed(&mut self) {
-        let Self::Put(put) = self else { return };
-        match &mut put.kind {
-            PutKind::Update(update) if update.awaits_store => update.needs_new_get = true,
-            PutKind::Given | PutKind::Renewal(_) | PutKind::Update(_) => {}
+        if let Self::Put(LocalPut { kind: PutKind::Update(update), .. }) = self {
+            update.needs_new_get = true;
         }
     }
 

@@ -16,6 +16,7 @@ use dynamo_versioning::{ClientContext, Content, Dot, Record, Sibling};
 use super::{Base, invalid};
 use crate::effect::{Effect, Lane};
 use crate::event::ClientId;
+use crate::long_work::SHORT_STEPS_MAX;
 
 /// The refusal of an overloaded node. A queue usually drains within this time.
 pub(crate) const OVERLOADED: Failure = Failure::Overloaded { retry_after_ms: 200 };
@@ -23,7 +24,6 @@ pub(crate) const OVERLOADED: Failure = Failure::Overloaded { retry_after_ms: 200
 /// The reads of a retry run on the state machine's thread, so they are lost beyond a few milliseconds. A
 /// string needs no decoding, and may have any size.
 const RECALLED_BYTES_MAX: usize = 128 << 10;
-const RECALLED_STEPS_MAX: usize = 200_000;
 
 /// Where a request came from, and so where its answer goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,7 +97,9 @@ impl Base {
                 self.send(node, Lane::Foreground(0), message);
             }
             Origin::Deletion(deletion) => self.answered_deletes.push_back((deletion, reply)),
-            Origin::Repair => {}
+            Origin::Repair => {
+                self.counters.own_updates_failed += u64::from(matches!(reply, Reply::Failed(_)));
+            }
             Origin::Forward(_) => unreachable!("a machine answers its own forwarding operations"),
         }
     }
@@ -210,13 +212,7 @@ pub(crate) fn recalled(
     {
         // The time of the first attempt is unknown, so a result must not depend on it.
         let [early, late] = [WallTime(1), now].map(|at| {
-            state.read_within(
-                at,
-                None,
-                &commands[first..],
-                None,
-                &Budget::trial(RECALLED_STEPS_MAX),
-            )
+            state.read_within(at, None, &commands[first..], None, &Budget::trial(SHORT_STEPS_MAX))
         });
         for (kept, (early, late)) in outcomes[first..].iter_mut().zip(early.into_iter().zip(late)) {
             if *kept == LOST && early == late && !matches!(late, Outcome::Failed(_)) {

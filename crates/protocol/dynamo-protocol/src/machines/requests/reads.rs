@@ -42,13 +42,14 @@ impl Requests<'_> {
         get: &GetOperation,
     ) {
         let (now, deadline) = (self.base.now.monotonic, get.query.deadline);
+        let time = self.time.cluster_time();
         let read = Read {
             origin,
             position: get.query.position,
             name: get.query.name.clone(),
             commands,
             record,
-            now: self.time.cluster_time().likely,
+            now: time.likely,
             met: get.quorum_met(),
             until: now + deadline.saturating_since(now) / 2,
             deadline,
@@ -57,7 +58,7 @@ impl Requests<'_> {
             && read.met != QuorumMet::Degraded
             && self.base.replica.schedule.is_large(read.record.value_bytes())
             && has_patchable(&read.name.bucket, &read.record)
-            && may_merge(&read.record, State::DELETED_AT, read.now)
+            && may_merge(&read.record, State::DELETED_AT, time.latest)
         {
             self.state.merges.want(now, &read.name, read.record.hlc_max());
         }

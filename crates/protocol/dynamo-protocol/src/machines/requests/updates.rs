@@ -7,6 +7,7 @@ use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use dynamo_datatypes::{Command, CommandError, Outcome, Recap};
 use dynamo_messages::{Failure, OperationId, Reply, Updated};
@@ -161,6 +162,13 @@ impl Requests<'_> {
         let (position, name) = (intent.position, &intent.name);
         let is_shared = self.base.replica.chains.holds((position, name), &commands.read);
         let time = self.time.cluster_time();
+        let stamp = intent.sending.stamp.filter(|_| intent.rivals == Rivals::None);
+        let micros_left =
+            stamp.and(intent.sending.overdue_from).map(|from| from.0.saturating_sub(time.likely.0));
+        // An update that becomes overdue in its slot must come back here, to get its `overdue_stamp`.
+        let overdue_at = micros_left
+            .filter(|left| *left > 0)
+            .map(|left| self.base.now.monotonic + Duration::from_micros(left));
         Box::new(LocalUpdate {
             name: name.clone(),
             commands: match lengthened(&commands.list, clock_doubt(time)) {
@@ -170,12 +178,8 @@ impl Requests<'_> {
             bytes: commands.size + held_by(&commands.read, is_shared),
             atomic: commands.atomic,
             has_rival: matches!(intent.rivals, Rivals::InDoubt | Rivals::Cancelled),
-            overdue_stamp: intent.sending.stamp.filter(|_| {
-                let is_overdue =
-                    intent.sending.overdue_from.is_some_and(|from| time.likely >= from);
-                is_overdue && intent.rivals == Rivals::None
-            }),
-            stale_at: commands.stale_at,
+            overdue_stamp: stamp.filter(|_| micros_left == Some(0)),
+            stale_at: commands.stale_at.map(|at| at.min(overdue_at.unwrap_or(at))),
             awaits_store: false,
             needs_new_get: false,
             may_miss_value: intent.rivals == Rivals::InDoubt

@@ -16,6 +16,7 @@ use dynamo_versioning::{
 
 use super::Copies;
 use super::partition::{Dead, Partition};
+use crate::long_work::SHORT_STEPS_MAX;
 use crate::replica::{CheckVerdict, Place};
 
 /// Dead records that are remembered by name, over all partitions, at about 200 bytes each plus the
@@ -27,10 +28,7 @@ const WAITING_MAX: usize = DEAD_MAX / 8 * 7;
 /// A write marks a context for shortening if it has more [`spare_intervals`] than this. All
 /// replicas must mark it together: if only one shortens it, the next put brings it back.
 const ANNOUNCED_INTERVALS_MIN: usize = 6;
-/// What the sweep may spend on the versions of one typed record: about 3 ms. The key's home merges longer
-/// ones, as long work.
-const MERGE_STEPS_MAX: usize = 200_000;
-/// Twice the longest timeout of the update that merges them.
+/// Twice the longest timeout of the update that merges the versions of a typed record.
 const MERGED_WITHIN_MICROS: u64 = 2 * 1000 * TIMEOUT_MS_MAX as u64;
 
 impl Copies {
@@ -83,7 +81,8 @@ impl Copies {
         if !record.has_living_value(time) || !record.context().is_subset_of(settled) {
             return None;
         }
-        let trial = Budget::trial(MERGE_STEPS_MAX);
+        // The key's home merges longer versions, as long work.
+        let trial = Budget::trial(SHORT_STEPS_MAX);
         let state = State::of_record_within(record, &trial);
         if trial.is_exceeded() && may_merge(record, time, self.latest_time) {
             self.to_merge = Some((name.detached(), record.hlc_max()));
@@ -111,7 +110,9 @@ impl Copies {
         let mut outlived =
             record.outlived(|dot| clock.includes(dot) && clock.horizon.contains(dot));
         // A late twin is not causally stable. Beside a stable one, the other may just be in a lost row.
+        // A restart empties the stable set, but the horizon keeps what was in it (history 139).
         outlived.subtract(stable);
+        outlived.subtract(&clock.horizon);
         outlived.union_with(&record.outlived(|_| false));
         outlived
     }

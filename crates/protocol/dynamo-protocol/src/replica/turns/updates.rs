@@ -47,7 +47,7 @@ pub(crate) struct LocalUpdate {
     /// Whether the commands have changed nothing in a record that was not stored yet. They run again
     /// when that store has ended.
     pub(crate) awaits_store: bool,
-    /// Whether that store has failed. The slot then refuses the update as stale, however young its get is.
+    /// Whether a store before it has failed. The slot then refuses the update as stale, however young its get is.
     pub(crate) needs_new_get: bool,
     /// Whether an attempt in doubt may have deleted a value that this one's degraded get has missed.
     pub(crate) may_miss_value: bool,

@@ -109,31 +109,75 @@ fn history_133_a_set_that_has_run_twice_stays_deleted_and_keeps_a_later_deadline
     }
 }
 
-#[test]
-fn an_overdue_set_leaves_a_later_one_that_is_still_being_stored() {
+/// Sends an update that needs one replica only, and waits.
+fn ask_one(cluster: &mut Typed, at: HostIndex, command: Command, wait: Duration) -> Asked {
+    let mut update = cluster.update(&[command]);
+    update.options = Options { r: Some(1), w: Some(1), timeout_ms: Some(20_000), strict: true };
+    let asked = cluster.script.ask(at, Request::Update(update));
+    cluster.script.wait(wait);
+    asked
+}
+
+/// The home learns nothing of the other replicas' records, and the forwards of the second are held.
+fn with_lonely_home() -> (Typed, [HostIndex; 3]) {
     let (mut cluster, [home, second, third]) = at_rest();
-    let set = |cluster: &mut Typed, at, text| {
-        let mut update = cluster.update(&[Command::set(text)]);
-        update.options = Options { r: Some(1), w: Some(1), timeout_ms: Some(20_000), strict: true };
-        let asked = cluster.script.ask(at, Request::Update(update));
-        cluster.script.wait(2 * SECOND);
-        asked
-    };
     for kind in [Traffic::Reads, Traffic::Writes, Traffic::Exchanges] {
         let both_ways = [second, third].map(|other| [(home, other, kind), (other, home, kind)]);
         cluster.script.faults().lost_messages.extend(both_ways.concat());
     }
     cluster.script.faults().held_messages.insert((second, home, Traffic::Forwards));
-    let first = set(&mut cluster, second, "first");
+    (cluster, [home, second, third])
+}
+
+#[test]
+fn an_overdue_set_leaves_a_later_one_that_is_still_being_stored() {
+    let (mut cluster, [home, second, third]) = with_lonely_home();
+    let first = ask_one(&mut cluster, second, Command::set("first"), 2 * SECOND);
     assert_eq!(cluster.outcome(first), Flag(true));
     cluster.script.faults().held_disks.insert(home);
-    let later = set(&mut cluster, home, "later");
+    let later = ask_one(&mut cluster, home, Command::set("later"), 2 * SECOND);
     cluster.script.release_messages();
     cluster.script.wait(2 * SECOND);
     cluster.script.release_disks();
     heal(&mut cluster);
     assert_eq!(cluster.outcome(later), Flag(true));
     assert_eq!(cluster.run(third, Command::Get), value("later"));
+}
+
+#[test]
+fn a_set_that_becomes_overdue_in_its_slot_leaves_a_later_one() {
+    let (mut cluster, [home, second, third]) = with_lonely_home();
+    let ms = Duration::from_millis;
+    let first = ask_one(&mut cluster, second, Command::set("first"), ms(400));
+    cluster.script.faults().held_disks.insert(home);
+    ask_one(&mut cluster, home, Command::set("local"), ms(1));
+    // It runs when the disk is released, and the first `SET` would take a timestamp above that.
+    ask_one(&mut cluster, home, Command::expire(Expiry::After(600 * MINUTE)), ms(1));
+    cluster.script.release_messages();
+    cluster.script.faults().lost_messages.insert((second, home, Traffic::Forwards));
+    cluster.script.wait(ms(250));
+    assert_eq!(cluster.outcome(first), Flag(true));
+    let later = ask_one(&mut cluster, second, Command::set("later"), ms(150));
+    cluster.script.release_disks();
+    cluster.script.wait(2 * SECOND);
+    heal(&mut cluster);
+    assert_eq!(cluster.outcome(later), Flag(true));
+    assert_eq!(cluster.run(third, Command::Get), value("later"));
+}
+
+#[test]
+fn a_delete_that_joins_a_store_which_then_fails_repeats_its_get() {
+    let (mut cluster, [home, second, third]) = at_rest();
+    cluster.run(home, Command::set("v"));
+    cluster.script.faults().held_disks.insert(home);
+    let writes = [second, third].map(|to| (home, to, Traffic::Writes));
+    cluster.script.faults().held_messages.extend(writes);
+    let asked = [0; 2].map(|_| cluster.ask(home, Command::Delete));
+    cluster.script.release_messages();
+    cluster.script.faults().full_disks.insert(home);
+    cluster.script.release_disks();
+    cluster.script.wait(2 * SECOND);
+    assert_eq!(asked.map(|asked| cluster.outcome(asked)), [Flag(true), Flag(false)]);
 }
 
 #[test]

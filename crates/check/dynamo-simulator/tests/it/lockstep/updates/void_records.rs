@@ -73,3 +73,21 @@ fn the_home_merges_versions_that_are_too_long_for_the_sweep() {
     assert_eq!(rows_left(&cluster), 0);
     assert!(cluster.replicas.iter().any(|at| cluster.script.counters(*at).merges_requested > 0));
 }
+
+#[test]
+fn no_merge_is_asked_for_while_a_version_may_have_expired() {
+    let mut cluster = Typed::of(Script::lockstep_with(4, 3, |options| {
+        (options.settling_period, options.limits.value_bytes_max) = (10 * SECOND, 1 << 20);
+    }));
+    // Half of the clocks are ahead, so the cluster's time is in doubt by an hour.
+    for at in &cluster.script.hosts()[..2] {
+        cluster.script.set_clock_ahead(*at, 60 * MINUTE);
+    }
+    cluster.script.wait(MINUTE);
+    let members = (0..10_000).map(|number| number.to_string().into()).collect();
+    cluster.run(cluster.replicas[0], Command::AddMembers { members });
+    let cluster =
+        after_split_of(cluster, [Command::Delete, Command::expire(Expiry::After(MINUTE))]);
+    assert_eq!(rows_left(&cluster), 3);
+    assert!(cluster.replicas.iter().all(|at| cluster.script.counters(*at).merges_requested == 0));
+}
