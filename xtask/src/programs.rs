@@ -41,6 +41,14 @@ pub(crate) fn build(workspace: &Workspace, programs: &[Program], profile: &str) 
     Ok(workspace.target().join(folder(profile)))
 }
 
+/// Builds an example as for the tests, and returns its program.
+pub(crate) fn build_example(workspace: &Workspace, name: &str) -> Result<PathBuf> {
+    setup::run(workspace)?;
+    let mut cargo = workspace.cargo();
+    must_succeed(cargo.args(["build", "--workspace", "--all-features", "--example", name]))?;
+    Ok(workspace.target().join(folder(DEV)).join("examples").join(name))
+}
+
 /// The directory that `--binaries` names, or else that of these programs, built as for the tests.
 pub(crate) fn given_or_built(
     workspace: &Workspace,

@@ -4,15 +4,16 @@ use anyhow::Result;
 
 use crate::chaos;
 use crate::passed::Passed;
-use crate::programs::{DEV, NODE};
+use crate::programs::{self, DEV, NODE};
 use crate::workspace::Workspace;
 
 pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
     chaos::run_subcommand(workspace, "sweep", &[NODE], passed)
 }
 
-/// Shows that every request has a case, and that the node answers each. It judges no time.
+/// Sends every case in every way to small values, and judges allocated bytes and steps, but no time.
 pub(crate) fn run_briefly(workspace: &Workspace) -> Result<()> {
-    let options = "--states=cached --ways=alone --shrink=16 --no-times";
-    run(workspace, Passed::of(&format!("--profile {DEV} {options}")))
+    let mut passed = Passed::of(&format!("--profile {DEV} --states=cached --shrink=64 --no-times"));
+    passed.default_to("--counted-node", || programs::build_example(workspace, "counted_node"))?;
+    run(workspace, passed)
 }

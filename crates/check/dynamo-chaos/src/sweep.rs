@@ -6,10 +6,12 @@
 //! # Map, in reading order
 //! - `options`: the command line. `cases`: one request for each command, route and native request.
 //! - `stage`: the cluster, and its values in each state. `load`: sends a case in one way.
-//! - `probe`: the small gets beside it.
+//! - `probe`: the small gets beside it. `meter`: the figures of the nodes. `native`: a bare native link.
 
 mod cases;
 mod load;
+mod meter;
+mod native;
 mod options;
 mod probe;
 mod stage;
@@ -27,13 +29,20 @@ use crate::redis::{from_redis_value, line};
 pub use options::SweepOptions;
 
 use cases::Case;
+use meter::Meter;
 use options::{State, Way};
-use stage::Stage;
+use probe::Probe;
+use stage::{Stage, Target};
 
 /// The resident memory that a node with default settings may reach.
 const MEMORY_BYTES_MAX: u64 = 2 << 30;
+/// The parts of it that do not shrink with the values: the program, its connections, and its small buffers.
+const FIXED_RESIDENT_BYTES: u64 = 512 << 20;
+const FIXED_HEAP_BYTES: u64 = 96 << 20;
 /// The time that the serving thread may compute while a small get waits.
 const WAIT_MAX: Duration = Duration::from_millis(100);
+/// The steps of commands in one turn. With more, that turn alone would take about as long.
+const TURN_STEPS_MAX: u64 = 6_000_000;
 /// The report shows so many of the worst trials, by each measure.
 const SHOWN_MAX: usize = 5;
 
@@ -41,9 +50,12 @@ const SHOWN_MAX: usize = 5;
 #[derive(Debug)]
 struct Trial {
     name: String,
-    /// The highest resident memory of any node.
+    /// The highest memory of any node.
     memory_bytes: u64,
     wait: Duration,
+    /// The most steps of any turn, this trial's or an earlier one's.
+    turn_steps: Option<u64>,
+    errors: Vec<anyhow::Error>,
 }
 
 /// Runs the chosen trials on new clusters below `directory`, and prints the worst.
@@ -52,23 +64,29 @@ struct Trial {
 /// If a request has no case, or a trial breaks a bound.
 pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
     let all = cases::all();
-    let chosen: Vec<&Case> = all.iter().filter(|case| options.includes(case.name)).collect();
-    ensure!(!chosen.is_empty(), "no case has such a name");
+    let chosen = options.cases(&all)?;
     let (mut trials, mut failures) = (Vec::new(), Vec::new());
     for state in options.states() {
         let name = state.to_possible_value().expect("none is hidden").get_name().to_owned();
+        let cases: Vec<&Case> = chosen.iter().copied().filter(|case| state.suits(case)).collect();
+        if cases.is_empty() {
+            continue;
+        }
         let mut stage = Stage::start(options, state, &directory.join(&name)).await?;
         check_cases(&stage, &all).await?;
-        let cases: Vec<&Case> = chosen.iter().copied().filter(|case| state.suits(case)).collect();
         if state == State::Versions {
             stage.make_versions(&cases).await?;
         }
         say!("{name}: {} cases on {} nodes", cases.len(), stage.nodes());
+        let mut probe = Probe::connect(&stage).await?;
         for (number, case) in cases.into_iter().enumerate() {
             for way in options.ways(state).into_iter().filter(|way| case.can_go(*way)) {
-                let name = format!("{} {way:?} {name}", case.name).to_lowercase();
+                let value = case.value.map_or_else(String::new, |value| format!("{value:?}, "));
+                let name =
+                    format!("{} ({})", case.name, format!("{value}{name}, {way:?}").to_lowercase());
+                let target = stage.prepare(number, case).await.with_context(|| name.clone())?;
                 let trial =
-                    try_case(&mut stage, (number, case), way, name.clone()).await.context(name)?;
+                    Trial::run((&stage, &probe), (case, &target), way, name, options).await?;
                 let found = trial.failures(options);
                 say!(
                     "{}: {} MiB, {} ms",
@@ -76,11 +94,16 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
                     trial.memory_bytes >> 20,
                     trial.wait.as_millis()
                 );
-                failures.extend(found);
+                found.iter().for_each(|failure| say!("  FAILED: {failure}"));
+                // The next trials shall not fail for what this one has left behind.
+                if trial.has_spoilt_nodes(options) {
+                    stage.restart().await?;
+                    probe = Probe::connect(&stage).await?;
+                }
+                failures.extend(found.iter().map(|failure| format!("{}: {failure}", trial.name)));
                 trials.push(trial);
             }
         }
-        stage.check_nobody_was_down().await.with_context(|| name.clone())?;
     }
     ensure!(!trials.is_empty(), "no chosen case suits the chosen states and ways");
     report(&mut trials);
@@ -89,29 +112,57 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-async fn try_case(
-    stage: &mut Stage,
-    (number, case): (usize, &Case),
-    way: Way,
-    name: String,
-) -> Result<Trial> {
-    let target = stage.prepare(number, case).await?;
-    stage.reset_peaks()?;
-    let (sent, wait) = probe::beside(stage, load::send(stage, case, &target, way)).await;
-    let memory_bytes = stage.peak_memory_bytes()?;
-    sent?;
-    Ok(Trial { name, memory_bytes, wait: wait? })
+/// Small values have small budgets, but a node's fixed memory stays.
+fn memory_bytes_max(options: &SweepOptions) -> u64 {
+    let fixed =
+        if options.counted_node.is_some() { FIXED_HEAP_BYTES } else { FIXED_RESIDENT_BYTES };
+    fixed + (MEMORY_BYTES_MAX - fixed) / u64::from(options.shrink)
 }
 
 impl Trial {
-    fn failures(&self, options: &SweepOptions) -> Vec<String> {
-        let Self { name, memory_bytes, wait } = self;
-        let memory = (*memory_bytes > MEMORY_BYTES_MAX)
-            .then(|| format!("{name}: a node took {} MiB", memory_bytes >> 20));
-        let wait = (*wait > WAIT_MAX && !options.no_times)
-            .then(|| format!("{name}: a small get waited for {} ms of CPU", wait.as_millis()));
-        memory.into_iter().chain(wait).collect()
+    async fn run(
+        (stage, probe): (&Stage, &Probe),
+        request: (&Case, &Target),
+        way: Way,
+        name: String,
+        options: &SweepOptions,
+    ) -> Result<Self> {
+        let (meter, bytes_max) = (Meter::start(stage)?, memory_bytes_max(options));
+        let work = async {
+            load::send((stage, &meter), request, way, bytes_max).await?;
+            meter.finish(bytes_max).await
+        };
+        let (turn_steps, wait) = probe.beside(stage, work).await;
+        let mut errors = Vec::new();
+        Ok(Self {
+            name,
+            memory_bytes: or_note(meter.peak_bytes(), &mut errors),
+            wait: or_note(wait, &mut errors),
+            turn_steps: or_note(turn_steps, &mut errors),
+            errors,
+        })
     }
+
+    fn failures(&self, options: &SweepOptions) -> Vec<String> {
+        let memory = (self.memory_bytes > memory_bytes_max(options))
+            .then(|| format!("a node took {} MiB", self.memory_bytes >> 20));
+        let wait = (self.wait > WAIT_MAX && !options.no_times)
+            .then(|| format!("a small get waited for {} ms of CPU", self.wait.as_millis()));
+        let steps = self.turn_steps.filter(|steps| *steps > TURN_STEPS_MAX);
+        let steps = steps.map(|steps| format!("a turn took {steps} steps"));
+        let errors = self.errors.iter().map(|error| format!("{error:#}"));
+        errors.chain(memory).chain(wait).chain(steps).collect()
+    }
+
+    fn has_spoilt_nodes(&self, options: &SweepOptions) -> bool {
+        !self.errors.is_empty()
+            || self.memory_bytes > memory_bytes_max(options)
+            || self.turn_steps > Some(TURN_STEPS_MAX)
+    }
+}
+
+fn or_note<T: Default>(result: Result<T>, errors: &mut Vec<anyhow::Error>) -> T {
+    result.map_err(|error| errors.push(error)).unwrap_or_default()
 }
 
 /// Fails if the node names a command or a route that has no case. A test does the same for native requests.
@@ -148,6 +199,9 @@ fn report(trials: &mut [Trial]) {
         &Vec::from_iter(trials.iter().rev().take(SHOWN_MAX).map(row)),
     );
     trials.sort_by_key(|trial| trial.wait);
+    if let Some(steps) = trials.iter().filter_map(|trial| trial.turn_steps).max() {
+        say!("the longest turn took {steps} steps");
+    }
     table(
         "longest wait|MiB|wait, ms",
         &Vec::from_iter(trials.iter().rev().take(SHOWN_MAX).map(row)),

@@ -42,6 +42,7 @@ pub mod limits;
 pub mod link;
 mod outbox;
 mod reset;
+mod rounds;
 mod tls;
 mod tuning;
 

@@ -19,9 +19,27 @@ use crate::counters::{self, Tally};
 use crate::identity::PeerIdentity;
 use crate::lane::Lane;
 use crate::outbox::Outbox;
+use crate::rounds::Rounds;
 
-pub(crate) use arrivals::Arrivals;
+use arrivals::Arrivals;
 pub(crate) use task::{Ended, LinkTask};
+
+/// What the links of all clients share. A node has few links to other nodes, but thousands to clients.
+#[derive(Debug, Clone)]
+pub(crate) struct ClientBounds {
+    arrivals: Arrivals,
+    /// For long frames on their way to the consumer, which may take milliseconds to decode each.
+    deliveries: Rounds,
+    writes: Rounds,
+}
+
+impl ClientBounds {
+    pub(crate) fn new(arriving_bytes_max: usize) -> Self {
+        let arrivals = Arrivals::new(arriving_bytes_max);
+        // Each takes a few milliseconds of a round.
+        Self { arrivals, deliveries: Rounds::new(512 << 10), writes: Rounds::new(2 << 20) }
+    }
+}
 
 /// A link's number, never used twice by an endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -82,7 +82,7 @@ pub struct Explain {
     /// The hints that other nodes keep.
     others: Vec<(NodeId, Answer)>,
     /// The versions of all answers, once the explanation is complete.
-    versions: BTreeMap<Dot, Sibling>,
+    versions: BTreeMap<Dot, Record>,
     verified_ms_ago: Option<u64>,
     ends: Instant,
     done: bool,
@@ -149,7 +149,13 @@ impl Explain {
     /// What the explained versions hold, if they are those of a typed value.
     #[must_use]
     pub fn typed_versions(&self) -> Vec<TypedVersion> {
-        self.versions.values().filter_map(typed_version).collect()
+        self.versions().flat_map(Record::writes).filter_map(typed_version).collect()
+    }
+
+    /// The explained versions, each as a record of its own. Unlike [`typed_versions`](Self::typed_versions),
+    /// this decodes none of them.
+    pub fn versions(&self) -> impl Iterator<Item = &Record> {
+        self.versions.values()
     }
 
     /// Whether the explanation is complete and taken.
@@ -203,7 +209,8 @@ impl Explain {
         }
         for (_, answer) in self.replicas.iter().chain(&self.others) {
             if let Answer::Whole(record) = answer {
-                self.versions.extend(record.writes().map(|version| (version.dot, version.clone())));
+                let alone = |it: &Sibling| Some((it.dot, record.version(it.dot)?));
+                self.versions.extend(record.writes().filter_map(alone));
             }
         }
         let replicas = core::mem::take(&mut self.replicas);

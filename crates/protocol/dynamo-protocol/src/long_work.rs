@@ -42,7 +42,7 @@ impl Default for LongWorkSettings {
 /// The shell's memory for the results of commands.
 pub trait ResultMemory: Debug + Send + Sync + RefUnwindSafe {
     /// Counts these outcomes until they are [dropped](Outcome::tie). Returns false if there is no room. The
-    /// node then refuses their request as overloaded, and changes nothing.
+    /// node then refuses their request as overloaded, and changes nothing. It ignores the outcomes then.
     fn hold(&self, outcomes: &mut [Outcome]) -> bool;
 }
 

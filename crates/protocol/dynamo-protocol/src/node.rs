@@ -29,7 +29,7 @@ use crate::effect::{Effect, StoreId};
 use crate::event::Event;
 use crate::long_work::{FinishedWork, LongWork, LongWorkSettings};
 use crate::machines::base::replies::Origin;
-use crate::machines::base::{Base, Page};
+use crate::machines::base::{Base, Owner, Page};
 use crate::machines::buckets::{Buckets, BucketsState};
 use crate::machines::checks::Checks;
 use crate::machines::exchanges::{Exchanges, ExchangesState};
@@ -49,7 +49,7 @@ use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
 use crate::machines::upkeep::{Upkeep, UpkeepState};
 use crate::registers::Registers;
-use crate::replica::{Replica, Waiter};
+use crate::replica::{Replica, TaskKind, Waiter};
 
 pub use dynamo_messages::OperationId;
 
@@ -366,7 +366,14 @@ impl Node {
         match replica.schedule.finish(task) {
             (Waiter::Slot(key), _) => replica.wake_slot(key),
             (Waiter::Read(id), task) => {
-                self.requests().read_finished(id, task.expect("a read gets its task").kind);
+                let Some(TaskKind::Read { outcomes: Some(outcomes), .. }) = task.map(|it| it.kind)
+                else {
+                    unreachable!("the finished task of a read has its outcomes");
+                };
+                match self.base.operations.owner(id) {
+                    Some(Owner::Listings) => self.listings().count_finished(id, &outcomes),
+                    _ => self.requests().read_finished(id, outcomes),
+                }
             }
         }
         self.settle();

@@ -34,13 +34,14 @@ mod index;
 mod jobs;
 mod keyed_queue;
 mod loads;
+mod reading;
 mod retries;
 mod schedule;
 mod sightings;
 mod slots;
 mod store_results;
 mod stores;
-pub(crate) mod task;
+mod task;
 mod turns;
 mod witness;
 
@@ -85,6 +86,7 @@ pub(crate) use jobs::{
     ReplyTo, held_by,
 };
 pub(crate) use loads::LoadOwner;
+pub(crate) use reading::Reading;
 pub(crate) use retries::{recap_in, with_recap};
 pub(crate) use schedule::{Overflow, Waiter};
 pub(crate) use slots::Place;

@@ -82,7 +82,14 @@ async fn respond(
         Ok(Some(Shortcut::Put)) => {
             Box::pin(objects::put(State(Arc::clone(state)), with_body(request))).await
         }
-        Ok(None) => Ok(Box::pin(routes.call(client.clone(), with_body(request))).await),
+        Ok(None) => {
+            // Pages about the cluster are long, however short their requests are. Probes must not wait.
+            let is_probe = route == Route::Health && routes::is_public(uri.path());
+            if !is_probe && !matches!(route, Route::Get | Route::Put | Route::Delete) {
+                state.door.slice().await;
+            }
+            Ok(Box::pin(routes.call(client.clone(), with_body(request))).await)
+        }
     };
     let mut response = answered.unwrap_or_else(Problem::into_response);
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_service::pace::Pace;
+use dynamo_service::slices::Sliced;
 use dynamo_service::sockets::{self, report_panic, stop_requested};
 use dynamo_tls::{AcceptError, Acceptor, Stream};
 use hyper::server::conn::http1;
@@ -156,6 +157,7 @@ async fn serve_connection(
     };
     let Some(socket) = opened else { return };
     let pace = Pace::new(http, state.clock);
+    let socket = Sliced::new(socket, state.door.allowance());
     let socket = WatchedIo::new(socket, Arc::clone(phase), http.header_timeout, pace);
     let service = service_fn(|request| serve(&shared, request));
     let mut connection = http1::Builder::new()

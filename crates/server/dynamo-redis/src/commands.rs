@@ -33,6 +33,7 @@ use bytes::Bytes;
 use dynamo_config::access::Permission;
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
+use dynamo_service::quota::SMALL_BYTES_MAX;
 
 use crate::arguments::Arguments;
 use crate::error::{Error, QUOTED_BYTES_MAX, quoted};
@@ -48,6 +49,9 @@ pub(crate) use watch::Watch;
 
 /// The commands whose second word names a subcommand.
 const CONTAINERS: [&str; 5] = ["client", "command", "config", "memory", "script"];
+
+/// The memory of a step and its outcome, until the command is answered.
+const STEP_BYTES: usize = 384;
 
 static BY_NAME: LazyLock<BTreeMap<&str, &Spec>> =
     LazyLock::new(|| COMMANDS.iter().map(|spec| (spec.name, spec)).collect());
@@ -90,11 +94,16 @@ enum Class {
 }
 
 /// Plans a request, or queues it in the open transaction. If it names a script that this node lacks,
-/// the plan only fetches that, and [`resume`] follows.
-pub(crate) fn receive(session: &mut Session, request: Request) -> (Plan, Envelope) {
+/// the plan only fetches that, and [`resume`] follows. `has_room` is asked for the memory of a large plan,
+/// before that is made.
+pub(crate) fn receive(
+    session: &mut Session,
+    request: Request,
+    has_room: impl FnOnce(usize) -> bool,
+) -> (Plan, Envelope) {
     session.refresh();
     let Some(fetch) = texts::fetch_for(session, &request.words) else {
-        return plan(session, request);
+        return plan(session, request, has_room);
     };
     let envelope = Envelope { bytes: request.bytes, ..Envelope::new(session.version) };
     session.deferred = Some(request);
@@ -102,13 +111,20 @@ pub(crate) fn receive(session: &mut Session, request: Request) -> (Plan, Envelop
 }
 
 /// Plans the request that has waited for the text of a script, if there is one.
-pub(crate) fn resume(session: &mut Session) -> Option<(Plan, Envelope)> {
+pub(crate) fn resume(
+    session: &mut Session,
+    has_room: impl FnOnce(usize) -> bool,
+) -> Option<(Plan, Envelope)> {
     let request = session.deferred.take()?;
     session.refresh();
-    Some(plan(session, request))
+    Some(plan(session, request, has_room))
 }
 
-fn plan(session: &mut Session, request: Request) -> (Plan, Envelope) {
+fn plan(
+    session: &mut Session,
+    request: Request,
+    has_room: impl FnOnce(usize) -> bool,
+) -> (Plan, Envelope) {
     let queued_before = session.queued_bytes();
     let (mut route, mut bytes) = (None, request.bytes);
     let found = find(&request.words);
@@ -117,7 +133,14 @@ fn plan(session: &mut Session, request: Request) -> (Plan, Envelope) {
         session.shared.metrics.count_command(spec.name);
         route = spec.route().filter(|_| session.transaction.is_none() || !spec.waits_for_exec());
     }
-    let plan = match found.and_then(|spec| spec.check_access(session).map(|()| spec)) {
+    let allowed = found.and_then(|spec| {
+        spec.check_access(session)?;
+        // Each word may become a step.
+        let steps_bytes = STEP_BYTES * planned_words(session, spec, &request);
+        let fits = steps_bytes <= SMALL_BYTES_MAX || has_room(bytes + steps_bytes);
+        if fits { Ok(spec) } else { Err(Error::no_room("requests")) }
+    });
+    let plan = match allowed {
         Err(error) if request.words[0].eq_ignore_ascii_case(b"exec") => {
             (session.transaction, session.watch) = (None, None);
             let reason = format!("{} {}", error.code, error.text);
@@ -135,6 +158,7 @@ fn plan(session: &mut Session, request: Request) -> (Plan, Envelope) {
             if let Some(watch) = &session.watch {
                 plan = watch.follow(plan);
             }
+            bytes += STEP_BYTES * plan.parts().saturating_sub(1);
             if matches!(plan, Plan::Sequence(_)) {
                 bytes += queued_before;
                 route = Some(if plan.writes() { Route::Put } else { Route::Get });
@@ -143,6 +167,17 @@ fn plan(session: &mut Session, request: Request) -> (Plan, Envelope) {
         }
     };
     (plan, Envelope { version: session.version, route, bytes, command })
+}
+
+/// The words that a request turns into a plan: none if it is queued, and all queued ones for `EXEC`.
+fn planned_words(session: &Session, spec: &Spec, request: &Request) -> usize {
+    match &session.transaction {
+        Some(queued) if spec.name == "exec" => {
+            queued.requests.iter().map(|it| it.words.len()).sum()
+        }
+        Some(_) => 0,
+        None => request.words.len(),
+    }
 }
 
 /// Answers a request that the parser has passed over.

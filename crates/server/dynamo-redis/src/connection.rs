@@ -12,6 +12,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf as _, BytesMut};
 use dynamo_service::pace::Pace;
 use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_service::slices::Allowance;
 use dynamo_service::sockets::{self, stop_requested};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::sync::watch;
@@ -37,6 +38,10 @@ const BUFFERED_BYTES_MAX: usize = 32 << 20;
 const PIECE_BYTES: usize = 1 << 20;
 /// After this many reads, writes and replies, a busy connection lets the node and other clients run.
 const EVENTS_PER_TURN: u32 = 512;
+/// In an [`Allowance`], a line of the input or an element of a reply counts as this many further bytes.
+const LINE_BYTES: usize = 128;
+/// The same for a read, a write or a reply.
+const EVENT_BYTES: usize = 2 << 10;
 
 /// One client.
 pub(crate) struct Connection<S> {
@@ -63,6 +68,7 @@ pub(crate) struct Connection<S> {
     /// Whether TLS may still hold written bytes.
     needs_flush: bool,
     pace: Pace,
+    allowance: Allowance,
     /// Ends the connection, if it is idle and has a timeout.
     idle_timer: Option<Pin<Box<Sleep>>>,
 }
@@ -80,7 +86,7 @@ enum Phase {
     Open,
     /// No further command begins. Those in progress get their replies.
     Closing,
-    /// The client is gone. Commands in progress still end, so that none stays half done.
+    /// The client is gone. Writes in progress still end, so that none stays half done.
     Abandoned,
 }
 
@@ -103,6 +109,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             has_input_ended: false,
             needs_flush: false,
             pace: Pace::new(&shared.settings.http, shared.store.clock),
+            allowance: shared.door.allowance(),
             idle_timer: None,
             shared,
         }
@@ -116,6 +123,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.begin_commands();
             if self.phase != Phase::Open && self.pipeline.is_empty() && !self.has_output() {
                 break;
+            }
+            if self.phase == Phase::Abandoned && self.pipeline.has_only_late_reads() {
+                break self.pipeline.give_up();
             }
             tokio::select! {
                 biased;
@@ -150,42 +160,49 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Hands the requests in the input to the pipeline, while it takes them.
     fn begin_commands(&mut self) {
+        let held = self.input.len() + self.held_request_bytes();
         if self.phase == Phase::Open
             && self.pipeline.is_open()
-            && let Some((plan, envelope)) = commands::resume(&mut self.session)
+            && let Some((plan, envelope)) = commands::resume(&mut self.session, |bytes| {
+                self.request_room.fit(&self.shared.door, held + bytes)
+            })
         {
             self.pipeline.push(plan, envelope, self.session.bucket());
         }
         while self.phase == Phase::Open && !self.needs_input && self.pipeline.is_open() {
             let held = self.input.len() + self.held_request_bytes();
-            let has_room = |bytes| self.request_room.fit(&self.shared.door, held + bytes);
+            let mut has_room = |bytes| self.request_room.fit(&self.shared.door, held + bytes);
             let is_anonymous = self.session.is_anonymous();
-            let (plan, envelope) = match self.parser.parse(&mut self.input, is_anonymous, has_room)
-            {
-                Ok(Parsed::Request(request)) if is_from_a_browser(&request) => {
-                    let peer = self.session.peer;
-                    tracing::warn!(%peer, "closing a Redis connection that speaks HTTP");
-                    return self.abandon(Closure::Malformed);
-                }
-                Ok(Parsed::Request(request)) => commands::receive(&mut self.session, request),
-                Ok(Parsed::Skipped(reason)) => commands::receive_skipped(&mut self.session, reason),
-                Ok(Parsed::Incomplete) => {
-                    self.needs_input = true;
-                    break;
-                }
-                // The commands in progress will give memory back.
-                Ok(Parsed::Waiting) if !self.pipeline.is_empty() => break,
-                Ok(Parsed::Waiting) => {
-                    self.parser.skip();
-                    continue;
-                }
-                Err(error) => {
-                    self.shared.metrics.count_closure(Closure::Malformed);
-                    self.phase = Phase::Closing;
-                    let envelope = Envelope::new(self.session.version);
-                    (Plan::reply(Error::naming(format!("Protocol error: {error}"))), envelope)
-                }
-            };
+            let (plan, envelope) =
+                match self.parser.parse(&mut self.input, is_anonymous, &mut has_room) {
+                    Ok(Parsed::Request(request)) if is_from_a_browser(&request) => {
+                        let peer = self.session.peer;
+                        tracing::warn!(%peer, "closing a Redis connection that speaks HTTP");
+                        return self.abandon(Closure::Malformed);
+                    }
+                    Ok(Parsed::Request(request)) => {
+                        commands::receive(&mut self.session, request, has_room)
+                    }
+                    Ok(Parsed::Skipped(reason)) => {
+                        commands::receive_skipped(&mut self.session, reason)
+                    }
+                    Ok(Parsed::Incomplete) => {
+                        self.needs_input = true;
+                        break;
+                    }
+                    // The commands in progress will give memory back.
+                    Ok(Parsed::Waiting) if !self.pipeline.is_empty() => break,
+                    Ok(Parsed::Waiting) => {
+                        self.parser.skip();
+                        continue;
+                    }
+                    Err(error) => {
+                        self.shared.metrics.count_closure(Closure::Malformed);
+                        self.phase = Phase::Closing;
+                        let envelope = Envelope::new(self.session.version);
+                        (Plan::reply(Error::naming(format!("Protocol error: {error}"))), envelope)
+                    }
+                };
             self.pipeline.push(plan, envelope, self.session.bucket());
             self.needs_input = self.is_between_requests();
             if self.session.has_quit {
@@ -202,14 +219,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Does the next thing that is possible. Replies come first, so that one write carries many.
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closure>> {
-        if self.poll_reply(cx).is_ready() {
+        ready!(self.allowance.poll_allows(cx, EVENT_BYTES));
+        self.allowance.spend(EVENT_BYTES);
+        let buffered = self.output.len();
+        if let Poll::Ready(elements) = self.poll_reply(cx) {
+            let encoded = self.output.len().saturating_sub(buffered);
+            self.allowance.spend(encoded + elements * LINE_BYTES);
             return Poll::Ready(Ok(()));
         }
         let transferred = match self.poll_write(cx) {
             Poll::Pending => self.poll_read(cx),
             written @ Poll::Ready(_) => written,
         };
-        let Poll::Ready(transferred) = transferred else { return self.poll_timeouts(cx).map(Err) };
+        let Poll::Ready(transferred) = transferred else {
+            self.allowance.rest();
+            return self.poll_timeouts(cx).map(Err);
+        };
         self.idle_timer = None;
         Poll::Ready(transferred.map(|bytes| self.pace.advance(bytes)).map_err(|error| {
             tracing::debug!(%error, "a Redis connection has failed");
@@ -217,7 +242,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }))
     }
 
-    fn poll_reply(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    /// Encodes the next reply, or a piece of it. Returns the number of its elements.
+    fn poll_reply(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
         if self.rest.is_some() {
             return self.put_piece();
         }
@@ -227,13 +253,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Poll::Pending;
         }
         let has_room = |bytes| self.reply_room.fit(door, buffered + bytes);
-        let (mut reply, version) = ready!(self.pipeline.poll_reply(cx, has_room));
+        let (mut reply, version) =
+            ready!(self.pipeline.poll_reply(cx, &mut self.allowance, has_room));
         // go-redis repeats a whole pipeline if its first command is told to try again.
         if !self.pipeline.is_empty() || !self.is_between_requests() {
             reply = reply.without_retry();
         }
         let bytes = |elements: &[Reply]| elements.iter().map(Reply::bulk_bytes).sum();
-        let is_array = matches!(reply, Reply::Array(_));
+        let (is_array, count) = (matches!(reply, Reply::Array(_)), reply.element_count());
         match reply {
             _ if self.phase == Phase::Abandoned => {}
             Reply::Array(elements) | Reply::Sequence(elements)
@@ -248,14 +275,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             reply => self.put(reply, version),
         }
-        Poll::Ready(())
+        Poll::Ready(count)
     }
 
     /// Encodes further elements of a long array, once the output is nearly written.
-    fn put_piece(&mut self) -> Poll<()> {
+    fn put_piece(&mut self) -> Poll<usize> {
         let Some(mut rest) = self.rest.take_if(|_| self.output.len() <= SMALL_BYTES_MAX) else {
             return Poll::Pending;
         };
+        let before = rest.elements.len();
         while self.output.len() < PIECE_BYTES
             && let Some(element) = rest.elements.next()
         {
@@ -264,8 +292,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         // The reply has begun, so it goes on even without room.
         self.reply_room.fit(&self.shared.door, self.output.len() + rest.bytes);
-        self.rest = (rest.elements.len() > 0).then_some(rest);
-        Poll::Ready(())
+        let left = rest.elements.len();
+        self.rest = (left > 0).then_some(rest);
+        Poll::Ready(before - left)
     }
 
     /// Appends a reply to the output, or an error if the reply is large and finds no memory.
@@ -293,11 +322,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.output.is_empty() {
             ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
         } else {
+            ready!(self.allowance.poll_allows(cx, self.output.len()));
             written = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.output))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.output.advance(written);
+            self.allowance.spend(written);
             self.shared.metrics.count_written(written);
             self.written += written;
             // Only the rest is charged, so it must not keep a much larger allocation.
@@ -322,6 +353,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             read => read?,
         };
         self.shared.metrics.count_read(bytes);
+        let lines = memchr::memchr_iter(b'\n', &self.input[self.input.len() - bytes..]).count();
+        self.allowance.spend(bytes + lines * LINE_BYTES);
         (self.has_input_ended, self.needs_input) = (bytes == 0, false);
         Poll::Ready(Ok(bytes))
     }

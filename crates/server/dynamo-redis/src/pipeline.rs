@@ -10,9 +10,11 @@ use std::task::{Context, Poll, ready};
 use std::{mem, vec};
 
 use dynamo_datatypes::{Command, Outcome};
+use dynamo_service::memory::{discard, discard_outcomes};
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::Share;
+use dynamo_service::slices::Allowance;
 use dynamo_service::{SHORT_ELEMENTS_MAX, Ticket};
 use dynamo_types::{Bucket, Instant};
 use tokio::sync::oneshot;
@@ -67,6 +69,7 @@ struct Call {
     command: Option<&'static str>,
     began: Instant,
     bytes: usize,
+    writes: bool,
 }
 
 enum Work {
@@ -95,7 +98,9 @@ impl Steps {
     /// Whether the reply must be [built](dynamo_service::Door::build) beside the listeners.
     fn is_long(&self) -> bool {
         let outcomes = self.answered.iter().flatten().flatten();
-        self.is_computed || outcomes.map(Outcome::element_count).sum::<usize>() > SHORT_ELEMENTS_MAX
+        self.is_computed
+            || self.answered.len() > SHORT_ELEMENTS_MAX
+            || outcomes.map(Outcome::element_count).sum::<usize>() > SHORT_ELEMENTS_MAX
     }
 }
 
@@ -125,6 +130,23 @@ impl Pipeline {
             && self.request_bytes < window::BYTES_MAX
     }
 
+    /// Whether no command in progress may change a key, and the oldest has waited for a busy node.
+    pub(crate) fn has_only_late_reads(&self) -> bool {
+        let late_from = |call: &Call| call.began + self.shared.settings.timing.hop_timeout;
+        self.calls
+            .front()
+            .is_some_and(|call| self.shared.store.clock.monotonic() >= late_from(call))
+            && self.calls.iter().all(|call| !call.writes)
+    }
+
+    /// Ends the commands in progress, because their client has gone. Their queues then skip them.
+    pub(crate) fn give_up(&mut self) {
+        for ticket in self.calls.iter_mut().filter_map(|call| call.ticket.take()) {
+            self.shared.door.finish(ticket, Some(ProblemKind::Overloaded));
+        }
+        discard(mem::take(&mut self.calls));
+    }
+
     /// The memory of the requests in progress.
     pub(crate) fn request_bytes(&self) -> usize {
         self.request_bytes
@@ -137,6 +159,7 @@ impl Pipeline {
 
     /// Adds a command for the selected bucket, and submits its steps if the window allows.
     pub(crate) fn push(&mut self, plan: Plan, envelope: Envelope, bucket: &Bucket) {
+        let writes = plan.writes();
         let work = match plan {
             Plan::Reply(reply) => Work::Done(reply),
             Plan::Alone(task) => Work::Alone(task),
@@ -170,7 +193,7 @@ impl Pipeline {
             ticket
         });
         self.request_bytes += bytes;
-        self.calls.push_back(Call { work, version, ticket, command, began, bytes });
+        self.calls.push_back(Call { work, version, ticket, command, began, bytes, writes });
         self.submit_steps();
     }
 
@@ -180,6 +203,7 @@ impl Pipeline {
     pub(crate) fn poll_reply(
         &mut self,
         cx: &mut Context<'_>,
+        allowance: &mut Allowance,
         mut has_room: impl FnMut(usize) -> bool,
     ) -> Poll<(Reply, Version)> {
         while let Some(Call { work: Work::Steps(steps), .. }) = self.calls.front_mut()
@@ -195,7 +219,8 @@ impl Pipeline {
             if let ReplyWork::Combines(inputs) = work
                 && let Err(too_much) = inputs.add(bytes)
             {
-                (outcomes, kept_bytes) = (Err(too_much), 0);
+                fail(&mut outcomes, too_much);
+                kept_bytes = 0;
             }
             let has_not_run = outcomes.as_ref().is_err_and(|error| !error.is_uncertain());
             steps.has_only_read &= is_read || has_not_run;
@@ -209,17 +234,18 @@ impl Pipeline {
                 !steps.answered.is_empty() && steps.list_bytes > self.shared.door.list_bytes_max();
             if steps.has_only_read && !steps.is_too_large && (is_starved || has_long_lists) {
                 (steps.is_too_large, self.outcome_bytes) = (true, 0);
-                steps.answered.fill(Err(Error::reply_too_large()));
+                steps.answered.iter_mut().for_each(|it| fail(it, Error::reply_too_large()));
             }
             if steps.is_too_large && steps.has_only_read {
-                outcomes = Err(Error::reply_too_large());
+                fail(&mut outcomes, Error::reply_too_large());
             } else if has_room(self.outcome_bytes + kept_bytes)
                 || !(is_read || is_large_script_reply)
             {
                 self.outcome_bytes += kept_bytes;
             } else {
-                outcomes =
-                    Err(if is_read { Error::no_room("replies") } else { Error::reply_dropped() });
+                let error =
+                    if is_read { Error::no_room("replies") } else { Error::reply_dropped() };
+                fail(&mut outcomes, error);
             }
             steps.answered.push(outcomes);
             self.steps_in_flight -= 1;
@@ -241,6 +267,7 @@ impl Pipeline {
         {
             *work = Work::Done(ready!(task.as_mut().poll(cx)).into());
         }
+        ready!(allowance.poll_allows(cx, self.outcome_bytes));
         let Some(call) = self.calls.pop_front() else { return Poll::Pending };
         let reply = match call.work {
             Work::Done(reply) => reply,
@@ -299,4 +326,8 @@ impl Pipeline {
             self.started += 1;
         }
     }
+}
+
+fn fail(outcomes: &mut Outcomes, error: Error) {
+    mem::replace(outcomes, Err(error)).into_iter().for_each(discard_outcomes);
 }

@@ -69,7 +69,7 @@ impl Queues {
         Sender(self.senders.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Puts the step behind all earlier steps of its key. It runs even if the receiver is dropped.
+    /// Puts the step behind all earlier steps of its key. A write runs even if the receiver is dropped.
     pub(crate) fn submit(
         self: &Arc<Self>,
         sender: Sender,
@@ -135,10 +135,11 @@ impl Queues {
         let mut waiting = self.waiting();
         let queue = waiting.get_mut(name)?;
         // A lone job skips the queue, which then never allocates.
-        if queue.is_empty() && unfinished.len() == 1 {
+        if queue.is_empty() && matches!(&unfinished[..], [job] if !job.is_needless()) {
             return Some(unfinished);
         }
         unfinished.into_iter().rev().for_each(|job| queue.push_front(job));
+        while queue.pop_front_if(|job| job.is_needless()).is_some() {}
         if queue.is_empty() {
             waiting.remove(name);
             return None;

@@ -43,6 +43,9 @@ const RESULTS_MAX: usize = 8192;
 /// Bytes of cached rows that the event loop copies in one iteration; the read pool loads the rest.
 /// Otherwise many reads of a large key stall the loop until its links time out.
 const ITERATION_LOAD_BYTES_MAX: usize = 8 << 20;
+/// After an iteration that has used them up, the pool loads all rows for this long. Copying the largest row
+/// takes a quarter of that, and a small request lives through several iterations.
+const LOAD_REST: Duration = Duration::from_millis(100);
 
 /// Tells the database that the state machine has recorded the loss of data.
 pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + Send>;
@@ -63,6 +66,8 @@ pub(crate) struct EffectExecutor {
     now: Instant,
     /// Bytes of the cached rows that the current iteration has loaded.
     iteration_load_bytes: usize,
+    /// Until when the pool loads all rows.
+    loads_rest_until: Instant,
     results: mpsc::Sender<Vec<Event>>,
     pub(crate) read_memory: ReadMemory,
     /// For the rows that writes load, so that slow readers cannot block them.
@@ -74,6 +79,8 @@ pub(crate) struct EffectExecutor {
     pub(crate) peers: Peers,
     pub(crate) waiters: Waiters,
     pub(crate) worker: Worker,
+    /// The most steps that commands have taken in one iteration.
+    pub(crate) turn_steps_max: u64,
     format: DataFormat,
 }
 
@@ -106,6 +113,7 @@ impl EffectExecutor {
             late_sync: None,
             now: Instant::ZERO,
             iteration_load_bytes: 0,
+            loads_rest_until: Instant::ZERO,
             results,
             read_memory: ReadMemory::new(memory.read_records.clone(), memory),
             write_load_memory: ReadMemory::new(memory.loaded_rows.clone(), memory),
@@ -119,6 +127,7 @@ impl EffectExecutor {
             peers,
             waiters: Waiters::default(),
             worker,
+            turn_steps_max: 0,
             format,
         };
         Ok((executor, receiver))
@@ -201,6 +210,7 @@ impl EffectExecutor {
     pub(crate) fn begin_iteration(&mut self, now: Instant) {
         self.now = now;
         self.iteration_load_bytes = 0;
+        self.native.begin_iteration();
     }
 
     /// Notes the results of a storage thread. The commit thread reports one group at a time.
@@ -239,13 +249,16 @@ impl EffectExecutor {
             Some(memory) => memory.admit(row),
             None => LoadedRow::Found(row),
         };
-        let cached = if self.iteration_load_bytes < ITERATION_LOAD_BYTES_MAX {
+        let cached = if self.now >= self.loads_rest_until {
             self.engine.get_cached(column, &key)
         } else {
             Ok(CachedRead::NotCached)
         };
         if let Ok(CachedRead::Found(value)) = &cached {
             self.iteration_load_bytes += value.len();
+            if self.iteration_load_bytes >= ITERATION_LOAD_BYTES_MAX {
+                self.loads_rest_until = self.now + LOAD_REST;
+            }
         }
         match cached {
             Ok(CachedRead::Found(value)) if !collections::may_have_tails(column, &key, &value) => {

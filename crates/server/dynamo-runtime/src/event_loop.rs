@@ -98,6 +98,7 @@ impl EventLoop {
                 Some(input) = sources.inputs.recv() => First::Input(input),
                 () = timer.as_mut(), if wake_at.is_some() => First::Timer,
             };
+            let steps_before = self.node.counters().work_steps;
             let mut iteration = self.begin_iteration();
             let began = iteration.began();
             // The loop is late if a timer is overdue, or if inputs waited for a long iteration.
@@ -114,6 +115,8 @@ impl EventLoop {
             iteration.finish();
             iteration.survey(Survey::advance);
             last_iteration = self.clock.monotonic().saturating_since(began);
+            let steps = self.node.counters().work_steps - steps_before;
+            self.executor.turn_steps_max = self.executor.turn_steps_max.max(steps);
             self.notices.review(&self.node, self.executor.peers.own(), began);
             if self.is_done() {
                 break;
@@ -149,7 +152,9 @@ impl EventLoop {
 
     fn is_done(&self) -> bool {
         self.stop_at.is_some_and(|at| {
-            let idle = self.executor.waiters.len() == 0 && self.node.is_idle();
+            let idle = self.executor.waiters.len() == 0
+                && self.executor.native.is_idle()
+                && self.node.is_idle();
             idle || self.clock.monotonic() >= at
         })
     }

@@ -4,32 +4,28 @@
 //! settings of buckets and the members. The node closes the link of a client that sends an
 //! undecodable frame.
 
+mod replies;
+
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 use dynamo_config::access::Permission;
 use dynamo_config::settings::Settings;
-use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
+use dynamo_messages::encoding::{ClientFrame, decode_client};
 use dynamo_messages::{BULK_ID_BIT, Failure, Invalid, Reply, Request, Updated};
-use dynamo_service::audit::{self, Entry, Occasion};
+use dynamo_service::audit::{self, Occasion};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::{Protocol, Route};
 use dynamo_service::permissions::Operation;
-use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::Share;
 use dynamo_service::{Door, Ticket};
-use dynamo_transport::{Lane, LinkId, SendError};
+use dynamo_transport::LinkId;
 use dynamo_types::Instant;
 
 use crate::links::Links;
 use crate::older_clients;
-
-/// All replies use one lane, because a link serves only one client.
-const REPLY_LANE: Lane = Lane::Foreground(0);
-
-/// The lane for short replies while long ones fill [`REPLY_LANE`].
-const SPARE_LANE: Lane = Lane::Background;
+use replies::Encoding;
 
 /// When a client with too many requests should try again, in milliseconds: some of its own requests
 /// will have ended by then.
@@ -41,6 +37,7 @@ pub(crate) struct NativeServer {
     pub(crate) door: Door,
     /// The memory of all requests. A lone one may be charged with just this much.
     bytes_max: usize,
+    encoding: Encoding,
 }
 
 /// A request that awaits its reply.
@@ -76,7 +73,11 @@ impl Call {
 impl NativeServer {
     pub(crate) fn new(node: &NodeHandle, settings: &Settings, clock: Clock) -> Self {
         let bytes_max = settings.bytes_in_flight_max;
-        Self { door: Door::new(node, Protocol::Native, clock, bytes_max), bytes_max }
+        Self {
+            door: Door::new(node, Protocol::Native, clock, bytes_max),
+            bytes_max,
+            encoding: Encoding::default(),
+        }
     }
 
     /// Decodes a client's frame. Returns the request if it is for the state machine, and answers it
@@ -141,62 +142,6 @@ impl NativeServer {
         self.reply(links, call, refusal);
         None
     }
-
-    /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
-    /// client learns why it gets none.
-    pub(crate) fn reply(&self, links: &mut Links, call: Call, mut reply: Reply) {
-        if let Some(client) = links.client(call.link) {
-            reply = older_clients::adapt_reply(reply, client.format);
-        }
-        let is_object = matches!(
-            reply.plain(),
-            Reply::Object(_) | Reply::Updated(Updated { receipt: None, .. })
-        );
-        let without_room = match reply.plain() {
-            Reply::Updated(updated) => Some(without_results(updated)),
-            _ => matches!(call.ticket.route(), Route::Get | Route::List).then(overloaded),
-        };
-        let mut problem = None;
-        // The metrics count the reply that was encoded last.
-        let mut encode = |reply: Reply| {
-            if let Reply::Failed(failure) = &reply {
-                problem = Some(ProblemKind::of_failure(failure));
-            }
-            encode_client(&ClientFrame::Reply { id: call.id, reply })
-        };
-        let mut frame = encode(reply);
-        if let Some(refusal) = without_room {
-            let memory = self.door.reserve_reply(frame.len());
-            frame = memory.map_or_else(|_| encode(refusal), |memory| memory.tie_to(frame));
-        }
-        let sent = links.client(call.link).map(|client| {
-            let error = match client.sender.send(REPLY_LANE, frame.clone()) {
-                Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
-                sent => return sent,
-            };
-            // A put keeps its own reply, which is short: its client must learn that it was stored.
-            let frame = refusal(error).filter(|_| is_object).map_or(frame, encode);
-            client.sender.send(SPARE_LANE, frame)
-        });
-        if !matches!(sent, Some(Ok(()))) {
-            links.counters.replies_lost += 1;
-        }
-        if let Some(note) = call.note {
-            if note.occasion == Occasion::Refusal {
-                problem = Some(ProblemKind::Forbidden);
-            }
-            self.door.audit(&Entry {
-                occasion: note.occasion,
-                principal: Some(&note.principal),
-                address: note.address,
-                operation: note.operation,
-                details: note.details.as_deref(),
-                problem,
-            });
-        }
-        drop(call.lists);
-        self.door.finish(call.ticket, problem);
-    }
 }
 
 /// An update's size is about its frame plus twelve bytes for each element of a list. Decoded, such an
@@ -209,22 +154,6 @@ fn list_memory(request: &Request, frame_bytes: usize) -> usize {
 /// The name of the bucket of a get or a write; empty for other requests.
 fn bucket_of_object(request: &Request) -> &[u8] {
     request.object().map_or(&[], |name| name.bucket.as_bytes())
-}
-
-/// The reply to a get whose object could not be sent.
-fn refusal(error: SendError) -> Option<Reply> {
-    match error {
-        SendError::TooLong { length, max } => {
-            let detail = format!(
-                "the versions of this key take {length} bytes, and a reply has at most {max}: get \
-                 them over HTTP and merge them, or delete the key"
-            );
-            let reason = Invalid::ValueTooLarge;
-            Some(Reply::Failed(Failure::Invalid { reason, detail }))
-        }
-        SendError::QueueFull => Some(overloaded()),
-        SendError::Gone => None,
-    }
 }
 
 fn refuse_link(links: &mut Links, link: LinkId, error: &dyn std::fmt::Display) {
@@ -275,21 +204,4 @@ fn forbidden(request: &Request) -> Reply {
     };
     let detail = format!("{what} needs a certificate of role {}", needs.name());
     Reply::Failed(Failure::Invalid { reason, detail })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_client_learns_why_it_gets_no_object() {
-        let too_long = refusal(SendError::TooLong { length: 40_000_000, max: 17_891_328 });
-        let Some(Reply::Failed(Failure::Invalid { reason, detail })) = too_long else {
-            panic!("{too_long:?}");
-        };
-        assert_eq!(reason, Invalid::ValueTooLarge);
-        assert!(detail.contains("40000000 bytes") && detail.contains("over HTTP"), "{detail}");
-        assert_eq!(refusal(SendError::QueueFull), Some(overloaded()));
-        assert_eq!(refusal(SendError::Gone), None);
-    }
 }

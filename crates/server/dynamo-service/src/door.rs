@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_types::Instant;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinError;
 
 use crate::audit::{Audit, Entry};
@@ -15,6 +15,7 @@ use crate::metrics::{Outcome, Protocol, RequestMetrics, Route};
 use crate::problem::ProblemKind;
 use crate::quota::{Quota, Share};
 use crate::sla::Meter;
+use crate::slices::{Allowance, Slices};
 
 /// Lists with more elements than this are [built](Door::build) beside the listeners. Shorter ones take
 /// a tenth of a millisecond, which is about what the change of threads costs.
@@ -33,6 +34,7 @@ pub struct Door {
     /// Separate from `request_bytes`, so that slow readers cannot block writes.
     reply_bytes: Quota,
     builder: Arc<Semaphore>,
+    slices: Slices,
     list_bytes_max: usize,
 }
 
@@ -61,8 +63,9 @@ pub struct Ticket {
 impl Door {
     /// The requests at all doors of a node may hold `bytes_max` of memory, and their replies as much again.
     pub fn new(node: &NodeHandle, protocol: Protocol, clock: Clock, bytes_max: usize) -> Self {
-        let Memory { requests: request_bytes, replies: reply_bytes, builder, results, .. } =
-            node.memory(bytes_max).clone();
+        let Memory {
+            requests: request_bytes, replies: reply_bytes, builder, slices, results, ..
+        } = node.memory(bytes_max).clone();
         let (metrics, audit) = (node.metrics.clone(), node.audit());
         Self {
             protocol,
@@ -72,30 +75,50 @@ impl Door {
             request_bytes,
             reply_bytes,
             builder,
+            slices,
             list_bytes_max: results.0.max() / 4 * 3,
         }
     }
 
     /// Parses or encodes something long. The work of all listeners takes turns on a thread of its own, so
     /// it holds up no other request, and only one piece of it takes memory that is not reserved yet.
+    /// Work that has not begun is dropped with the returned future.
     pub fn build<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
         &self,
         work: W,
     ) -> impl Future<Output = T> + Send + use<T, W> {
         let builder = Arc::clone(&self.builder);
+        let (mut result, awaited) = oneshot::channel();
         // A task of its own, so that a caller which is not polled cannot keep the turn.
-        let task = tokio::spawn(async move {
-            let _turn = builder.acquire().await.expect("nothing closes the semaphore");
-            tokio::task::spawn_blocking(work).await
+        tokio::spawn(async move {
+            let _turn = tokio::select! {
+                biased;
+                () = result.closed() => return,
+                turn = builder.acquire() => turn,
+            };
+            // The caller may have gone meanwhile.
+            let _sent = result.send(tokio::task::spawn_blocking(work).await);
         });
         async move {
-            match task.await.and_then(|built| built).map_err(JoinError::try_into_panic) {
-                Ok(built) => built,
-                Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            match awaited.await.map(|built| built.map_err(JoinError::try_into_panic)) {
+                Ok(Ok(built)) => built,
+                Ok(Err(Ok(panic))) => std::panic::resume_unwind(panic),
                 // The runtime is ending, and drops this task too.
-                Err(Err(_cancelled)) => std::future::pending().await,
+                Ok(Err(Err(_))) | Err(_) => std::future::pending().await,
             }
         }
+    }
+
+    /// The allowance of a new connection.
+    #[must_use]
+    pub fn allowance(&self) -> Allowance {
+        Allowance::new(self.slices.clone())
+    }
+
+    /// Waits for a [slice](crate::slices), before a millisecond of work that no size tells of.
+    pub async fn slice(&self) {
+        let mut allowance = self.allowance();
+        std::future::poll_fn(|cx| allowance.poll_allows(cx, usize::MAX)).await;
     }
 
     /// What the lists in the outcomes of one reply may take. More would starve other clients.
@@ -188,6 +211,15 @@ mod tests {
         door.finish(first, None);
         assert_eq!(second.take_place(&places), Ok(()));
         assert_eq!(door.metrics().each().map(|(_, counted)| counted.count()).sum::<u64>(), 1);
+    }
+
+    #[tokio::test]
+    async fn work_whose_caller_has_gone_is_not_built() {
+        let door = door();
+        let (ran, has_run) = std::sync::mpsc::channel();
+        drop(door.build(move || ran.send(())));
+        assert_eq!(door.build(|| 7).await, 7);
+        assert_eq!(has_run.try_recv(), Err(std::sync::mpsc::TryRecvError::Disconnected));
     }
 
     #[test]

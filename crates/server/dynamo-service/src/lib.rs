@@ -16,7 +16,8 @@
 //!    the [`clock::Clock`] and the settings. From these it makes its [`Door`]. It also gets clones of
 //!    the node's table of tokens and of its `dynamo_tls::Acceptor`, which every reload updates.
 //!    Beyond loopback, refuse to start without tokens, as HTTP does.
-//! 5. Over TCP, [`sockets`] opens and closes its connections, and [`pace`] gives up on slow clients.
+//! 5. Over TCP, [`sockets`] opens and closes its connections, [`pace`] gives up on slow clients,
+//!    and [`slices`] keeps busy ones from holding up the others.
 //!
 //! For each request:
 //!
@@ -46,6 +47,7 @@ pub mod problem;
 pub mod quota;
 mod revocation;
 pub mod sla;
+pub mod slices;
 pub mod sockets;
 
 pub use door::{Door, NoRoom, SHORT_ELEMENTS_MAX, Ticket};

@@ -11,6 +11,7 @@ use dynamo_types::limits::OBJECT_BYTES_MAX;
 use tokio::sync::Semaphore;
 
 use crate::quota::{Quota, SMALL_BYTES_MAX};
+use crate::slices::Slices;
 
 /// A single get must always fit: at most seven replicas answer, each with the largest object.
 const READ_BYTES_MIN: usize = 7 * OBJECT_BYTES_MAX;
@@ -40,6 +41,8 @@ pub struct Memory {
     pub sending: Quota,
     /// The right to parse or build a long text. There is one, which bounds the memory of that work.
     pub(crate) builder: Arc<Semaphore>,
+    /// The rights to move many bytes on the listeners' threads.
+    pub(crate) slices: Slices,
 }
 
 impl Memory {
@@ -60,6 +63,7 @@ impl Memory {
             copies: writing.part(bytes_max),
             sending: writing.part(bytes_max.max(SENDING_BYTES_MIN)),
             builder: Arc::new(Semaphore::new(1)),
+            slices: Slices::default(),
         }
     }
 }
@@ -74,9 +78,27 @@ impl ResultMemory for Results {
         if bytes <= SMALL_BYTES_MAX {
             return true;
         }
-        let Some(share) = self.0.take(bytes).map(Arc::new) else { return false };
+        let Some(share) = self.0.take(bytes).map(Arc::new) else {
+            let taken = outcomes.iter_mut().map(|it| std::mem::replace(it, Outcome::Flag(false)));
+            discard(Vec::from_iter(taken));
+            return false;
+        };
         outcomes.iter_mut().for_each(|outcome| outcome.tie(Arc::clone(&share)));
         true
+    }
+}
+
+/// Frees something large on another thread. A million short values take a twentieth of a second.
+pub fn discard(value: impl Send + 'static) {
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        runtime.spawn_blocking(|| drop(value));
+    }
+}
+
+/// [Discards](discard) outcomes if their lists are long, and else drops them.
+pub fn discard_outcomes(outcomes: Vec<Outcome>) {
+    if outcomes.iter().map(Outcome::list_memory).sum::<usize>() > SMALL_BYTES_MAX {
+        discard(outcomes);
     }
 }
 

@@ -39,13 +39,19 @@ pub(super) enum Form {
 }
 
 impl Case {
+    pub(super) fn deletes_bucket(&self) -> bool {
+        matches!(self.name, "flushdb" | "flushall" | "delete_bucket" | "DeleteKeys")
+    }
+
     pub(super) fn can_go(&self, way: Way) -> bool {
         match (way, self.form) {
             (Way::Alone | Way::Pipeline | Way::Crowd, _) => true,
             (Way::Transaction, Form::Redis(_)) => true,
             (Way::Script, Form::Redis(words)) => !words.contains("OTHER"),
-            (Way::Keys, Form::Redis(words)) => words.contains("KEYS") || words.contains("ENTRIES"),
-            (Way::Transaction | Way::Script | Way::Keys, Form::Http(..) | Form::Native(_)) => false,
+            (Way::Keys | Way::CrowdWithKeys, Form::Redis(words)) => {
+                words.split(' ').any(|word| matches!(word, "KEYS" | "ENTRIES"))
+            }
+            (_, Form::Http(..) | Form::Native(_)) => false,
         }
     }
 }

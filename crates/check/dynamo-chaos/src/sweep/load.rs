@@ -1,83 +1,154 @@
 //! Sends a case in one way. The clients only count on the end of the replies, so that they stay cheap.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use dynamo_messages::Request;
-use dynamo_messages::encoding::{ClientFrame, encode_client};
-use dynamo_transport::{Endpoint, EndpointConfig, Event, HelloConfig, Lane, Limits};
-use dynamo_types::{Format, RequestId};
+use dynamo_messages::{Reply, Request};
+use dynamo_transport::EndpointConfig;
+use dynamo_types::RequestId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::cases::{Case, Form};
+use super::meter::Meter;
+use super::native::{NativeLink, frame_of, reply_of};
 use super::options::Way;
 use super::stage::{Stage, Target};
+use crate::clock::now;
 use crate::redis::command;
 
 const REPEATS: usize = 100;
 const CONNECTIONS: usize = 400;
-/// One in so many connections of a crowd never reads.
-const ONE_DEAF_IN: usize = 4;
+/// So many connections of a crowd never read.
+const DEAF_CONNECTIONS: usize = 100;
+/// They repeat their request, because the system's buffers hold the first replies.
+const DEAF_REPEATS: usize = 4;
 /// With so many short keys, a Redis request has its largest size.
 const KEYS_MAX: usize = 120_000;
-/// The clients of a trial leave after this time. The node's queues are full long before.
-const TRIAL_TIME_MAX: Duration = Duration::from_secs(4);
-/// A single request must be answered within this time, even by programs that are not optimised.
+/// The clients leave once the nodes' memory has grown by less than a 256th of its bound in this time.
+const STEADY_TIME: Duration = Duration::from_millis(500);
+/// Some client must be answered within this time, even by programs that are not optimised.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
-/// The reply to the last command of a Redis client.
+/// The replies to the first and the last command of a Redis client.
+const FIRST_REPLY: &str = "+OK\r\n";
 const LAST_REPLY: &[u8] = b"$9\r\nlast word\r\n";
-/// The replies of a node that has not understood a case.
-const MISTAKES: [&str; 4] = ["-ERR syntax", "-ERR wrong number", "-ERR unknown", "HTTP/1.1 405"];
+/// The replies of a node that has not understood a case, or has not served it.
+const FAILURES: [&str; 9] = [
+    "-ERR syntax",
+    "-ERR wrong number",
+    "-ERR unknown",
+    "HTTP/1.1 405",
+    "-TRYAGAIN",
+    "outcome-unknown",
+    "HTTP/1.1 50",
+    "Failed(Overloaded",
+    "Failed(OutcomeUnknown",
+];
 
 /// Makes each native request a new one.
 static REQUESTS: AtomicU64 = AtomicU64::new(1);
 
-/// Returns when all clients that read have their replies, or after the trial's time.
-pub(super) async fn send(stage: &Stage, case: &Case, target: &Target, way: Way) -> Result<()> {
-    let repeats = if matches!(way, Way::Pipeline | Way::Transaction) { REPEATS } else { 1 };
-    let (mut readers, mut deaf) = (JoinSet::new(), JoinSet::new());
-    let text = match case.form {
-        Form::Redis(template) => Some((
-            stage.redis_address(1)?,
-            redis_requests(stage, (case.name, template), target, way),
-        )),
-        Form::Http(line, body) => {
-            let request = |number| http_request(line, body, target, number == repeats);
-            Some((stage.http_address(), (1..=repeats).flat_map(request).collect()))
+/// What a client does with its replies.
+#[derive(Debug, Clone)]
+enum Role {
+    Deaf,
+    /// It returns the beginning of its reply as text.
+    Lone,
+    /// It sets the flag at its first reply, or else when it has all.
+    Reads {
+        is_answered: Arc<AtomicBool>,
+        by_first: bool,
+    },
+}
+
+impl Role {
+    fn note_reply(&self, is_last: bool) {
+        if let Self::Reads { is_answered, by_first } = self {
+            is_answered.fetch_or(is_last || *by_first, Ordering::Relaxed);
         }
-        Form::Native(_) => None,
+    }
+}
+
+/// Returns when all clients that read have their replies. If that takes long, returns once one of them is
+/// answered and the nodes' memory is steady, or once that passes `bytes_max`.
+pub(super) async fn send(
+    (stage, meter): (&Stage, &Meter<'_>),
+    (case, target): (&Case, &Target),
+    way: Way,
+    bytes_max: u64,
+) -> Result<()> {
+    let clients = |role: Role, count, repeats| {
+        start_clients(stage, (case, target), way, (role, count, repeats))
     };
-    for number in 1..=if way == Way::Crowd { CONNECTIONS } else { 1 } {
-        let reads = number % ONE_DEAF_IN != 0;
-        let clients = if reads { &mut readers } else { &mut deaf };
-        if let Some((address, requests)) = text.clone() {
-            clients.spawn(over_tcp(address, requests, reads));
-        } else if let Form::Native(make) = case.form {
-            let id = || RequestId(REQUESTS.fetch_add(1, Ordering::Relaxed).into());
-            let requests = (0..repeats).map(|_| make(target, id())).collect();
-            clients.spawn(over_quic(
-                endpoint_config(stage)?,
-                stage.cluster.quic(1),
-                requests,
-                reads,
-            ));
-        }
-    }
     if way == Way::Alone {
-        let ended = timeout(ANSWER_TIME_MAX, readers.join_all()).await.context("no answer")?;
-        let start = ended.into_iter().next().context("no client")??;
-        ensure!(!MISTAKES.iter().any(|it| start.contains(it)), "the case is malformed: {start}");
-    } else if let Ok(ended) = timeout(TRIAL_TIME_MAX, readers.join_all()).await {
-        // A busy node may close connections, but must not close them all.
-        ended.into_iter().reduce(Result::or).context("no client")??;
+        let ended = timeout(ANSWER_TIME_MAX, clients(Role::Lone, 1, 1)?.join_all()).await;
+        let start = ended.context("no answer")?.pop().context("no client")??;
+        ensure!(!FAILURES.iter().any(|it| start.contains(it)), "the case is not served: {start:?}");
+        return Ok(());
     }
-    Ok(())
+    let is_crowd = matches!(way, Way::Crowd | Way::CrowdWithKeys);
+    let is_answered = Arc::new(AtomicBool::new(false));
+    let role =
+        Role::Reads { is_answered: Arc::clone(&is_answered), by_first: way == Way::Pipeline };
+    let _deaf =
+        is_crowd.then(|| clients(Role::Deaf, DEAF_CONNECTIONS, DEAF_REPEATS)).transpose()?;
+    let count = if is_crowd { CONNECTIONS - DEAF_CONNECTIONS } else { 1 };
+    let repeats = if way == Way::Pipeline { REPEATS } else { 1 };
+    let mut all_ended = pin!(clients(role, count, repeats)?.join_all());
+    let (mut before, until) = (meter.peak_bytes()?, now() + ANSWER_TIME_MAX);
+    loop {
+        if let Ok(ended) = timeout(STEADY_TIME, &mut all_ended).await {
+            // A busy node may close connections, but must not close them all.
+            return ended.into_iter().reduce(Result::or).context("no client")?.map(drop);
+        }
+        let (peak, is_answered) = (meter.peak_bytes()?, is_answered.load(Ordering::Relaxed));
+        if peak > bytes_max || is_answered && peak < before + bytes_max / 256 {
+            return Ok(());
+        }
+        ensure!(is_answered || now() < until, "no client is answered");
+        before = peak;
+    }
+}
+
+/// Starts `count` clients, each of which sends the case `repeats` times. They end with the returned set.
+fn start_clients(
+    stage: &Stage,
+    (case, target): (&Case, &Target),
+    way: Way,
+    (role, count, repeats): (Role, usize, usize),
+) -> Result<JoinSet<Result<String>>> {
+    let (address, requests): (_, Bytes) = match case.form {
+        Form::Redis(template) => {
+            let requests = redis_requests(stage, (case.name, template), target, (way, repeats));
+            (stage.redis_address(1)?, requests)
+        }
+        Form::Http(line, body) => {
+            let request = |is_last| http_request(line, body, target, is_last);
+            (
+                stage.http_address(),
+                [request(false).repeat(repeats - 1), request(true)].concat().into(),
+            )
+        }
+        Form::Native(make) => {
+            let (target, mut clients) = (Arc::new(target.clone()), JoinSet::new());
+            for _ in 0..count {
+                let target = Arc::clone(&target);
+                let id = || RequestId(REQUESTS.fetch_add(1, Ordering::Relaxed).into());
+                let requests = (0..repeats).map(move |_| make(&target, id()));
+                let node = (stage.native_config()?, stage.cluster.quic(1));
+                clients.spawn(over_quic(node, requests, role.clone()));
+            }
+            return Ok(clients);
+        }
+    };
+    Ok((0..count).map(|_| over_tcp(address, requests.clone(), role.clone())).collect())
 }
 
 /// The words of a command. `KEY` is the key, and `OTHER` another one. `KEYS` is the key `count` times, `COUNT`
@@ -103,15 +174,22 @@ fn words((name, template): (&str, &str), target: &Target, count: usize) -> Vec<B
     name.split('|').chain(template.split_whitespace()).flat_map(word).collect()
 }
 
-fn redis_requests(stage: &Stage, case: (&str, &str), target: &Target, way: Way) -> Bytes {
+fn redis_requests(
+    stage: &Stage,
+    case: (&str, &str),
+    target: &Target,
+    (way, repeats): (Way, usize),
+) -> Bytes {
     let packed = |words: &[Bytes]| {
         command(Vec::from_iter(words.iter().map(|word| &word[..]))).get_packed_command()
     };
     let plain = |line: &str| crate::redis::line(line).get_packed_command();
-    let words = words(case, target, if way == Way::Keys { KEYS_MAX / stage.shrink } else { 1 });
+    let has_keys = matches!(way, Way::Keys | Way::CrowdWithKeys);
+    let words = words(case, target, if has_keys { KEYS_MAX / stage.shrink } else { 1 });
     let requests = match way {
-        Way::Alone | Way::Keys | Way::Crowd => packed(&words),
-        Way::Pipeline => packed(&words).repeat(REPEATS),
+        Way::Alone | Way::Pipeline | Way::Keys | Way::CrowdWithKeys | Way::Crowd => {
+            packed(&words).repeat(repeats)
+        }
         Way::Transaction => {
             [plain("MULTI"), packed(&words).repeat(REPEATS), plain("EXEC")].concat()
         }
@@ -153,8 +231,10 @@ fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Vec<u
 }
 
 /// Sends the requests, and reads until the last reply or the end of the stream. Returns the first replies.
-async fn over_tcp(address: SocketAddr, requests: Bytes, reads: bool) -> Result<String> {
+async fn over_tcp(address: SocketAddr, requests: Bytes, role: Role) -> Result<String> {
     let mut stream = TcpStream::connect(address).await?;
+    // A plain close would tell the node only that the client sends no more.
+    socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
     let (mut reader, mut writer) = stream.split();
     let write = async {
         // The node may refuse a request and close, before it has read the rest.
@@ -175,55 +255,42 @@ async fn over_tcp(address: SocketAddr, requests: Bytes, reads: bool) -> Result<S
             );
             end.drain(..end.len().saturating_sub(LAST_REPLY.len()));
             end.extend(&read[read.len().saturating_sub(LAST_REPLY.len())..]);
+            if start.len() > FIRST_REPLY.len() {
+                role.note_reply(false);
+            }
         }
+        ensure!(!start.is_empty(), "the node has closed the connection without a word");
+        role.note_reply(true);
         Ok(start)
     };
     tokio::select! {
         never = write => never,
-        start = read, if reads => start,
+        start = read, if !matches!(role, Role::Deaf) => start,
     }
-}
-
-fn endpoint_config(stage: &Stage) -> Result<EndpointConfig> {
-    let client = dynamo_testbed::client_config(stage.cluster.directory(), [])?;
-    let hello = HelloConfig {
-        version_min: Format::FIRST.0,
-        version_max: Format::NEWEST.0,
-        fingerprint: Vec::new(),
-    };
-    // A client that does not read keeps about one reply, and the node must keep the rest.
-    let limits = Limits { event_bytes_max: Limits::default().frame_bytes_max, ..Limits::default() };
-    let listen = SocketAddr::new(stage.cluster.quic(1).ip(), 0);
-    Ok(EndpointConfig { listen, identity: client.identity, trust: client.trust, hello, limits })
 }
 
 async fn over_quic(
-    config: EndpointConfig,
-    address: SocketAddr,
-    requests: Vec<Request>,
-    reads: bool,
+    (config, address): (EndpointConfig, SocketAddr),
+    requests: impl Iterator<Item = Request>,
+    role: Role,
 ) -> Result<String> {
-    let (endpoint, mut events) = Endpoint::bind(config)?;
-    let link = endpoint.dial(address, None).await?;
-    let mut unanswered = 0_usize;
-    for (id, request) in (0..).zip(requests) {
-        // The rest of a pipeline that outgrows the link's queue stays unsent.
-        let frame = encode_client(&ClientFrame::Request { id, request });
-        unanswered += usize::from(link.sender.send(Lane::Foreground(0), frame).is_ok());
-    }
+    let mut link = NativeLink::open(config, address).await?;
+    // The rest of a pipeline that outgrows the link's queue stays unsent.
+    let sent = (0..).zip(requests).map(|(id, request)| link.send(frame_of(id, request)));
+    let mut unanswered = sent.take_while(|is_sent| *is_sent).count();
     ensure!(unanswered > 0, "the link takes no request");
-    if !reads {
+    if matches!(role, Role::Deaf) {
         return std::future::pending().await;
     }
     while unanswered > 0 {
-        match events.next().await.context("the endpoint has ended")? {
-            Event::Frames { frames, .. } => unanswered = unanswered.saturating_sub(frames.len()),
-            Event::Disconnected { reason, .. } => {
-                anyhow::bail!("the node has closed the link: {reason}")
-            }
-            Event::Connected(_) | Event::Datagram { .. } => {}
+        let mut frames = link.receive().await?;
+        unanswered = unanswered.saturating_sub(frames.len());
+        role.note_reply(unanswered == 0);
+        if matches!(role, Role::Lone)
+            && let failed @ Reply::Failed(_) = reply_of(frames.pop().context("no frame")?)?
+        {
+            return Ok(format!("{failed:?}"));
         }
     }
-    link.sender.close();
     Ok(String::new())
 }

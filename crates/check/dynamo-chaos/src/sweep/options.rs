@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use anyhow::{Result, bail};
 use clap::{ValueEnum, value_parser};
 
 use super::cases::{Case, Value};
@@ -28,6 +29,10 @@ pub struct SweepOptions {
     /// Report the waits of small gets, but do not judge them, as for programs that are not optimised.
     #[arg(long)]
     pub(super) no_times: bool,
+    /// Run the nodes as this build of the example `counted_node`, and judge their allocated bytes instead of
+    /// their resident memory.
+    #[arg(long, value_name = "PROGRAM")]
+    pub(super) counted_node: Option<PathBuf>,
     /// Run `dynamo-node` of any release from this directory instead of building it.
     #[arg(long, value_name = "DIRECTORY", default_value = "target/release")]
     pub(super) binaries: PathBuf,
@@ -64,13 +69,23 @@ pub(super) enum Way {
     Script,
     /// With as many keys as a request may have.
     Keys,
+    /// The same from a crowd.
+    CrowdWithKeys,
     /// From 400 connections, of which a quarter never reads.
     Crowd,
 }
 
 impl SweepOptions {
-    pub(super) fn includes(&self, case: &str) -> bool {
-        self.cases.is_empty() || self.cases.iter().any(|name| name == case)
+    /// The chosen cases. Those that delete a whole bucket come last, so that they take no other case's value.
+    pub(super) fn cases<'a>(&self, all: &'a [Case]) -> Result<Vec<&'a Case>> {
+        if let Some(name) = self.cases.iter().find(|name| all.iter().all(|it| it.name != *name)) {
+            bail!("no case has the name {name}; sweep/cases.rs lists them");
+        }
+        let is_chosen =
+            |case: &&Case| self.cases.is_empty() || self.cases.iter().any(|it| it == case.name);
+        let mut chosen: Vec<&Case> = all.iter().filter(is_chosen).collect();
+        chosen.sort_by_key(|case| case.deletes_bucket());
+        Ok(chosen)
     }
 
     pub(super) fn states(&self) -> Vec<State> {

@@ -1,14 +1,20 @@
 //! The small gets beside a trial.
 
-use std::cell::Cell;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use dynamo_messages::{Options, Reply, Request};
 use dynamo_types::{Bucket, Key, ObjectName};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{Mutex, oneshot, watch};
 
-use super::stage::Stage;
+use super::native::NativeLink;
+use super::stage::{PATIENCE, Stage};
 use crate::clock::pass;
-use crate::http::{Answer, Query};
+use crate::http::{Answer, HttpClient, Query};
+use crate::redis::{Connection, line};
 
 /// The pause between two gets. No stall that matters fits between them.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -20,37 +26,91 @@ pub(super) fn name() -> ObjectName {
     }
 }
 
-/// Sends small gets until `work` has ended. Also returns the most CPU time that the node's serving thread has
-/// taken during one of them. Unlike a latency, that does not count the waits for a processor.
-pub(super) async fn beside<T>(
-    stage: &Stage,
-    work: impl Future<Output = T>,
-) -> (T, Result<Duration>) {
-    let has_ended = Cell::new(false);
-    let work = async {
+/// Sends small gets from a thread of its own, so that the work of a trial's clients does not count as a wait.
+#[derive(Debug)]
+pub(super) struct Probe {
+    clients: Arc<Mutex<Clients>>,
+    runtime: Handle,
+    /// The thread ends when this is dropped.
+    _stop: oneshot::Sender<()>,
+}
+
+/// A client of each protocol.
+#[derive(Debug)]
+struct Clients {
+    http: (HttpClient, SocketAddr),
+    redis: Connection,
+    native: NativeLink,
+    sent: usize,
+}
+
+impl Probe {
+    pub(super) async fn connect(stage: &Stage) -> Result<Self> {
+        let own = Builder::new_current_thread().enable_all().build()?;
+        let (runtime, (_stop, stopped)) = (own.handle().clone(), oneshot::channel());
+        std::thread::spawn(move || own.block_on(stopped));
+        let (config, quic) = (stage.native_config()?, stage.cluster.quic(1));
+        let (http, redis) =
+            ((HttpClient::default(), stage.http_address()), stage.redis_address(1)?);
+        let connect = async move {
+            let redis = Connection::open(redis, PATIENCE).await?;
+            anyhow::Ok(Clients {
+                http,
+                redis,
+                native: NativeLink::open(config, quic).await?,
+                sent: 0,
+            })
+        };
+        let clients = Arc::new(Mutex::new(runtime.spawn(connect).await??));
+        Ok(Self { clients, runtime, _stop })
+    }
+
+    /// Sends small gets until `work` has ended, and demands that each is served. Also returns the most CPU
+    /// time that the node's serving thread has taken during one of them. Unlike a latency, that does not count
+    /// the waits for a processor.
+    pub(super) async fn beside<T>(
+        &self,
+        stage: &Stage,
+        work: impl Future<Output = T>,
+    ) -> (T, Result<Duration>) {
+        let (clients, (goes_on, _)) = (Arc::clone(&self.clients), watch::channel(()));
+        let (working, node) =
+            (goes_on.subscribe(), stage.cluster.process(1).map(|it| it.child().id()));
+        let gets = self.runtime.spawn(async move {
+            let (mut clients, node) =
+                (clients.lock().await, node.context("the node does not run")?);
+            let mut longest = Duration::ZERO;
+            while !goes_on.is_closed() {
+                let before = main_thread_cpu(node)?;
+                clients.get().await.context("a small get fails")?;
+                longest = longest.max(main_thread_cpu(node)? - before);
+                pass(PAUSE).await;
+            }
+            Ok(longest)
+        });
         let result = work.await;
-        has_ended.set(true);
-        result
-    };
-    let gets = async {
-        let id = stage.cluster.process(1).context("the node does not run")?.child().id();
-        let mut longest = Duration::ZERO;
-        while !has_ended.get() {
-            let before = main_thread_cpu(id)?;
-            let answer = stage.http.get(stage.http_address(), &name(), Query::default()).await;
-            longest = longest.max(main_thread_cpu(id)? - before);
-            // A crowd of HTTP clients may take all places for requests, and a refusal is quick.
-            let is_refused =
-                matches!(&answer, Ok(Answer::Problem(problem)) if problem == "overloaded");
-            ensure!(
-                is_refused || matches!(answer, Ok(Answer::Object(..))),
-                "a small get ends with {answer:?}"
-            );
-            pass(PAUSE).await;
+        drop(working);
+        (result, gets.await.context("the probe has ended").flatten())
+    }
+}
+
+impl Clients {
+    async fn get(&mut self) -> Result<()> {
+        self.sent += 1;
+        match self.sent % 3 {
+            0 => {
+                let answer = self.http.0.get(self.http.1, &name(), Query::default()).await;
+                ensure!(matches!(answer, Ok(Answer::Object(..))), "over HTTP: {answer:?}");
+            }
+            1 => drop(self.redis.call(line("GET probe")).await?.extract_error()?),
+            _ => {
+                let get = Request::Get { name: name(), options: Options::default() };
+                let reply = self.native.ask(get).await?;
+                ensure!(matches!(reply.plain(), Reply::Object(_)), "natively: {reply:?}");
+            }
         }
-        Ok(longest)
-    };
-    tokio::join!(work, gets)
+        Ok(())
+    }
 }
 
 fn main_thread_cpu(process: u32) -> Result<Duration> {

@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use dynamo_testbed::{Cluster, NodeProgram};
-use dynamo_types::{Bucket, Key, ObjectName};
+use dynamo_transport::{EndpointConfig, HelloConfig, Limits};
+use dynamo_types::{Bucket, Format, Key, ObjectName};
 
 use super::cases::{Case, Value};
 use super::options::{State, SweepOptions};
@@ -19,6 +20,8 @@ use crate::redis::{Cmd, Connection, Value as Reply, command};
 /// The default limits on a value and on a collection.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 const COLLECTION_BYTES_MAX: usize = 4 << 20;
+/// The default of `limits.bytes_in_flight_max`.
+const IN_FLIGHT_BYTES: usize = 256 << 20;
 /// With one more sibling of the largest size, an object would be too large.
 const SIBLINGS: usize = 16;
 /// The members that a request names: with a score or a value each, they fill a Redis request.
@@ -26,7 +29,7 @@ const NAMED_MAX: usize = 60_000;
 /// The members of one command that fills a value.
 const FILLED_AT_ONCE: usize = 20_000;
 /// A start, or the filling of a value after a crowd has left, takes a few seconds.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Running nodes whose values are in one state. All requests go to the first node.
 #[derive(Debug)]
@@ -35,12 +38,13 @@ pub(super) struct Stage {
     pub(super) http: HttpClient,
     pub(super) state: State,
     pub(super) shrink: usize,
+    pub(super) counts_heap: bool,
     /// Whether the deleted hash is known to have its shares still.
     deleted_at: Option<tokio::time::Instant>,
 }
 
 /// The key of a trial, and the largest arguments for it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Target {
     pub(super) name: ObjectName,
     pub(super) value: Bytes,
@@ -70,16 +74,23 @@ impl Stage {
         state: State,
         directory: &Path,
     ) -> Result<Self> {
-        let small_cache =
-            (state == State::Uncached).then_some("storage.collection_cache_bytes=1MiB");
+        let shrink = usize::from(options.shrink);
+        let small_cache = (state == State::Uncached)
+            .then(|| format!("storage.collection_cache_bytes={}", (1 << 20) / shrink));
+        let small_budget = (shrink > 1)
+            .then(|| format!("limits.bytes_in_flight_max={}", IN_FLIGHT_BYTES / shrink));
+        let settings = small_cache.iter().chain(&small_budget).map(String::as_str);
         let program = NodeProgram::new(options.binaries.join("dynamo-node"))
-            .with_settings([SERVE_REDIS, "threads=1"].into_iter().chain(small_cache));
+            .with_settings([SERVE_REDIS, "threads=1"].into_iter().chain(settings));
         let nodes = if state == State::Versions { 3 } else { options.nodes };
-        let cluster =
+        let mut cluster =
             Cluster::create(&program, directory, nodes.into(), &format!("--replication {nodes}"))?;
         cluster.turn_on_ready_files()?;
-        let (http, shrink) = (HttpClient::default(), options.shrink.into());
-        let mut stage = Self { cluster, http, state, shrink, deleted_at: None };
+        if let Some(path) = &options.counted_node {
+            cluster.numbers().for_each(|number| cluster.program_mut(number).path.clone_from(path));
+        }
+        let (http, counts_heap) = (HttpClient::default(), options.counted_node.is_some());
+        let mut stage = Self { cluster, http, state, shrink, counts_heap, deleted_at: None };
         stage.launch(stage.cluster.numbers()).await?;
         stage.put(&super::probe::name(), "small".into()).await?;
         Ok(stage)
@@ -276,31 +287,27 @@ impl Stage {
                 }
             }
         }
-        self.cluster.kill(1..=3)?;
-        self.launch(1..=3).await?;
+        self.restart().await
+    }
+
+    /// Starts all nodes anew.
+    pub(super) async fn restart(&mut self) -> Result<()> {
+        self.cluster.kill(self.cluster.numbers())?;
+        self.launch(self.cluster.numbers()).await?;
         self.put(&super::probe::name(), "small".into()).await
     }
 
-    /// Lets the peaks of resident memory begin anew.
-    pub(super) fn reset_peaks(&self) -> Result<()> {
-        let ids = self.cluster.numbers().filter_map(|number| self.cluster.process(number));
-        ids.map(|process| process.child().id())
-            .try_for_each(|id| Ok(fs_err::write(format!("/proc/{id}/clear_refs"), "5")?))
-    }
-
-    /// Fails if a node has ended.
-    pub(super) fn peak_memory_bytes(&self) -> Result<u64> {
-        let mut processes =
-            self.cluster.numbers().filter_map(|number| self.cluster.process(number));
-        processes.try_fold(0, |most, process| Ok(process.usage()?.peak_memory_bytes.max(most)))
-    }
-
-    pub(super) async fn check_nobody_was_down(&self) -> Result<()> {
-        for number in self.cluster.numbers() {
-            let metrics = self.http.metrics(self.cluster.http(number)).await?;
-            let judged = metrics.total("dynamo_members_judged_down_total")?;
-            ensure!(judged == 0.0, "node {number} has judged a member down");
-        }
-        Ok(())
+    pub(super) fn native_config(&self) -> Result<EndpointConfig> {
+        let client = dynamo_testbed::client_config(self.cluster.directory(), [])?;
+        let hello = HelloConfig {
+            version_min: Format::FIRST.0,
+            version_max: Format::NEWEST.0,
+            fingerprint: Vec::new(),
+        };
+        // A client that does not read keeps about one reply, and the node must keep the rest.
+        let limits =
+            Limits { event_bytes_max: Limits::default().frame_bytes_max, ..Limits::default() };
+        let listen = SocketAddr::new(self.cluster.quic(1).ip(), 0);
+        Ok(EndpointConfig { listen, identity: client.identity, trust: client.trust, hello, limits })
     }
 }

@@ -84,7 +84,10 @@ impl Drop for HandshakeGuard {
 
 async fn take(shared: &Arc<Shared>, incoming: Incoming) {
     let address = incoming.remote_address();
-    let handshake = async { incoming.accept()?.await };
+    let handshake = async {
+        shared.handshake_rounds.admit(1).await;
+        incoming.accept()?.await
+    };
     let deadline = shared.limits.handshake_timeout;
     let connection = match timeout(deadline, handshake).await {
         Ok(Ok(connection)) => connection,

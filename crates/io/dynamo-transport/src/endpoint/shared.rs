@@ -23,8 +23,9 @@ use crate::event::{self, EventSink, Events};
 use crate::hello::{FINGERPRINT_BYTES_MAX, Hello, HelloConfig};
 use crate::identity::{Identity, PeerIdentity, Role, Trust};
 use crate::limits::Limits;
-use crate::link::{Arrivals, Ended, Link, LinkId, LinkSender, LinkTask};
+use crate::link::{ClientBounds, Ended, Link, LinkId, LinkSender, LinkTask};
 use crate::outbox::Outbox;
+use crate::rounds::Rounds;
 use crate::tls::Protocol;
 use crate::tuning;
 
@@ -37,7 +38,8 @@ pub(super) struct Shared {
     hello: HelloConfig,
     pub(super) limits: Limits,
     pub(super) events: EventSink,
-    arrivals: Arrivals,
+    for_clients: ClientBounds,
+    pub(super) handshake_rounds: Rounds,
     pub(super) tally: Arc<Tally>,
     pub(super) refusals: Refusals,
     pub(super) on_barred: OnceLock<OnBarred>,
@@ -97,7 +99,9 @@ impl Shared {
             quinn,
             own,
             hello,
-            arrivals: Arrivals::new(limits.event_bytes_max),
+            for_clients: ClientBounds::new(limits.event_bytes_max),
+            // A handshake takes about half a millisecond.
+            handshake_rounds: Rounds::new(4),
             limits,
             events: sink,
             tally: Arc::default(),
@@ -218,7 +222,7 @@ impl Shared {
             registry.add_link(&link, ended, greeted, clients_max).map_err(GreetingError::Refused)?
         };
         let task = LinkTask {
-            arrivals: (link.peer.role != Role::Node).then(|| self.arrivals.clone()),
+            bounds: (link.peer.role != Role::Node).then(|| self.for_clients.clone()),
             link: link.clone(),
             events: self.events.clone(),
             tally: self.tally.clone(),

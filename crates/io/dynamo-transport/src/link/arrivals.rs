@@ -1,6 +1,6 @@
 //! Bounds the memory of the long frames that clients are still sending.
 //!
-//! A node has few links to other nodes, but thousands to clients. So a reader of a client's lane
+//! A reader of a client's lane
 //! takes room for a long frame as soon as it knows the length. Until there is room it does not read,
 //! and flow control holds the client back. Frames then arrive one after another, not all late.
 

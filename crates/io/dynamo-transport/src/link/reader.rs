@@ -12,8 +12,9 @@ use crate::counters::{self, Tally};
 use crate::event::{Event, EventSink};
 use crate::frame::{FrameDecoder, HEADER_BYTES};
 use crate::lane::Lane;
-use crate::link::LinkId;
-use crate::link::arrivals::{ARRIVAL_TIMEOUT, Arrivals, SHORT_BYTES_MAX};
+use crate::link::arrivals::{ARRIVAL_TIMEOUT, SHORT_BYTES_MAX};
+use crate::link::{ClientBounds, LinkId};
+use crate::rounds::FREE_BYTES;
 
 /// Maximum number of pieces to read from a stream at a time. With jumbo packets, they hold less
 /// than a quarter of a MiB, so that one batch uses only a small part of the event budget.
@@ -50,7 +51,7 @@ pub(super) struct ReaderContext {
     pub(super) tally: Arc<Tally>,
     pub(super) frame_bytes_max: usize,
     /// Set if the peer is a client.
-    pub(super) arrivals: Option<Arrivals>,
+    pub(super) bounds: Option<ClientBounds>,
 }
 
 /// Reads a stream from its first byte to its end.
@@ -73,10 +74,11 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
     // The room of the long frame that is arriving, and the time by which it must be complete.
     let mut arrival = None;
     loop {
-        if let Some(arrivals) = context.arrivals.as_ref().filter(|_| arrival.is_none())
+        if let Some(bounds) = context.bounds.as_ref().filter(|_| arrival.is_none())
             && let Some(bytes) = decoder.arriving_bytes().filter(|bytes| *bytes > SHORT_BYTES_MAX)
         {
-            arrival = Some((arrivals.reserve(bytes).await, Box::pin(sleep(ARRIVAL_TIMEOUT))));
+            arrival =
+                Some((bounds.arrivals.reserve(bytes).await, Box::pin(sleep(ARRIVAL_TIMEOUT))));
         }
         let read = match &mut arrival {
             None => stream.read_chunks(&mut pieces).await,
@@ -105,6 +107,11 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
             let bytes: usize = frames.iter().map(|frame| HEADER_BYTES + frame.len()).sum();
             counters::add(&context.tally.frames_received, frames.len() as u64);
             counters::add(&context.tally.bytes_received, bytes as u64);
+            if let Some(bounds) = &context.bounds
+                && frames.iter().any(|frame| frame.len() > FREE_BYTES)
+            {
+                bounds.deliveries.admit(bytes).await;
+            }
             let event = Event::Frames { link: context.link, lane, frames };
             if context.events.send(event).await.is_err() {
                 return Stopped::ConsumerGone;

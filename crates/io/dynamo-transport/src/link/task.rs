@@ -14,7 +14,7 @@ use crate::event::{Event, EventSink};
 use crate::identity::Role;
 use crate::lane::Lane;
 use crate::link::reader::{self, OpenLanes, ReaderContext, Stopped};
-use crate::link::{Arrivals, Link, writer};
+use crate::link::{ClientBounds, Link, writer};
 
 /// A handle for waiting until a link has ended and its last event is queued.
 #[derive(Debug, Clone)]
@@ -41,7 +41,7 @@ pub(crate) struct LinkTask {
     pub(crate) tally: Arc<Tally>,
     pub(crate) frame_bytes_max: usize,
     /// Set if the peer is a client.
-    pub(crate) arrivals: Option<Arrivals>,
+    pub(crate) bounds: Option<ClientBounds>,
     pub(crate) flush_timeout: Duration,
     /// Turns true when the endpoint shuts down.
     pub(crate) closing: watch::Receiver<bool>,
@@ -89,6 +89,7 @@ impl LinkTask {
                 outbox.clone(),
                 lane,
                 self.tally.clone(),
+                self.bounds.as_ref().map(|bounds| bounds.writes.clone()),
             ));
         }
         let context = ReaderContext {
@@ -97,7 +98,7 @@ impl LinkTask {
             events: self.events.clone(),
             tally: self.tally.clone(),
             frame_bytes_max: self.frame_bytes_max,
-            arrivals: self.arrivals.clone(),
+            bounds: self.bounds.clone(),
         };
         let mut readers = JoinSet::new();
         readers.spawn(read_datagrams(connection.clone(), context.clone()));

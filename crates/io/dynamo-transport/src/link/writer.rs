@@ -7,6 +7,7 @@ use crate::counters::{self, Tally};
 use crate::frame;
 use crate::lane::Lane;
 use crate::outbox::{Outbox, Taken};
+use crate::rounds::{FREE_BYTES, PIECE_BYTES, Rounds};
 
 /// Writes a lane's frames until the outbox is closed and empty, then waits for the peer to have
 /// received all of them.
@@ -18,6 +19,7 @@ pub(super) async fn run(
     outbox: std::sync::Arc<Outbox>,
     lane: Lane,
     tally: std::sync::Arc<Tally>,
+    rounds: Option<Rounds>,
 ) -> Result<(), WriteError> {
     let mut stream: Option<SendStream> = None;
     let (mut frames, mut pieces) = (Vec::new(), Vec::new());
@@ -34,7 +36,12 @@ pub(super) async fn run(
         };
         let count = frames.len();
         frame::pack(&mut frames, &mut pieces);
-        open.write_all_chunks(&mut pieces).await?;
+        match &rounds {
+            Some(rounds) if bytes > FREE_BYTES => {
+                write_in_rounds(open, &mut pieces, rounds).await?
+            }
+            _ => open.write_all_chunks(&mut pieces).await?,
+        }
         pieces.clear();
         outbox.written(lane, bytes);
         counters::add(&tally.frames_sent, count as u64);
@@ -45,6 +52,27 @@ pub(super) async fn run(
         // `None` means that the peer has acknowledged everything. Otherwise it does not want the
         // rest.
         let _stopped: Option<VarInt> = stream.stopped().await.unwrap_or(None);
+    }
+    Ok(())
+}
+
+/// QUIC sends at once whatever it is given, so it gets only a part in each round.
+async fn write_in_rounds(
+    stream: &mut SendStream,
+    pieces: &mut [Bytes],
+    rounds: &Rounds,
+) -> Result<(), WriteError> {
+    let mut room = 0;
+    for piece in pieces {
+        while !piece.is_empty() {
+            if room == 0 {
+                rounds.admit(PIECE_BYTES).await;
+                room = PIECE_BYTES;
+            }
+            let part = piece.split_to(piece.len().min(room));
+            room -= part.len();
+            stream.write_chunk(part).await?;
+        }
     }
     Ok(())
 }

@@ -5,9 +5,10 @@
 //! | listing | `lists` |
 //! | sizes of all buckets | `censuses` |
 //! | deletion of a bucket's keys | `deletions`, which lists a page and hands its deletes to `Node` |
-//! | explanation of what each replica has of a key | `explains` |
+//! | explanation of what each replica has of a key | `explains`, and `counts` for the lengths of typed versions |
 
 mod censuses;
+mod counts;
 mod deletions;
 mod explains;
 mod lists;
@@ -27,6 +28,7 @@ use crate::machines::membership::MembershipState;
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
 use censuses::CensusOperation;
+use counts::Count;
 use deletions::Deletion;
 use explains::ExplainOperation;
 use lists::ListOperation;
@@ -63,6 +65,7 @@ enum Operation {
     Census(Box<CensusOperation>),
     Deletion(Box<Deletion>),
     Explain(Box<ExplainOperation>),
+    Count(Box<Count>),
 }
 
 impl ListingsState {
@@ -90,6 +93,7 @@ impl Listings<'_> {
                 explain.machine.handle_timeout(now);
                 self.drive_explain(id, explain);
             }
+            Some(Operation::Count(count)) => self.refuse_count(&count),
             Some(Operation::ListQuestion { .. }) | None => {}
         }
     }
@@ -103,7 +107,11 @@ impl Listings<'_> {
                 explain.machine.handle(ExplainEvent::Lost { node });
                 self.drive_explain(id, explain);
             }
-            Some(other @ (Operation::ListQuestion { .. } | Operation::Deletion(_))) => {
+            Some(
+                other @ (Operation::ListQuestion { .. }
+                | Operation::Deletion(_)
+                | Operation::Count(_)),
+            ) => {
                 self.keep(id, other);
             }
             None => {}
@@ -117,6 +125,7 @@ impl Listings<'_> {
             Operation::Census(census) => Some(census.deadline),
             Operation::Deletion(deletion) => Some(deletion.deadline),
             Operation::Explain(explain) => explain.machine.poll_timeout(),
+            Operation::Count(count) => Some(count.deadline),
         };
         self.state.operations.keep(&mut self.base.operations, id, operation, at);
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use dynamo_datatypes::{Command, Condition, Outcome};
 use dynamo_service::Door;
+use dynamo_service::memory::discard_outcomes;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
 use dynamo_types::Instant;
@@ -68,6 +69,11 @@ impl Job {
         self.access == Access::Read
     }
 
+    /// Whether the job only reads, and its client has gone.
+    pub(super) fn is_needless(&self) -> bool {
+        self.is_read() && self.answer.is_closed()
+    }
+
     pub(super) fn is_overdue(&self, now: Instant, patience: Duration) -> bool {
         now.saturating_since(self.arrived) >= patience
     }
@@ -110,21 +116,23 @@ impl Job {
             Err(_) if is_read => return self.fail(Error::no_room("replies")),
             Err(_) if is_large_script_reply => {
                 let _sent = self.answer.send(Answer::failed(Error::reply_dropped()));
-                return;
+                return discard_outcomes(self.outcomes);
             }
             // A write has happened, so its client gets the outcome even beyond the bound.
             reserved => reserved.unwrap_or_default(),
         };
         let outcomes = Ok(self.outcomes);
         let answer = Answer { outcomes, bytes, is_read, is_large_script_reply, took, share };
-        // The client may have gone.
-        let _sent = self.answer.send(answer);
+        if let Err(Answer { outcomes: Ok(unwanted), .. }) = self.answer.send(answer) {
+            discard_outcomes(unwanted);
+        }
     }
 
     pub(super) fn fail(self, error: Error) {
         let has_written = !self.is_read() && self.has_outcomes();
         let error = if has_written { error.after("some of the commands have run") } else { error };
         let _sent = self.answer.send(Answer::failed(error));
+        discard_outcomes(self.outcomes);
     }
 }
 

@@ -40,6 +40,7 @@ pub(super) fn collect(
         members_by_liveness,
         local_health: node.local_health(),
         clock_offset: node.clock_offset(own),
+        turn_steps_max: executor.turn_steps_max,
         requests_waiting: executor.waiters.len(),
         read_memory_bytes: executor.read_memory.bytes(),
         peer_write_bytes: executor.peer_writes.bytes(),

@@ -37,6 +37,8 @@ node_status! {
         background_share: u8,
         /// How unreliable this node's judgement of others is: 0 is healthy, 8 is worst.
         local_health: u8,
+        /// The most steps that commands have taken in one turn of the state machine, since the start.
+        turn_steps_max: u64,
         /// Client requests that wait for an answer.
         requests_waiting: usize,
         /// Bytes of the large records that reads in progress hold.

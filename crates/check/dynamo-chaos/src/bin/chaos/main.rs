@@ -41,8 +41,7 @@ fn main() -> ExitCode {
         return run_on(Builder::new_current_thread(), run_soak(options));
     }
     if let Some(Command::Sweep(options)) = &command {
-        // With more threads, the clients of a crowd do not delay the small gets.
-        return run_on(Builder::new_multi_thread(), run_sweep(options));
+        return run_on(Builder::new_current_thread(), run_sweep(options));
     }
     if let Some(Command::Paper(options)) = &command {
         return run_on(Builder::new_current_thread(), run_paper(options));

@@ -2,13 +2,13 @@
 //! replica.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use dynamo_coordination::explain::{Explain, ExplainEffect, ExplainEvent, ExplainPlan};
-use dynamo_messages::{
-    Failure, OperationId, Options, ReadOutcome, ReplicaRead, Reply, ReplyExtras,
-};
+use dynamo_messages::{Failure, OperationId, Options, ReadOutcome, ReplicaRead};
 use dynamo_types::{Instant, NodeId, ObjectName, Position};
 
+use super::counts::{Count, Uncounted};
 use super::{Listings, Operation};
 use crate::event::ClientId;
 
@@ -66,11 +66,13 @@ impl Listings<'_> {
                     self.holder().ask_replica(node, Position::of_object(&explain.name), question);
                 }
                 ExplainEffect::Explained(explanation) => {
-                    let mut extras = ReplyExtras::default();
-                    if explain.name.bucket.is_typed() {
-                        extras.typed = explain.machine.typed_versions();
-                    }
-                    self.base.reply(explain.client, Reply::Explanation(explanation).with(extras));
+                    let ExplainOperation { machine, client, name, deadline } = *explain;
+                    let versions = machine.versions().filter(|_| name.bucket.is_typed());
+                    let uncounted = versions.filter_map(Uncounted::of).collect();
+                    let counted = Vec::new();
+                    let count = Count { client, name, deadline, explanation, uncounted, counted };
+                    self.end(id);
+                    return self.count(None, Box::new(count));
                 }
             }
         }

@@ -1,7 +1,6 @@
 //! Commands that only read. They run on what a get has found, on whichever node has received them.
 
 use alloc::boxed::Box;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use dynamo_datatypes::{Command, DecodeError, Outcome, State};
@@ -12,8 +11,9 @@ use dynamo_versioning::{DotSet, Record};
 
 use super::Requests;
 use super::operations::{GetOperation, Operation};
+use crate::machines::base::Base;
 use crate::machines::base::replies::{OVERLOADED, Origin, unreadable};
-use crate::replica::{Overflow, Replica, Task, TaskKind, Waiter, may_merge, task};
+use crate::replica::{Overflow, Reading, may_merge};
 use crate::trace::{CommandRun, TypeTrace};
 
 /// Commands whose get has ended.
@@ -70,49 +70,35 @@ impl Requests<'_> {
         if let Some(Operation::Read(read)) = self.end(id) {
             self.try_read(Some(id), *read);
         }
-        self.base.replica.schedule.has_run(|| Waiter::Read(id));
     }
 
     /// Runs the commands now if they are short. Otherwise they wait, or go to the worker.
     fn try_read(&mut self, id: Option<OperationId>, mut read: Read) {
-        let (now, key) = (self.base.now.monotonic, (read.position, &read.name));
-        let Replica { chains, schedule, interpreter, .. } = &mut self.base.replica;
-        let trial = schedule.trial(now, id.map(Waiter::Read));
-        let mut loan = chains.lend(key, &read.record);
-        let (record, interpreter) = (&read.record, interpreter.as_deref());
-        let outcomes =
-            task::read(record, &mut loan, read.now, &read.commands, interpreter, &trial.budget);
-        schedule.spend(now, &trial.budget);
-        self.base.counters.work_steps += trial.budget.spent() as u64;
-        if !trial.has_failed() {
-            chains.take_back(key, &mut loan);
-            return self.answer_read(read, outcomes);
-        }
+        let reading = Reading {
+            key: (read.position, &read.name),
+            record: &read.record,
+            commands: &read.commands,
+            wall: read.now,
+            is_present: true,
+        };
+        let Base { replica, counters, now, .. } = &mut *self.base;
+        let trial = match replica.try_reading((now.monotonic, counters), id, reading) {
+            Ok(outcomes) => return self.answer_read(read, outcomes),
+            Err(trial) => trial,
+        };
         let id = id.unwrap_or_else(|| self.base.new_operation());
-        let Replica { chains, schedule, interpreter, .. } = &mut self.base.replica;
-        match schedule.overflow(&trial, Waiter::Read(id)) {
-            Overflow::Waits => chains.take_back(key, &mut loan),
-            Overflow::Delegates => {
-                let task = Task {
-                    key: (read.position, read.name.clone()),
-                    record: read.record.clone(),
-                    loan,
-                    commands: Arc::from(read.commands.as_slice()),
-                    interpreter: interpreter.clone(),
-                    kind: TaskKind::Read { now: read.now, outcomes: None },
-                };
-                schedule.delegate(Waiter::Read(id), None, task);
-                read.until = read.deadline;
-            }
+        if self.base.replica.postpone_reading(&trial, id, reading) == Overflow::Delegates {
+            read.until = read.deadline;
         }
         self.keep(id, Operation::Read(Box::new(read)));
     }
 
     /// The worker has run the commands of a read, which may have timed out meanwhile.
-    pub(crate) fn read_finished(&mut self, id: OperationId, kind: TaskKind) {
-        let TaskKind::Read { outcomes: Some(outcomes), .. } = kind else {
-            unreachable!("the finished task of a read has its outcomes");
-        };
+    pub(crate) fn read_finished(
+        &mut self,
+        id: OperationId,
+        outcomes: Result<Vec<Outcome>, DecodeError>,
+    ) {
         if let Some(Operation::Read(read)) = self.end(id) {
             self.answer_read(*read, outcomes);
         }

@@ -1,0 +1,61 @@
+//! Spreads long pieces of work over the rounds of the runtime, so that short frames pass them.
+//!
+//! The runtime polls all ready tasks in a round. If hundreds of clients connect at once, or send or fetch long
+//! frames, one round would take a large part of a second.
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+/// A link moves up to this many bytes at once without waiting for a round.
+pub(crate) const FREE_BYTES: usize = 32 << 10;
+/// What a link writes in one round: about 0.2 ms of encryption.
+pub(crate) const PIECE_BYTES: usize = 256 << 10;
+
+/// Admits an amount of work in each round. A task waits for one piece at most, which bounds the queue.
+#[derive(Debug, Clone)]
+pub(crate) struct Rounds {
+    room: Arc<Semaphore>,
+    per_round: u32,
+}
+
+impl Rounds {
+    pub(crate) fn new(per_round: u32) -> Self {
+        Self { room: Arc::new(Semaphore::new(per_round as usize)), per_round }
+    }
+
+    /// Waits for a round with room for this amount, in the order of the calls. A larger amount than any round
+    /// has room for gets one to itself.
+    pub(crate) async fn admit(&self, amount: usize) {
+        let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(self.per_round);
+        let _room = self.room.acquire_many(amount).await;
+        tokio::task::yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_short_task_passes_a_hundred_long_pieces() {
+        let (rounds, done) = (Rounds::new(2), Arc::new(AtomicUsize::new(0)));
+        let piece = |_| {
+            let (rounds, done) = (rounds.clone(), Arc::clone(&done));
+            async move {
+                rounds.admit(1).await;
+                done.fetch_add(1, Ordering::Relaxed);
+            }
+        };
+        let pieces: JoinSet<()> = (0..100).map(piece).collect();
+        let seen = Arc::clone(&done);
+        let before_it = tokio::spawn(async move { seen.load(Ordering::Relaxed) }).await.unwrap();
+        pieces.join_all().await;
+        assert!(before_it <= 2, "{before_it}");
+        assert_eq!(done.load(Ordering::Relaxed), 100);
+    }
+}

@@ -1,0 +1,68 @@
+//! Runs commands that only read, within the [`schedule`](super::schedule).
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use dynamo_datatypes::{Command, DecodeError, Outcome};
+use dynamo_messages::OperationId;
+use dynamo_types::{Instant, ObjectName, Position, WallTime};
+use dynamo_versioning::Record;
+
+use super::Replica;
+use super::schedule::{Overflow, Trial, Waiter};
+use super::task::{self, Task, TaskKind};
+use crate::counters::Counters;
+
+/// Commands, and the record that they read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reading<'a> {
+    pub(crate) key: (Position, &'a ObjectName),
+    pub(crate) record: &'a Record,
+    pub(crate) commands: &'a [Command],
+    /// The time by which values expire.
+    pub(crate) wall: WallTime,
+    /// Whether the record is the key's present value, so that the cache should have it.
+    pub(crate) is_present: bool,
+}
+
+impl Replica {
+    /// Runs the commands now if they are short. `id` names a reading that has waited. Hand a failed trial to
+    /// [`postpone_reading`](Self::postpone_reading).
+    pub(crate) fn try_reading(
+        &mut self,
+        (now, counters): (Instant, &mut Counters),
+        id: Option<OperationId>,
+        Reading { key, record, commands, wall, is_present }: Reading<'_>,
+    ) -> Result<Result<Vec<Outcome>, DecodeError>, Trial> {
+        let trial = self.schedule.trial(now, id.map(Waiter::Read));
+        let mut loan = is_present.then(|| self.chains.lend(key, record)).flatten();
+        let interpreter = self.interpreter.as_deref();
+        let outcomes = task::read(record, &mut loan, wall, commands, interpreter, &trial.budget);
+        self.chains.take_back(key, &mut loan);
+        self.schedule.spend(now, &trial.budget);
+        counters.work_steps += trial.budget.spent() as u64;
+        if trial.has_failed() { Err(trial) } else { Ok(outcomes) }
+    }
+
+    /// Gives the commands to the worker, or lets them wait until the schedule wakes the operation.
+    pub(crate) fn postpone_reading(
+        &mut self,
+        trial: &Trial,
+        id: OperationId,
+        Reading { key, record, commands, wall, is_present }: Reading<'_>,
+    ) -> Overflow {
+        let overflow = self.schedule.overflow(trial, Waiter::Read(id));
+        if overflow == Overflow::Delegates {
+            let task = Task {
+                key: (key.0, key.1.clone()),
+                record: record.clone(),
+                loan: is_present.then(|| self.chains.lend(key, record)).flatten(),
+                commands: Arc::from(commands),
+                interpreter: self.interpreter.clone(),
+                kind: TaskKind::Read { now: wall, outcomes: None },
+            };
+            self.schedule.delegate(Waiter::Read(id), None, task);
+        }
+        overflow
+    }
+}

@@ -1,0 +1,177 @@
+//! Encodes and sends the replies to native clients. Long ones are encoded beside the event loop.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use dynamo_messages::datatypes::Outcome;
+use dynamo_messages::encoding::{ClientFrame, encode_client};
+use dynamo_messages::{Failure, Invalid, Reply, Updated};
+use dynamo_service::Door;
+use dynamo_service::audit::{Entry, Occasion};
+use dynamo_service::memory::discard;
+use dynamo_service::metrics::Route;
+use dynamo_service::problem::ProblemKind;
+use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_transport::{Lane, LinkSender, SendError};
+
+use super::{Call, NativeServer, overloaded, without_results};
+use crate::links::Links;
+use crate::older_clients;
+
+/// All replies use one lane, because a link serves only one client.
+const REPLY_LANE: Lane = Lane::Foreground(0);
+
+/// The lane for short replies while long ones fill [`REPLY_LANE`].
+const SPARE_LANE: Lane = Lane::Background;
+
+/// What the event loop encodes of large replies in one iteration: a few milliseconds.
+const ITERATION_BYTES_MAX: usize = 2 << 20;
+
+/// The replies that the event loop has encoded itself, or has handed on.
+#[derive(Debug, Default)]
+pub(super) struct Encoding {
+    iteration_bytes: AtomicUsize,
+    /// The handed-on replies that reached no client. Each unfinished one holds a clone.
+    lost: Arc<AtomicU64>,
+}
+
+impl NativeServer {
+    pub(crate) fn begin_iteration(&self) {
+        self.encoding.iteration_bytes.store(0, Ordering::Relaxed);
+    }
+
+    /// Whether no reply is being encoded.
+    pub(crate) fn is_idle(&self) -> bool {
+        Arc::strong_count(&self.encoding.lost) == 1
+    }
+
+    /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
+    /// client learns why it gets none.
+    pub(crate) fn reply(&self, links: &mut Links, call: Call, mut reply: Reply) {
+        let client = links.client(call.link);
+        if let Some(client) = client {
+            reply = older_clients::adapt_reply(reply, client.format);
+        }
+        let sender = client.map(|client| &client.sender);
+        let bytes = value_bytes(&reply);
+        if bytes > SMALL_BYTES_MAX {
+            let Encoding { iteration_bytes, lost } = &self.encoding;
+            let share = sender.zip(self.door.reserve_reply(bytes).ok());
+            if share.is_none()
+                && let Some(refusal) = without_room(&call, &reply)
+            {
+                discard(std::mem::replace(&mut reply, refusal));
+            } else if let Some((sender, share)) = share
+                && iteration_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > ITERATION_BYTES_MAX
+            {
+                let (door, sender, lost) = (self.door.clone(), sender.clone(), Arc::clone(lost));
+                tokio::spawn(self.door.build(move || {
+                    drop(share);
+                    let is_lost = !send(&door, Some(&sender), call, reply);
+                    lost.fetch_add(is_lost.into(), Ordering::Relaxed);
+                }));
+                return;
+            }
+        }
+        let is_lost = !send(&self.door, sender, call, reply);
+        links.counters.replies_lost += u64::from(is_lost);
+        if self.encoding.lost.load(Ordering::Relaxed) > 0 {
+            links.counters.replies_lost += self.encoding.lost.swap(0, Ordering::Relaxed);
+        }
+    }
+}
+
+/// The size of the values and lists in a reply.
+fn value_bytes(reply: &Reply) -> usize {
+    match reply.plain() {
+        Reply::Object(object) => object.siblings.iter().map(|sibling| sibling.value.len()).sum(),
+        Reply::Updated(updated) => updated.outcomes.iter().map(Outcome::size).sum(),
+        _ => 0,
+    }
+}
+
+/// What replaces a reply that finds no memory; `None` if the reply needs none.
+fn without_room(call: &Call, reply: &Reply) -> Option<Reply> {
+    match reply.plain() {
+        Reply::Updated(updated) => Some(without_results(updated)),
+        _ => matches!(call.ticket.route(), Route::Get | Route::List).then(overloaded),
+    }
+}
+
+/// Encodes a reply, and ends its call. Returns whether the link has taken it.
+fn send(door: &Door, sender: Option<&LinkSender>, call: Call, reply: Reply) -> bool {
+    let is_object =
+        matches!(reply.plain(), Reply::Object(_) | Reply::Updated(Updated { receipt: None, .. }));
+    let without_room = without_room(&call, &reply);
+    let mut problem = None;
+    // The metrics count the reply that was encoded last.
+    let mut encode = |reply: Reply| {
+        if let Reply::Failed(failure) = &reply {
+            problem = Some(ProblemKind::of_failure(failure));
+        }
+        encode_client(&ClientFrame::Reply { id: call.id, reply })
+    };
+    let mut frame = encode(reply);
+    if let Some(refusal) = without_room {
+        let memory = door.reserve_reply(frame.len());
+        frame = memory.map_or_else(|_| encode(refusal), |memory| memory.tie_to(frame));
+    }
+    let sent = sender.map(|sender| {
+        let error = match sender.send(REPLY_LANE, frame.clone()) {
+            Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
+            sent => return sent,
+        };
+        // A put keeps its own reply, which is short: its client must learn that it was stored.
+        let frame = refusal(error).filter(|_| is_object).map_or(frame, encode);
+        sender.send(SPARE_LANE, frame)
+    });
+    if let Some(note) = call.note {
+        if note.occasion == Occasion::Refusal {
+            problem = Some(ProblemKind::Forbidden);
+        }
+        door.audit(&Entry {
+            occasion: note.occasion,
+            principal: Some(&note.principal),
+            address: note.address,
+            operation: note.operation,
+            details: note.details.as_deref(),
+            problem,
+        });
+    }
+    drop(call.lists);
+    door.finish(call.ticket, problem);
+    matches!(sent, Some(Ok(())))
+}
+
+/// The reply to a get whose object could not be sent.
+fn refusal(error: SendError) -> Option<Reply> {
+    match error {
+        SendError::TooLong { length, max } => {
+            let detail = format!(
+                "the versions of this key take {length} bytes, and a reply has at most {max}: get \
+                 them over HTTP and merge them, or delete the key"
+            );
+            let reason = Invalid::ValueTooLarge;
+            Some(Reply::Failed(Failure::Invalid { reason, detail }))
+        }
+        SendError::QueueFull => Some(overloaded()),
+        SendError::Gone => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_learns_why_it_gets_no_object() {
+        let too_long = refusal(SendError::TooLong { length: 40_000_000, max: 17_891_328 });
+        let Some(Reply::Failed(Failure::Invalid { reason, detail })) = too_long else {
+            panic!("{too_long:?}");
+        };
+        assert_eq!(reason, Invalid::ValueTooLarge);
+        assert!(detail.contains("40000000 bytes") && detail.contains("over HTTP"), "{detail}");
+        assert_eq!(refusal(SendError::QueueFull), Some(overloaded()));
+        assert_eq!(refusal(SendError::Gone), None);
+    }
+}
