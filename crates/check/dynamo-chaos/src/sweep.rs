@@ -31,7 +31,7 @@ pub use options::SweepOptions;
 use cases::Case;
 use meter::Meter;
 use options::{State, Way};
-use probe::Probe;
+use probe::{Probe, Wait};
 use stage::{Stage, Target};
 
 /// The resident memory that a node with default settings may reach.
@@ -52,7 +52,7 @@ struct Trial {
     name: String,
     /// The highest memory of any node.
     memory_bytes: u64,
-    wait: Duration,
+    wait: Wait,
     /// The most steps of any turn, this trial's or an earlier one's.
     turn_steps: Option<u64>,
     errors: Vec<anyhow::Error>,
@@ -92,7 +92,7 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
                     "{}: {} MiB, {} ms",
                     trial.name,
                     trial.memory_bytes >> 20,
-                    trial.wait.as_millis()
+                    trial.wait.cpu.as_millis()
                 );
                 found.iter().for_each(|failure| say!("  FAILED: {failure}"));
                 // The next trials shall not fail for what this one has left behind.
@@ -146,8 +146,13 @@ impl Trial {
     fn failures(&self, options: &SweepOptions) -> Vec<String> {
         let memory = (self.memory_bytes > memory_bytes_max(options))
             .then(|| format!("a node took {} MiB", self.memory_bytes >> 20));
-        let wait = (self.wait > WAIT_MAX && !options.no_times)
-            .then(|| format!("a small get waited for {} ms of CPU", self.wait.as_millis()));
+        let wait = (self.wait.cpu > WAIT_MAX && !options.no_times).then(|| {
+            format!(
+                "a small {} get waited for {} ms of CPU",
+                self.wait.protocol,
+                self.wait.cpu.as_millis()
+            )
+        });
         let steps = self.turn_steps.filter(|steps| *steps > TURN_STEPS_MAX);
         let steps = steps.map(|steps| format!("a turn took {steps} steps"));
         let errors = self.errors.iter().map(|error| format!("{error:#}"));
@@ -191,7 +196,7 @@ async fn check_cases(stage: &Stage, cases: &[Case]) -> Result<()> {
 fn report(trials: &mut [Trial]) {
     let row = |trial: &Trial| {
         let name = trial.name.replace('|', " ");
-        format!("{name}|{}|{}", trial.memory_bytes >> 20, trial.wait.as_millis())
+        format!("{name}|{}|{}", trial.memory_bytes >> 20, trial.wait.cpu.as_millis())
     };
     trials.sort_by_key(|trial| trial.memory_bytes);
     table(

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use dynamo_service::pace::Pace;
+use dynamo_service::quota::SMALL_BYTES_MAX;
 use http::header::{CONNECTION, EXPECT};
 use http::{HeaderValue, Request};
 use http_body_util::BodyExt as _;
@@ -49,6 +50,10 @@ pub(crate) async fn receive(
     let Some(first) = upload.next().await? else { return Ok(Bytes::new()) };
     if declared == Some(first.len()) {
         return Ok(first);
+    }
+    if declared > Some(SMALL_BYTES_MAX) {
+        // Fresh memory is slow at its first use.
+        state.door.slice().await;
     }
     let mut whole = BytesMut::with_capacity(declared.unwrap_or(first.len()));
     let mut piece = Some(first);

@@ -135,8 +135,7 @@ fn plan(
     }
     let allowed = found.and_then(|spec| {
         spec.check_access(session)?;
-        // Each word may become a step.
-        let steps_bytes = STEP_BYTES * planned_words(session, spec, &request);
+        let steps_bytes = STEP_BYTES * steps_max(session, spec, &request);
         let fits = steps_bytes <= SMALL_BYTES_MAX || has_room(bytes + steps_bytes);
         if fits { Ok(spec) } else { Err(Error::no_room("requests")) }
     });
@@ -169,14 +168,16 @@ fn plan(
     (plan, Envelope { version: session.version, route, bytes, command })
 }
 
-/// The words that a request turns into a plan: none if it is queued, and all queued ones for `EXEC`.
-fn planned_words(session: &Session, spec: &Spec, request: &Request) -> usize {
+/// About how many steps the plan of a request may have: one for each word that may be a key.
+fn steps_max(session: &Session, spec: &Spec, request: &Request) -> usize {
     match &session.transaction {
         Some(queued) if spec.name == "exec" => {
             queued.requests.iter().map(|it| it.words.len()).sum()
         }
-        Some(_) => 0,
-        None => request.words.len(),
+        None if request.words.len() > 2 && table::MANY_KEYS.contains(&spec.name) => {
+            request.words.len()
+        }
+        Some(_) | None => 0,
     }
 }
 

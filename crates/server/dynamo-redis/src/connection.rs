@@ -346,6 +346,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.phase != Phase::Open || self.has_input_ended || !may_read {
             return Poll::Pending;
         }
+        if self.parser.is_in_long_request() {
+            ready!(self.allowance.poll_within_slice(cx));
+        }
         self.input.reserve(READ_BYTES);
         let bytes = match ready!(pin!(self.socket.read_buf(&mut self.input)).poll(cx)) {
             // Most clients close TLS without a word.

@@ -95,6 +95,12 @@ impl Error {
         Self::problem(ProblemKind::Overloaded, detail)
     }
 
+    pub(crate) fn too_many_listings() -> Self {
+        let detail = "other clients have listed this key's members for longer than \
+                      timing.request_timeout; nothing was applied";
+        Self::problem(ProblemKind::Overloaded, detail)
+    }
+
     /// Refuses a command that takes several requests, in a database whose clients rely on atomicity.
     pub(crate) fn not_atomic(command: &str) -> Self {
         let detail = format!(

@@ -36,7 +36,7 @@ impl LoadedScripts {
             name: sha1_hex(&mut [text].into_iter()).into(),
             // A copy, because the text is a part of the connection's buffer.
             text: (text.len() <= TEXT_BYTES_MAX).then(|| Bytes::copy_from_slice(text)),
-            known: known_scripts::with_text(text),
+            known: (text.len() <= TEXT_BYTES_MAX).then(|| known_scripts::with_text(text)).flatten(),
         };
         let mut all = self.all();
         all.retain(|other| other.name != loaded.name);

@@ -139,7 +139,12 @@ impl Queues {
             return Some(unfinished);
         }
         unfinished.into_iter().rev().for_each(|job| queue.push_front(job));
-        while queue.pop_front_if(|job| job.is_needless()).is_some() {}
+        let (now, patience) = (self.store.clock.monotonic(), self.store.patience);
+        let is_late =
+            |job: &Job| batcher.follows_other_listing(job) && job.is_overdue(now, patience);
+        while let Some(job) = queue.pop_front_if(|job| job.is_needless() || is_late(job)) {
+            job.fail(Error::too_many_listings());
+        }
         if queue.is_empty() {
             waiting.remove(name);
             return None;

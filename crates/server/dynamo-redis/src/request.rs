@@ -147,19 +147,22 @@ impl Parser {
                     if bytes > self.request_bytes_max {
                         self.pass_over(Skipped::TooLarge);
                     }
-                    let mut word = Vec::new();
                     if self.skipped.is_none() {
                         if !has_room(bytes) {
                             return Ok(Parsed::Waiting);
                         }
                         self.request.bytes = bytes;
-                        word.reserve_exact(length);
                     }
-                    self.state = State::Word { word, missing: length };
+                    self.state = State::Word { word: Vec::new(), missing: length };
+                    // Fresh memory is slow at its first use, so that waits for the caller's next read.
+                    if length > LINE_BYTES_MAX && input.len() < length {
+                        break;
+                    }
                 }
                 State::Word { word, missing } => {
                     let arrived = input.len().min(*missing);
                     if self.skipped.is_none() {
+                        word.reserve_exact(*missing);
                         word.extend_from_slice(&input[..arrived]);
                     }
                     input.advance(arrived);
@@ -188,6 +191,11 @@ impl Parser {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.request.bytes
+    }
+
+    /// Whether the parser is inside a long request, which it may be passing over.
+    pub(crate) fn is_in_long_request(&self) -> bool {
+        self.request.bytes > LINE_BYTES_MAX || self.skipped.is_some()
     }
 
     /// Whether the parser has consumed only whole requests.

@@ -26,6 +26,7 @@ use crate::collections;
 use crate::database::column_of_row;
 use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
+use crate::large_rows::LargeRows;
 use crate::links::Links;
 use crate::native::NativeServer;
 use crate::peer_writes::PeerWrites;
@@ -33,6 +34,7 @@ use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
 use crate::runtime::Disk;
 use crate::waiters::{Waiter, Waiters};
+use crate::wide_requests::WideRequests;
 use crate::worker::Worker;
 
 /// Bound of the queue of results from the storage threads, 32 times what the event loop takes in an
@@ -43,9 +45,6 @@ const RESULTS_MAX: usize = 8192;
 /// Bytes of cached rows that the event loop copies in one iteration; the read pool loads the rest.
 /// Otherwise many reads of a large key stall the loop until its links time out.
 const ITERATION_LOAD_BYTES_MAX: usize = 8 << 20;
-/// After an iteration that has used them up, the pool loads all rows for this long. Copying the largest row
-/// takes a quarter of that, and a small request lives through several iterations.
-const LOAD_REST: Duration = Duration::from_millis(100);
 
 /// Tells the database that the state machine has recorded the loss of data.
 pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + Send>;
@@ -58,6 +57,9 @@ pub(crate) struct EffectExecutor {
     commit: GroupCommit,
     pub(crate) disk: DiskWatch,
     reads: ReadPool,
+    /// For the rows that are known to be large.
+    large_reads: ReadPool,
+    large_rows: LargeRows,
     /// The thread for late syncs, so that the commit thread goes on meanwhile.
     syncs: ReadPool,
     /// The late sync that was begun last.
@@ -66,13 +68,12 @@ pub(crate) struct EffectExecutor {
     now: Instant,
     /// Bytes of the cached rows that the current iteration has loaded.
     iteration_load_bytes: usize,
-    /// Until when the pool loads all rows.
-    loads_rest_until: Instant,
     results: mpsc::Sender<Vec<Event>>,
     pub(crate) read_memory: ReadMemory,
     /// For the rows that writes load, so that slow readers cannot block them.
     write_load_memory: ReadMemory,
     pub(crate) admission: Admission,
+    pub(crate) wide_requests: WideRequests,
     pub(crate) peer_writes: PeerWrites,
     pub(crate) native: NativeServer,
     pub(crate) links: Links,
@@ -100,6 +101,9 @@ impl EffectExecutor {
         })?;
         let limits = ReadPoolLimits { threads: settings.read_threads, ..ReadPoolLimits::default() };
         let reads = ReadPool::start(&engine, limits)?;
+        // Each thread holds a row twice before it is charged.
+        let limits = ReadPoolLimits { threads: 2, ..ReadPoolLimits::default() };
+        let large_reads = ReadPool::start_named("storage-large", &engine, limits)?;
         // The state machine asks for one late sync at a time.
         let limits = ReadPoolLimits { threads: 1, queue_jobs: 1 };
         let syncs = ReadPool::start_named("storage-sync", &engine, limits)?;
@@ -109,11 +113,13 @@ impl EffectExecutor {
             commit,
             disk: DiskWatch::new(commit_limits.queue_bytes, settings.timing.request_timeout),
             reads,
+            large_reads,
+            large_rows: LargeRows::default(),
+            wide_requests: WideRequests::default(),
             syncs,
             late_sync: None,
             now: Instant::ZERO,
             iteration_load_bytes: 0,
-            loads_rest_until: Instant::ZERO,
             results,
             read_memory: ReadMemory::new(memory.read_records.clone(), memory),
             write_load_memory: ReadMemory::new(memory.loaded_rows.clone(), memory),
@@ -211,6 +217,7 @@ impl EffectExecutor {
         self.now = now;
         self.iteration_load_bytes = 0;
         self.native.begin_iteration();
+        self.wide_requests.begin_iteration();
     }
 
     /// Notes the results of a storage thread. The commit thread reports one group at a time.
@@ -245,39 +252,37 @@ impl EffectExecutor {
         memory: Option<ReadMemory>,
     ) -> Option<Event> {
         let column = column_of_row(column, &key);
-        let found = move |row| match memory {
-            Some(memory) => memory.admit(row),
-            None => LoadedRow::Found(row),
-        };
-        let cached = if self.now >= self.loads_rest_until {
+        let is_large = self.large_rows.contains(&key);
+        let cached = if !is_large && self.iteration_load_bytes < ITERATION_LOAD_BYTES_MAX {
             self.engine.get_cached(column, &key)
         } else {
             Ok(CachedRead::NotCached)
         };
         if let Ok(CachedRead::Found(value)) = &cached {
             self.iteration_load_bytes += value.len();
-            if self.iteration_load_bytes >= ITERATION_LOAD_BYTES_MAX {
-                self.loads_rest_until = self.now + LOAD_REST;
-            }
+            self.large_rows.note(&key, value.len());
         }
-        match cached {
+        let row = match cached {
             Ok(CachedRead::Found(value)) if !collections::may_have_tails(column, &key, &value) => {
-                Some(Event::Loaded { load, row: found(value) })
+                admitted(value, memory)
             }
-            Ok(CachedRead::Absent) => Some(Event::Loaded { load, row: LoadedRow::Absent }),
-            Err(error) => Some(Event::Loaded { load, row: collections::loaded(Err(error)) }),
+            Ok(CachedRead::Absent) => LoadedRow::Absent,
+            Err(error) => collections::loaded(Err(error)),
             Ok(CachedRead::NotCached | CachedRead::Found(_)) => {
-                let results = self.results.clone();
-                let queued = self.reads.submit(Box::new(move |engine| {
-                    let row = match collections::load(engine, column, &key) {
-                        LoadedRow::Found(value) => found(value),
-                        other => other,
+                let (results, large_rows) = (self.results.clone(), self.large_rows.clone());
+                let pool = if is_large { &self.large_reads } else { &self.reads };
+                let queued = pool.submit(Box::new(move |engine| {
+                    let (bytes, row) = match collections::load(engine, column, &key) {
+                        LoadedRow::Found(value) => (value.len(), admitted(value, memory)),
+                        other => (0, other),
                     };
+                    large_rows.note(&key, bytes);
                     report(&results, vec![Event::Loaded { load, row }]);
                 }));
-                queued.err().map(|_| Event::Loaded { load, row: LoadedRow::Failed })
+                queued.err().map(|_| LoadedRow::Failed)?
             }
-        }
+        };
+        Some(Event::Loaded { load, row })
     }
 
     fn store(
@@ -348,8 +353,8 @@ impl EffectExecutor {
     /// Finishes what was queued and syncs everything.
     pub(crate) fn finish(self) {
         // The data directory stays claimed until the last write.
-        let Self { engine, commit, reads, syncs, format: _format, .. } = self;
-        drop((reads, syncs));
+        let Self { engine, commit, reads, large_reads, syncs, format: _format, .. } = self;
+        drop((reads, large_reads, syncs));
         drop(commit);
         match engine.write(&[], dynamo_storage::Durability::Synced) {
             Ok(()) => tracing::info!("the database is synced"),
@@ -365,6 +370,13 @@ struct ScanRequest {
     to: Option<Bytes>,
     rows_max: u32,
     bytes_max: u32,
+}
+
+fn admitted(row: Bytes, memory: Option<ReadMemory>) -> LoadedRow {
+    match memory {
+        Some(memory) => memory.admit(row),
+        None => LoadedRow::Found(row),
+    }
 }
 
 impl ScanRequest {

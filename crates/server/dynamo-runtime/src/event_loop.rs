@@ -24,6 +24,9 @@ use notices::Notices;
 /// delay.
 const STOP_CHECK: Duration = Duration::from_millis(5);
 
+/// How long the sockets may run before further wide requests start.
+const WIDE_PAUSE: Duration = Duration::from_micros(100);
+
 /// Where the loop's inputs come from.
 pub(crate) struct Sources {
     /// Requests of the listeners, queries of the node's state, and the order to stop.
@@ -145,8 +148,10 @@ impl EventLoop {
     fn wake_at(&self) -> Option<Instant> {
         let machine = self.node.poll_timeout();
         let stop = self.stop_at.map(|_| self.clock.monotonic() + STOP_CHECK);
-        let EffectExecutor { admission, disk, .. } = &self.executor;
-        let all = [machine, stop, admission.wake_at(), disk.wake_at(), Some(self.survey.wake_at())];
+        let EffectExecutor { admission, disk, wide_requests, .. } = &self.executor;
+        let wide = (!wide_requests.is_empty()).then(|| self.clock.monotonic() + WIDE_PAUSE);
+        let all =
+            [machine, stop, wide, admission.wake_at(), disk.wake_at(), Some(self.survey.wake_at())];
         all.into_iter().flatten().min()
     }
 

@@ -25,6 +25,7 @@ mod effect_executor;
 mod event_loop;
 pub mod formats;
 mod history;
+mod large_rows;
 mod links;
 mod native;
 mod older_clients;
@@ -39,6 +40,7 @@ mod seeds;
 mod survey;
 mod threads;
 mod waiters;
+mod wide_requests;
 mod worker;
 mod zones;
 

@@ -118,7 +118,7 @@ impl Door {
     /// Waits for a [slice](crate::slices), before a millisecond of work that no size tells of.
     pub async fn slice(&self) {
         let mut allowance = self.allowance();
-        std::future::poll_fn(|cx| allowance.poll_allows(cx, usize::MAX)).await;
+        std::future::poll_fn(|cx| allowance.poll_within_slice(cx)).await;
     }
 
     /// What the lists in the outcomes of one reply may take. More would starve other clients.

@@ -47,15 +47,21 @@ impl Allowance {
         if bytes <= self.bytes { Poll::Ready(()) } else { self.poll_slice(cx, bytes) }
     }
 
+    /// Ready while the connection has a slice, for work that is known to go on.
+    pub fn poll_within_slice(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.poll_allows(cx, FREE_BYTES + 1)
+    }
+
     /// Counts work that was done.
     pub fn spend(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// The connection has nothing to do until its client or the node acts.
+    /// The connection has nothing to do until its client or the node acts. It keeps the rest of a slice, or a
+    /// write to a full socket would ask for a new one again and again.
     pub fn rest(&mut self) {
         if self.awaited.is_none() {
-            self.bytes = FREE_BYTES;
+            self.bytes = self.bytes.max(FREE_BYTES);
         }
     }
 
@@ -197,5 +203,7 @@ mod tests {
         }
         // The connections before it are not polled again, and still do not hold it up.
         poll_fn(|cx| all[99].poll_allows(cx, 100 * SLICE_BYTES)).await;
+        all[99].rest();
+        assert_eq!(all[99].bytes, 100 * SLICE_BYTES);
     }
 }

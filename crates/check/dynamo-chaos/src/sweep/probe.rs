@@ -35,6 +35,13 @@ pub(super) struct Probe {
     _stop: oneshot::Sender<()>,
 }
 
+/// What the serving thread has computed during a small get.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Wait {
+    pub(super) cpu: Duration,
+    pub(super) protocol: &'static str,
+}
+
 /// A client of each protocol.
 #[derive(Debug)]
 struct Clients {
@@ -72,18 +79,18 @@ impl Probe {
         &self,
         stage: &Stage,
         work: impl Future<Output = T>,
-    ) -> (T, Result<Duration>) {
+    ) -> (T, Result<Wait>) {
         let (clients, (goes_on, _)) = (Arc::clone(&self.clients), watch::channel(()));
         let (working, node) =
             (goes_on.subscribe(), stage.cluster.process(1).map(|it| it.child().id()));
         let gets = self.runtime.spawn(async move {
             let (mut clients, node) =
                 (clients.lock().await, node.context("the node does not run")?);
-            let mut longest = Duration::ZERO;
+            let mut longest = Wait::default();
             while !goes_on.is_closed() {
                 let before = main_thread_cpu(node)?;
-                clients.get().await.context("a small get fails")?;
-                longest = longest.max(main_thread_cpu(node)? - before);
+                let protocol = clients.get().await.context("a small get fails")?;
+                longest = longest.max(Wait { cpu: main_thread_cpu(node)? - before, protocol });
                 pass(PAUSE).await;
             }
             Ok(longest)
@@ -95,7 +102,8 @@ impl Probe {
 }
 
 impl Clients {
-    async fn get(&mut self) -> Result<()> {
+    /// Returns the name of the protocol whose turn it was.
+    async fn get(&mut self) -> Result<&'static str> {
         self.sent += 1;
         match self.sent % 3 {
             0 => {
@@ -109,7 +117,7 @@ impl Clients {
                 ensure!(matches!(reply.plain(), Reply::Object(_)), "natively: {reply:?}");
             }
         }
-        Ok(())
+        Ok(["HTTP", "Redis", "native"][self.sent % 3])
     }
 }
 

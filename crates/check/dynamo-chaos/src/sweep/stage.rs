@@ -39,6 +39,7 @@ pub(super) struct Stage {
     pub(super) state: State,
     pub(super) shrink: usize,
     pub(super) counts_heap: bool,
+    restarts: usize,
     /// Whether the deleted hash is known to have its shares still.
     deleted_at: Option<tokio::time::Instant>,
 }
@@ -90,7 +91,8 @@ impl Stage {
             cluster.numbers().for_each(|number| cluster.program_mut(number).path.clone_from(path));
         }
         let (http, counts_heap) = (HttpClient::default(), options.counted_node.is_some());
-        let mut stage = Self { cluster, http, state, shrink, counts_heap, deleted_at: None };
+        let mut stage =
+            Self { cluster, http, state, shrink, counts_heap, restarts: 0, deleted_at: None };
         stage.launch(stage.cluster.numbers()).await?;
         stage.put(&super::probe::name(), "small".into()).await?;
         Ok(stage)
@@ -148,7 +150,8 @@ impl Stage {
         };
         let key = match value {
             Some(_) if self.state == State::Versions => format!("k{number}"),
-            Some(value) => format!("{value:?}"),
+            // A restarted node would add its own shares to those that a deleted hash keeps, and find no room.
+            Some(value) => format!("{value:?}{}", self.restarts),
             None => "none".to_owned(),
         };
         let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
@@ -292,6 +295,7 @@ impl Stage {
 
     /// Starts all nodes anew.
     pub(super) async fn restart(&mut self) -> Result<()> {
+        (self.restarts, self.deleted_at) = (self.restarts + 1, None);
         self.cluster.kill(self.cluster.numbers())?;
         self.launch(self.cluster.numbers()).await?;
         self.put(&super::probe::name(), "small".into()).await

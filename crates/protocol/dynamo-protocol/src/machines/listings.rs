@@ -93,7 +93,7 @@ impl Listings<'_> {
                 explain.machine.handle_timeout(now);
                 self.drive_explain(id, explain);
             }
-            Some(Operation::Count(count)) => self.refuse_count(&count),
+            Some(Operation::Count(count)) => self.finish_count(*count),
             Some(Operation::ListQuestion { .. }) | None => {}
         }
     }

@@ -31,6 +31,13 @@ const fn data(name: &'static str, arity: i8, class: Class, plan: fn(Arguments) -
     Spec { name, arity, class, plan: Handler::Data(plan) }
 }
 
+/// The commands that make a step for each of their keys.
+#[rustfmt::skip]
+pub(super) const MANY_KEYS: [&str; 14] = [
+    "mget", "mset", "del", "unlink", "exists", "touch",
+    "sunion", "sinter", "sdiff", "sintercard", "zunion", "zinter", "zdiff", "zintercard",
+];
+
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
     data("get", 2, Read, strings::get),

@@ -6,6 +6,7 @@ use dynamo_datatypes::{Command, Outcome};
 use dynamo_messages::COMMANDS_MAX;
 use dynamo_types::Bucket;
 
+use super::Sender;
 use super::job::Job;
 
 /// Jobs join an update up to this size. A larger one would hold up the state machine, and save
@@ -21,12 +22,14 @@ pub(super) struct Batcher {
     listings_max: usize,
     /// How many jobs one update may have.
     jobs_max: usize,
+    /// Whose listing has had the last update to itself, because it was long.
+    long_lister: Option<Sender>,
 }
 
 impl Batcher {
     /// Allows one listing in the first update, because the size of a listing is still unknown.
     pub(super) fn new() -> Self {
-        Self { listings_max: 1, jobs_max: COMMANDS_MAX }
+        Self { listings_max: 1, jobs_max: COMMANDS_MAX, long_lister: None }
     }
 
     /// Takes the jobs that fit into one update from a queue that is not empty: at least the first.
@@ -65,9 +68,21 @@ impl Batcher {
     pub(super) fn note_outcomes(&mut self, batch: &[Job], outcomes: &[Outcome]) {
         let all = batch.iter().flat_map(|job| &job.commands).zip(outcomes);
         let listings = all.filter(|(command, _)| lists_members(command));
+        self.long_lister = None;
         if let Some(bytes) = listings.map(|(_, outcome)| outcome.size()).max() {
             self.listings_max = (LISTED_BYTES_MAX / bytes.max(1)).clamp(1, COMMANDS_MAX);
+            let lister = batch.iter().find(|job| job.commands.iter().any(lists_members));
+            self.long_lister = lister.filter(|_| self.listings_max == 1).map(|job| job.sender);
         }
+    }
+
+    /// Whether a job would only list members, after a long listing of another client. A crowd of such jobs
+    /// is refused in time, while one client's pipeline is not.
+    pub(super) fn follows_other_listing(&self, job: &Job) -> bool {
+        self.long_lister.is_some_and(|sender| sender != job.sender)
+            && job.is_read()
+            && !job.has_outcomes()
+            && job.commands.iter().any(lists_members)
     }
 }
 

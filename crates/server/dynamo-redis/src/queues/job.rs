@@ -39,7 +39,7 @@ pub(super) struct Job {
     pub(super) has_script: bool,
     /// Whether the job may share an update only with jobs of the same class.
     pub(super) is_isolated: bool,
-    sender: Sender,
+    pub(super) sender: Sender,
     arrived: Instant,
     answer: oneshot::Sender<Answer>,
 }

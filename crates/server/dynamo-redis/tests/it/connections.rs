@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dynamo_datatypes::Outcome;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::stage::{soon, start, start_serving, with_large_word};
@@ -61,6 +62,38 @@ async fn a_large_request_is_refused_while_another_holds_the_memory_but_a_small_o
     node.serve(held);
     first.expect("+OK|").await;
     second.check(&with_large_word(&["ECHO"], 200_000), "$200000|").await;
+}
+
+#[tokio::test]
+async fn the_keys_of_a_request_count_at_the_size_of_their_steps() {
+    let (stage, mut node) = start(|settings| settings.bytes_in_flight_max = 4 << 20);
+    let (mut first, mut second) = (stage.connect().await, stage.connect().await);
+    // The words of each request take 0.7 MB, and its steps 2 MB.
+    let keys = "$1|k|".repeat(5000);
+    first.send(&format!("*5001|$6|EXISTS|{keys}")).await;
+    let _held = node.next().await;
+    second.check(&format!("*5001|$3|DEL|{keys}"), "-TRYAGAIN overloaded").await;
+    second.send(&format!("MULTI|*5001|$3|DEL|{keys}EXEC|")).await;
+    for expected in ["+OK|", "+QUEUED|", "-EXECABORT"] {
+        second.expect(expected).await;
+    }
+    second.check("PING|", "+PONG|").await;
+}
+
+#[tokio::test]
+async fn a_listing_that_is_late_behind_another_clients_is_refused_but_not_behind_its_own() {
+    let (stage, mut node) = start(|settings| settings.timing.request_timeout = Duration::ZERO);
+    let (mut first, mut second) = (stage.connect().await, stage.connect().await);
+    let long = || vec![Outcome::Members(vec![vec![b'm'; 600_000].into()])];
+    first.send("SMEMBERS k|SMEMBERS k|").await;
+    let asked = node.next().await;
+    second.send("SMEMBERS k|GET other|").await;
+    let other = node.next().await;
+    node.serve(other);
+    asked.answer(long());
+    node.next().await.answer(long());
+    second.expect("-ERR overloaded").await;
+    assert!(node.arrived().await.is_empty());
 }
 
 #[tokio::test]

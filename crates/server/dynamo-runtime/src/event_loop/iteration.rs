@@ -157,7 +157,11 @@ impl<'a> Iteration<'a> {
 
     fn apply_verdict(&mut self, client: ClientId, verdict: Verdict) {
         match verdict {
-            Verdict::Start(request) => self.handle(Event::Requested { client, request }),
+            Verdict::Start(request) => {
+                if let Some(request) = self.executor.wide_requests.admit(client, request) {
+                    self.handle(Event::Requested { client, request });
+                }
+            }
             Verdict::Wait => {}
             Verdict::Refuse(refusal) => {
                 if refusal == Refusal::SlowDisks {
@@ -186,8 +190,11 @@ impl<'a> Iteration<'a> {
         self.survey(|_, shell| shell.tell_disk_delay(delay));
     }
 
-    /// Fires due timers, then carries out all effects.
+    /// Starts the requests whose turn has come and fires due timers, then carries out all effects.
     pub(super) fn finish(&mut self) {
+        while let Some((client, request)) = self.executor.wide_requests.poll() {
+            self.handle(Event::Requested { client, request });
+        }
         if self.node.poll_timeout().is_some_and(|at| self.now.monotonic >= at) {
             self.node.handle_timeout(self.now);
         }

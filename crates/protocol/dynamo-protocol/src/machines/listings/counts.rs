@@ -12,7 +12,6 @@ use dynamo_versioning::{Content, Dot, Record};
 use super::{Listings, Operation};
 use crate::event::ClientId;
 use crate::machines::base::Base;
-use crate::machines::base::replies::OVERLOADED;
 use crate::replica::Reading;
 
 /// An explanation that lacks only the lengths of its versions.
@@ -84,6 +83,11 @@ impl Listings<'_> {
             }
             woken = None;
         }
+        self.finish_count(*count);
+    }
+
+    /// Answers, also at the deadline: operators need the explanation more than the missing lengths.
+    pub(super) fn finish_count(&mut self, count: Count) {
         let mut extras = ReplyExtras::default();
         extras.typed = count.counted;
         self.base.reply(count.client, Reply::Explanation(count.explanation).with(extras));
@@ -105,10 +109,5 @@ impl Listings<'_> {
             count.note(outcomes);
             self.count(None, count);
         }
-    }
-
-    pub(super) fn refuse_count(&mut self, count: &Count) {
-        self.base.counters.requests_refused_overload += 1;
-        self.base.reply(count.client, Reply::Failed(OVERLOADED));
     }
 }

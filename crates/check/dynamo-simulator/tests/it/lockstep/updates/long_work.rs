@@ -123,3 +123,22 @@ fn history_75_a_delete_that_has_waited_repeats_its_get_after_a_failed_store() {
     cluster.script.wait(2 * SECOND);
     assert_eq!(asked.map(|asked| cluster.outcome(asked)), [Flag(true), Flag(false)]);
 }
+
+#[test]
+fn an_explanation_counts_members_on_the_worker_and_lacks_the_count_if_that_takes_too_long() {
+    let mut cluster = with_set();
+    let home = cluster.replicas[0];
+    let members = (10..1000).map(|number| number.to_string().into()).collect();
+    cluster.run(home, Command::AddMembers { members });
+    let asked = [0; 3].map(|_| {
+        cluster.script.ask(home, Request::Explain { name: name("k"), timeout_ms: Some(250) })
+    });
+    assert!(cluster.script.answer(asked[0]).is_none());
+    cluster.script.wait(SECOND);
+    let length = |asked| {
+        let (reply, extras) = cluster.script.answer(asked).unwrap().clone().into_parts();
+        assert!(matches!(reply, Reply::Explanation(_)), "{reply:?}");
+        extras.typed.first().map(|typed| typed.length)
+    };
+    assert_eq!(asked.map(length), [Some(1000), Some(1000), None]);
+}
