@@ -365,16 +365,16 @@ impl Node {
         replica.chains.take_back((task.key.0, &task.key.1), &mut task.loan);
         match replica.schedule.finish(task) {
             (Waiter::Slot(key), _) => replica.wake_slot(key),
-            (Waiter::Read(id), task) => {
-                let Some(TaskKind::Read { outcomes: Some(outcomes), .. }) = task.map(|it| it.kind)
-                else {
-                    unreachable!("the finished task of a read has its outcomes");
-                };
-                match self.base.operations.owner(id) {
-                    Some(Owner::Listings) => self.listings().count_finished(id, &outcomes),
-                    _ => self.requests().read_finished(id, outcomes),
+            (Waiter::Operation(id), task) => match task.map(|it| it.kind) {
+                Some(TaskKind::Other(update)) => self.homes().long_update_finished(id, update),
+                Some(TaskKind::Read { outcomes: Some(outcomes), .. }) => {
+                    match self.base.operations.owner(id) {
+                        Some(Owner::Listings) => self.listings().count_finished(id, &outcomes),
+                        _ => self.requests().read_finished(id, outcomes),
+                    }
                 }
-            }
+                _ => unreachable!("the finished task of an operation has its result"),
+            },
         }
         self.settle();
     }

@@ -88,9 +88,9 @@ pub(crate) use jobs::{
 pub(crate) use loads::LoadOwner;
 pub(crate) use reading::Reading;
 pub(crate) use retries::{recap_in, with_recap};
-pub(crate) use schedule::{Overflow, Waiter};
+pub(crate) use schedule::{Overflow, Trial, Waiter};
 pub(crate) use slots::Place;
-pub(crate) use task::{Task, TaskKind};
+pub(crate) use task::{Computation, Task, TaskKind};
 pub(crate) use turns::LocalUpdate;
 
 /// What waits until rows of the `meta` column are synced.

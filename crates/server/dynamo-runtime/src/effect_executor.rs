@@ -57,7 +57,7 @@ pub(crate) struct EffectExecutor {
     commit: GroupCommit,
     pub(crate) disk: DiskWatch,
     reads: ReadPool,
-    /// For the rows that are known to be large.
+    /// For the reads of rows that are known to be large.
     large_reads: ReadPool,
     large_rows: LargeRows,
     /// The thread for late syncs, so that the commit thread goes on meanwhile.
@@ -270,7 +270,9 @@ impl EffectExecutor {
             Err(error) => collections::loaded(Err(error)),
             Ok(CachedRead::NotCached | CachedRead::Found(_)) => {
                 let (results, large_rows) = (self.results.clone(), self.large_rows.clone());
-                let pool = if is_large { &self.large_reads } else { &self.reads };
+                // A write has one load at a time, which must not queue behind a crowd of reads.
+                let is_read = memory.as_ref().is_some_and(|it| it.is_same(&self.read_memory));
+                let pool = if is_large && is_read { &self.large_reads } else { &self.reads };
                 let queued = pool.submit(Box::new(move |engine| {
                     let (bytes, row) = match collections::load(engine, column, &key) {
                         LoadedRow::Found(value) => (value.len(), admitted(value, memory)),

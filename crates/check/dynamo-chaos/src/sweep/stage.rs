@@ -39,7 +39,8 @@ pub(super) struct Stage {
     pub(super) state: State,
     pub(super) shrink: usize,
     pub(super) counts_heap: bool,
-    restarts: usize,
+    /// Makes the keys new, when the shares that a deleted hash keeps would leave no room to fill it again.
+    generation: usize,
     /// Whether the deleted hash is known to have its shares still.
     deleted_at: Option<tokio::time::Instant>,
 }
@@ -92,7 +93,7 @@ impl Stage {
         }
         let (http, counts_heap) = (HttpClient::default(), options.counted_node.is_some());
         let mut stage =
-            Self { cluster, http, state, shrink, counts_heap, restarts: 0, deleted_at: None };
+            Self { cluster, http, state, shrink, counts_heap, generation: 0, deleted_at: None };
         stage.launch(stage.cluster.numbers()).await?;
         stage.put(&super::probe::name(), "small".into()).await?;
         Ok(stage)
@@ -150,8 +151,7 @@ impl Stage {
         };
         let key = match value {
             Some(_) if self.state == State::Versions => format!("k{number}"),
-            // A restarted node would add its own shares to those that a deleted hash keeps, and find no room.
-            Some(value) => format!("{value:?}{}", self.restarts),
+            Some(value) => format!("{value:?}{}", self.generation),
             None => "none".to_owned(),
         };
         let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
@@ -173,7 +173,7 @@ impl Stage {
 
     /// Brings the value of a case into the stage's state, whatever earlier trials have done to it.
     pub(super) async fn prepare(&mut self, number: usize, case: &Case) -> Result<Target> {
-        let target = self.target(number, case.value)?;
+        let mut target = self.target(number, case.value)?;
         match (case.value, self.state) {
             (None, _) | (_, State::Versions) => {}
             (Some(Value::Object), _) => self.fill_object(&target).await?,
@@ -185,7 +185,11 @@ impl Stage {
                 if !is_absent
                     || self.deleted_at.is_none_or(|at| now() - at > Duration::from_secs(45))
                 {
+                    redis.call(command(("DEL", &key[..]))).await?;
+                    self.generation += 1;
+                    target = self.target(number, case.value)?;
                     self.fill(value, &target).await?;
+                    let key = target.name.key.as_bytes();
                     redis.call(command(("DEL", &key[..]))).await?.extract_error()?;
                     self.deleted_at = Some(now());
                 }
@@ -295,7 +299,7 @@ impl Stage {
 
     /// Starts all nodes anew.
     pub(super) async fn restart(&mut self) -> Result<()> {
-        (self.restarts, self.deleted_at) = (self.restarts + 1, None);
+        (self.generation, self.deleted_at) = (self.generation + 1, None);
         self.cluster.kill(self.cluster.numbers())?;
         self.launch(self.cluster.numbers()).await?;
         self.put(&super::probe::name(), "small".into()).await

@@ -348,7 +348,10 @@ impl Cluster {
         let settling_period = self.options.settling_period;
         let record_cache_bytes = self.options.record_cache_bytes;
         let collections = self.options.collection_cache_bytes.map(CollectionSettings::new);
-        let long_work = self.options.long_work_time.map(|_| super::long_work::settings());
+        let long_work = self
+            .options
+            .long_work_time
+            .map(|_| super::long_work::settings(self.options.theme == Some(Theme::Linearizable)));
         let gate = self.options.admission.map(Gate::new);
         let dial_time =
             if self.options.lockstep { Duration::ZERO } else { 2 * crate::network::RECONNECT_MAX };

@@ -14,10 +14,11 @@ use crate::markers::Marker;
 /// One in so many lists of members finds no room.
 const LISTS_PER_REFUSAL: u32 = 16;
 
-/// Budgets so small that a few members make long work.
-pub(super) fn settings() -> LongWorkSettings {
+/// Budgets so small that a few members make long work. The theme of linearizable buckets has only strings.
+pub(super) fn settings(has_only_strings: bool) -> LongWorkSettings {
     let mut settings = LongWorkSettings::default();
-    (settings.turn_steps, settings.request_steps, settings.free_steps) = (200, 130, 40);
+    (settings.turn_steps, settings.request_steps, settings.free_steps) =
+        if has_only_strings { (100, 60, 30) } else { (200, 130, 40) };
     settings.memory = Some(Arc::new(ScarceMemory::default()));
     settings
 }

@@ -9,6 +9,7 @@
 //! | `batches` | queues it there, takes over if necessary, and answers it in the end |
 //! | `reads` | finds the latest version of each key of a batch |
 //! | `evaluation` | checks the request's condition, and makes its version and its reply |
+//! | `commands` | runs the commands of an update, if need be on the worker |
 //! | `rounds` | has a majority vote on the batch, and then store its versions in their records |
 //!
 //! `home` is the state of one partition. `lifetimes` says when a value ends, `full_disks` remembers which
@@ -19,6 +20,7 @@
 //! answering the last one.
 
 mod batches;
+mod commands;
 mod evaluation;
 mod full_disks;
 mod home;
@@ -46,6 +48,7 @@ use crate::machines::placement::PlacementState;
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
 use batches::Queued;
+use commands::Parked;
 use full_disks::FullDisks;
 use home::Home;
 use relay::Relay;
@@ -87,6 +90,7 @@ enum Task {
     Relay(Box<Relay>),
     Queued(Box<Queued>),
     OwnRead(Box<KeyRead>),
+    Parked(Parked),
     Round(Box<QuorumRound>),
     /// A home that was outbid lets its rival finish.
     Pause {
@@ -127,6 +131,7 @@ impl Homes<'_> {
             Task::Relay(relay) => self.relay_timeout(id, relay),
             Task::Queued(queued) => self.queued_timed_out(&queued),
             Task::OwnRead(read) => return Some(read),
+            Task::Parked(parked) => self.parked_timed_out(parked),
             Task::Round(round) => self.round_timeout(id, round),
             Task::Pause { partition, .. } => self.home_is_free(partition),
         }
@@ -138,7 +143,9 @@ impl Homes<'_> {
         match self.take(id) {
             Some(Task::Relay(relay)) => self.relay_lost_peer(id, relay, node),
             Some(Task::Round(round)) => self.round_lost_peer(id, round, node),
-            Some(task @ (Task::Queued(_) | Task::OwnRead(_) | Task::Pause { .. })) => {
+            Some(
+                task @ (Task::Queued(_) | Task::OwnRead(_) | Task::Parked(_) | Task::Pause { .. }),
+            ) => {
                 self.keep(id, task);
             }
             None => {}
@@ -150,6 +157,7 @@ impl Homes<'_> {
             Task::Relay(relay) => relay.wakes_at,
             Task::Queued(queued) => queued.deadline,
             Task::OwnRead(read) => read.own_until,
+            Task::Parked(parked) => parked.until,
             Task::Round(round) => round.wakes_at,
             Task::Pause { until, .. } => *until,
         };

@@ -512,12 +512,13 @@ impl Node {
     pub(super) fn continue_deferred_work(&mut self) -> bool {
         match self.base.replica.schedule.next(self.base.now.monotonic) {
             Some(Waiter::Slot(key)) => self.base.replica.wake_slot(key),
-            Some(Waiter::Read(id)) => {
+            Some(Waiter::Operation(id)) => {
                 match self.base.operations.owner(id) {
+                    Some(Owner::Homes) => self.homes().resume_batch(id),
                     Some(Owner::Listings) => self.listings().resume_count(id),
                     _ => self.requests().resume_read(id),
                 }
-                self.base.replica.schedule.has_run(|| Waiter::Read(id));
+                self.base.replica.schedule.has_run(|| Waiter::Operation(id));
             }
             None => {
                 let Some(merge) = self.requests().poll_merge() else { return false };

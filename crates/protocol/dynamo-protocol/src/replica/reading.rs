@@ -34,7 +34,7 @@ impl Replica {
         id: Option<OperationId>,
         Reading { key, record, commands, wall, is_present }: Reading<'_>,
     ) -> Result<Result<Vec<Outcome>, DecodeError>, Trial> {
-        let trial = self.schedule.trial(now, id.map(Waiter::Read));
+        let trial = self.schedule.trial(now, id.map(Waiter::Operation));
         let mut loan = is_present.then(|| self.chains.lend(key, record)).flatten();
         let interpreter = self.interpreter.as_deref();
         let outcomes = task::read(record, &mut loan, wall, commands, interpreter, &trial.budget);
@@ -51,7 +51,7 @@ impl Replica {
         id: OperationId,
         Reading { key, record, commands, wall, is_present }: Reading<'_>,
     ) -> Overflow {
-        let overflow = self.schedule.overflow(trial, Waiter::Read(id));
+        let overflow = self.schedule.overflow(trial, Waiter::Operation(id));
         if overflow == Overflow::Delegates {
             let task = Task {
                 key: (key.0, key.1.clone()),
@@ -61,7 +61,7 @@ impl Replica {
                 interpreter: self.interpreter.clone(),
                 kind: TaskKind::Read { now: wall, outcomes: None },
             };
-            self.schedule.delegate(Waiter::Read(id), None, task);
+            self.schedule.delegate(Waiter::Operation(id), None, task);
         }
         overflow
     }

@@ -20,15 +20,14 @@ use crate::long_work::LongWorkSettings;
 const WOKEN_PER_TURN_MAX: usize = 32;
 /// The shortest wait for a next turn. Meanwhile the shell serves its sockets.
 const REST_MIN: Duration = Duration::from_millis(1);
-/// Twice the time of a step. Work beyond the budget of its turn then takes at most half of the thread.
-const REST_NANOS_PER_STEP: u64 = 30;
 
 /// A request whose commands have yet to run.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Waiter {
     /// The first job of this slot.
     Slot(SlotKey),
-    Read(OperationId),
+    /// An operation that needs no dot of this replica: a read, a count, or a home's batch.
+    Operation(OperationId),
 }
 
 /// What a request does after a trial that was too short.
@@ -44,7 +43,7 @@ pub(crate) enum Overflow {
 pub(crate) struct Trial {
     pub(crate) budget: Budget,
     /// Whether it is all that a request may take on this thread.
-    is_full: bool,
+    pub(crate) is_full: bool,
     /// Whether the shell has a worker. If not, the result counts whatever the budget says.
     may_overflow: bool,
 }
@@ -75,10 +74,7 @@ pub(crate) struct Schedule {
     /// When the current turn began, what it has spent, and how many requests it has woken.
     turn: Instant,
     spent: usize,
-    spent_at_homes: usize,
     woken_in_turn: usize,
-    /// Until when homes run no commands on large values.
-    rests_until: Instant,
     worker: Worker,
     /// The task that the shell has yet to poll.
     unpolled: Option<Box<Task>>,
@@ -118,17 +114,6 @@ impl Schedule {
     pub(crate) fn spend(&mut self, now: Instant, budget: &Budget) {
         self.note_time(now);
         self.spent = self.spent.saturating_add(budget.spent());
-    }
-
-    /// Like [`spend`](Self::spend), for a home. Only their own work makes homes rest, or it could starve.
-    pub(crate) fn spend_at_home(&mut self, now: Instant, budget: &Budget) {
-        self.spend(now, budget);
-        self.spent_at_homes = self.spent_at_homes.saturating_add(budget.spent());
-        if self.settings.as_ref().is_some_and(|settings| self.spent_at_homes >= settings.turn_steps)
-        {
-            let rest = Duration::from_nanos(self.spent_at_homes as u64 * REST_NANOS_PER_STEP);
-            self.rests_until = self.rests_until.max(now + rest);
-        }
     }
 
     /// Finds a place for a request whose trial has failed.
@@ -242,12 +227,6 @@ impl Schedule {
         has_work.then(|| self.turn + REST_MIN)
     }
 
-    /// Until when a home must leave a value of this size alone. Homes have no worker, so they rest after
-    /// work that has exceeded its turn.
-    pub(crate) fn rest_for(&self, now: Instant, value_bytes: usize) -> Option<Instant> {
-        (self.is_large(value_bytes) && now < self.rests_until).then_some(self.rests_until)
-    }
-
     /// Whether decoding so many bytes may take more than the free steps. A byte takes at most two.
     pub(crate) fn is_large(&self, value_bytes: usize) -> bool {
         self.settings.as_ref().is_some_and(|settings| 2 * value_bytes > settings.free_steps)
@@ -267,7 +246,7 @@ impl Schedule {
     pub(super) fn waiting_slots(&self) -> impl Iterator<Item = &SlotKey> {
         self.waiters().filter_map(|waiter| match waiter {
             Waiter::Slot(key) => Some(key),
-            Waiter::Read(_) => None,
+            Waiter::Operation(_) => None,
         })
     }
 
@@ -283,7 +262,7 @@ impl Schedule {
     /// All events of a turn have the same time.
     fn note_time(&mut self, now: Instant) {
         if now != self.turn {
-            (self.turn, self.spent, self.spent_at_homes, self.woken_in_turn) = (now, 0, 0, 0);
+            (self.turn, self.spent, self.woken_in_turn) = (now, 0, 0);
         }
     }
 }

@@ -4,6 +4,9 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::any::Any;
+use core::fmt::Debug;
+use core::panic::{RefUnwindSafe, UnwindSafe};
 
 use dynamo_datatypes::{
     Applied, Budget, Command, DecodeError, Interpreter, NextBytes, NextVersion, Outcome, State,
@@ -53,6 +56,14 @@ pub(crate) struct Task {
 pub(crate) enum TaskKind {
     Read { now: WallTime, outcomes: Option<Result<Vec<Outcome>, DecodeError>> },
     Update(Box<UpdateTask>),
+    Other(Box<dyn Computation>),
+}
+
+/// The inputs and the result of commands that a machine runs in a way of its own.
+pub(crate) trait Computation:
+    Any + Debug + Send + Sync + UnwindSafe + RefUnwindSafe
+{
+    fn run(&mut self, commands: &[Command], interpreter: Option<&dyn Interpreter>);
 }
 
 #[derive(Debug)]
@@ -79,6 +90,7 @@ impl Task {
                 (writer.settled, writer.interpreter) = (settled.as_ref(), interpreter);
                 *computed = Some(update(record, loan, writer, commands, *atomic));
             }
+            TaskKind::Other(computation) => computation.run(commands, interpreter),
         }
     }
 }

@@ -4,19 +4,19 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_datatypes::Command;
 use dynamo_ledger::{Fate, ForcedPlan, Round, Won};
 use dynamo_messages::{Failure, OperationId, Receipt, Reply};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, PartitionId};
 use dynamo_versioning::Hlc;
 
-use super::evaluation::RequestResult;
+use super::commands::LongUpdate;
+use super::evaluation::{Ran, RequestResult};
 use super::home::{Step, Work};
 use super::reads::{Batch, KeyRead};
 use super::{Homes, Task};
 use crate::machines::base::replies::{OVERLOADED, Origin};
-use crate::machines::checks::{Action, Identity, KeyRequest};
+use crate::machines::checks::{Identity, KeyRequest};
 
 /// A request at its home.
 #[derive(Debug)]
@@ -27,7 +27,17 @@ pub(super) struct Queued {
     pub(super) identity: Option<Identity>,
     /// The result that holds if the request's batch is decided.
     result: Option<RequestResult>,
+    /// What the worker has computed for the batch under way.
+    pub(super) finished: Option<Box<LongUpdate>>,
+    pub(super) arrived: Instant,
     pub(super) deadline: Instant,
+}
+
+impl Queued {
+    /// Until when long work may begin. Half of the time stays for its run and its round.
+    pub(super) fn begins_by(&self) -> Instant {
+        self.arrived + self.deadline.saturating_since(self.arrived) / 2
+    }
 }
 
 impl Homes<'_> {
@@ -39,7 +49,9 @@ impl Homes<'_> {
     ) {
         let (partition, identity) =
             (self.registers.partition_of(request.position), request.identity());
-        let queued = Box::new(Queued { origin, request, identity, result: None, deadline });
+        let (result, finished, arrived) = (None, None, self.base.now.monotonic);
+        let queued =
+            Box::new(Queued { origin, request, identity, result, finished, arrived, deadline });
         if self.home(partition).is_full() {
             return self.refuse_queued(&queued, OVERLOADED);
         }
@@ -54,7 +66,7 @@ impl Homes<'_> {
     pub(crate) fn step(&mut self, partition: PartitionId) -> Vec<KeyRead> {
         match self.home(partition).next_step() {
             Step::Wait => {}
-            Step::Run(batch) => self.run_batch(partition, batch),
+            Step::Run(batch) => self.run_batch(partition, batch, None),
             Step::Begin => match self.check_may_lead(partition) {
                 Ok(()) => return self.begin_work(partition),
                 Err(failure) => self.refuse_waiting(partition, &failure),
@@ -82,40 +94,53 @@ impl Homes<'_> {
     }
 
     /// Runs the requests of a batch whose keys are read, and proposes the result.
-    fn run_batch(&mut self, partition: PartitionId, mut batch: Batch) {
-        let mut requests = core::mem::take(&mut batch.requests).into_iter();
-        let mut resting = None;
+    pub(super) fn run_batch(
+        &mut self,
+        partition: PartitionId,
+        mut batch: Batch,
+        mut woken: Option<OperationId>,
+    ) {
+        let mut has_run = false;
         while batch.has_budget()
-            && let Some(id) = requests.next()
+            && let Some(id) = batch.requests.pop_front()
         {
             let Some(mut queued) = self.take_queued(id) else { continue };
-            if let Some(until) = self.rest_for(&queued, &batch) {
-                self.keep(id, Task::Queued(queued));
-                resting = Some((id, until));
-                break;
-            }
-            match batch.key(&queued.request.name).and_then(|key| self.run(partition, &queued, key))
-            {
-                Ok(result) => {
-                    self.home(partition).request_ran(id, result.is_some());
-                    queued.result = result;
+            let key = batch.key(&queued.request.name);
+            match key.and_then(|key| self.run(partition, &mut queued, (key, woken))) {
+                Ok(Ran::TooLong(trial, _))
+                    if trial.is_full && self.base.now.monotonic > queued.begins_by() =>
+                {
+                    self.end(id);
+                    self.refuse_queued(&queued, OVERLOADED);
+                }
+                Ok(Ran::TooLong(trial, inputs)) => {
+                    batch.requests.push_front(id);
+                    if has_run {
+                        self.keep(id, Task::Queued(queued));
+                        break;
+                    }
+                    let wait = woken.unwrap_or_else(|| self.base.new_operation());
+                    self.park(wait, (id, &queued), (trial, inputs));
                     self.keep(id, Task::Queued(queued));
+                    return self.home(partition).park(batch);
+                }
+                Ok(ran) => {
+                    queued.result = if let Ran::With(result) = ran { Some(result) } else { None };
+                    self.home(partition).request_ran(id, queued.result.is_some());
+                    self.keep(id, Task::Queued(queued));
+                    has_run = true;
                 }
                 Err(failure) => {
                     self.end(id);
                     self.refuse_queued(&queued, failure);
                 }
             }
+            woken = None;
         }
         let now = self.next_timestamp(Hlc::ZERO);
         let home = self.home(partition);
-        home.requeue(resting.map(|(id, _)| id).into_iter().chain(requests).collect());
-        let Some(round) = home.propose(now) else {
-            let Some((_, until)) = resting else { return self.home_is_free(partition) };
-            home.wait();
-            let id = self.base.new_operation();
-            return self.keep(id, Task::Pause { partition, until });
-        };
+        home.requeue(batch.requests.into());
+        let Some(round) = home.propose(now) else { return self.home_is_free(partition) };
         if planted(PlantedBug::ReadsWithoutRound) {
             // Only a batch with writes gets its round.
             if round.proposal().is_empty() {
@@ -124,14 +149,6 @@ impl Homes<'_> {
         }
         // Even a batch of reads needs the vote: it shows that no other home has taken over.
         self.begin_vote(partition, round);
-    }
-
-    /// Until when commands on a large value must let other requests go first (protocol rule 16).
-    fn rest_for(&self, Queued { request, .. }: &Queued, batch: &Batch) -> Option<Instant> {
-        let Action::Update { commands, .. } = &request.action else { return None };
-        let bytes =
-            batch.value_bytes_of(&request.name) + commands.iter().map(Command::size).sum::<usize>();
-        self.base.replica.schedule.rest_for(self.base.now.monotonic, bytes)
     }
 
     /// A majority has agreed.

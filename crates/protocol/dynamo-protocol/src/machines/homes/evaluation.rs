@@ -1,13 +1,12 @@
 //! Runs one request on the latest version of its key. Its result holds only once its batch is decided.
 
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_datatypes::{Budget, Command, Outcome, Recap, State, Writer};
+use dynamo_datatypes::Recap;
 use dynamo_ledger::latest;
 use dynamo_messages::{
-    ATTEMPTS_FROM, Failure, Invalid, KnownRequest, ObjectReply, Receipt, Reply, ReplyExtras,
+    ATTEMPTS_FROM, Failure, KnownRequest, ObjectReply, OperationId, Receipt, Reply, ReplyExtras,
     SiblingReply, Updated,
 };
 use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
@@ -16,23 +15,14 @@ use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot, Hlc, Record, Si
 
 use super::Homes;
 use super::batches::Queued;
+use super::commands::{Computed, Inputs, LongUpdate};
 use super::lifetimes::{End, HomeTime};
 use super::reads::KeyState;
-use crate::machines::base::invalid;
 use crate::machines::base::replies::{
-    OVERLOADED, Success, recalled, request_id_reused, sibling_reply, unreadable,
+    OVERLOADED, Success, recalled, request_id_reused, sibling_reply,
 };
 use crate::machines::checks::{Action, Identity, KeyRequest};
-use crate::machines::time::lengthened;
-use crate::replica::{recap_in, with_recap};
-
-/// Bytes of a typed value's state, which are more than its members count. With the rest of an entry
-/// they stay far below a frame.
-const STATE_BYTES_MAX: usize = 8 * LINEARIZABLE_VALUE_BYTES_MAX;
-
-/// The steps after which an update's further commands are refused. They run on the state machine's thread,
-/// for about 45 ms.
-const STEPS_MAX: usize = 3_000_000;
+use crate::replica::{Trial, recap_in, with_recap};
 
 /// The result of a request.
 #[derive(Debug)]
@@ -74,50 +64,74 @@ impl RequestResult {
 }
 
 /// The content of a new version, and when it ends.
-type Change = (Content, End);
+pub(super) type Change = (Content, End);
 
-const DELETION: Change = (Content::Tombstone, End { expires_at: None, lifetime: None });
+pub(super) const DELETION: Change = (Content::Tombstone, End { expires_at: None, lifetime: None });
 
 /// What a request finds.
-struct Present {
+#[derive(Debug, Clone)]
+pub(super) struct Present {
     /// Holds the key's value, if any.
-    visible: Record,
-    end: End,
-    time: HomeTime,
+    pub(super) visible: Record,
+    pub(super) end: End,
+    pub(super) time: HomeTime,
 }
 
 /// The name and the timestamp that a request's version would get.
-#[derive(Clone, Copy)]
-struct Next {
-    dot: Dot,
-    hlc: Hlc,
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Next {
+    pub(super) dot: Dot,
+    pub(super) hlc: Hlc,
+}
+
+/// What has become of a request that has not failed.
+pub(super) enum Ran {
+    With(RequestResult),
+    /// The entry has no room for its version.
+    WithoutRoom,
+    /// Its commands have failed this trial.
+    TooLong(Trial, Inputs),
 }
 
 impl Homes<'_> {
-    /// Runs a request, and adds its version to the home's entry. `None` says that the entry has no
-    /// room; like a failure, that leaves everything as it was.
+    /// Runs a request, and adds its version to the home's entry. Any other end leaves everything as it was.
+    /// `woken` names the wait in the schedule that the request has just ended.
     pub(super) fn run(
         &mut self,
         partition: PartitionId,
-        Queued { request, identity, .. }: &Queued,
-        key: &mut KeyState,
-    ) -> Result<Option<RequestResult>, Failure> {
+        Queued { request, identity, finished, .. }: &mut Queued,
+        (key, woken): (&mut KeyState, Option<OperationId>),
+    ) -> Result<Ran, Failure> {
+        let (request, identity) = (&*request, *identity);
         let hlc = self.next_timestamp(key.record.hlc_max());
         let proposer = self.home(partition).proposer();
         proposer.skip_used(key.record.context());
         let next = Next { dot: proposer.next_dot(), hlc };
 
-        let present = self.present(partition, &key.record);
-        let (result, change) = match identity.and_then(|it| self.earlier_attempt(request, it, key))
-        {
-            Some(known) => (self.repeat(request, known?, &key.record, &present)?, None),
-            None => {
-                let budget = Budget::new(STEPS_MAX);
-                let evaluated = self.evaluate(request, &present, next, &budget);
-                self.base.replica.schedule.spend_at_home(self.base.now.monotonic, &budget);
-                self.base.counters.work_steps += budget.spent() as u64;
-                evaluated?
+        // A long update takes effect by the time at which it began. No other request of the home ran since.
+        let (present, next, computed) = match finished.take().map(|it| *it) {
+            Some(LongUpdate { inputs, computed }) if inputs.next.dot == next.dot => {
+                (inputs.present, inputs.next, computed)
             }
+            _ => (self.present(partition, &key.record), next, None),
+        };
+        let earlier = identity.and_then(|it| self.earlier_attempt(request, it, key));
+        let current = present.visible.newest().map(|value| value.dot);
+        let (result, change) = match (earlier, &request.action) {
+            (Some(known), _) => (self.repeat(request, known?, &key.record, &present)?, None),
+            _ if !condition_holds(request, current) => {
+                (RequestResult::unchanged(Reply::ConditionFailed { current }, None), None)
+            }
+            (None, Action::Update { commands, atomic }) => {
+                let bytes_max =
+                    self.base.config.limits.value_bytes_max.min(LINEARIZABLE_VALUE_BYTES_MAX);
+                let inputs = Inputs { present: present.clone(), next, atomic: *atomic, bytes_max };
+                match computed.map_or_else(|| self.try_commands(&inputs, commands, woken), Ok) {
+                    Ok(computed) => self.result_of_update(computed, current)?,
+                    Err(trial) => return Ok(Ran::TooLong(trial, inputs)),
+                }
+            }
+            (None, _) => self.evaluate(request, &present, next),
         };
 
         // Once a client has seen a value expired, no home with a slower clock may show it again.
@@ -130,7 +144,7 @@ impl Homes<'_> {
         let Some((content, End { expires_at, lifetime })) =
             change.or(has_expired.then_some(DELETION))
         else {
-            return Ok(Some(result));
+            return Ok(Ran::With(result));
         };
 
         let (id, digest) = match identity {
@@ -143,13 +157,14 @@ impl Homes<'_> {
         }
         let proposer = self.home(partition).proposer();
         if !(proposer.has_room_for(&content) || !adds_data && proposer.has_room_for_removal()) {
-            return Ok(None);
+            return Ok(Ran::WithoutRoom);
         }
-        let sibling = Sibling { dot: next.dot, hlc, content, expires_at, request: id, digest };
+        let sibling =
+            Sibling { dot: next.dot, hlc: next.hlc, content, expires_at, request: id, digest };
         key.record = proposer.write_with_lifetime(&request.name, sibling, lifetime, &key.record);
         self.base.replica.sightings.note(self.base.now.monotonic, &key.record);
         key.known.push(KnownRequest { request: id, digest, dot: next.dot });
-        Ok(Some(result))
+        Ok(Ran::With(result))
     }
 
     /// The digest of a request's version. That of an update also holds its outcomes.
@@ -182,21 +197,35 @@ impl Homes<'_> {
         Present { visible, end, time }
     }
 
-    /// The result of a request, and the version that it needs.
+    fn result_of_update(
+        &self,
+        computed: Computed,
+        current: Option<Dot>,
+    ) -> Result<(RequestResult, Option<Change>), Failure> {
+        let (mut outcomes, change) = computed?;
+        if !self.base.replica.schedule.hold(&mut outcomes) {
+            return Err(OVERLOADED);
+        }
+        let updated = Updated::new(outcomes, None);
+        Ok(match change {
+            Some((change, version)) => {
+                (RequestResult::written(Success::Updated(updated), version), Some(change))
+            }
+            None => (RequestResult::unchanged(Reply::Updated(updated), current), None),
+        })
+    }
+
+    /// The result of a request that has no commands, and the version that it needs.
     fn evaluate(
         &self,
         request: &KeyRequest,
         present: &Present,
         next: Next,
-        budget: &Budget,
-    ) -> Result<(RequestResult, Option<Change>), Failure> {
+    ) -> (RequestResult, Option<Change>) {
         let &Present { ref visible, end, time } = present;
         let value = visible.newest();
         let current = value.map(|value| value.dot);
-        if !condition_holds(request, current) {
-            return Ok((RequestResult::unchanged(Reply::ConditionFailed { current }, None), None));
-        }
-        Ok(match &request.action {
+        match &request.action {
             Action::Get => {
                 let shown = |reply| SiblingReply { expires_at: time.shown(end), ..reply };
                 let siblings = value
@@ -225,10 +254,7 @@ impl Homes<'_> {
             }
             Action::Renew(expiry) => {
                 let Some(value) = value else {
-                    return Ok((
-                        RequestResult::unchanged(Reply::NotRenewed { values: 0 }, None),
-                        None,
-                    ));
+                    return (RequestResult::unchanged(Reply::NotRenewed { values: 0 }, None), None);
                 };
                 let renewed = time.of_renewal(end, *expiry);
                 let expires_at = time.shown(renewed.unwrap_or(end));
@@ -239,84 +265,8 @@ impl Homes<'_> {
                     change,
                 )
             }
-            Action::Update { commands, atomic } => {
-                self.run_commands(commands, *atomic, present, next, budget)?
-            }
-        })
-    }
-
-    fn run_commands(
-        &self,
-        commands: &[Command],
-        atomic: bool,
-        present: &Present,
-        next: Next,
-        budget: &Budget,
-    ) -> Result<(RequestResult, Option<Change>), Failure> {
-        let &Present { ref visible, end, time } = present;
-        let current = visible.dots().next();
-        let held = |mut outcomes: Vec<Outcome>| {
-            let has_room = self.base.replica.schedule.hold(&mut outcomes);
-            has_room.then(|| Updated::new(outcomes, None)).ok_or(OVERLOADED)
-        };
-        let unchanged = |outcomes| {
-            Ok((RequestResult::unchanged(Reply::Updated(held(outcomes)?), current), None))
-        };
-        let mut state = State::of_record_within(visible, budget).map_err(unreadable)?;
-        let countdown = time.shown(end).zip(end.lifetime);
-        if let Some((deadline, _)) = countdown {
-            state.move_deadline(deadline);
+            Action::Update { .. } => unreachable!("the caller runs commands"),
         }
-        let interpreter = self.base.replica.interpreter.as_deref();
-        if commands.iter().all(Command::is_read) {
-            return unchanged(state.read_within(
-                time.likely(),
-                countdown,
-                commands,
-                interpreter,
-                budget,
-            ));
-        }
-        // No update is concurrent with this one, so it continues the last run, and the state need not
-        // remember what it has removed.
-        let mut settled = visible.context().clone();
-        settled.insert(next.dot);
-        let mut writer = Writer::new(next.dot, next.hlc, time.likely());
-        writer.previous = current.filter(|dot| dot.actor == next.dot.actor);
-        (writer.settled, writer.budget) = (Some(&settled), Some(budget));
-        writer.bytes_max =
-            self.base.config.limits.value_bytes_max.min(LINEARIZABLE_VALUE_BYTES_MAX);
-        (writer.interpreter, writer.clock_doubt) = (interpreter, time.doubt());
-        (writer.countdown, writer.counts_lifetimes) = (countdown, time.stores_lifetimes());
-        let applied = state.update(writer, &lengthened(commands, writer.clock_doubt));
-        let has_failed =
-            applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Failed(_)));
-        if !applied.has_changed || atomic && has_failed {
-            return unchanged(applied.outcomes);
-        }
-        if let Some(limit) = applied.exceeded {
-            // The commands may be a transaction, of which no limit may leave one half.
-            return unchanged(alloc::vec![Outcome::Failed(limit); commands.len()]);
-        }
-        let (change, version) = match state.to_version(time.likely()) {
-            (_, Some(State::DELETED_AT)) => (DELETION, None),
-            (Content::Value { bytes, .. }, _) if bytes.len() > STATE_BYTES_MAX => {
-                let detail =
-                    "this value has too many members for a linearizable bucket; remove some";
-                return Err(invalid(Invalid::ValueTooLarge, detail.into()));
-            }
-            (mut content, deadline) => {
-                let end = time.of_update(end, deadline, &applied);
-                // The stored state must not end before its version does.
-                if let Some(expires_at) = end.expires_at.filter(|at| Some(*at) != deadline) {
-                    state.move_deadline(expires_at);
-                    (content, _) = state.to_version(time.likely());
-                }
-                ((content, end), Some(next.dot))
-            }
-        };
-        let updated = held(applied.outcomes)?;
-        Ok((RequestResult::written(Success::Updated(updated), version), Some(change)))
     }
 
     /// The version and the outcomes of an earlier attempt, or a failure if another write has used its id.

@@ -53,6 +53,8 @@ pub(super) struct Home {
 enum Stage {
     Free,
     Reading(Batch),
+    /// The batch is read, and its first request waits in the schedule.
+    Parked(Batch),
     /// A round or a pause is under way, as a task of its own.
     Waiting,
 }
@@ -122,7 +124,7 @@ impl Home {
     pub(super) fn next_step(&mut self) -> Step {
         match replace(&mut self.stage, Stage::Free) {
             Stage::Reading(batch) if batch.is_read() => return Step::Run(batch),
-            busy @ (Stage::Reading(_) | Stage::Waiting) => self.stage = busy,
+            busy @ (Stage::Reading(_) | Stage::Parked(_) | Stage::Waiting) => self.stage = busy,
             Stage::Free if self.has_requests() || self.shall_clear_ledger => return Step::Begin,
             Stage::Free => self.queue.shrink_to(0),
         }
@@ -156,6 +158,18 @@ impl Home {
         self.stage = Stage::Reading(batch);
     }
 
+    pub(super) fn park(&mut self, mut batch: Batch) {
+        batch.renew_budget();
+        self.stage = Stage::Parked(batch);
+    }
+
+    pub(super) fn unpark(&mut self) -> Batch {
+        let Stage::Parked(batch) = replace(&mut self.stage, Stage::Free) else {
+            unreachable!("only the end of its wait moves a parked batch");
+        };
+        batch
+    }
+
     pub(super) fn key_found(&mut self, found: KeyFound) {
         let Stage::Reading(batch) = &mut self.stage else {
             unreachable!("a batch waits for all its reads");
@@ -178,7 +192,7 @@ impl Home {
         (!is_needless).then_some(round)
     }
 
-    /// A vote or a rest has begun.
+    /// A vote has begun.
     pub(super) fn wait(&mut self) {
         self.stage = Stage::Waiting;
     }

@@ -9,7 +9,7 @@
 //! A home that is outbid may read anything, but the round on its batch then fails.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use dynamo_messages::{Failure, KnownRequest, OperationId, PiecePlace, ReadOutcome, ReplicaRead};
@@ -25,14 +25,14 @@ const REQUESTS_MAX: usize = 256;
 /// The reads of one batch. Each may bring a value of 1 MiB.
 const READS_MAX: usize = 32;
 
-/// A batch ends once its requests have met values of so many bytes. Each update decodes its key's
-/// whole value, on the node's only thread.
+/// A batch ends once its requests have met values of so many bytes. Its entry holds a copy of each
+/// that they change.
 const VALUE_BYTES_MAX: usize = 4 << 20;
 
 /// Requests that wait until their keys are read.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    pub(super) requests: Vec<OperationId>,
+    pub(super) requests: VecDeque<OperationId>,
     keys: BTreeMap<ObjectName, KeyState>,
     reads_under_way: usize,
     value_bytes: usize,
@@ -58,8 +58,9 @@ impl Batch {
         self.value_bytes < VALUE_BYTES_MAX
     }
 
-    pub(super) fn value_bytes_of(&self, name: &ObjectName) -> usize {
-        self.keys.get(name).map_or(0, |key| key.record.value_bytes())
+    /// Gives back the budget of the requests so far, none of which has run.
+    pub(super) fn renew_budget(&mut self) {
+        self.value_bytes = 0;
     }
 
     /// The state of a key for its next request, or why it could not be read.
@@ -116,7 +117,7 @@ impl Homes<'_> {
             let Some(Task::Queued(queued)) = self.state.tasks.get(id) else { continue };
             let (name, position) = (queued.request.name.clone(), queued.request.position);
             let retried = queued.identity.filter(|_| queued.request.is_retry).map(|it| it.request);
-            batch.requests.push(id);
+            batch.requests.push_back(id);
             let mut needs_read = retried.is_some();
             batch.keys.entry(name.clone()).or_insert_with(|| {
                 let key = self.unpublished_state(partition, &name);

@@ -1,5 +1,7 @@
 //! Commands that run beside the state machine (protocol rule 16).
 
+use dynamo_types::Bucket;
+
 use super::*;
 
 const LENGTH: Command = Command::Length { kind: Kind::Set };
@@ -128,8 +130,6 @@ fn history_75_a_delete_that_has_waited_repeats_its_get_after_a_failed_store() {
 fn an_explanation_counts_members_on_the_worker_and_lacks_the_count_if_that_takes_too_long() {
     let mut cluster = with_set();
     let home = cluster.replicas[0];
-    let members = (10..1000).map(|number| number.to_string().into()).collect();
-    cluster.run(home, Command::AddMembers { members });
     let asked = [0; 3].map(|_| {
         cluster.script.ask(home, Request::Explain { name: name("k"), timeout_ms: Some(250) })
     });
@@ -140,5 +140,36 @@ fn an_explanation_counts_members_on_the_worker_and_lacks_the_count_if_that_takes
         assert!(matches!(reply, Reply::Explanation(_)), "{reply:?}");
         extras.typed.first().map(|typed| typed.length)
     };
-    assert_eq!(asked.map(length), [Some(1000), Some(1000), None]);
+    assert_eq!(asked.map(length), [Some(10), Some(10), None]);
+}
+
+#[test]
+fn a_home_gives_a_long_update_to_the_worker_and_later_requests_build_on_it() {
+    let mut cluster = with_set();
+    let members = (0..10).map(|number| number.to_string().into()).collect();
+    let asked = [Command::AddMembers { members }, LENGTH].map(|it| ask_home(&mut cluster, it));
+    assert!(asked.iter().all(|asked| cluster.script.answer(*asked).is_none()));
+    cluster.script.wait(SECOND);
+    let outcomes = |asked| updated(cluster.script.answer(asked).unwrap().plain()).outcomes.clone();
+    assert_eq!(asked.map(outcomes), [[Integer(10)], [Integer(10)]]);
+}
+
+#[test]
+fn a_home_refuses_a_long_update_rather_than_hold_up_its_partition_for_a_busy_worker() {
+    let mut cluster = with_set_and_worker(SECOND * 9 / 10);
+    let at = cluster.replicas[0];
+    cluster.ask(at, Command::Digest);
+    let members = (0..10).map(|number| number.to_string().into()).collect();
+    let [long, short] =
+        [Command::AddMembers { members }, LENGTH].map(|it| ask_home(&mut cluster, it));
+    cluster.script.wait(SECOND / 2);
+    let refusal = cluster.script.answer(long).unwrap();
+    assert!(matches!(refusal, Reply::Failed(Failure::Overloaded { .. })), "{refusal:?}");
+    assert_eq!(updated(cluster.script.answer(short).unwrap().plain()).outcomes, [Integer(0)]);
+}
+
+fn ask_home(cluster: &mut Typed, command: Command) -> Asked {
+    let mut update = cluster.update(&[command]);
+    update.name.bucket = Bucket::of_redis_database(100).unwrap();
+    cluster.script.ask(cluster.replicas[0], Request::Update(update))
 }
