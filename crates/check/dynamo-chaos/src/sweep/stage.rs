@@ -28,6 +28,8 @@ const SIBLINGS: usize = 16;
 const NAMED_MAX: usize = 60_000;
 /// The members of one command that fills a value.
 const FILLED_AT_ONCE: usize = 20_000;
+/// So many calls keep a script within its time.
+const SCRIPTED_AT_ONCE: usize = 2_500;
 /// A start, or the filling of a value after a crowd has left, takes a few seconds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -225,6 +227,15 @@ impl Stage {
                     Value::Object | Value::String if first > 0 => break,
                     Value::Object | Value::String => vec![command(("SET", key, &target.value[..]))],
                     Value::Set => vec![command(("SADD", key, Vec::from_iter(members)))],
+                    // Each update decodes the whole value there, and a script has more commands than a pipeline.
+                    Value::Hash if self.state == State::Uncached => {
+                        let script = "for _, it in ipairs(ARGV) do redis.call('hincrby', KEYS[1], it, 1) end";
+                        let fields = Vec::from_iter(members);
+                        fields
+                            .chunks(SCRIPTED_AT_ONCE)
+                            .map(|some| command(("EVAL", script, 1, key, some)))
+                            .collect()
+                    }
                     Value::Hash => {
                         members.map(|field| command(("HINCRBY", key, field, 1))).collect()
                     }
