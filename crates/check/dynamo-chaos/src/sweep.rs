@@ -36,9 +36,10 @@ use stage::{Stage, Target};
 
 /// The resident memory that a node with default settings may reach.
 const MEMORY_BYTES_MAX: u64 = 2 << 30;
-/// The parts of it that do not shrink with the values: the program, its connections, and its small buffers.
+/// The parts of it that do not shrink with the values: the program, its connections, and the
+/// 119 MiB that the smallest budget for reads has.
 const FIXED_RESIDENT_BYTES: u64 = 512 << 20;
-const FIXED_HEAP_BYTES: u64 = 96 << 20;
+const FIXED_HEAP_BYTES: u64 = 192 << 20;
 /// The time that the serving thread may compute while a small get waits.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The steps of commands in one turn. With more, that turn alone would take about as long.

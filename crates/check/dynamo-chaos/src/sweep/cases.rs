@@ -99,14 +99,14 @@ const REDIS: &[(&[Value], &str, &str)] = &[
     (HASH, "hdel hmget", "KEY MEMBERS"),
     (HASH, "hget hexists hstrlen", "KEY 000"),
     (HASH, "hgetall hlen hkeys hvals", "KEY"),
-    (HASH, "hrandfield", "KEY -400000 withvalues"),
+    (HASH, "hrandfield", "KEY -400000/SHRINK withvalues"),
     (HASH, "hscan", "KEY 0 match *0*"),
 
     (SET, "sadd srem smismember", "KEY MEMBERS"),
     (SET, "spop", "KEY 1000000"),
     (SET, "smembers scard", "KEY"),
     (SET, "sismember", "KEY 000"),
-    (SET, "srandmember", "KEY -1000000"),
+    (SET, "srandmember", "KEY -1000000/SHRINK"),
     (SET, "sscan", "KEY 0"),
     (SET, "sunion sinter sdiff", "KEYS"),
     (SET, "sintercard", "COUNT KEYS"),
@@ -123,7 +123,7 @@ const REDIS: &[(&[Value], &str, &str)] = &[
     (SORTED_SET, "zrange zrevrange", "KEY 0 -1 withscores"),
     (SORTED_SET, "zrangebyscore", "KEY -inf +inf withscores"),
     (SORTED_SET, "zrevrangebyscore", "KEY +inf -inf withscores"),
-    (SORTED_SET, "zrandmember", "KEY -60000 withscores"),
+    (SORTED_SET, "zrandmember", "KEY -60000/SHRINK withscores"),
     (SORTED_SET, "zscan", "KEY 0"),
     (SORTED_SET, "zunion zinter zdiff zintercard", "COUNT KEYS"),
 
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn every_native_request_has_a_case_of_its_name() {
-        let target = Target::new("b", "k", 1 << 10, 1).unwrap();
+        let target = Target::new("b", "k", (1 << 10, 1), 1).unwrap();
         for (_, name, make) in NATIVE {
             assert_eq!(Operation::of(&make(&target, RequestId(1))).name, *name);
         }

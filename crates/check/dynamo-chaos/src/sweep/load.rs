@@ -153,7 +153,7 @@ fn start_clients(
 
 /// The words of a command. `KEY` is the key, and `OTHER` another one. `KEYS` is the key `count` times, `COUNT`
 /// that number, and `ENTRIES` as many keys with values. `VALUE` is the largest one. `MEMBERS` are many, which
-/// `FIELDS` and `SCORES` pair with a number.
+/// `FIELDS` and `SCORES` pair with a number. A number before `/SHRINK` shrinks with the values.
 fn words((name, template): (&str, &str), target: &Target, count: usize) -> Vec<Bytes> {
     let (key, one) = (target.name.key.as_bytes().clone(), Bytes::from("1"));
     let members = target.members.iter().cloned();
@@ -168,6 +168,9 @@ fn words((name, template): (&str, &str), target: &Target, count: usize) -> Vec<B
             "MEMBERS" => members.clone().collect(),
             "FIELDS" => members.clone().flat_map(|field| [field, one.clone()]).collect(),
             "SCORES" => members.clone().flat_map(|member| [one.clone(), member]).collect(),
+            word if let Some(Ok(count)) = word.strip_suffix("/SHRINK").map(str::parse::<i64>) => {
+                vec![(count / target.shrink as i64).to_string().into()]
+            }
             word => vec![word.to_owned().into()],
         }
     };

@@ -64,7 +64,14 @@ impl<'a> Meter<'a> {
         let mut most_steps = None;
         for number in cluster.numbers() {
             let metrics = loop {
-                let metrics = http.metrics(cluster.http(number)).await?;
+                // This thread may be busy for seconds with the ends of 400 links. The probe judges the node.
+                let metrics = match http.metrics(cluster.http(number)).await {
+                    Err(_) if now() < until && cluster.check_running().is_ok() => {
+                        pause().await;
+                        continue;
+                    }
+                    metrics => metrics?,
+                };
                 if metrics.total("dynamo_requests_waiting")? == 0.0
                     || self.peak_bytes()? > bytes_max
                 {

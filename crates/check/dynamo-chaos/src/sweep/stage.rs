@@ -53,16 +53,22 @@ pub(super) struct Target {
     pub(super) name: ObjectName,
     pub(super) value: Bytes,
     pub(super) members: Vec<Bytes>,
+    pub(super) shrink: usize,
 }
 
 impl Target {
-    pub(super) fn new(bucket: &str, key: &str, value_bytes: usize, members: usize) -> Result<Self> {
+    pub(super) fn new(
+        bucket: &str,
+        key: &str,
+        (value_bytes, members): (usize, usize),
+        shrink: usize,
+    ) -> Result<Self> {
         let name = ObjectName {
             bucket: Bucket::parse(bucket.to_owned())?,
             key: Key::new(key.to_owned())?,
         };
         let members = (0..members).map(|number| member(number).into()).collect();
-        Ok(Self { name, value: vec![b'v'; value_bytes].into(), members })
+        Ok(Self { name, value: vec![b'v'; value_bytes].into(), members, shrink })
     }
 }
 
@@ -157,7 +163,7 @@ impl Stage {
             None => "none".to_owned(),
         };
         let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
-        Target::new(bucket, &key, VALUE_BYTES_MAX / self.shrink, named)
+        Target::new(bucket, &key, (VALUE_BYTES_MAX / self.shrink, named), self.shrink)
     }
 
     /// The members of the largest value, or its bytes. Some room stays for the additions of a split.
