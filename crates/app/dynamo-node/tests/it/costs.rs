@@ -40,8 +40,9 @@ const GROWTH_MAX: f64 = 1.1;
 const WINDOWS: usize = 11;
 /// Eight requests take less time than any timer's period, even on a busy machine.
 const REQUESTS_PER_WINDOW: u32 = 8;
-/// A start brings work of its own, so a kind of request gets this many chances.
-const ATTEMPTS: usize = 5;
+/// A start brings work of its own, for many seconds on a busy machine. So a kind of request gets this many
+/// chances. One that is too dear fails them all, because other work only adds to the counts.
+const ATTEMPTS: usize = 60;
 
 /// If this variable names a node's directory, the program runs as that node.
 const NODE_VARIABLE: &str = "COUNTED_NODE";
