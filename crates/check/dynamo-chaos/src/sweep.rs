@@ -76,11 +76,16 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
         let mut stage = Stage::start(options, state, &directory.join(&name)).await?;
         check_cases(&stage, &all).await?;
         if state == State::Versions {
-            stage.make_versions(&cases).await?;
+            stage.make_versions(0, &cases).await?;
         }
         say!("{name}: {} cases on {} nodes", cases.len(), stage.nodes());
         let mut probe = Probe::connect(&stage).await?;
         for (number, case) in cases.into_iter().enumerate() {
+            // The case before it may have deleted all keys.
+            if state == State::Versions && case.deletes_bucket() {
+                stage.make_versions(number, &[case]).await?;
+                probe = Probe::connect(&stage).await?;
+            }
             for way in options.ways(state).into_iter().filter(|way| case.can_go(*way)) {
                 let value = case.value.map_or_else(String::new, |value| format!("{value:?}, "));
                 let name =

@@ -21,7 +21,7 @@ use crate::event::Events;
 use crate::hello::HelloConfig;
 use crate::identity::{Identity, PeerIdentity, PeerName, Role, Trust};
 use crate::limits::Limits;
-use crate::link::{Link, LinkId, LinkSender};
+use crate::link::{Link, LinkId, LinkSender, Windows};
 use crate::tls::Protocol;
 use copies::Copies;
 pub use copies::CopyRefusal;
@@ -375,6 +375,20 @@ impl Endpoint {
         report: impl Fn(&PeerIdentity, SocketAddr, &str) + Send + Sync + 'static,
     ) {
         self.shared.on_barred.get_or_init(|| Box::new(report));
+    }
+
+    /// Bounds what QUIC buffers for the clients that connect from now on. Only the first call has an effect.
+    ///
+    /// - Together they may send `bytes_max` before this side reads it, and each 32 KiB more. Without this bound,
+    ///   each may fill [`Limits::lane_window_bytes`] on every lane.
+    /// - Frames up to 72 KiB that they have not acknowledged take twice `bytes_max`, or 64 KiB for each.
+    /// - The link of a client that reads nothing for 30 s is closed.
+    ///
+    /// If many longer frames wait for room, one may hold up the other lanes of its client. So a client should
+    /// send all such frames on one lane.
+    pub fn bound_client_windows(&self, bytes_max: usize) {
+        let windows = || Arc::new(Windows::new(bytes_max, &self.shared.limits));
+        self.shared.client_windows.get_or_init(windows);
     }
 
     /// Closes the links of peers with these [key digests](crate::public_key_digest), and refuses

@@ -78,20 +78,20 @@ pub fn header(payload: &[u8]) -> [u8; HEADER_BYTES] {
 }
 
 /// Encodes frames as pieces, to be written one after the other. Small frames share a piece. A large
-/// payload is a piece of its own and is not copied.
-pub(crate) fn pack(payloads: &mut Vec<Bytes>, pieces: &mut Vec<Bytes>) {
+/// payload is not copied: it is taken, and becomes a piece of its own.
+pub(crate) fn pack(payloads: &mut [Bytes], pieces: &mut Vec<Bytes>) {
     let copied = |payload: &Bytes| match payload.len() {
         small if small <= COPY_BYTES_MAX => HEADER_BYTES + small,
         _ => HEADER_BYTES,
     };
     let mut piece = BytesMut::with_capacity(payloads.iter().map(copied).sum());
-    for payload in payloads.drain(..) {
-        piece.put_slice(&header(&payload));
+    for payload in payloads {
+        piece.put_slice(&header(payload));
         if payload.len() <= COPY_BYTES_MAX {
-            piece.put_slice(&payload);
+            piece.put_slice(payload);
         } else {
             pieces.push(piece.split().freeze());
-            pieces.push(payload);
+            pieces.push(std::mem::take(payload));
         }
     }
     if !piece.is_empty() {
@@ -166,6 +166,11 @@ impl FrameDecoder {
     /// The length of the payload that has begun to arrive, once its header is complete.
     pub(crate) fn arriving_bytes(&self) -> Option<usize> {
         self.check_header(&self.partial).ok().flatten().map(|header| header.length)
+    }
+
+    /// The bytes of the incomplete frame that have arrived, with its header.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.partial.len()
     }
 
     /// Whether the stream is between two frames.

@@ -3,6 +3,7 @@
 mod arrivals;
 mod reader;
 mod task;
+mod windows;
 mod writer;
 
 use std::fmt;
@@ -23,6 +24,7 @@ use crate::rounds::Rounds;
 
 use arrivals::Arrivals;
 pub(crate) use task::{Ended, LinkTask};
+pub(crate) use windows::{Window, Windows};
 
 /// What the links of all clients share. A node has few links to other nodes, but thousands to clients.
 #[derive(Debug, Clone)]

@@ -19,6 +19,10 @@ use crate::reset::{ConnectionIds, ResetKey};
 /// Room for the hello in a connection's windows, besides the lanes.
 const HELLO_WINDOW_BYTES: u32 = 64 * 1024;
 
+/// A connection's receive window until its peer is known, and that of a client without credit. It carries
+/// 100 MB/s within a data centre, and takes 128 MiB for 4,096 clients.
+pub(crate) const FIRST_WINDOW_BYTES: u32 = 32 * 1024;
+
 /// Incoming connections that may wait for the acceptor, which takes them in every turn of the event
 /// loop. 256: only a flood exceeds it, and the excess is refused.
 const WAITING_MAX: usize = 256;
@@ -39,10 +43,15 @@ const INITIAL_RTT: Duration = Duration::from_millis(50);
 /// timeout, and long compared with one turn of an event loop.
 const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(5);
 
-/// The settings of every connection.
+/// The window in which every lane has its own, so that a stalled lane cannot block another one.
+pub(crate) fn full_window_bytes(limits: &Limits) -> u32 {
+    let lanes = u32::try_from(LANES).expect("few lanes");
+    limits.lane_window_bytes.saturating_mul(lanes).saturating_add(HELLO_WINDOW_BYTES)
+}
+
+/// The settings of every connection. Its link widens the receive window.
 pub(crate) fn transport(limits: &Limits) -> TransportConfig {
     let lanes = u32::try_from(LANES).expect("few lanes");
-    let window = limits.lane_window_bytes.saturating_mul(lanes).saturating_add(HELLO_WINDOW_BYTES);
     let idle = IdleTimeout::try_from(limits.idle_timeout).unwrap_or(VarInt::MAX.into());
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW_BYTES);
@@ -66,8 +75,8 @@ pub(crate) fn transport(limits: &Limits) -> TransportConfig {
         .max_concurrent_bidi_streams(VarInt::from_u32(1))
         .max_concurrent_uni_streams(VarInt::from_u32(lanes))
         .stream_receive_window(VarInt::from_u32(limits.lane_window_bytes))
-        .receive_window(VarInt::from_u32(window))
-        .send_window(u64::from(window))
+        .receive_window(VarInt::from_u32(FIRST_WINDOW_BYTES))
+        .send_window(u64::from(full_window_bytes(limits)))
         .datagram_receive_buffer_size(Some(limits.datagram_buffer_bytes))
         .datagram_send_buffer_size(limits.datagram_buffer_bytes)
         .max_idle_timeout(Some(idle))

@@ -135,9 +135,10 @@ fn plan(
     }
     let allowed = found.and_then(|spec| {
         spec.check_access(session)?;
-        let steps_bytes = STEP_BYTES * steps_max(session, spec, &request);
+        let steps = steps_max(session, spec, &request);
+        let steps_bytes = STEP_BYTES * steps;
         let fits = steps_bytes <= SMALL_BYTES_MAX || has_room(bytes + steps_bytes);
-        if fits { Ok(spec) } else { Err(Error::no_room("requests")) }
+        if fits { Ok((spec, steps)) } else { Err(Error::no_room("requests")) }
     });
     let plan = match allowed {
         Err(error) if request.words[0].eq_ignore_ascii_case(b"exec") => {
@@ -148,12 +149,13 @@ fn plan(
             Plan::reply(Error { code: "EXECABORT", text, ..error })
         }
         Err(error) => refuse(session, error),
-        Ok(spec) if session.transaction.is_some() && spec.waits_for_exec() => {
+        Ok((spec, _)) if session.transaction.is_some() && spec.waits_for_exec() => {
             bytes = 0;
             queue(session, request)
         }
-        Ok(spec) => {
+        Ok((spec, steps)) => {
             let mut plan = run(session, spec, request.words).unwrap_or_else(Plan::reply);
+            debug_assert!(plan.parts() <= 2 * steps.max(1), "MANY_KEYS lacks {}", spec.name);
             if let Some(watch) = &session.watch {
                 plan = watch.follow(plan);
             }
@@ -172,7 +174,11 @@ fn plan(
 fn steps_max(session: &Session, spec: &Spec, request: &Request) -> usize {
     match &session.transaction {
         Some(queued) if spec.name == "exec" => {
-            queued.requests.iter().map(|it| it.words.len()).sum()
+            let steps = |it: &Request| {
+                let is_named = |name: &&str| it.words[0].eq_ignore_ascii_case(name.as_bytes());
+                if table::MANY_KEYS.iter().any(is_named) { it.words.len() } else { 1 }
+            };
+            queued.requests.iter().map(steps).sum()
         }
         None if request.words.len() > 2 && table::MANY_KEYS.contains(&spec.name) => {
             request.words.len()

@@ -232,7 +232,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             written @ Poll::Ready(_) => written,
         };
         let Poll::Ready(transferred) = transferred else {
-            self.allowance.rest();
+            self.allowance.rest(self.has_output());
             return self.poll_timeouts(cx).map(Err);
         };
         self.idle_timer = None;

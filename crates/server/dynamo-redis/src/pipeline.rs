@@ -13,7 +13,7 @@ use dynamo_datatypes::{Command, Outcome};
 use dynamo_service::memory::{discard, discard_outcomes};
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
-use dynamo_service::quota::Share;
+use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
 use dynamo_service::slices::Allowance;
 use dynamo_service::{SHORT_ELEMENTS_MAX, Ticket};
 use dynamo_types::{Bucket, Instant};
@@ -38,6 +38,8 @@ pub(crate) struct Pipeline {
     started: usize,
     steps_in_flight: usize,
     request_bytes: usize,
+    /// The memory of the replies that were made at once, which no budget counts.
+    ready_bytes: usize,
     /// The size of the outcomes that the first call has collected.
     outcome_bytes: usize,
     window: Window,
@@ -69,6 +71,7 @@ struct Call {
     command: Option<&'static str>,
     began: Instant,
     bytes: usize,
+    ready_bytes: usize,
     writes: bool,
 }
 
@@ -115,6 +118,7 @@ impl Pipeline {
             started: 0,
             steps_in_flight: 0,
             request_bytes: 0,
+            ready_bytes: 0,
             outcome_bytes: 0,
         }
     }
@@ -128,6 +132,7 @@ impl Pipeline {
         self.started == self.calls.len()
             && self.calls.len() < window::STEPS_MAX
             && self.request_bytes < window::BYTES_MAX
+            && self.ready_bytes < SMALL_BYTES_MAX
     }
 
     /// Whether no command in progress may change a key, and the oldest has waited for a busy node.
@@ -192,8 +197,19 @@ impl Pipeline {
             self.shared.door.measure(&mut ticket, || bucket.as_bytes());
             ticket
         });
+        let ready_bytes = if let Work::Done(reply) = &work { reply.ready_bytes() } else { 0 };
         self.request_bytes += bytes;
-        self.calls.push_back(Call { work, version, ticket, command, began, bytes, writes });
+        self.ready_bytes += ready_bytes;
+        self.calls.push_back(Call {
+            work,
+            version,
+            ticket,
+            command,
+            began,
+            bytes,
+            ready_bytes,
+            writes,
+        });
         self.submit_steps();
     }
 
@@ -283,6 +299,7 @@ impl Pipeline {
         }
         self.started = self.started.saturating_sub(1);
         self.request_bytes -= call.bytes;
+        self.ready_bytes -= call.ready_bytes;
         self.outcome_bytes = 0;
         self.budget.renew();
         self.submit_steps();

@@ -105,6 +105,15 @@ impl Reply {
         }
     }
 
+    /// The memory of its lists and its text. The bulk strings of a reply that needs no key are few, or slices of
+    /// its request.
+    pub(crate) fn ready_bytes(&self) -> usize {
+        match self {
+            Self::Text(text) => text.len(),
+            _ => self.element_count() * size_of::<Self>(),
+        }
+    }
+
     /// The same reply with its lists encoded. An array of long values stays, because it leaves in pieces.
     pub(crate) fn built(self, version: Version) -> Self {
         match self {

@@ -85,6 +85,15 @@ pub(crate) struct EffectExecutor {
     format: DataFormat,
 }
 
+/// What a row is loaded for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Read,
+    Write,
+    /// It has no memory limit: a refusal could recur at every attempt, and the work would never end.
+    Background,
+}
+
 impl EffectExecutor {
     /// Starts the storage threads. The receiver gets their results.
     pub(crate) fn start(
@@ -115,7 +124,7 @@ impl EffectExecutor {
             reads,
             large_reads,
             large_rows: LargeRows::default(),
-            wide_requests: WideRequests::default(),
+            wide_requests: WideRequests::new(settings.timing.request_timeout),
             syncs,
             late_sync: None,
             now: Instant::ZERO,
@@ -129,7 +138,7 @@ impl EffectExecutor {
             )),
             peer_writes: PeerWrites::new(memory),
             native,
-            links: Links::new(memory.sending.clone(), settings.native_requests_max),
+            links: Links::new(memory, settings.native_requests_max),
             peers,
             waiters: Waiters::default(),
             worker,
@@ -172,9 +181,7 @@ impl EffectExecutor {
                 }
                 None
             }
-            Effect::Load { load, column, key } => {
-                self.load(load, column, key, Some(self.write_load_memory.clone()))
-            }
+            Effect::Load { load, column, key } => self.load(load, column, key, Purpose::Write),
             Effect::Store { store, writes, durability } => self.store(store, writes, durability),
             Effect::FormatRaised { format } => {
                 self.links.drop_older(format);
@@ -217,7 +224,7 @@ impl EffectExecutor {
         self.now = now;
         self.iteration_load_bytes = 0;
         self.native.begin_iteration();
-        self.wide_requests.begin_iteration();
+        self.wide_requests.begin_iteration(now);
     }
 
     /// Notes the results of a storage thread. The commit thread reports one group at a time.
@@ -241,7 +248,7 @@ impl EffectExecutor {
         self.engine.is_nearly_full()
     }
 
-    /// Carries out an [`Effect::Load`], within `memory` if it is given.
+    /// Carries out an [`Effect::Load`], within the memory for its purpose.
     ///
     /// Answers at once if the value is in memory. Otherwise a thread of the pool reads the disk.
     pub(crate) fn load(
@@ -249,8 +256,13 @@ impl EffectExecutor {
         load: LoadId,
         column: Column,
         key: Bytes,
-        memory: Option<ReadMemory>,
+        purpose: Purpose,
     ) -> Option<Event> {
+        let memory = match purpose {
+            Purpose::Read => Some(self.read_memory.clone()),
+            Purpose::Write => Some(self.write_load_memory.clone()),
+            Purpose::Background => None,
+        };
         let column = column_of_row(column, &key);
         let is_large = self.large_rows.contains(&key);
         let cached = if !is_large && self.iteration_load_bytes < ITERATION_LOAD_BYTES_MAX {
@@ -271,7 +283,7 @@ impl EffectExecutor {
             Ok(CachedRead::NotCached | CachedRead::Found(_)) => {
                 let (results, large_rows) = (self.results.clone(), self.large_rows.clone());
                 // A write has one load at a time, which must not queue behind a crowd of reads.
-                let is_read = memory.as_ref().is_some_and(|it| it.is_same(&self.read_memory));
+                let is_read = purpose == Purpose::Read;
                 let pool = if is_large && is_read { &self.large_reads } else { &self.reads };
                 let queued = pool.submit(Box::new(move |engine| {
                     let (bytes, row) = match collections::load(engine, column, &key) {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 /// Copying and checking a larger row takes several milliseconds.
-const SMALL_BYTES_MAX: usize = 2 << 20;
+const QUICK_BYTES_MAX: usize = 2 << 20;
 /// So many large rows take 2 GiB, which is far more than the caches hold. Their keys take at most 1 MiB.
 const KEYS_MAX: usize = 1024;
 
@@ -29,7 +29,7 @@ impl LargeRows {
 
     /// Notes the size of a loaded row, which is 0 if there is none.
     pub(crate) fn note(&self, key: &Bytes, row_bytes: usize) {
-        let is_large = row_bytes > SMALL_BYTES_MAX;
+        let is_large = row_bytes > QUICK_BYTES_MAX;
         if is_large == self.contains(key) {
             return;
         }
@@ -57,8 +57,8 @@ mod tests {
     #[test]
     fn a_key_is_large_until_its_row_shrinks_or_the_table_overflows() {
         let (rows, key) = (LargeRows::default(), |number: usize| Bytes::from(number.to_string()));
-        (0..=KEYS_MAX).for_each(|number| rows.note(&key(number), SMALL_BYTES_MAX + 1));
-        rows.note(&key(1), SMALL_BYTES_MAX);
+        (0..=KEYS_MAX).for_each(|number| rows.note(&key(number), QUICK_BYTES_MAX + 1));
+        rows.note(&key(1), QUICK_BYTES_MAX);
         assert_eq!([0, 1, 2].map(|number| rows.contains(&key(number))), [false, false, true]);
     }
 }

@@ -7,12 +7,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_config::access::Credential;
 use dynamo_messages::{Envelope, PeerMessage, encode_peer};
+use dynamo_service::memory::Memory;
 use dynamo_service::metrics::LinkCounters;
 use dynamo_service::permissions;
 use dynamo_service::quota::Quota;
 use dynamo_transport::{Lane, Link, LinkId, LinkSender};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Hlc;
+
+/// By default, only 64 clients that do not read can take all backlogs from those that do.
+const BACKLOG_BYTES_MAX: usize = 1 << 20;
 
 /// A link to a native client.
 #[derive(Debug)]
@@ -26,6 +30,8 @@ pub(crate) struct ClientLink {
     pub(crate) format: Format,
     /// The places of `native.requests_max`, for this client alone.
     pub(crate) places: Quota,
+    /// This client's part of [`Memory::backlogs`].
+    pub(crate) backlog: Quota,
 }
 
 /// What kind of peer is at the other end of a link.
@@ -46,17 +52,19 @@ pub(crate) struct Links {
     clients: BTreeMap<LinkId, ClientLink>,
     /// The large frames on their way to nodes.
     sending: Quota,
+    backlogs: Quota,
     client_requests_max: usize,
     pub(crate) counters: LinkCounters,
 }
 
 impl Links {
-    pub(crate) fn new(sending: Quota, client_requests_max: usize) -> Self {
+    pub(crate) fn new(memory: &Memory, client_requests_max: usize) -> Self {
         Self {
             peers: BTreeMap::new(),
             nodes: BTreeMap::new(),
             clients: BTreeMap::new(),
-            sending,
+            sending: memory.sending.clone(),
+            backlogs: memory.backlogs.clone(),
             client_requests_max,
             counters: LinkCounters::default(),
         }
@@ -77,6 +85,7 @@ impl Links {
                     sender: link.sender,
                     format: Format(link.version),
                     places: Quota::new(self.client_requests_max),
+                    backlog: self.backlogs.part(BACKLOG_BYTES_MAX),
                 };
                 self.clients.insert(link.id, client);
                 Peer::Client

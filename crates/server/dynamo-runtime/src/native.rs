@@ -18,7 +18,7 @@ use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::{Protocol, Route};
 use dynamo_service::permissions::Operation;
-use dynamo_service::quota::Share;
+use dynamo_service::quota::{Quota, Share};
 use dynamo_service::{Door, Ticket};
 use dynamo_transport::LinkId;
 use dynamo_types::Instant;
@@ -37,6 +37,7 @@ pub(crate) struct NativeServer {
     pub(crate) door: Door,
     /// The memory of all requests. A lone one may be charged with just this much.
     bytes_max: usize,
+    replies: Quota,
     encoding: Encoding,
 }
 
@@ -76,6 +77,7 @@ impl NativeServer {
         Self {
             door: Door::new(node, Protocol::Native, clock, bytes_max),
             bytes_max,
+            replies: node.memory(bytes_max).replies.clone(),
             encoding: Encoding::default(),
         }
     }

@@ -33,10 +33,6 @@ impl ReadMemory {
         Self(Arc::new(Shared { quota, results: memory.results.clone(), refusals: 0.into() }))
     }
 
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-
     /// Counts a row from the disk, or drops it if there is no room.
     pub(crate) fn admit(&self, row: Bytes) -> LoadedRow {
         let Some(row) = self.0.quota.hold(row) else {

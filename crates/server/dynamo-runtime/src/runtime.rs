@@ -150,6 +150,8 @@ pub fn bind_quic(
     let wanted = limits.socket_buffer_bytes;
     let (endpoint, events) =
         Endpoint::bind_exclusive(EndpointConfig { listen, identity, trust, hello, limits })?;
+    // 64 MiB by default. A lone client can use a whole window.
+    endpoint.bound_client_windows(32 * settings.quic_window_bytes as usize);
     let granted = endpoint.socket_buffer_bytes();
     if granted < wanted {
         tracing::warn!(

@@ -1,7 +1,7 @@
 //! All budgets of a node's memory for requests in progress, in one place.
 //!
-//! They form three groups, so that neither readers nor uploads can crowd out the writes that have begun.
-//! The budgets of a group share its total.
+//! Readers and uploads share one total, but neither can take all of it. The writes that have begun have a
+//! total of their own, so no client can crowd them out.
 
 use std::sync::Arc;
 
@@ -23,10 +23,12 @@ const GROUP_BYTES_MIN: usize = 14 * OBJECT_BYTES_MAX;
 /// The budgets of one node. Clones draw on the same ones.
 #[derive(Debug, Clone)]
 pub struct Memory {
-    /// The requests of all clients. This is a group of its own.
+    /// The requests of all clients.
     pub(crate) requests: Quota,
     /// The replies that clients have not read yet.
-    pub(crate) replies: Quota,
+    pub replies: Quota,
+    /// The small replies that wait behind others for a native client, while `replies` is full.
+    pub backlogs: Quota,
     /// The records that reads have loaded or received.
     pub read_records: Quota,
     /// The lists in the results of commands.
@@ -46,13 +48,16 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// The budgets for this `limits.bytes_in_flight_max`. Together they take 3.5 times as much.
+    /// The budgets for this `limits.bytes_in_flight_max`. Together they take three times as much.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        let group = || Quota::new(bytes_max.saturating_add(bytes_max / 4).max(GROUP_BYTES_MIN));
-        let (reading, writing) = (group(), group());
+        let quarter = bytes_max / 4;
+        let group_bytes = bytes_max.saturating_add(quarter).max(GROUP_BYTES_MIN);
+        let clients = Quota::new(group_bytes.saturating_add(quarter.max(OBJECT_BYTES_MAX)));
+        let (reading, writing) = (clients.part(group_bytes), Quota::new(group_bytes));
         Self {
-            requests: Quota::new(bytes_max),
+            requests: clients.part(bytes_max),
+            backlogs: Quota::new(quarter),
             replies: reading.part(bytes_max),
             read_records: reading.part(bytes_max.max(READ_BYTES_MIN)),
             results: Results(reading.part((bytes_max / 2).max(2 * OBJECT_BYTES_MAX))),
@@ -107,6 +112,20 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+
+    #[test]
+    fn readers_and_uploads_share_a_total_of_which_each_leaves_room_for_the_other() {
+        const MIB: usize = 1 << 20;
+        let memory = Memory::new(256 * MIB);
+        let uploads = memory.requests.take(256 * MIB).unwrap();
+        let read = memory.read_records.take(READ_BYTES_MIN).unwrap();
+        assert!(memory.replies.take(10 * MIB).is_none());
+        drop((uploads, read));
+        let _reads = [memory.replies.take(256 * MIB), memory.read_records.take(64 * MIB)];
+        assert!(memory.requests.take(65 * MIB).is_none());
+        let _upload = memory.requests.take(64 * MIB).unwrap();
+        assert!(memory.copies.take(256 * MIB).is_some() && memory.backlogs.take(MIB).is_some());
+    }
 
     #[test]
     fn a_list_counts_at_its_size_in_memory_until_it_is_dropped() {

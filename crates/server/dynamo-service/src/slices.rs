@@ -57,11 +57,12 @@ impl Allowance {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// The connection has nothing to do until its client or the node acts. It keeps the rest of a slice, or a
-    /// write to a full socket would ask for a new one again and again.
-    pub fn rest(&mut self) {
+    /// The connection has nothing to do until its client or the node acts. If its socket `is_full`, it keeps the
+    /// rest of a slice, or the write would ask for a new one again and again. Otherwise many connections could
+    /// save their slices for one round.
+    pub fn rest(&mut self, is_full: bool) {
         if self.awaited.is_none() {
-            self.bytes = self.bytes.max(FREE_BYTES);
+            self.bytes = if is_full { self.bytes.max(FREE_BYTES) } else { FREE_BYTES };
         }
     }
 
@@ -99,12 +100,14 @@ impl Allowance {
 pub struct Sliced<S> {
     socket: S,
     allowance: Allowance,
+    /// Whether the last write has found the socket full.
+    is_full: bool,
 }
 
 impl<S: Unpin> Sliced<S> {
     /// Wraps a socket.
     pub fn new(socket: S, allowance: Allowance) -> Self {
-        Self { socket, allowance }
+        Self { socket, allowance, is_full: false }
     }
 
     /// The plain socket.
@@ -115,15 +118,18 @@ impl<S: Unpin> Sliced<S> {
     fn poll_transfer(
         &mut self,
         cx: &mut Context<'_>,
-        expected_bytes: usize,
+        written_bytes: Option<usize>,
         transfer: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        ready!(self.allowance.poll_allows(cx, expected_bytes));
+        ready!(self.allowance.poll_allows(cx, written_bytes.unwrap_or(1)));
         let moved = transfer(Pin::new(&mut self.socket), cx);
+        if written_bytes.is_some() {
+            self.is_full = moved.is_pending();
+        }
         match moved {
             Poll::Ready(Ok(bytes)) => self.allowance.spend(bytes.max(TRANSFER_BYTES_MIN)),
             Poll::Ready(Err(_)) => {}
-            Poll::Pending => self.allowance.rest(),
+            Poll::Pending => self.allowance.rest(self.is_full),
         }
         moved
     }
@@ -142,7 +148,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Sliced<S> {
         let read = |socket: Pin<&mut S>, cx: &mut Context<'_>| {
             socket.poll_read(cx, buffer).map_ok(|()| buffer.filled().len() - before)
         };
-        self.poll_transfer(cx, 1, read).map_ok(drop)
+        self.poll_transfer(cx, None, read).map_ok(drop)
     }
 }
 
@@ -152,7 +158,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Sliced<S> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll_transfer(cx, bytes.len(), |socket, cx| socket.poll_write(cx, bytes))
+        self.poll_transfer(cx, Some(bytes.len()), |socket, cx| socket.poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -161,7 +167,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Sliced<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let bytes = slices.iter().map(|slice| slice.len()).sum();
-        self.poll_transfer(cx, bytes, |socket, cx| socket.poll_write_vectored(cx, slices))
+        self.poll_transfer(cx, Some(bytes), |socket, cx| socket.poll_write_vectored(cx, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -199,11 +205,13 @@ mod tests {
         for _ in 0..3 {
             assert!(allows_now(&mut small, FREE_BYTES));
             small.spend(FREE_BYTES);
-            small.rest();
+            small.rest(false);
         }
         // The connections before it are not polled again, and still do not hold it up.
         poll_fn(|cx| all[99].poll_allows(cx, 100 * SLICE_BYTES)).await;
-        all[99].rest();
-        assert_eq!(all[99].bytes, 100 * SLICE_BYTES);
+        for (is_full, kept) in [(true, 100 * SLICE_BYTES), (false, FREE_BYTES)] {
+            all[99].rest(is_full);
+            assert_eq!(all[99].bytes, kept);
+        }
     }
 }

@@ -14,11 +14,21 @@ use super::stage::Target;
 pub(super) enum Value {
     /// A plain object with the most bytes of siblings.
     Object,
+    /// A plain object that is just too small for the budgets of requests and replies.
+    SmallObject,
+    /// A string of that size.
+    SmallString,
     String,
     Set,
     /// Its fields are counters.
     Hash,
     SortedSet,
+}
+
+impl Value {
+    pub(super) fn is_small(self) -> bool {
+        matches!(self, Self::SmallObject | Self::SmallString)
+    }
 }
 
 /// One request. `name` is that of its command, route or native operation.
@@ -59,6 +69,7 @@ impl Case {
 const TYPED: &[Value] = &[Value::String, Value::Set, Value::Hash, Value::SortedSet];
 const ANY: &[Value] = &[Value::Object, Value::String, Value::Set, Value::Hash, Value::SortedSet];
 const OBJECT: &[Value] = &[Value::Object];
+const SMALL_OBJECT: &[Value] = &[Value::SmallObject];
 const STRING: &[Value] = &[Value::String];
 const SET: &[Value] = &[Value::Set];
 const HASH: &[Value] = &[Value::Hash];
@@ -69,6 +80,8 @@ const NONE: &[Value] = &[];
 #[rustfmt::skip]
 const REDIS: &[(&[Value], &str, &str)] = &[
     (STRING, "get getdel strlen incr decr", "KEY"),
+    (&[Value::SmallString], "get", "KEY"),
+    (&[Value::SmallString], "getset", "KEY VALUE"),
     (STRING, "getex", "KEY ex 1000"),
     (STRING, "getrange substr", "KEY 0 -1"),
     (STRING, "getset setnx append", "KEY VALUE"),
@@ -145,7 +158,8 @@ const REDIS: &[(&[Value], &str, &str)] = &[
 #[rustfmt::skip]
 const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (ANY, "get_object", "GET /v1/kv/BUCKET/KEY", ""),
-    (OBJECT, "put_object", "PUT /v1/kv/BUCKET/KEY", "VALUE"),
+    (SMALL_OBJECT, "get_object", "GET /v1/kv/BUCKET/KEY", ""),
+    (&[Value::Object, Value::SmallObject], "put_object", "PUT /v1/kv/BUCKET/KEY", "VALUE"),
     (ANY, "renew_object", "PATCH /v1/kv/BUCKET/KEY?expiry_ms=1000000", ""),
     (ANY, "delete_object", "DELETE /v1/kv/BUCKET/KEY", ""),
     (SET, "update_value", "POST /v1/kv/BUCKET/KEY", r#"{"commands":[{"op":"add-members","members":[MEMBERS]},{"op":"read"}]}"#),
@@ -181,8 +195,8 @@ type Make = fn(&Target, RequestId) -> Request;
 /// The values, the operation's name in the table of permissions, and its request.
 #[rustfmt::skip]
 const NATIVE: &[(&[Value], &str, Make)] = &[
-    (OBJECT, "Get", |to, _| Request::Get { name: to.name.clone(), options: Options::default() }),
-    (OBJECT, "Mutate", |to, id| {
+    (&[Value::Object, Value::SmallObject], "Get", |to, _| Request::Get { name: to.name.clone(), options: Options::default() }),
+    (&[Value::Object, Value::SmallObject], "Mutate", |to, id| {
         let content = Content::Value { bytes: to.value.clone(), content_type: Bytes::new() };
         Request::Mutate(Mutation::new(to.name.clone(), content, id))
     }),

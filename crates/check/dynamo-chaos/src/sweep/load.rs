@@ -16,20 +16,19 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::cases::{Case, Form};
+use super::cases::{Case, Form, Value};
 use super::meter::Meter;
 use super::native::{NativeLink, frame_of, reply_of};
 use super::options::Way;
 use super::stage::{Stage, Target};
-use crate::clock::now;
+use crate::clock::{now, pass};
 use crate::redis::command;
 
 const REPEATS: usize = 100;
-const CONNECTIONS: usize = 400;
-/// So many connections of a crowd never read.
-const DEAF_CONNECTIONS: usize = 100;
-/// They repeat their request, because the system's buffers hold the first replies.
+/// Clients that never read repeat their request, because the system's buffers hold the first replies.
 const DEAF_REPEATS: usize = 4;
+/// With a small value, they send as many requests as a native client may have in progress.
+const SMALL_DEAF_REPEATS: usize = 1024;
 /// With so many short keys, a Redis request has its largest size.
 const KEYS_MAX: usize = 120_000;
 /// The clients leave once the nodes' memory has grown by less than a 256th of its bound in this time.
@@ -40,15 +39,17 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 const FIRST_REPLY: &str = "+OK\r\n";
 const LAST_REPLY: &[u8] = b"$9\r\nlast word\r\n";
 /// The replies of a node that has not understood a case, or has not served it.
-const FAILURES: [&str; 9] = [
+const FAILURES: [&str; 11] = [
     "-ERR syntax",
     "-ERR wrong number",
     "-ERR unknown",
     "HTTP/1.1 405",
     "-TRYAGAIN",
+    "-ERR overloaded",
     "outcome-unknown",
     "HTTP/1.1 50",
     "Failed(Overloaded",
+    "Failed(NotEnoughReplicas",
     "Failed(OutcomeUnknown",
 ];
 
@@ -97,23 +98,37 @@ pub(super) async fn send(
     let is_answered = Arc::new(AtomicBool::new(false));
     let role =
         Role::Reads { is_answered: Arc::clone(&is_answered), by_first: way == Way::Pipeline };
-    let _deaf =
-        is_crowd.then(|| clients(Role::Deaf, DEAF_CONNECTIONS, DEAF_REPEATS)).transpose()?;
-    let count = if is_crowd { CONNECTIONS - DEAF_CONNECTIONS } else { 1 };
+    let is_small = case.value.is_some_and(Value::is_small);
+    let repeats = if is_small { SMALL_DEAF_REPEATS / stage.shrink } else { DEAF_REPEATS };
+    let deaf = stage.connections / 4;
+    let _deaf = is_crowd.then(|| clients(Role::Deaf, deaf, repeats)).transpose()?;
+    let count = if is_crowd { stage.connections - deaf } else { 1 };
     let repeats = if way == Way::Pipeline { REPEATS } else { 1 };
     let mut all_ended = pin!(clients(role, count, repeats)?.join_all());
-    let (mut before, until) = (meter.peak_bytes()?, now() + ANSWER_TIME_MAX);
+    let (mut before, until) = (0, now() + ANSWER_TIME_MAX);
+    let mut grows = || {
+        let peak = meter.peak_bytes()?;
+        let grown = peak - std::mem::replace(&mut before, peak);
+        anyhow::Ok(peak <= bytes_max && grown >= bytes_max / 256)
+    };
+    grows()?;
     loop {
         if let Ok(ended) = timeout(STEADY_TIME, &mut all_ended).await {
             // A busy node may close connections, but must not close them all.
-            return ended.into_iter().reduce(Result::or).context("no client")?.map(drop);
+            ended.into_iter().reduce(Result::or).context("no client")??;
+            // Small replies pile up slowly, so the clients that never read stay for longer.
+            let mut stays = is_small && is_crowd;
+            while stays {
+                pass(STEADY_TIME).await;
+                stays = grows()?;
+            }
+            return Ok(());
         }
-        let (peak, is_answered) = (meter.peak_bytes()?, is_answered.load(Ordering::Relaxed));
-        if peak > bytes_max || is_answered && peak < before + bytes_max / 256 {
+        let is_answered = is_answered.load(Ordering::Relaxed);
+        if !grows()? && (is_answered || meter.peak_bytes()? > bytes_max) {
             return Ok(());
         }
         ensure!(is_answered || now() < until, "no client is answered");
-        before = peak;
     }
 }
 

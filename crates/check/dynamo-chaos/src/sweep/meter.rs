@@ -82,8 +82,9 @@ impl<'a> Meter<'a> {
             };
             let judged = metrics.total("dynamo_members_judged_down_total")?;
             ensure!(judged == 0.0, "node {number} has judged a member down");
-            let steps = metrics.total("dynamo_turn_steps_max").ok().map(|steps| steps as u64);
-            most_steps = most_steps.max(steps);
+            let steps = metrics.total("dynamo_turn_steps_max");
+            let steps = if self.stage.counts_heap { Some(steps?) } else { steps.ok() };
+            most_steps = most_steps.max(steps.map(|steps| steps as u64));
         }
         Ok(most_steps)
     }

@@ -23,6 +23,9 @@ pub struct SweepOptions {
     /// The nodes of the cluster. The state `versions` always has three.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=3))]
     pub(super) nodes: u8,
+    /// The connections of a crowd.
+    #[arg(long, default_value_t = 400, value_parser = value_parser!(u16).range(4..=4000))]
+    pub(super) connections: u16,
     /// Make values and requests this many times smaller than their limits.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..=256))]
     pub(super) shrink: u16,
@@ -71,7 +74,7 @@ pub(super) enum Way {
     Keys,
     /// The same from a crowd.
     CrowdWithKeys,
-    /// From 400 connections, of which a quarter never reads.
+    /// From many connections, of which a quarter never reads.
     Crowd,
 }
 
@@ -104,6 +107,9 @@ impl State {
     pub(super) fn suits(self, case: &Case) -> bool {
         match case.value {
             None => self == Self::Cached,
+            Some(Value::SmallObject | Value::SmallString) => {
+                matches!(self, Self::Cached | Self::Linearizable)
+            }
             // A plain object always has siblings, and no cache holds one of this size.
             Some(Value::Object) => matches!(self, Self::Cached | Self::Linearizable),
             Some(Value::String) => !matches!(self, Self::Deleted | Self::Uncached),

@@ -20,6 +20,8 @@ use crate::redis::{Cmd, Connection, Value as Reply, command};
 /// The default limits on a value and on a collection.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 const COLLECTION_BYTES_MAX: usize = 4 << 20;
+/// With its envelope, such a value stays below the 64 KiB from which buffers are counted.
+const SMALL_BYTES: usize = 60 << 10;
 /// The default of `limits.bytes_in_flight_max`.
 const IN_FLIGHT_BYTES: usize = 256 << 20;
 /// With one more sibling of the largest size, an object would be too large.
@@ -40,6 +42,7 @@ pub(super) struct Stage {
     pub(super) http: HttpClient,
     pub(super) state: State,
     pub(super) shrink: usize,
+    pub(super) connections: usize,
     pub(super) counts_heap: bool,
     /// Makes the keys new, when the shares that a deleted hash keeps would leave no room to fill it again.
     generation: usize,
@@ -100,8 +103,17 @@ impl Stage {
             cluster.numbers().for_each(|number| cluster.program_mut(number).path.clone_from(path));
         }
         let (http, counts_heap) = (HttpClient::default(), options.counted_node.is_some());
-        let mut stage =
-            Self { cluster, http, state, shrink, counts_heap, generation: 0, deleted_at: None };
+        let connections = options.connections.into();
+        let mut stage = Self {
+            cluster,
+            http,
+            state,
+            shrink,
+            connections,
+            counts_heap,
+            generation: 0,
+            deleted_at: None,
+        };
         stage.launch(stage.cluster.numbers()).await?;
         stage.put(&super::probe::name(), "small".into()).await?;
         Ok(stage)
@@ -153,8 +165,10 @@ impl Stage {
         let typed = Bucket::of_redis_database(self.database()).context("no such database")?;
         let bucket = match value {
             None => "other",
-            Some(Value::Object) if self.state == State::Linearizable => ":objects",
-            Some(Value::Object) => "objects",
+            Some(Value::Object | Value::SmallObject) if self.state == State::Linearizable => {
+                ":objects"
+            }
+            Some(Value::Object | Value::SmallObject) => "objects",
             Some(_) => typed.as_str(),
         };
         let key = match value {
@@ -163,7 +177,8 @@ impl Stage {
             None => "none".to_owned(),
         };
         let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
-        Target::new(bucket, &key, (VALUE_BYTES_MAX / self.shrink, named), self.shrink)
+        let value_bytes = self.size_of(value.filter(|it| it.is_small()).unwrap_or(Value::Object));
+        Target::new(bucket, &key, (value_bytes, named), self.shrink)
     }
 
     /// The members of the largest value, or its bytes. Some room stays for the additions of a split.
@@ -173,6 +188,7 @@ impl Stage {
         let room = limit / self.shrink - 100;
         match value {
             Value::Object | Value::String => VALUE_BYTES_MAX / self.shrink,
+            Value::SmallObject | Value::SmallString => SMALL_BYTES / self.shrink,
             Value::Set => room / (3 + 16),
             Value::SortedSet => room / (3 + 8 + 16),
             Value::Hash => room / (3 + 32),
@@ -184,7 +200,10 @@ impl Stage {
         let mut target = self.target(number, case.value)?;
         match (case.value, self.state) {
             (None, _) | (_, State::Versions) => {}
-            (Some(Value::Object), _) => self.fill_object(&target).await?,
+            (Some(Value::Object), State::Linearizable) | (Some(Value::SmallObject), _) => {
+                self.fill_object(&target, 1).await?;
+            }
+            (Some(Value::Object), _) => self.fill_object(&target, SIBLINGS).await?,
             (Some(value), State::Deleted) => {
                 // The shares are forgotten once the delete has settled, which takes over a minute.
                 let mut redis = self.redis().await?;
@@ -211,10 +230,10 @@ impl Stage {
     async fn fill(&self, value: Value, target: &Target) -> Result<()> {
         let (key, size) = (&target.name.key.as_bytes()[..], self.size_of(value));
         let length = match value {
-            Value::Object | Value::String => "STRLEN",
             Value::Set => "SCARD",
             Value::Hash => "HLEN",
             Value::SortedSet => "ZCARD",
+            _ => "STRLEN",
         };
         let (mut redis, until) = (self.redis().await?, now() + PATIENCE);
         loop {
@@ -230,8 +249,6 @@ impl Stage {
             for first in (0..size).step_by(FILLED_AT_ONCE) {
                 let members = (first..size.min(first + FILLED_AT_ONCE)).map(member);
                 let commands: Vec<Cmd> = match value {
-                    Value::Object | Value::String if first > 0 => break,
-                    Value::Object | Value::String => vec![command(("SET", key, &target.value[..]))],
                     Value::Set => vec![command(("SADD", key, Vec::from_iter(members)))],
                     // Each update decodes the whole value there, and a script has more commands than a pipeline.
                     Value::Hash if self.state == State::Uncached => {
@@ -250,14 +267,15 @@ impl Stage {
                             members.zip(first..).map(|(name, number)| (number % 1000, name));
                         vec![command(("ZADD", key, Vec::from_iter(scored)))]
                     }
+                    _ if first > 0 => break,
+                    _ => vec![command(("SET", key, &target.value[..]))],
                 };
                 redis.pipeline(&commands).await?;
             }
         }
     }
 
-    async fn fill_object(&self, target: &Target) -> Result<()> {
-        let wanted = if self.state == State::Linearizable { 1 } else { SIBLINGS };
+    async fn fill_object(&self, target: &Target, wanted: usize) -> Result<()> {
         let until = now() + PATIENCE;
         loop {
             let found = self
@@ -290,10 +308,11 @@ impl Stage {
         }
     }
 
-    /// Gives each case a key of its own, which the first node and the others have changed apart.
-    pub(super) async fn make_versions(&mut self, cases: &[&Case]) -> Result<()> {
+    /// Gives each case a key of its own, which the first node and the others have changed apart. `first` is
+    /// the number of the first case.
+    pub(super) async fn make_versions(&mut self, first: usize, cases: &[&Case]) -> Result<()> {
         let mut keys = Vec::new();
-        for (number, case) in cases.iter().enumerate() {
+        for (number, case) in (first..).zip(cases) {
             let (value, target) =
                 (case.value.context("no value")?, self.target(number, case.value)?);
             self.fill(value, &target).await?;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use quinn::{ClientConfig, Connection, TransportConfig};
+use quinn::{ClientConfig, Connection, TransportConfig, VarInt};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -23,7 +23,7 @@ use crate::event::{self, EventSink, Events};
 use crate::hello::{FINGERPRINT_BYTES_MAX, Hello, HelloConfig};
 use crate::identity::{Identity, PeerIdentity, Role, Trust};
 use crate::limits::Limits;
-use crate::link::{ClientBounds, Ended, Link, LinkId, LinkSender, LinkTask};
+use crate::link::{ClientBounds, Ended, Link, LinkId, LinkSender, LinkTask, Window, Windows};
 use crate::outbox::Outbox;
 use crate::rounds::Rounds;
 use crate::tls::Protocol;
@@ -39,6 +39,7 @@ pub(super) struct Shared {
     pub(super) limits: Limits,
     pub(super) events: EventSink,
     for_clients: ClientBounds,
+    pub(super) client_windows: OnceLock<Arc<Windows>>,
     pub(super) handshake_rounds: Rounds,
     pub(super) tally: Arc<Tally>,
     pub(super) refusals: Refusals,
@@ -100,6 +101,7 @@ impl Shared {
             own,
             hello,
             for_clients: ClientBounds::new(limits.event_bytes_max),
+            client_windows: OnceLock::new(),
             // A handshake takes about half a millisecond.
             handshake_rounds: Rounds::new(4),
             limits,
@@ -221,8 +223,17 @@ impl Shared {
             let clients_max = self.limits.client_links_max;
             registry.add_link(&link, ended, greeted, clients_max).map_err(GreetingError::Refused)?
         };
+        let (is_client, connection) =
+            (link.peer.role != Role::Node, link.sender.connection.clone());
+        let windows = self.client_windows.get().filter(|_| is_client);
+        let window =
+            windows.map(|windows| Arc::new(Window::new(Arc::clone(windows), connection.clone())));
+        if window.is_none() {
+            connection.set_receive_window(VarInt::from_u32(tuning::full_window_bytes(limits)));
+        }
         let task = LinkTask {
-            bounds: (link.peer.role != Role::Node).then(|| self.for_clients.clone()),
+            bounds: is_client.then(|| self.for_clients.clone()),
+            window,
             link: link.clone(),
             events: self.events.clone(),
             tally: self.tally.clone(),
@@ -231,7 +242,7 @@ impl Shared {
             closing: self.closing.subscribe(),
             predecessor,
         };
-        let (shared, connection) = (self.clone(), link.sender.connection.clone());
+        let shared = self.clone();
         self.spawn(async move {
             task.run().await;
             copies::heed_refusal(&shared, &connection);

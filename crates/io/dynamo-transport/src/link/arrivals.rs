@@ -1,16 +1,16 @@
 //! Bounds the memory of the long frames that clients are still sending.
 //!
-//! A reader of a client's lane
-//! takes room for a long frame as soon as it knows the length. Until there is room it does not read,
-//! and flow control holds the client back. Frames then arrive one after another, not all late.
+//! The reader of a client's lane takes room for a long frame as soon as it knows the length. Until there
+//! is room it does not read, and flow control holds the client back. Frames then arrive one after another,
+//! not all late.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Frames up to this length need no room: they are small beside the window of their lane.
-pub(super) const SHORT_BYTES_MAX: usize = 256 << 10;
+/// Frames up to this length need no room: a value of 64 KiB with its envelope never waits behind long ones.
+pub(super) const SHORT_BYTES_MAX: usize = 72 << 10;
 
 /// How long a frame may hold its room, so that a client that stops within a frame cannot keep the
 /// room from others. The longest frame needs less than 5 Mb/s to arrive in this time.
@@ -31,9 +31,17 @@ impl Arrivals {
 
     /// Waits for room, in the order of the calls. A frame beyond the bound arrives alone.
     pub(super) async fn reserve(&self, bytes: usize) -> OwnedSemaphorePermit {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes_max);
-        let permit = Arc::clone(&self.room).acquire_many_owned(bytes).await;
+        let permit = Arc::clone(&self.room).acquire_many_owned(self.charge(bytes)).await;
         permit.expect("the semaphore is never closed")
+    }
+
+    /// Takes room if that needs no wait. Frames that wait already hold all that is free.
+    pub(super) fn try_reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.room).try_acquire_many_owned(self.charge(bytes)).ok()
+    }
+
+    fn charge(&self, bytes: usize) -> u32 {
+        u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes_max)
     }
 }
 

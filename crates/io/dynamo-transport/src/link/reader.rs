@@ -13,6 +13,7 @@ use crate::event::{Event, EventSink};
 use crate::frame::{FrameDecoder, HEADER_BYTES};
 use crate::lane::Lane;
 use crate::link::arrivals::{ARRIVAL_TIMEOUT, SHORT_BYTES_MAX};
+use crate::link::windows::Window;
 use crate::link::{ClientBounds, LinkId};
 use crate::rounds::FREE_BYTES;
 
@@ -52,6 +53,7 @@ pub(super) struct ReaderContext {
     pub(super) frame_bytes_max: usize,
     /// Set if the peer is a client.
     pub(super) bounds: Option<ClientBounds>,
+    pub(super) window: Option<Arc<Window>>,
 }
 
 /// Reads a stream from its first byte to its end.
@@ -77,8 +79,18 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
         if let Some(bounds) = context.bounds.as_ref().filter(|_| arrival.is_none())
             && let Some(bytes) = decoder.arriving_bytes().filter(|bytes| *bytes > SHORT_BYTES_MAX)
         {
-            arrival =
-                Some((bounds.arrivals.reserve(bytes).await, Box::pin(sleep(ARRIVAL_TIMEOUT))));
+            let room = bounds.arrivals.try_reserve(bytes);
+            if let Some(window) = context.window.as_ref().filter(|_| room.is_none()) {
+                window.note_wait();
+            }
+            let room = match room {
+                Some(room) => room,
+                None => bounds.arrivals.reserve(bytes).await,
+            };
+            arrival = Some((room, Box::pin(sleep(ARRIVAL_TIMEOUT))));
+            if let Some(window) = &context.window {
+                window.admit_frame((HEADER_BYTES + bytes).saturating_sub(decoder.held_bytes()));
+            }
         }
         let read = match &mut arrival {
             None => stream.read_chunks(&mut pieces).await,
@@ -97,6 +109,9 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
             Ok(None) => return Stopped::Violation(CloseCode::LaneBroken),
             Err(error) => return broken(&error),
         };
+        if let Some(window) = &context.window {
+            window.note_read(pieces[..count].iter().map(Bytes::len).sum());
+        }
         let mut frames = Vec::new();
         let mut decoded = Ok(());
         for piece in &mut pieces[..count] {

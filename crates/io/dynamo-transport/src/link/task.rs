@@ -14,6 +14,7 @@ use crate::event::{Event, EventSink};
 use crate::identity::Role;
 use crate::lane::Lane;
 use crate::link::reader::{self, OpenLanes, ReaderContext, Stopped};
+use crate::link::windows::Window;
 use crate::link::{ClientBounds, Link, writer};
 
 /// A handle for waiting until a link has ended and its last event is queued.
@@ -42,6 +43,8 @@ pub(crate) struct LinkTask {
     pub(crate) frame_bytes_max: usize,
     /// Set if the peer is a client.
     pub(crate) bounds: Option<ClientBounds>,
+    /// Set if the peer is a client, and the endpoint bounds their windows.
+    pub(crate) window: Option<Arc<Window>>,
     pub(crate) flush_timeout: Duration,
     /// Turns true when the endpoint shuts down.
     pub(crate) closing: watch::Receiver<bool>,
@@ -84,13 +87,8 @@ impl LinkTask {
         let outbox = self.link.sender.outbox.clone();
         let mut writers = JoinSet::new();
         for lane in Lane::ALL {
-            writers.spawn(writer::run(
-                connection.clone(),
-                outbox.clone(),
-                lane,
-                self.tally.clone(),
-                self.bounds.as_ref().map(|bounds| bounds.writes.clone()),
-            ));
+            let rounds = self.bounds.as_ref().map(|bounds| bounds.writes.clone());
+            writers.spawn(writer::run(self.link.sender.clone(), lane, rounds, self.window.clone()));
         }
         let context = ReaderContext {
             link: self.link.id,
@@ -99,6 +97,7 @@ impl LinkTask {
             tally: self.tally.clone(),
             frame_bytes_max: self.frame_bytes_max,
             bounds: self.bounds.clone(),
+            window: self.window.clone(),
         };
         let mut readers = JoinSet::new();
         readers.spawn(read_datagrams(connection.clone(), context.clone()));

@@ -1,13 +1,24 @@
 //! The writer of a lane: takes all waiting frames and writes them together.
 
-use bytes::Bytes;
-use quinn::{Connection, SendStream, VarInt, WriteError};
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::counters::{self, Tally};
+use bytes::Bytes;
+use quinn::{SendStream, VarInt, WriteError};
+use tokio::time::timeout;
+
+use super::arrivals::SHORT_BYTES_MAX;
+use super::{LinkSender, Window};
+use crate::close::CloseCode;
+use crate::counters;
 use crate::frame;
 use crate::lane::Lane;
-use crate::outbox::{Outbox, Taken};
+use crate::outbox::Taken;
 use crate::rounds::{FREE_BYTES, PIECE_BYTES, Rounds};
+
+/// How long a write may wait for a client, so that one that never reads cannot keep the memory of its frames.
+/// A piece needs 9 KB/s to leave in this time.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Writes a lane's frames until the outbox is closed and empty, then waits for the peer to have
 /// received all of them.
@@ -15,12 +26,13 @@ use crate::rounds::{FREE_BYTES, PIECE_BYTES, Rounds};
 /// # Errors
 /// The connection has ended, or the peer has stopped the stream.
 pub(super) async fn run(
-    connection: Connection,
-    outbox: std::sync::Arc<Outbox>,
+    sender: LinkSender,
     lane: Lane,
-    tally: std::sync::Arc<Tally>,
     rounds: Option<Rounds>,
+    window: Option<Arc<Window>>,
 ) -> Result<(), WriteError> {
+    let LinkSender { connection, outbox, tally, .. } = &sender;
+    let impatient = window.is_some().then_some(&sender);
     let mut stream: Option<SendStream> = None;
     let (mut frames, mut pieces) = (Vec::new(), Vec::new());
     while let Taken::Frames(bytes) = outbox.take(lane, &mut frames).await {
@@ -35,14 +47,19 @@ pub(super) async fn run(
             }
         };
         let count = frames.len();
+        if let Some(window) = &window {
+            window.fit_sends(frames.iter().any(|frame| frame.len() > SHORT_BYTES_MAX));
+        }
         frame::pack(&mut frames, &mut pieces);
         match &rounds {
             Some(rounds) if bytes > FREE_BYTES => {
-                write_in_rounds(open, &mut pieces, rounds).await?
+                write_in_rounds(open, &mut pieces, rounds, impatient).await?
             }
-            _ => open.write_all_chunks(&mut pieces).await?,
+            _ => in_time(open.write_all_chunks(&mut pieces), impatient).await?,
         }
         pieces.clear();
+        // Only now: a sender may count the memory of its payloads until they are dropped.
+        frames.clear();
         outbox.written(lane, bytes);
         counters::add(&tally.frames_sent, count as u64);
         counters::add(&tally.bytes_sent, bytes as u64);
@@ -61,6 +78,7 @@ async fn write_in_rounds(
     stream: &mut SendStream,
     pieces: &mut [Bytes],
     rounds: &Rounds,
+    impatient: Option<&LinkSender>,
 ) -> Result<(), WriteError> {
     let mut room = 0;
     for piece in pieces {
@@ -71,8 +89,22 @@ async fn write_in_rounds(
             }
             let part = piece.split_to(piece.len().min(room));
             room -= part.len();
-            stream.write_chunk(part).await?;
+            in_time(stream.write_chunk(part), impatient).await?;
         }
     }
     Ok(())
+}
+
+/// Closes the `impatient` link, if there is one, once the write takes longer than [`WRITE_TIMEOUT`].
+async fn in_time(
+    write: impl Future<Output = Result<(), WriteError>>,
+    impatient: Option<&LinkSender>,
+) -> Result<(), WriteError> {
+    let Some(sender) = impatient else { return write.await };
+    timeout(WRITE_TIMEOUT, write).await.unwrap_or_else(|_| {
+        let address = sender.connection.remote_address();
+        tracing::warn!(%address, "closing the link of a client that does not read");
+        sender.close_with(CloseCode::LaneBroken);
+        Err(WriteError::ClosedStream)
+    })
 }

@@ -1,7 +1,7 @@
 //! Bounds under pressure.
 
 use bytes::Bytes;
-use dynamo_transport::{Event, Lane, Limits, SendError};
+use dynamo_transport::{Event, Lane, Limits, Role, SendError};
 
 use crate::world::{Peer, World, limits, until};
 
@@ -98,4 +98,76 @@ async fn a_full_lane_leaves_the_others_free() {
             other => panic!("not frames: {other:?}"),
         }
     }
+}
+
+/// A node that bounds the windows of its clients, and has room for one long frame.
+fn narrow_node(world: &World) -> Peer {
+    let node = world.peer(Role::Node, "n", |config| config.limits.event_bytes_max = 256 * 1024);
+    node.endpoint.bound_client_windows(0);
+    node
+}
+
+#[tokio::test]
+async fn a_client_of_a_stalled_node_sends_only_its_narrow_window_also_after_a_long_frame() {
+    let world = World::new();
+    let mut node = narrow_node(&world);
+    let client = world.peer(Role::Client, "c", |config| {
+        config.limits = Limits { lane_queue_bytes_max: 16 * 1024, ..limits() };
+    });
+    let sender = client.endpoint.dial(node.address, None).await.unwrap().sender;
+    node.connected().await;
+    sender.send(Lane::Bulk, vec![0; 3 << 20].into()).unwrap();
+    assert_eq!(node.frames(1).await[0].1.len(), 3 << 20);
+
+    let sent = fill(&sender, Lane::Bulk).await as usize;
+    // The events, one batch of the reader, the window and the client's queue. A lane's own window has 2 MiB.
+    assert!(sent * 4106 <= (256 + 32 + 32 + 16 + 8) * 1024, "{sent} frames were taken");
+    node.frames(sent).await;
+}
+
+#[tokio::test]
+async fn long_and_short_frames_of_many_clients_pass_narrow_windows() {
+    let world = World::new();
+    let mut node = narrow_node(&world);
+    let mut clients = Vec::new();
+    for _ in 0..8 {
+        let client = world.client("c");
+        let sender = client.endpoint.dial(node.address, None).await.unwrap().sender;
+        node.connected().await;
+        clients.push((client, sender));
+    }
+    for (_, sender) in clients.iter().cycle().take(24) {
+        sender.send(Lane::Foreground(1), vec![1; 200_000].into()).unwrap();
+        sender.send(Lane::Foreground(0), vec![0; 60_000].into()).unwrap();
+    }
+    let bytes: usize = node.frames(48).await.iter().map(|(_, frame)| frame.len()).sum();
+    assert_eq!(bytes, 24 * 260_000);
+}
+
+#[tokio::test]
+async fn stalled_clients_send_no_more_than_the_pool_of_windows_together() {
+    const POOL_BYTES: usize = 2 << 20;
+    let world = World::new();
+    let mut node = world.peer(Role::Node, "n", |config| config.limits.event_bytes_max = 256 * 1024);
+    node.endpoint.bound_client_windows(POOL_BYTES);
+    let mut clients = Vec::new();
+    for _ in 0..4 {
+        let client = world.peer(Role::Client, "c", |config| config.limits = small());
+        let sender = client.endpoint.dial(node.address, None).await.unwrap().sender;
+        node.connected().await;
+        // The client earns a loan first.
+        for _ in 0..20 {
+            (0..50).for_each(|_| sender.send(Lane::Bulk, vec![0; 4096].into()).unwrap());
+            node.frames(50).await;
+        }
+        clients.push((client, sender));
+    }
+    let mut sent = 0;
+    for (_, sender) in &clients {
+        sent += fill(sender, Lane::Bulk).await as usize;
+    }
+    // The events; and for each client its queue, its window, its loan and one batch of its reader.
+    let bytes_max = (256 << 10) + 4 * ((256 << 10) + 2 * ((32 << 10) + POOL_BYTES / 16));
+    assert!(sent * 4106 <= bytes_max, "{sent} frames were taken");
+    node.frames(sent).await;
 }

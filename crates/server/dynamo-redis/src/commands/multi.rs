@@ -12,9 +12,8 @@ use crate::reply::Reply;
 use crate::request::Request;
 use crate::transaction::{self, Transaction};
 
-/// Commands such as `COMMAND LIST` have their replies at once. So many elements take half a MiB, and a
-/// millisecond.
-const READY_ELEMENTS_MAX: usize = 10_000;
+/// Commands such as `COMMAND LIST` have their replies at once. So many bytes of them take a few milliseconds.
+const READY_BYTES_MAX: usize = 512 << 10;
 
 pub(super) fn multi(session: &mut Session, _: Arguments) -> Planned {
     if session.transaction.is_some() {
@@ -44,11 +43,10 @@ pub(super) fn exec(session: &mut Session, _: Arguments) -> Planned {
     let selected = session.database.clone();
     let (mut must_be_atomic, mut refusal) = (false, None);
     session.is_executing = true;
-    let mut elements = 0;
+    let mut ready_bytes = 0;
     let plan = |Request { words, .. }| {
-        if elements > READY_ELEMENTS_MAX {
-            let detail =
-                format!("the replies about the server have over {READY_ELEMENTS_MAX} elements");
+        if ready_bytes > READY_BYTES_MAX {
+            let detail = format!("the replies about the server take over {READY_BYTES_MAX} bytes");
             refusal = Some(Error::problem(ProblemKind::ValueTooLarge, detail));
             return Plan::reply(Reply::Null);
         }
@@ -56,7 +54,7 @@ pub(super) fn exec(session: &mut Session, _: Arguments) -> Planned {
         let allowed = find(&words).and_then(|spec| spec.check_access(session).map(|()| spec));
         let planned = allowed.and_then(|spec| run(session, spec, words));
         if let Ok(Plan::Reply(reply)) = &planned {
-            elements += reply.element_count();
+            ready_bytes += reply.ready_bytes();
         }
         if session.bucket().is_linearizable() || guard.is_some() {
             match &planned {

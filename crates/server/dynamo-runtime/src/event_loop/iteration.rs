@@ -20,7 +20,7 @@ use dynamo_service::input::Input;
 use dynamo_types::{Instant, Now};
 
 use super::{Sources, status};
-use crate::effect_executor::EffectExecutor;
+use crate::effect_executor::{EffectExecutor, Purpose};
 use crate::native;
 use crate::survey::{Shell, Survey, Viewer};
 use crate::waiters::Waiter;
@@ -156,12 +156,16 @@ impl<'a> Iteration<'a> {
     }
 
     fn apply_verdict(&mut self, client: ClientId, verdict: Verdict) {
+        let verdict = match verdict {
+            Verdict::Start(request) => self.executor.wide_requests.admit(client, request),
+            other => other,
+        };
+        self.carry_out(client, verdict);
+    }
+
+    fn carry_out(&mut self, client: ClientId, verdict: Verdict) {
         match verdict {
-            Verdict::Start(request) => {
-                if let Some(request) = self.executor.wide_requests.admit(client, request) {
-                    self.handle(Event::Requested { client, request });
-                }
-            }
+            Verdict::Start(request) => self.handle(Event::Requested { client, request }),
             Verdict::Wait => {}
             Verdict::Refuse(refusal) => {
                 if refusal == Refusal::SlowDisks {
@@ -192,8 +196,8 @@ impl<'a> Iteration<'a> {
 
     /// Starts the requests whose turn has come and fires due timers, then carries out all effects.
     pub(super) fn finish(&mut self) {
-        while let Some((client, request)) = self.executor.wide_requests.poll() {
-            self.handle(Event::Requested { client, request });
+        while let Some((client, verdict)) = self.executor.wide_requests.poll() {
+            self.carry_out(client, verdict);
         }
         if self.node.poll_timeout().is_some_and(|at| self.now.monotonic >= at) {
             self.node.handle_timeout(self.now);
@@ -218,12 +222,10 @@ impl<'a> Iteration<'a> {
             while let Some(effect) = node.poll_effect() {
                 let result = match effect {
                     Effect::Load { load, column, key } if node.loads_for_read(load) => {
-                        executor.load(load, column, key, Some(executor.read_memory.clone()))
+                        executor.load(load, column, key, Purpose::Read)
                     }
-                    // Background loads have no memory limit: a refusal could recur at every
-                    // attempt, and the work would never end.
                     Effect::Load { load, column, key } if node.loads_for_background(load) => {
-                        executor.load(load, column, key, None)
+                        executor.load(load, column, key, Purpose::Background)
                     }
                     Effect::Store { store, .. } if node.is_late_sync(store) => {
                         executor.sync_late(store)

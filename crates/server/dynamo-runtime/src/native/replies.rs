@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use dynamo_messages::datatypes::Outcome;
 use dynamo_messages::encoding::{ClientFrame, encode_client};
 use dynamo_messages::{Failure, Invalid, Reply, Updated};
@@ -11,7 +12,7 @@ use dynamo_service::audit::{Entry, Occasion};
 use dynamo_service::memory::discard;
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
-use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
 use dynamo_transport::{Lane, LinkSender, SendError};
 
 use super::{Call, NativeServer, overloaded, without_results};
@@ -23,6 +24,16 @@ const REPLY_LANE: Lane = Lane::Foreground(0);
 
 /// The lane for short replies while long ones fill [`REPLY_LANE`].
 const SPARE_LANE: Lane = Lane::Background;
+
+/// Refusals are shorter than this. So many bytes of them wait on a lane without a share, which suffices for the
+/// 1,024 requests of a client.
+const TINY_BYTES_MAX: usize = 256;
+const TINY_QUEUE_BYTES_MAX: usize = 3 * SMALL_BYTES_MAX;
+
+/// What a queued reply takes beyond its bytes and their copy: its place in the queue, and its share.
+const QUEUED_BYTES: usize = 128;
+/// The transport copies frames up to this size.
+const COPIED_BYTES_MAX: usize = 4 << 10;
 
 /// What the event loop encodes of large replies in one iteration: a few milliseconds.
 const ITERATION_BYTES_MAX: usize = 2 << 20;
@@ -52,28 +63,33 @@ impl NativeServer {
         if let Some(client) = client {
             reply = older_clients::adapt_reply(reply, client.format);
         }
-        let sender = client.map(|client| &client.sender);
         let bytes = value_bytes(&reply);
+        let mut share = None;
         if bytes > SMALL_BYTES_MAX {
             let Encoding { iteration_bytes, lost } = &self.encoding;
-            let share = sender.zip(self.door.reserve_reply(bytes).ok());
+            share = client.and_then(|_| self.door.reserve_reply(bytes).ok());
             if share.is_none()
                 && let Some(refusal) = without_room(&call, &reply)
             {
                 discard(std::mem::replace(&mut reply, refusal));
-            } else if let Some((sender, share)) = share
+            } else if let Some(client) = client
                 && iteration_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > ITERATION_BYTES_MAX
             {
-                let (door, sender, lost) = (self.door.clone(), sender.clone(), Arc::clone(lost));
+                let (door, budgets) =
+                    (self.door.clone(), [&self.replies, &client.backlog].map(Quota::clone));
+                let (sender, lost) = (client.sender.clone(), Arc::clone(lost));
+                // The shares bound the wait, to the time in which the budget for replies is encoded.
                 tokio::spawn(self.door.build(move || {
-                    drop(share);
-                    let is_lost = !send(&door, Some(&sender), call, reply);
+                    let outlet = Outlet { sender: &sender, budgets: budgets.each_ref() };
+                    let is_lost = !send(&door, Some(outlet), call, reply, share);
                     lost.fetch_add(is_lost.into(), Ordering::Relaxed);
                 }));
                 return;
             }
         }
-        let is_lost = !send(&self.door, sender, call, reply);
+        let outlet =
+            client.map(|it| Outlet { sender: &it.sender, budgets: [&self.replies, &it.backlog] });
+        let is_lost = !send(&self.door, outlet, call, reply, share);
         links.counters.replies_lost += u64::from(is_lost);
         if self.encoding.lost.load(Ordering::Relaxed) > 0 {
             links.counters.replies_lost += self.encoding.lost.swap(0, Ordering::Relaxed);
@@ -98,8 +114,15 @@ fn without_room(call: &Call, reply: &Reply) -> Option<Reply> {
     }
 }
 
-/// Encodes a reply, and ends its call. Returns whether the link has taken it.
-fn send(door: &Door, sender: Option<&LinkSender>, call: Call, reply: Reply) -> bool {
+/// Encodes a reply, and ends its call. `share` is the memory that was reserved for a large one. Returns whether
+/// the link has taken it.
+fn send(
+    door: &Door,
+    outlet: Option<Outlet<'_>>,
+    call: Call,
+    reply: Reply,
+    share: Option<Share>,
+) -> bool {
     let is_object =
         matches!(reply.plain(), Reply::Object(_) | Reply::Updated(Updated { receipt: None, .. }));
     let without_room = without_room(&call, &reply);
@@ -113,17 +136,22 @@ fn send(door: &Door, sender: Option<&LinkSender>, call: Call, reply: Reply) -> b
     };
     let mut frame = encode(reply);
     if let Some(refusal) = without_room {
-        let memory = door.reserve_reply(frame.len());
+        let memory = share.map_or_else(|| door.reserve_reply(frame.len()), Ok);
         frame = memory.map_or_else(|_| encode(refusal), |memory| memory.tie_to(frame));
     }
-    let sent = sender.map(|sender| {
-        let error = match sender.send(REPLY_LANE, frame.clone()) {
+    let sent = outlet.map(|outlet| {
+        let error = match outlet.queue(REPLY_LANE, frame.clone()) {
             Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
             sent => return sent,
         };
         // A put keeps its own reply, which is short: its client must learn that it was stored.
         let frame = refusal(error).filter(|_| is_object).map_or(frame, encode);
-        sender.send(SPARE_LANE, frame)
+        let sent = outlet.queue(SPARE_LANE, frame);
+        if sent == Err(SendError::QueueFull) {
+            tracing::warn!(link = %call.link, "closing the link of a client that has too many unread replies");
+            outlet.sender.close();
+        }
+        sent
     });
     if let Some(note) = call.note {
         if note.occasion == Occasion::Refusal {
@@ -141,6 +169,27 @@ fn send(door: &Door, sender: Option<&LinkSender>, call: Call, reply: Reply) -> b
     drop(call.lists);
     door.finish(call.ticket, problem);
     matches!(sent, Some(Ok(())))
+}
+
+/// A client's link, and the budgets for its small replies in the order in which they are tried.
+#[derive(Debug, Clone, Copy)]
+struct Outlet<'a> {
+    sender: &'a LinkSender,
+    budgets: [&'a Quota; 2],
+}
+
+impl Outlet<'_> {
+    /// Queues a reply. A small one needs a share only if others wait before it.
+    fn queue(self, lane: Lane, mut frame: Bytes) -> Result<(), SendError> {
+        let is_tiny = frame.len() <= TINY_BYTES_MAX;
+        let free_bytes = if is_tiny { TINY_QUEUE_BYTES_MAX } else { SMALL_BYTES_MAX };
+        if frame.len() <= SMALL_BYTES_MAX && self.sender.queued_bytes(lane) > free_bytes {
+            let bytes = frame.len() + frame.len().min(COPIED_BYTES_MAX) + QUEUED_BYTES;
+            let share = self.budgets.iter().find_map(|budget| budget.take(bytes));
+            frame = share.ok_or(SendError::QueueFull)?.tie_to(frame);
+        }
+        self.sender.send(lane, frame)
+    }
 }
 
 /// The reply to a get whose object could not be sent.

@@ -165,10 +165,15 @@ impl Homes<'_> {
                 kind: TaskKind::Other(Box::new(LongUpdate { inputs, computed: None })),
             };
             replica.schedule.delegate(Waiter::Operation(id), None, task);
-        } else if trial.is_full {
-            // The whole partition waits too, and a relay that loses patience starts a takeover.
-            until =
-                queued.begins_by().min(queued.arrived + self.base.config.timing.hop_timeout / 2);
+        } else {
+            // The whole partition waits too, and a relay that loses patience starts a takeover. The next turn
+            // usually comes at once, so a request that is late already still waits for it.
+            let patience = self.base.config.timing.hop_timeout / 2;
+            until = if trial.is_full {
+                queued.begins_by().min(queued.arrived + patience)
+            } else {
+                until.min(self.base.now.monotonic + patience)
+            };
         }
         let partition = self.registers.partition_of(request.position);
         self.keep(id, Task::Parked(Parked { partition, request: request_id, until }));
