@@ -20,8 +20,8 @@ storage:
 
 # docs/operate/deploy.md has the reason for the memory.
 resources:
-  requests: {cpu: "1", memory: 3Gi}
-  limits: {memory: 3Gi}
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
 
 # Whether each pod needs a machine of its own. Without that, one machine may hold all copies of an object.
 distinctMachines: true

@@ -90,7 +90,16 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
                 let value = case.value.map_or_else(String::new, |value| format!("{value:?}, "));
                 let name =
                     format!("{} ({})", case.name, format!("{value}{name}, {way:?}").to_lowercase());
-                let target = stage.prepare(number, case).await.with_context(|| name.clone())?;
+                let target = match stage.prepare(number, case).await {
+                    Ok(target) => target,
+                    Err(error) => {
+                        say!("  FAILED: the nodes do not recover: {error:#}");
+                        failures.push(format!("before {name}: {error:#}"));
+                        stage.restart().await?;
+                        probe = Probe::connect(&stage).await?;
+                        stage.prepare(number, case).await.with_context(|| name.clone())?
+                    }
+                };
                 let trial =
                     Trial::run((&stage, &probe), (case, &target), way, name, options).await?;
                 let found = trial.failures(options);

@@ -75,7 +75,8 @@ pub(crate) struct Connection<S> {
 
 /// The elements of an array, or the replies of a transaction, that are not encoded yet.
 struct ArrayRest {
-    elements: std::vec::IntoIter<Reply>,
+    /// An array in a transaction lies on top of the transaction's rest.
+    lists: Vec<std::vec::IntoIter<Reply>>,
     /// The memory of their values, and of the whole list.
     bytes: usize,
     version: Version,
@@ -271,7 +272,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 if is_array {
                     Reply::ArrayHead(elements.len()).encode(version, &mut self.output);
                 }
-                self.rest = Some(ArrayRest { elements: elements.into_iter(), bytes, version });
+                self.rest = Some(ArrayRest { lists: vec![elements.into_iter()], bytes, version });
             }
             reply => self.put(reply, version),
         }
@@ -283,18 +284,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Some(mut rest) = self.rest.take_if(|_| self.output.len() <= SMALL_BYTES_MAX) else {
             return Poll::Pending;
         };
-        let before = rest.elements.len();
+        let mut count = 0;
         while self.output.len() < PIECE_BYTES
-            && let Some(element) = rest.elements.next()
+            && let Some(list) = rest.lists.last_mut()
         {
-            rest.bytes -= element.bulk_bytes();
-            element.encode(rest.version, &mut self.output);
+            match list.next().map(|element| (element.bulk_bytes(), element)) {
+                Some((PIECE_BYTES.., Reply::Array(inner))) => {
+                    Reply::ArrayHead(inner.len()).encode(rest.version, &mut self.output);
+                    rest.lists.push(inner.into_iter());
+                }
+                Some((bytes, element)) => {
+                    (rest.bytes, count) = (rest.bytes - bytes, count + 1 + element.element_count());
+                    element.encode(rest.version, &mut self.output);
+                }
+                None => drop(rest.lists.pop()),
+            }
         }
         // The reply has begun, so it goes on even without room.
         self.reply_room.fit(&self.shared.door, self.output.len() + rest.bytes);
-        let left = rest.elements.len();
-        self.rest = (left > 0).then_some(rest);
-        Poll::Ready(before - left)
+        self.rest = rest.lists.iter().any(|list| list.len() > 0).then_some(rest);
+        Poll::Ready(count)
     }
 
     /// Appends a reply to the output, or an error if the reply is large and finds no memory.
@@ -303,10 +312,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return replies.into_iter().for_each(|reply| self.put(reply, version));
         }
         let before = self.output.len();
-        reply.encode(version, &mut self.output);
-        let is_large = self.output.len() - before > SMALL_BYTES_MAX;
-        if is_large && !self.reply_room.fit(&self.shared.door, self.output.len()) {
-            self.output = BytesMut::from(&self.output[..before]);
+        let mut fits = |bytes| {
+            bytes <= SMALL_BYTES_MAX || self.reply_room.fit(&self.shared.door, before + bytes)
+        };
+        // The values need room before they are copied. The exact size is known only afterwards.
+        let has_room = fits(reply.bulk_bytes()) && {
+            reply.encode(version, &mut self.output);
+            fits(self.output.len() - before)
+        };
+        if !has_room {
+            if self.output.len() > before {
+                self.output = BytesMut::from(&self.output[..before]);
+            }
             let error = Error::reply_dropped();
             let is_of_script = matches!(reply, Reply::Encoded(_));
             Reply::Error(if is_of_script { error.loud() } else { error })

@@ -90,6 +90,9 @@ struct Steps {
     has_only_read: bool,
     /// Whether the outcomes have outgrown the node's memory, and are dropped.
     is_too_large: bool,
+    /// Why the reads that are not sent yet fail at once. Otherwise several long calls could each hold a part of
+    /// the memory, while thousands of their steps wait for more.
+    refusal: Option<Error>,
     /// The memory of the lists in `answered`.
     list_bytes: usize,
     /// Whether a step has asked for more work than its outcomes show.
@@ -176,6 +179,7 @@ impl Pipeline {
                     answered,
                     has_only_read: true,
                     is_too_large: false,
+                    refusal: None,
                     list_bytes: 0,
                     is_computed: false,
                     finish,
@@ -250,6 +254,7 @@ impl Pipeline {
                 !steps.answered.is_empty() && steps.list_bytes > self.shared.door.list_bytes_max();
             if steps.has_only_read && !steps.is_too_large && (is_starved || has_long_lists) {
                 (steps.is_too_large, self.outcome_bytes) = (true, 0);
+                steps.refusal = Some(Error::reply_too_large());
                 steps.answered.iter_mut().for_each(|it| fail(it, Error::reply_too_large()));
             }
             if steps.is_too_large && steps.has_only_read {
@@ -262,6 +267,11 @@ impl Pipeline {
                 let error =
                     if is_read { Error::no_room("replies") } else { Error::reply_dropped() };
                 fail(&mut outcomes, error);
+            }
+            if let Err(error) = &outcomes
+                && lacks_room(error)
+            {
+                steps.refusal.get_or_insert_with(|| error.clone());
             }
             steps.answered.push(outcomes);
             self.steps_in_flight -= 1;
@@ -328,10 +338,10 @@ impl Pipeline {
                             ReplyWork::Combines(inputs) if let Err(too_much) = inputs.add(0) => {
                                 Answer::failed(too_much).at_once()
                             }
-                            _ if steps.is_too_large
+                            _ if let Some(refusal) = &steps.refusal
                                 && step.commands.iter().all(Command::is_read) =>
                             {
-                                Answer::failed(Error::reply_too_large()).at_once()
+                                Answer::failed(refusal.clone()).at_once()
                             }
                             _ => self.shared.queues.submit(self.sender, step),
                         };

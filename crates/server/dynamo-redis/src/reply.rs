@@ -85,12 +85,17 @@ impl Reply {
         }
     }
 
-    /// The length of a bulk string or an encoded reply; 0 for any other.
+    /// The length of all its bulk strings and encoded replies.
     pub(crate) fn bulk_bytes(&self) -> usize {
-        if let Self::Bulk(bytes) | Self::Encoded(bytes) | Self::Built(bytes) = self {
-            bytes.len()
-        } else {
-            0
+        match self {
+            Self::Bulk(bytes) | Self::Encoded(bytes) | Self::Built(bytes) => bytes.len(),
+            Self::Array(all) | Self::Set(all) | Self::Sequence(all) => {
+                all.iter().map(Self::bulk_bytes).sum()
+            }
+            Self::Map(pairs) | Self::Pairs(pairs) => {
+                pairs.iter().map(|(name, value)| name.bulk_bytes() + value.bulk_bytes()).sum()
+            }
+            _ => 0,
         }
     }
 
@@ -120,11 +125,7 @@ impl Reply {
             Self::Sequence(replies) => {
                 Self::Sequence(replies.into_iter().map(|reply| reply.built(version)).collect())
             }
-            Self::Array(ref elements)
-                if elements.iter().map(Self::bulk_bytes).sum::<usize>() > BATCH_BYTES_MAX =>
-            {
-                self
-            }
+            Self::Array(_) if self.bulk_bytes() > BATCH_BYTES_MAX => self,
             Self::Array(_) | Self::Set(_) | Self::Map(_) | Self::Pairs(_) => {
                 let mut output = BytesMut::new();
                 self.encode(version, &mut output);

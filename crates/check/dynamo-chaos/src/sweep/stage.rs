@@ -30,8 +30,6 @@ const SIBLINGS: usize = 16;
 const NAMED_MAX: usize = 60_000;
 /// The members of one command that fills a value.
 const FILLED_AT_ONCE: usize = 20_000;
-/// So many calls keep a script within its time.
-const SCRIPTED_AT_ONCE: usize = 2_500;
 /// A start, or the filling of a value after a crowd has left, takes a few seconds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -191,6 +189,7 @@ impl Stage {
             Value::SmallObject | Value::SmallString => SMALL_BYTES / self.shrink,
             Value::Set => room / (3 + 16),
             Value::SortedSet => room / (3 + 8 + 16),
+            Value::Hash if self.state == State::Uncached => room / (3 + 1 + 16),
             Value::Hash => room / (3 + 32),
         }
     }
@@ -250,14 +249,9 @@ impl Stage {
                 let members = (first..size.min(first + FILLED_AT_ONCE)).map(member);
                 let commands: Vec<Cmd> = match value {
                     Value::Set => vec![command(("SADD", key, Vec::from_iter(members)))],
-                    // Each update decodes the whole value there, and a script has more commands than a pipeline.
+                    // Each update decodes the whole value there, and would add only 256 counters.
                     Value::Hash if self.state == State::Uncached => {
-                        let script = "for _, it in ipairs(ARGV) do redis.call('hincrby', KEYS[1], it, 1) end";
-                        let fields = Vec::from_iter(members);
-                        fields
-                            .chunks(SCRIPTED_AT_ONCE)
-                            .map(|some| command(("EVAL", script, 1, key, some)))
-                            .collect()
+                        vec![command(("HSET", key, Vec::from_iter(members.map(|it| (it, 1)))))]
                     }
                     Value::Hash => {
                         members.map(|field| command(("HINCRBY", key, field, 1))).collect()
