@@ -81,9 +81,14 @@ impl Arguments {
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
-        let mut all = Vec::new();
+        let (mut all, words) = (Vec::new(), self.left().len());
         while !self.left().is_empty() {
-            all.push(read(self)?);
+            let item = read(self)?;
+            if all.is_empty() {
+                // Growing to 120,000 keys would touch twice the memory, on the listener's thread.
+                all.reserve_exact(words / (words - self.left().len()).max(1));
+            }
+            all.push(item);
         }
         Ok(all)
     }

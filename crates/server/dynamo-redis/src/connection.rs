@@ -69,6 +69,8 @@ pub(crate) struct Connection<S> {
     needs_flush: bool,
     pace: Pace,
     allowance: Allowance,
+    /// What parsing the last read takes of the allowance, while the parser waits for that.
+    owed_bytes: usize,
     /// Ends the connection, if it is idle and has a timeout.
     idle_timer: Option<Pin<Box<Sleep>>>,
 }
@@ -111,6 +113,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             needs_flush: false,
             pace: Pace::new(&shared.settings.http, shared.store.clock),
             allowance: shared.door.allowance(),
+            owed_bytes: 0,
             idle_timer: None,
             shared,
         }
@@ -220,6 +223,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Does the next thing that is possible. Replies come first, so that one write carries many.
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closure>> {
+        if self.owed_bytes > 0 {
+            return self.poll_parse(cx).map(Ok);
+        }
         ready!(self.allowance.poll_allows(cx, EVENT_BYTES));
         self.allowance.spend(EVENT_BYTES);
         let buffered = self.output.len();
@@ -374,9 +380,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         };
         self.shared.metrics.count_read(bytes);
         let lines = memchr::memchr_iter(b'\n', &self.input[self.input.len() - bytes..]).count();
-        self.allowance.spend(bytes + lines * LINE_BYTES);
-        (self.has_input_ended, self.needs_input) = (bytes == 0, false);
+        (self.has_input_ended, self.owed_bytes) = (bytes == 0, bytes + lines * LINE_BYTES);
+        // If that is pending, the next event continues it.
+        let _allowed = self.poll_parse(cx);
         Poll::Ready(Ok(bytes))
+    }
+
+    /// Lets the parser have the last read. One read may hold 2,000 words, and hundreds may arrive in one round.
+    fn poll_parse(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        ready!(self.allowance.poll_allows(cx, self.owed_bytes));
+        self.allowance.spend(std::mem::take(&mut self.owed_bytes));
+        self.needs_input = false;
+        Poll::Ready(())
     }
 
     fn poll_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<Closure> {

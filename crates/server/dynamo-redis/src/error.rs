@@ -95,8 +95,8 @@ impl Error {
         Self::problem(ProblemKind::Overloaded, detail)
     }
 
-    pub(crate) fn too_many_listings() -> Self {
-        let detail = "other clients have listed this key's members for longer than \
+    pub(crate) fn behind_long_work() -> Self {
+        let detail = "other clients' listings or scripts have held this key for longer than \
                       timing.request_timeout; nothing was applied";
         Self::problem(ProblemKind::Overloaded, detail)
     }

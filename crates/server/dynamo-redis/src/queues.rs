@@ -115,7 +115,8 @@ impl Queues {
             let began = self.store.clock.monotonic();
             unfinished = match self.updater.send(&name, &batch).await {
                 Ok(updated) => {
-                    batcher.note_outcomes(&batch, &updated.outcomes);
+                    let took = self.store.clock.monotonic().saturating_since(began);
+                    batcher.note_outcomes(&batch, &updated.outcomes, took);
                     let exceeded = updater::exceeded_limit(&name.bucket, &updated);
                     batcher.note_limit(batch.len(), exceeded.is_some());
                     self.updater.deliver(&name, batch, updated, began).await
@@ -141,9 +142,9 @@ impl Queues {
         unfinished.into_iter().rev().for_each(|job| queue.push_front(job));
         let (now, patience) = (self.store.clock.monotonic(), self.store.patience);
         let is_late =
-            |job: &Job| batcher.follows_other_listing(job) && job.is_overdue(now, patience);
+            |job: &Job| batcher.follows_other_long_job(job) && job.is_overdue(now, patience);
         while let Some(job) = queue.pop_front_if(|job| job.is_needless() || is_late(job)) {
-            job.fail(Error::too_many_listings());
+            job.fail(Error::behind_long_work());
         }
         if queue.is_empty() {
             waiting.remove(name);

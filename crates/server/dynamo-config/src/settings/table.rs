@@ -370,7 +370,8 @@ pub static SETTINGS: &[Setting] = &[
         default: "2MiB",
         reason: "Bytes under way on each of a connection's four lanes. A lane carries this much in \
                  one round trip, so raise it on all nodes if large values cross between distant \
-                 sites. Each lane of each connection may take this much memory.",
+                 sites. Each lane between nodes may take this much memory, and all native clients \
+                 together 96 times as much.",
         apply: |s, g| {
             let bytes = g.bytes(64 << 10..=64 << 20)?;
             u32::try_from(bytes).map(|v| s.quic_window_bytes = v).map_err(|error| error.to_string())
@@ -497,8 +498,8 @@ pub static SETTINGS: &[Setting] = &[
         key: "limits.bytes_in_flight_max",
         kind: Kind::Bytes,
         default: "256MiB",
-        reason: "Bytes of values in progress at once. Requests have this much, and reads and \
-                 replica writes a quarter more each.",
+        reason: "Bytes of values in progress at once. Requests have this much, and all budgets \
+                 together three times as much.",
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.bytes_in_flight_max = v),
     },
     Setting {

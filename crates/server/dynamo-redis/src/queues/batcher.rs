@@ -1,6 +1,7 @@
 //! Decides how many of a key's waiting jobs share the next update.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use dynamo_datatypes::{Command, Outcome};
 use dynamo_messages::COMMANDS_MAX;
@@ -16,6 +17,9 @@ const UPDATE_BYTES_MAX: usize = 1 << 20;
 /// An update should list no more bytes of members than this. All other clients wait meanwhile.
 const LISTED_BYTES_MAX: usize = 1 << 20;
 
+/// An update with a script is long if it takes this time. The script itself has a tenth of it.
+const LONG_SCRIPT: Duration = Duration::from_millis(100);
+
 /// Serves one queue, and learns from its updates.
 pub(super) struct Batcher {
     /// How many jobs of one update may list members.
@@ -24,12 +28,14 @@ pub(super) struct Batcher {
     jobs_max: usize,
     /// Whose listing has had the last update to itself, because it was long.
     long_lister: Option<Sender>,
+    /// Whose script has led the last update, if that was long.
+    long_scripter: Option<Sender>,
 }
 
 impl Batcher {
     /// Allows one listing in the first update, because the size of a listing is still unknown.
     pub(super) fn new() -> Self {
-        Self { listings_max: 1, jobs_max: COMMANDS_MAX, long_lister: None }
+        Self { listings_max: 1, jobs_max: COMMANDS_MAX, long_lister: None, long_scripter: None }
     }
 
     /// Takes the jobs that fit into one update from a queue that is not empty: at least the first.
@@ -65,7 +71,9 @@ impl Batcher {
     }
 
     /// Expects later listings to be as long as the longest one of this update.
-    pub(super) fn note_outcomes(&mut self, batch: &[Job], outcomes: &[Outcome]) {
+    pub(super) fn note_outcomes(&mut self, batch: &[Job], outcomes: &[Outcome], took: Duration) {
+        let script = batch.iter().find(|job| job.has_script).filter(|_| took >= LONG_SCRIPT);
+        self.long_scripter = script.map(|job| job.sender);
         let all = batch.iter().flat_map(|job| &job.commands).zip(outcomes);
         let listings = all.filter(|(command, _)| lists_members(command));
         self.long_lister = None;
@@ -76,13 +84,14 @@ impl Batcher {
         }
     }
 
-    /// Whether a job would only list members, after a long listing of another client. A crowd of such jobs
-    /// is refused in time, while one client's pipeline is not.
-    pub(super) fn follows_other_listing(&self, job: &Job) -> bool {
-        self.long_lister.is_some_and(|sender| sender != job.sender)
-            && job.is_read()
-            && !job.has_outcomes()
-            && job.commands.iter().any(lists_members)
+    /// Whether a job would only list members or run a script, after a long one of another client. A crowd of such
+    /// jobs is refused in time, while one client's pipeline is not.
+    pub(super) fn follows_other_long_job(&self, job: &Job) -> bool {
+        let is_other = |sender| sender != job.sender;
+        let lists = || job.is_read() && job.commands.iter().any(lists_members);
+        !job.has_outcomes()
+            && (self.long_lister.is_some_and(is_other) && lists()
+                || self.long_scripter.is_some_and(is_other) && job.has_script)
     }
 }
 
