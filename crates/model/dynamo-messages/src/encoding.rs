@@ -38,7 +38,10 @@ mod values;
 mod variants;
 
 pub use error::{DecodeError, FieldError};
-pub use frame::{BULK_ID_BIT, ClientFrame, decode_client, decode_peer, encode_client, encode_peer};
+pub use frame::{
+    BULK_ID_BIT, ClientFrame, decode_client, decode_peer, encode_client, encode_peer,
+    is_forward_reply,
+};
 
 /// The version of the messages of release 0.1.0.
 #[deprecated(note = "links agree on a `dynamo_types::Format`, from `FIRST` to `NEWEST`")]

@@ -75,6 +75,8 @@ pub struct Admission {
     bulk_yields_until: Instant,
     /// Every get without an answer. The state machine bounds those that have started.
     gets: IdMap<ClientId, Get>,
+    /// The last request that has waited too long, and its copy.
+    late: [Option<Request>; 2],
 }
 
 /// A get, kept in case it needs a second attempt.
@@ -98,6 +100,7 @@ impl Admission {
             large_gets: Queue::new(Room::Bytes(limits.started_bytes_max)),
             bulk: Queue::new(Room::Requests(limits.bulk_requests_max)),
             bulk_yields_until: Instant::ZERO,
+            late: [None, None],
             gets: IdMap::default(),
         }
     }
@@ -187,6 +190,12 @@ impl Admission {
         Some(self.end_wait(node, now, exit))
     }
 
+    /// The request that [`poll`](Self::poll) has just refused for its wait, and its copy. Freeing their lists may
+    /// take milliseconds, and hundreds may be late at once, so a shell can do that on another thread.
+    pub fn take_late(&mut self) -> impl Iterator<Item = Request> + use<> {
+        core::mem::take(&mut self.late).into_iter().flatten()
+    }
+
     /// When [`poll`](Self::poll) is due even if no request is answered.
     #[must_use]
     pub fn wake_at(&self) -> Option<Instant> {
@@ -261,8 +270,8 @@ impl Admission {
     fn end_wait(&mut self, node: &mut Node, now: Now, exit: Exit) -> (ClientId, Verdict) {
         match exit {
             Exit::Turn(client, request) => (client, self.start(node, now, client, request)),
-            Exit::TooLate(client) => {
-                self.gets.remove(&client);
+            Exit::TooLate(client, request) => {
+                self.late = [Some(request), self.gets.remove(&client).map(|get| get.request)];
                 (client, Verdict::Refuse(Refusal::Busy))
             }
         }

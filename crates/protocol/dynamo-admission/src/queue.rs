@@ -61,7 +61,7 @@ pub(crate) enum Exit {
     /// It is the turn of this request, whose timeout is shortened by its wait.
     Turn(ClientId, Request),
     /// The request has waited for half of its timeout.
-    TooLate(ClientId),
+    TooLate(ClientId, Request),
 }
 
 impl Queue {
@@ -109,14 +109,17 @@ impl Queue {
         if let Some(late) = self.waiting.iter().position(|waiting| now >= waiting.late_at) {
             if planted(PlantedBug::RefusedRequestStarts) {
                 self.waiting[late].late_at = now + Duration::from_secs(60);
-                return Some(Exit::TooLate(self.waiting[late].client));
+                return Some(Exit::TooLate(
+                    self.waiting[late].client,
+                    self.waiting[late].request.clone(),
+                ));
             }
             let late = self.waiting.remove(late)?;
             if planted(PlantedBug::LateBulkRequestRefused) {
-                return Some(Exit::TooLate(late.client));
+                return Some(Exit::TooLate(late.client, late.request));
             }
             return Some(match self.room {
-                Room::Bytes(_) => Exit::TooLate(late.client),
+                Room::Bytes(_) => Exit::TooLate(late.client, late.request),
                 Room::Requests(_) => late.start(now, keys),
             });
         }

@@ -13,6 +13,7 @@ mod keys;
 mod known;
 mod lcs;
 mod listing;
+mod long_plans;
 mod members;
 mod multi;
 mod refused;
@@ -94,7 +95,7 @@ enum Class {
 }
 
 /// Plans a request, or queues it in the open transaction. If it names a script that this node lacks,
-/// the plan only fetches that, and [`resume`] follows. `has_room` is asked for the memory of a large plan,
+/// or has very many keys, the plan only waits, and [`resume`] follows. `has_room` is asked for the memory of a large plan,
 /// before that is made.
 pub(crate) fn receive(
     session: &mut Session,
@@ -102,15 +103,16 @@ pub(crate) fn receive(
     has_room: impl FnOnce(usize) -> bool,
 ) -> (Plan, Envelope) {
     session.refresh();
-    let Some(fetch) = texts::fetch_for(session, &request.words) else {
+    let wait = texts::fetch_for(session, &request.words);
+    let Some(wait) = wait.or_else(|| long_plans::turn_for(session, &request)) else {
         return plan(session, request, has_room);
     };
     let envelope = Envelope { bytes: request.bytes, ..Envelope::new(session.version) };
     session.deferred = Some(request);
-    (fetch, envelope)
+    (wait, envelope)
 }
 
-/// Plans the request that has waited for the text of a script, if there is one.
+/// Plans the request that has waited for its turn or for the text of a script, if there is one.
 pub(crate) fn resume(
     session: &mut Session,
     has_room: impl FnOnce(usize) -> bool,

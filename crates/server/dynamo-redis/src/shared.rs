@@ -10,6 +10,7 @@ use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::Protocol;
 use dynamo_service::quota::Quota;
 use dynamo_types::Replication;
+use tokio::sync::Semaphore;
 
 use crate::key_counts::KeyCounts;
 use crate::loaded_scripts::LoadedScripts;
@@ -31,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) queues: Arc<Queues>,
     /// The places of `redis.requests_max`.
     pub(crate) places: Quota,
+    /// The right to make a plan of many steps.
+    pub(crate) long_plans: Arc<Semaphore>,
     pub(crate) scripts: LoadedScripts,
     pub(crate) key_counts: KeyCounts,
     pub(crate) metrics: Arc<Metrics>,
@@ -60,6 +63,7 @@ impl Shared {
             door,
             store,
             places,
+            long_plans: Arc::new(Semaphore::new(1)),
             scripts: LoadedScripts::default(),
             metrics,
         }

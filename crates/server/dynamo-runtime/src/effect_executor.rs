@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dynamo_admission::{Admission, Limits};
 use dynamo_config::settings::Settings;
 use dynamo_messages::Reply;
-use dynamo_messages::encoding::encode_peer;
+use dynamo_messages::encoding::{encode_peer, is_forward_reply};
 use dynamo_protocol::{
     ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
     StoreWrite,
@@ -19,7 +19,7 @@ use dynamo_storage::{
     Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadPool, ReadPoolLimits, ScanItem,
     StorageEngine, WriteError,
 };
-use dynamo_types::{Durability, Instant};
+use dynamo_types::{Durability, Instant, NodeId};
 use tokio::sync::mpsc;
 
 use crate::collections;
@@ -45,6 +45,9 @@ const RESULTS_MAX: usize = 8192;
 /// Bytes of cached rows that the event loop copies in one iteration; the read pool loads the rest.
 /// Otherwise many reads of a large key stall the loop until its links time out.
 const ITERATION_LOAD_BYTES_MAX: usize = 8 << 20;
+
+/// A reply of this size may list 30,000 members, which take a millisecond to decode.
+const QUICK_REPLY_BYTES_MAX: usize = 128 << 10;
 
 /// Tells the database that the state machine has recorded the loss of data.
 pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + Send>;
@@ -297,6 +300,25 @@ impl EffectExecutor {
             }
         };
         Some(Event::Loaded { load, row })
+    }
+
+    /// Has another thread decode a long reply to a forwarded update, which then returns as a result. Later messages
+    /// overtake it, as if it had been slower. Returns false if the caller must decode the frame.
+    pub(crate) fn decode_long_reply(&self, from: NodeId, frame: &Bytes) -> bool {
+        if frame.len() <= QUICK_REPLY_BYTES_MAX || !is_forward_reply(frame) {
+            return false;
+        }
+        let Some(share) = self.read_memory.reserve(frame.len()) else { return false };
+        let (memory, results, frame) =
+            (self.read_memory.clone(), self.results.clone(), frame.clone());
+        let queued = self.reads.submit(Box::new(move |_| {
+            match memory.decode(frame) {
+                Ok(envelope) => report(&results, vec![Event::Received { from, envelope }]),
+                Err(error) => tracing::warn!(%from, %error, "a message cannot be decoded"),
+            }
+            drop(share);
+        }));
+        queued.is_ok()
     }
 
     fn store(

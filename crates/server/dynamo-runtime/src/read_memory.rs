@@ -12,7 +12,7 @@ use dynamo_messages::encoding::{DecodeError, decode_peer};
 use dynamo_messages::{Envelope, PeerMessage, ReadOutcome, Reply, Updated};
 use dynamo_protocol::{LoadedRow, ResultMemory};
 use dynamo_service::memory::{Memory, Results};
-use dynamo_service::quota::{Quota, SMALL_BYTES_MAX};
+use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
 
 use crate::native;
 
@@ -31,6 +31,11 @@ impl ReadMemory {
     /// Counts records in this `quota` of the node's memory.
     pub(crate) fn new(quota: Quota, memory: &Memory) -> Self {
         Self(Arc::new(Shared { quota, results: memory.results.clone(), refusals: 0.into() }))
+    }
+
+    /// Counts a frame that waits for its decoding.
+    pub(crate) fn reserve(&self, bytes: usize) -> Option<Share> {
+        self.0.quota.take(bytes)
     }
 
     /// Counts a row from the disk, or drops it if there is no room.

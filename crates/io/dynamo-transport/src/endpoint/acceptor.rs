@@ -85,7 +85,11 @@ impl Drop for HandshakeGuard {
 async fn take(shared: &Arc<Shared>, incoming: Incoming) {
     let address = incoming.remote_address();
     let handshake = async {
-        shared.handshake_rounds.admit(1).await;
+        // A member must not wait behind a crowd of clients.
+        let is_member = shared.registry().has_peer_at(address);
+        if !is_member {
+            shared.handshake_rounds.admit(1).await;
+        }
         incoming.accept()?.await
     };
     let deadline = shared.limits.handshake_timeout;

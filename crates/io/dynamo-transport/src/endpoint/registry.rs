@@ -68,6 +68,12 @@ pub(super) struct Rival {
 }
 
 impl Registry {
+    /// Whether a node to which a link is kept has this address. Nodes dial from the port on which they listen.
+    pub(super) fn has_peer_at(&self, address: SocketAddr) -> bool {
+        let plain = |address: SocketAddr| (address.ip().to_canonical(), address.port());
+        self.peers.values().any(|peer| plain(*peer.address.borrow()) == plain(address))
+    }
+
     /// Adds a node, or sets its address. Returns whether the node is new.
     pub(super) fn add_peer(&mut self, name: &PeerName, address: SocketAddr) -> bool {
         if self.peers.contains_key(name) {

@@ -102,8 +102,8 @@ impl Shared {
             hello,
             for_clients: ClientBounds::new(limits.event_bytes_max),
             client_windows: OnceLock::new(),
-            // A handshake takes about half a millisecond.
-            handshake_rounds: Rounds::new(4),
+            // A handshake, and the probes for the size of packets behind it, take a few milliseconds.
+            handshake_rounds: Rounds::new(1),
             limits,
             events: sink,
             tally: Arc::default(),

@@ -67,6 +67,12 @@ pub fn decode_peer(frame: Bytes) -> Result<Envelope, DecodeError> {
     Ok(Envelope { hlc: Hlc(hlc), message })
 }
 
+/// Whether a frame between nodes holds a [`PeerMessage::ForwardReply`], whose lists may take long to decode.
+#[must_use]
+pub fn is_forward_reply(frame: &[u8]) -> bool {
+    frame.first() == Some(&FORWARD_REPLY)
+}
+
 /// Encodes a message between a client and a node.
 #[must_use]
 pub fn encode_client(frame: &ClientFrame) -> Bytes {

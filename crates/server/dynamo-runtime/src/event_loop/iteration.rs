@@ -17,6 +17,7 @@ use dynamo_messages::Request;
 use dynamo_protocol::{ClientId, Effect, Event, FinishedWork, Node};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::Input;
+use dynamo_service::memory::discard;
 use dynamo_types::{Instant, Now};
 
 use super::{Sources, status};
@@ -103,6 +104,11 @@ impl<'a> Iteration<'a> {
     pub(super) fn handle_results(&mut self, events: Vec<Event>) {
         self.executor.note_results(&events);
         for event in events {
+            // A message that was decoded on another thread must not follow the end of its link.
+            if matches!(&event, Event::Received { from, .. } if !self.executor.links.reaches(*from))
+            {
+                continue;
+            }
             self.handle(event);
         }
     }
@@ -178,10 +184,14 @@ impl<'a> Iteration<'a> {
 
     /// Starts or refuses the requests whose wait has ended. Returns whether there were any.
     fn end_waits(&mut self) -> bool {
-        let mut has_ended = false;
+        let (mut has_ended, mut late) = (false, Vec::new());
         while let Some((client, verdict)) = self.executor.admission.poll(self.node, self.now) {
             self.apply_verdict(client, verdict);
+            late.extend(self.executor.admission.take_late());
             has_ended = true;
+        }
+        if !late.is_empty() {
+            discard(late);
         }
         has_ended
     }

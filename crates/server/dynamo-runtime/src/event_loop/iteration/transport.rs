@@ -93,6 +93,9 @@ impl Iteration<'_> {
     }
 
     fn handle_peer_frame(&mut self, from: NodeId, frame: Bytes) {
+        if self.executor.decode_long_reply(from, &frame) {
+            return;
+        }
         let EffectExecutor { read_memory, peer_writes, admission, links, .. } = self.executor;
         // Only large frames count against the memory for the writes of other nodes.
         let large = (frame.len() > SMALL_BYTES_MAX).then(|| frame.clone());
