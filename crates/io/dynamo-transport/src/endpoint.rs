@@ -11,6 +11,7 @@ mod shared;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thiserror::Error;
 use tracing::debug;
@@ -389,6 +390,12 @@ impl Endpoint {
     pub fn bound_client_windows(&self, bytes_max: usize) {
         let windows = || Arc::new(Windows::new(bytes_max, &self.shared.limits));
         self.shared.client_windows.get_or_init(windows);
+    }
+
+    /// Delivers no long frames and no long batches of clients for this time, after any earlier pause. A consumer
+    /// calls it when a frame has taken much work, so that short frames pass before the next one.
+    pub fn pause_long_frames(&self, time: Duration) {
+        self.shared.for_clients.deliveries.pause(time);
     }
 
     /// Closes the links of peers with these [key digests](crate::public_key_digest), and refuses

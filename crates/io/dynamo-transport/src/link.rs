@@ -30,8 +30,8 @@ pub(crate) use windows::{Window, Windows};
 #[derive(Debug, Clone)]
 pub(crate) struct ClientBounds {
     arrivals: Arrivals,
-    /// For long frames on their way to the consumer, which may take milliseconds to decode each.
-    deliveries: Rounds,
+    /// For long frames and long batches on their way to the consumer, which may take milliseconds to decode each.
+    pub(crate) deliveries: Rounds,
     writes: Rounds,
 }
 

@@ -3,9 +3,13 @@
 //! The runtime polls all ready tasks in a round. If hundreds of clients connect at once, or send or fetch long
 //! frames, one round would take a large part of a second.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until};
+
+use crate::clock;
 
 /// A link moves up to this many bytes at once without waiting for a round.
 pub(crate) const FREE_BYTES: usize = 32 << 10;
@@ -17,11 +21,16 @@ pub(crate) const PIECE_BYTES: usize = 256 << 10;
 pub(crate) struct Rounds {
     room: Arc<Semaphore>,
     per_round: u32,
+    paused_until: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Rounds {
     pub(crate) fn new(per_round: u32) -> Self {
-        Self { room: Arc::new(Semaphore::new(per_round as usize)), per_round }
+        Self {
+            room: Arc::new(Semaphore::new(per_round as usize)),
+            per_round,
+            paused_until: Arc::default(),
+        }
     }
 
     /// Waits for a round with room for this amount, in the order of the calls. A larger amount than any round
@@ -29,7 +38,26 @@ impl Rounds {
     pub(crate) async fn admit(&self, amount: usize) {
         let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(self.per_round);
         let _room = self.room.acquire_many(amount).await;
+        while let Some(until) = self.end_of_pause() {
+            sleep_until(until).await;
+        }
         tokio::task::yield_now().await;
+    }
+
+    /// Admits nothing for this time, after any earlier pause.
+    pub(crate) fn pause(&self, time: Duration) {
+        let from = self.end_of_pause().unwrap_or_else(clock::now);
+        *self.paused_until() = Some(from + time);
+    }
+
+    fn end_of_pause(&self) -> Option<Instant> {
+        let mut until = self.paused_until();
+        until.take_if(|until| *until <= clock::now());
+        *until
+    }
+
+    fn paused_until(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.paused_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -40,6 +68,14 @@ mod tests {
     use tokio::task::JoinSet;
 
     use super::*;
+
+    #[tokio::test]
+    async fn pauses_add_up() {
+        let (rounds, began) = (Rounds::new(2), clock::now());
+        (0..2).for_each(|_| rounds.pause(Duration::from_millis(10)));
+        rounds.admit(1).await;
+        assert!(clock::now() >= began + Duration::from_millis(20));
+    }
 
     #[tokio::test]
     async fn a_short_task_passes_a_hundred_long_pieces() {

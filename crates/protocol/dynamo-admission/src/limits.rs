@@ -36,7 +36,7 @@ impl Limits {
             default_timeout,
             small_put_bytes_max,
             // Hundreds of smaller objects fit into the memory for reads.
-            small_object_bytes_max: 1 << 20,
+            small_object_bytes_max: 512 << 10,
             // Under half of a lane's queue, and a quarter of the disk's. More at once would only
             // share the same links and processor.
             started_bytes_max: 16 << 20,

@@ -34,7 +34,7 @@ pub(crate) struct Session {
     /// Whether `EXEC` is planning the commands of a transaction.
     pub(crate) is_executing: bool,
     pub(crate) watch: Option<Watch>,
-    /// A request that waits until the scripts that it names are fetched.
+    /// A request that waits for its turn, or until the scripts that it names are fetched.
     pub(crate) deferred: Option<Request>,
     pub(crate) seeds: Seeds,
     pub(crate) budget: Budget,

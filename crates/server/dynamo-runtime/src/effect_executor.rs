@@ -28,7 +28,7 @@ use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
 use crate::large_rows::LargeRows;
 use crate::links::Links;
-use crate::native::NativeServer;
+use crate::native::{NativeServer, Pipelines};
 use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
@@ -77,6 +77,7 @@ pub(crate) struct EffectExecutor {
     write_load_memory: ReadMemory,
     pub(crate) admission: Admission,
     pub(crate) wide_requests: WideRequests,
+    pub(crate) pipelines: Pipelines,
     pub(crate) peer_writes: PeerWrites,
     pub(crate) native: NativeServer,
     pub(crate) links: Links,
@@ -128,6 +129,7 @@ impl EffectExecutor {
             large_reads,
             large_rows: LargeRows::default(),
             wide_requests: WideRequests::new(settings.timing.request_timeout),
+            pipelines: Pipelines::new(settings.timing.request_timeout),
             syncs,
             late_sync: None,
             now: Instant::ZERO,

@@ -159,6 +159,7 @@ impl EventLoop {
         self.stop_at.is_some_and(|at| {
             let idle = self.executor.waiters.len() == 0
                 && self.executor.native.is_idle()
+                && self.executor.pipelines.is_empty()
                 && self.node.is_idle();
             idle || self.clock.monotonic() >= at
         })

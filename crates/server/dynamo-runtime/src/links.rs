@@ -15,6 +15,8 @@ use dynamo_transport::{Lane, Link, LinkId, LinkSender};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Hlc;
 
+use crate::native::ReplySize;
+
 /// By default, only 64 clients that do not read can take all backlogs from those that do.
 const BACKLOG_BYTES_MAX: usize = 1 << 20;
 
@@ -32,6 +34,7 @@ pub(crate) struct ClientLink {
     pub(crate) places: Quota,
     /// This client's part of [`Memory::backlogs`].
     pub(crate) backlog: Quota,
+    pub(crate) reply_size: ReplySize,
 }
 
 /// What kind of peer is at the other end of a link.
@@ -86,6 +89,7 @@ impl Links {
                     format: Format(link.version),
                     places: Quota::new(self.client_requests_max),
                     backlog: self.backlogs.part(BACKLOG_BYTES_MAX),
+                    reply_size: ReplySize::default(),
                 };
                 self.clients.insert(link.id, client);
                 Peer::Client

@@ -4,9 +4,11 @@
 //! settings of buckets and the members. The node closes the link of a client that sends an
 //! undecodable frame.
 
+mod pipelines;
 mod replies;
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_config::access::Permission;
@@ -25,11 +27,18 @@ use dynamo_types::Instant;
 
 use crate::links::Links;
 use crate::older_clients;
+use crate::peers::Peers;
+pub(crate) use pipelines::{Pipelines, ReplySize};
 use replies::Encoding;
 
 /// When a client with too many requests should try again, in milliseconds: some of its own requests
 /// will have ended by then.
 const RETRY_AFTER_MS: u32 = 20;
+
+/// Lists of this memory have 7,000 elements, and take the event loop a millisecond. After longer ones, other long
+/// frames pause for three times as long as these lists take.
+const QUICK_LIST_BYTES_MAX: usize = 512 << 10;
+const PAUSE_NANOS_PER_BYTE: u64 = 7;
 
 /// Admits and answers the requests of all native clients.
 #[derive(Debug)]
@@ -51,6 +60,8 @@ pub(crate) struct Call {
     ticket: Ticket,
     /// The memory that the lists of an update take beyond their frame.
     lists: Share,
+    /// The room of a pipelined get.
+    fetched: Share,
     /// Only the few requests that the audit log records have a note.
     note: Option<Box<AuditNote>>,
 }
@@ -86,7 +97,7 @@ impl NativeServer {
     /// here if not.
     pub(crate) fn accept(
         &self,
-        links: &mut Links,
+        (links, peers): (&mut Links, &Peers),
         link: LinkId,
         frame: Bytes,
         now: Instant,
@@ -124,11 +135,23 @@ impl NativeServer {
         if id & BULK_ID_BIT == 0 {
             self.door.measure(&mut ticket, || bucket_of_object(&request));
         }
-        let lists =
-            list_memory(&request, frame_bytes).min(self.bytes_max.saturating_sub(frame_bytes));
+        let lists = list_memory(&request, frame_bytes);
+        if lists > QUICK_LIST_BYTES_MAX
+            && let Some(endpoint) = peers.endpoint()
+        {
+            endpoint.pause_long_frames(Duration::from_nanos(PAUSE_NANOS_PER_BYTE * lists as u64));
+        }
+        let lists = lists.min(self.bytes_max.saturating_sub(frame_bytes));
         let lists = self.door.reserve_request(lists);
         let has_room = has_room && lists.is_ok();
-        let mut call = Call { link, id, ticket, lists: lists.unwrap_or_default(), note };
+        let mut call = Call {
+            link,
+            id,
+            ticket,
+            lists: lists.unwrap_or_default(),
+            fetched: Share::default(),
+            note,
+        };
         let refusal = if !is_allowed {
             forbidden(&request)
         } else if matches!(request.plain(), Request::Revoke { key, .. } if *key == client.key) {

@@ -38,7 +38,7 @@ pub(super) struct Shared {
     hello: HelloConfig,
     pub(super) limits: Limits,
     pub(super) events: EventSink,
-    for_clients: ClientBounds,
+    pub(super) for_clients: ClientBounds,
     pub(super) client_windows: OnceLock<Arc<Windows>>,
     pub(super) handshake_rounds: Rounds,
     pub(super) tally: Arc<Tally>,

@@ -21,6 +21,11 @@ use crate::rounds::FREE_BYTES;
 /// than a quarter of a MiB, so that one batch uses only a small part of the event budget.
 const PIECES_MAX: usize = 32;
 
+/// A client's batch of more frames waits for a round, in which each counts as further bytes. So a round has
+/// about a thousand of them.
+const FREE_FRAMES: usize = 64;
+const FRAME_COST_BYTES: usize = 512;
+
 /// Why a reader stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stopped {
@@ -123,9 +128,9 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
             counters::add(&context.tally.frames_received, frames.len() as u64);
             counters::add(&context.tally.bytes_received, bytes as u64);
             if let Some(bounds) = &context.bounds
-                && frames.iter().any(|frame| frame.len() > FREE_BYTES)
+                && (frames.len() > FREE_FRAMES || frames.iter().any(|it| it.len() > FREE_BYTES))
             {
-                bounds.deliveries.admit(bytes).await;
+                bounds.deliveries.admit(bytes + frames.len() * FRAME_COST_BYTES).await;
             }
             let event = Event::Frames { link: context.link, lane, frames };
             if context.events.send(event).await.is_err() {

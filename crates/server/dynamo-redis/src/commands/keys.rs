@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Contents, Expiry, Kind, Outcome, Presence, Snapshot};
+use dynamo_messages::COMMANDS_MAX;
 use dynamo_types::ObjectName;
 
 use super::{Planned, Session};
@@ -86,10 +87,36 @@ pub(super) fn rename(
 
 /// Runs the command on every key, and counts those that existed.
 fn count_keys(mut arguments: Arguments, command: &Command) -> Planned {
-    let commands = arguments.repeat(|arguments| Ok((arguments.key()?, command.clone())))?;
-    let existed =
-        |outcome: &&Outcome| matches!(outcome, Outcome::Flag(true) | Outcome::Summary(Some(_)));
-    Ok(Plan::each(commands, move |all| Ok(Reply::count(all.iter().filter(existed).count()))))
+    let mut names = arguments.repeat(Arguments::key)?;
+    // How often each key counts, unless that is once.
+    let mut repeats = Vec::new();
+    if names.len() > COMMANDS_MAX {
+        // A key that is named so often would take several updates, each of which may decode a large collection.
+        #[expect(
+            clippy::disallowed_types,
+            reason = "nothing iterates, and a tree is too slow for 120,000 keys"
+        )]
+        let mut places = std::collections::HashMap::with_capacity(names.len());
+        names.retain(|name| {
+            let place = *places.entry(name.key.as_bytes().clone()).or_insert(repeats.len());
+            let is_new = place == repeats.len();
+            repeats.extend(is_new.then_some(0));
+            repeats[place] += usize::from(is_new || command.is_read());
+            is_new
+        });
+    }
+    let commands = names.into_iter().map(|name| (name, command.clone())).collect();
+    Ok(Plan::each(commands, move |all| {
+        let existed = |(_, outcome): &(usize, &Outcome)| {
+            matches!(outcome, Outcome::Flag(true) | Outcome::Summary(Some(_)))
+        };
+        let counts = all
+            .iter()
+            .enumerate()
+            .filter(existed)
+            .map(|(place, _)| repeats.get(place).unwrap_or(&1));
+        Ok(Reply::count(counts.sum::<usize>()))
+    }))
 }
 
 /// Copies before it deletes, so that a failure never loses the value.

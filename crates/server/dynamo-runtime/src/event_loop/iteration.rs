@@ -190,6 +190,10 @@ impl<'a> Iteration<'a> {
             late.extend(self.executor.admission.take_late());
             has_ended = true;
         }
+        while let Some((call, request)) = self.executor.pipelines.poll(self.now.monotonic) {
+            self.end_pipeline_wait(call, request);
+            has_ended = true;
+        }
         if !late.is_empty() {
             discard(late);
         }

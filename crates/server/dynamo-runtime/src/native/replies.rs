@@ -58,12 +58,17 @@ impl NativeServer {
 
     /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
     /// client learns why it gets none.
-    pub(crate) fn reply(&self, links: &mut Links, call: Call, mut reply: Reply) {
+    pub(crate) fn reply(&self, links: &mut Links, mut call: Call, mut reply: Reply) {
+        call.fetched = Share::default();
         let client = links.client(call.link);
         if let Some(client) = client {
             reply = older_clients::adapt_reply(reply, client.format);
         }
         let bytes = value_bytes(&reply);
+        // A refusal says nothing about the sizes of objects.
+        if let Some(client) = client.filter(|_| !matches!(reply, Reply::Failed(_))) {
+            client.reply_size.note(bytes);
+        }
         let mut share = None;
         if bytes > SMALL_BYTES_MAX {
             let Encoding { iteration_bytes, lost } = &self.encoding;

@@ -10,7 +10,7 @@ use dynamo_types::{Format, NodeId};
 use super::Iteration;
 use crate::effect_executor::EffectExecutor;
 use crate::links::Peer;
-use crate::native;
+use crate::native::{self, Call};
 use crate::peer_writes::Intake;
 use crate::survey::{self, Viewer};
 use crate::waiters::Waiter;
@@ -133,19 +133,31 @@ impl Iteration<'_> {
 
     fn handle_client_frame(&mut self, link: LinkId, frame: Bytes) {
         let now = self.now.monotonic;
-        let EffectExecutor { native: server, links, .. } = self.executor;
+        let EffectExecutor { native: server, links, peers, pipelines, .. } = self.executor;
         // A revocation closes the link, but frames may already wait in the queue.
         let revoked = self.node.revoked();
         if links.client(link).is_some_and(|client| revoked.get(&client.key).is_some()) {
             return;
         }
-        let Some((call, request)) = server.accept(links, link, frame, now) else { return };
+        let Some((call, request)) = server.accept((links, peers), link, frame, now) else { return };
         if self.stop_at.is_some() {
             return server.reply(links, call, native::overloaded());
         }
         if matches!(request, Request::Overview) {
             return self.survey(|survey, shell| survey.request(shell, Viewer::Native(call)));
         }
-        self.admit_request(Waiter::Native(call), request);
+        let client = links.client(link).expect("it has just sent a request");
+        if let Some((call, request)) = pipelines.admit(client, (call, request), now) {
+            self.end_pipeline_wait(call, request);
+        }
+    }
+
+    /// A call without its request is refused.
+    pub(super) fn end_pipeline_wait(&mut self, call: Call, request: Option<Request>) {
+        let EffectExecutor { native: server, links, .. } = self.executor;
+        match request {
+            Some(request) => self.admit_request(Waiter::Native(call), request),
+            None => server.reply(links, call, native::overloaded()),
+        }
     }
 }
