@@ -16,6 +16,9 @@ pub(crate) const FREE_BYTES: usize = 32 << 10;
 /// What a link writes in one round: about 0.2 ms of encryption.
 pub(crate) const PIECE_BYTES: usize = 256 << 10;
 
+/// Pauses must not pile up faster than they pass.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
 /// Admits an amount of work in each round. A task waits for one piece at most, which bounds the queue.
 #[derive(Debug, Clone)]
 pub(crate) struct Rounds {
@@ -44,10 +47,10 @@ impl Rounds {
         tokio::task::yield_now().await;
     }
 
-    /// Admits nothing for this time, after any earlier pause.
+    /// Admits nothing for this time, after any earlier pause, but never for more than [`PAUSE_MAX`] from now.
     pub(crate) fn pause(&self, time: Duration) {
         let from = self.end_of_pause().unwrap_or_else(clock::now);
-        *self.paused_until() = Some(from + time);
+        *self.paused_until() = Some((from + time.min(PAUSE_MAX)).min(clock::now() + PAUSE_MAX));
     }
 
     fn end_of_pause(&self) -> Option<Instant> {

@@ -39,6 +39,8 @@ const RETRY_AFTER_MS: u32 = 20;
 /// frames pause for three times as long as these lists take.
 const QUICK_LIST_BYTES_MAX: usize = 512 << 10;
 const PAUSE_NANOS_PER_BYTE: u64 = 7;
+/// The transport does not pause shorter frames, so they must not make others pause either.
+const UNPAUSED_FRAME_BYTES_MAX: usize = 32 << 10;
 
 /// Admits and answers the requests of all native clients.
 #[derive(Debug)]
@@ -137,6 +139,7 @@ impl NativeServer {
         }
         let lists = list_memory(&request, frame_bytes);
         if lists > QUICK_LIST_BYTES_MAX
+            && frame_bytes > UNPAUSED_FRAME_BYTES_MAX
             && let Some(endpoint) = peers.endpoint()
         {
             endpoint.pause_long_frames(Duration::from_nanos(PAUSE_NANOS_PER_BYTE * lists as u64));

@@ -3,13 +3,16 @@
 //! QUIC buffers up to a connection's receive window, and what was granted cannot be taken back. So a client's
 //! window stays narrow, and the client gets further *credit* that it can use once:
 //! - for a long frame, once that has [room](super::arrivals);
-//! - as a loan from a pool, which returns as the bytes are read. A loan grows while its client sends.
+//! - as a loan from a pool, which returns as the bytes are read. A loan grows while its client sends fast.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use quinn::{Connection, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
+use crate::clock;
 use crate::limits::Limits;
 use crate::tuning::{FIRST_WINDOW_BYTES, full_window_bytes};
 
@@ -17,6 +20,8 @@ use crate::tuning::{FIRST_WINDOW_BYTES, full_window_bytes};
 const SHARES: usize = 16;
 /// A loan is renewed after this many bytes at the earliest, because each renewal takes a packet.
 const RENEWAL_BYTES_MIN: usize = FIRST_WINDOW_BYTES as usize / 2;
+/// A client that takes longer than four round trips and this time to use a part of its loan needs no more.
+const RENEWAL_SLACK: Duration = Duration::from_millis(10);
 /// The short frames that a link may always have in flight: 256 MiB for 4,096 clients, if all fall silent at once.
 const SEND_BYTES_MIN: usize = 64 << 10;
 
@@ -43,6 +48,7 @@ struct Grants {
     for_frames: usize,
     loan: Option<OwnedSemaphorePermit>,
     read_since_renewal: usize,
+    renewed_at: Option<Instant>,
     send_bytes: usize,
 }
 
@@ -79,7 +85,10 @@ impl Window {
         if grants.read_since_renewal >= RENEWAL_BYTES_MIN.max(grants.lent() / 4) {
             let wanted = grants.lent() + 2 * std::mem::take(&mut grants.read_since_renewal);
             let fair = self.all.pool.available_permits() / SHARES;
-            self.lend(&mut grants, wanted.min(fair).min(self.all.lane_bytes));
+            let (now, patience) = (clock::now(), 4 * self.connection.rtt() + RENEWAL_SLACK);
+            if grants.renewed_at.replace(now).is_some_and(|at| now <= at + patience) {
+                self.lend(&mut grants, wanted.min(fair).min(self.all.lane_bytes));
+            }
         }
     }
 

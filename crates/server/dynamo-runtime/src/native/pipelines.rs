@@ -5,6 +5,7 @@
 //! counts as much as its client's recent replies.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -20,22 +21,24 @@ use crate::links::ClientLink;
 const STARTED_BYTES_MAX: usize = 8 << 20;
 /// Smaller gets never wait: `limits.requests_max` of them fit into [`STARTED_BYTES_MAX`].
 const FREE_BYTES_MAX: usize = 2 << 10;
+/// Admission holds back the gets of larger objects.
+const COUNTED_BYTES_MAX: usize = 512 << 10;
 /// Eight clients with all their requests.
 const WAITING_MAX: usize = 8192;
 
 /// The size of a client's recent replies. It follows a larger one at once, and smaller ones slowly.
-#[derive(Debug)]
-pub(crate) struct ReplySize(AtomicUsize);
+#[derive(Debug, Clone)]
+pub(crate) struct ReplySize(Arc<AtomicUsize>);
 
 impl Default for ReplySize {
     fn default() -> Self {
-        Self(AtomicUsize::new(SMALL_BYTES_MAX))
+        Self(Arc::new(SMALL_BYTES_MAX.into()))
     }
 }
 
 impl ReplySize {
     pub(super) fn note(&self, bytes: usize) {
-        self.0.store(bytes.max(self.bytes() / 16 * 15), Ordering::Relaxed);
+        self.0.store(bytes.min(COUNTED_BYTES_MAX).max(self.bytes() / 8 * 7), Ordering::Relaxed);
     }
 
     fn bytes(&self) -> usize {
@@ -55,7 +58,7 @@ pub(crate) struct Pipelines {
 struct Waiting {
     call: Call,
     request: Request,
-    bytes: usize,
+    size: ReplySize,
     late_at: Instant,
 }
 
@@ -72,8 +75,9 @@ impl Pipelines {
         (call, request): (Call, Request),
         now: Instant,
     ) -> Option<(Call, Option<Request>)> {
-        let bytes = client.reply_size.bytes();
-        if bytes <= FREE_BYTES_MAX
+        // Admission makes bulk work yield, during which it must not hold room here.
+        if client.reply_size.bytes() <= FREE_BYTES_MAX
+            || call.is_bulk()
             || call.ticket.route() != Route::Get
             || client.places.taken() <= 1
         {
@@ -82,14 +86,15 @@ impl Pipelines {
         if self.waiting.len() >= WAITING_MAX {
             return Some((call, None));
         }
-        self.waiting.push_back(Waiting { call, request, bytes, late_at: now + self.wait_max });
+        let size = client.reply_size.clone();
+        self.waiting.push_back(Waiting { call, request, size, late_at: now + self.wait_max });
         self.poll(now)
     }
 
     /// The next get that has room, or has waited too long. While one waits, another is in progress, and
     /// its end causes an iteration.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<(Call, Option<Request>)> {
-        let share = self.started.take(self.waiting.front()?.bytes);
+        let share = self.started.take(self.waiting.front()?.size.bytes());
         let Waiting { mut call, request, .. } =
             self.waiting.pop_front_if(|first| share.is_some() || first.late_at <= now)?;
         let Some(share) = share else { return Some((call, None)) };
