@@ -383,7 +383,7 @@ impl Endpoint {
     /// - Together they may send `bytes_max` before this side reads it, and each 32 KiB more. Without this bound,
     ///   each may fill [`Limits::lane_window_bytes`] on every lane.
     /// - Frames up to 72 KiB that they have not acknowledged take twice `bytes_max`, or 64 KiB for each.
-    /// - The link of a client that reads nothing for 30 s is closed.
+    /// - The link of a client that reads nothing for 30 times [`Limits::flush_timeout`] is closed.
     ///
     /// If many longer frames wait for room, one may hold up the other lanes of its client. So a client should
     /// send all such frames on one lane.

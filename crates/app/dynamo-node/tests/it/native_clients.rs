@@ -292,6 +292,23 @@ async fn gets_beyond_the_number_or_the_memory_of_replies_are_answered_overloaded
 }
 
 #[tokio::test]
+async fn a_pipeline_of_more_gets_than_may_start_at_once_is_served_whole() {
+    let mut cluster = Cluster::create(3);
+    let mut command = cluster.command(1);
+    command.env("DYNAMO_TIMING_REQUEST_TIMEOUT", "30s");
+    cluster.run_command(1, command);
+    (2..=3).for_each(|number| cluster.run(number));
+    (1..=3).for_each(|number| cluster.wait_ready(number));
+    let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
+    assert!(matches!(client.ask(0, put_value("k", vec![0; 60_000])).await, Reply::Stored { .. }));
+    (0..500).for_each(|id| client.send(id, Request::Get { name: name("k"), options: patient() }));
+    for _ in 0..500 {
+        let (_, reply) = client.reply().await.unwrap();
+        assert!(matches!(&reply, Reply::Object(it) if it.siblings.len() == 1), "{reply:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_full_disk_accepts_deletes_that_arrive_together_with_puts() {
     let mut cluster = Cluster::start(3);
     let mut deletes = Vec::new();

@@ -59,7 +59,7 @@ impl Case {
             (Way::Transaction, Form::Redis(_)) => true,
             (Way::Script, Form::Redis(words)) => !words.contains("OTHER"),
             (Way::Keys | Way::CrowdWithKeys, Form::Redis(words)) => {
-                words.split(' ').any(|word| matches!(word, "KEYS" | "ENTRIES"))
+                words.split(' ').any(|word| matches!(word, "KEYS" | "NAMES" | "ENTRIES"))
             }
             (_, Form::Http(..) | Form::Native(_)) => false,
         }
@@ -95,6 +95,7 @@ const REDIS: &[(&[Value], &str, &str)] = &[
     (STRING, "lcs", "KEY KEY"),
 
     (TYPED, "del exists", "KEYS"),
+    (STRING, "del exists", "NAMES"),
     (HASH, "unlink touch", "KEYS"),
     (TYPED, "type memory|usage ttl persist", "KEY"),
     (HASH, "pttl expiretime pexpiretime", "KEY"),

@@ -20,7 +20,7 @@ use super::cases::{Case, Form, Value};
 use super::meter::Meter;
 use super::native::{NativeLink, frame_of, reply_of};
 use super::options::Way;
-use super::stage::{Stage, Target};
+use super::stage::{Stage, Target, member};
 use crate::clock::{now, pass};
 use crate::redis::command;
 
@@ -167,7 +167,8 @@ fn start_clients(
 }
 
 /// The words of a command. `KEY` is the key, and `OTHER` another one. `KEYS` is the key `count` times, `COUNT`
-/// that number, and `ENTRIES` as many keys with values. `VALUE` is the largest one. `MEMBERS` are many, which
+/// that number, `NAMES` as many different keys, and `ENTRIES` as many keys with values.
+/// `VALUE` is the largest one. `MEMBERS` are many, which
 /// `FIELDS` and `SCORES` pair with a number. A number before `/SHRINK` shrinks with the values.
 fn words((name, template): (&str, &str), target: &Target, count: usize) -> Vec<Bytes> {
     let (key, one) = (target.name.key.as_bytes().clone(), Bytes::from("1"));
@@ -177,6 +178,9 @@ fn words((name, template): (&str, &str), target: &Target, count: usize) -> Vec<B
             "KEY" => vec![key.clone()],
             "OTHER" => vec!["other".into()],
             "KEYS" => vec![key.clone(); count],
+            "NAMES" => {
+                [key.clone()].into_iter().chain((1..count).map(|it| member(it).into())).collect()
+            }
             "COUNT" => vec![count.to_string().into()],
             "ENTRIES" => (0..count.div_ceil(2)).flat_map(|_| [key.clone(), one.clone()]).collect(),
             "VALUE" => vec![target.value.clone()],

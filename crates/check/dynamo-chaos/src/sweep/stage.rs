@@ -74,7 +74,7 @@ impl Target {
 }
 
 /// Three characters, so that a collection has as many members as its limit allows. The first is "000".
-fn member(number: usize) -> Vec<u8> {
+pub(super) fn member(number: usize) -> Vec<u8> {
     const DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
     [62 * 62, 62, 1].map(|unit| DIGITS[number / unit % 62]).to_vec()
 }

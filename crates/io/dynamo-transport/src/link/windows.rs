@@ -32,6 +32,7 @@ pub(crate) struct Windows {
     bytes_max: usize,
     lane_bytes: usize,
     full_bytes: usize,
+    write_timeout: Duration,
 }
 
 /// The windows of one client.
@@ -65,6 +66,7 @@ impl Windows {
             bytes_max,
             lane_bytes: limits.lane_window_bytes as usize,
             full_bytes: full_window_bytes(limits) as usize,
+            write_timeout: limits.flush_timeout.saturating_mul(30),
         }
     }
 }
@@ -72,6 +74,12 @@ impl Windows {
 impl Window {
     pub(crate) fn new(all: Arc<Windows>, connection: Connection) -> Self {
         Self { all, connection, grants: Mutex::default() }
+    }
+
+    /// How long a write may wait, so that a client that never reads cannot keep the memory of its frames. By
+    /// default a piece needs 9 KB/s to leave in this time.
+    pub(super) fn write_timeout(&self) -> Duration {
+        self.all.write_timeout
     }
 
     /// Notes that bytes were read, and lends twice as many if the pool allows.

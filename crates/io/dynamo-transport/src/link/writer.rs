@@ -16,10 +16,6 @@ use crate::lane::Lane;
 use crate::outbox::Taken;
 use crate::rounds::{FREE_BYTES, PIECE_BYTES, Rounds};
 
-/// How long a write may wait for a client, so that one that never reads cannot keep the memory of its frames.
-/// A piece needs 9 KB/s to leave in this time.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Writes a lane's frames until the outbox is closed and empty, then waits for the peer to have
 /// received all of them.
 ///
@@ -32,7 +28,7 @@ pub(super) async fn run(
     window: Option<Arc<Window>>,
 ) -> Result<(), WriteError> {
     let LinkSender { connection, outbox, tally, .. } = &sender;
-    let impatient = window.is_some().then_some(&sender);
+    let impatient = window.as_ref().map(|window| (&sender, window.write_timeout()));
     let mut stream: Option<SendStream> = None;
     let (mut frames, mut pieces) = (Vec::new(), Vec::new());
     while let Taken::Frames(bytes) = outbox.take(lane, &mut frames).await {
@@ -78,7 +74,7 @@ async fn write_in_rounds(
     stream: &mut SendStream,
     pieces: &mut [Bytes],
     rounds: &Rounds,
-    impatient: Option<&LinkSender>,
+    impatient: Option<(&LinkSender, Duration)>,
 ) -> Result<(), WriteError> {
     let mut room = 0;
     for piece in pieces {
@@ -95,13 +91,13 @@ async fn write_in_rounds(
     Ok(())
 }
 
-/// Closes the `impatient` link, if there is one, once the write takes longer than [`WRITE_TIMEOUT`].
+/// Closes the `impatient` link, if there is one, once the write takes longer than its time.
 async fn in_time(
     write: impl Future<Output = Result<(), WriteError>>,
-    impatient: Option<&LinkSender>,
+    impatient: Option<(&LinkSender, Duration)>,
 ) -> Result<(), WriteError> {
-    let Some(sender) = impatient else { return write.await };
-    timeout(WRITE_TIMEOUT, write).await.unwrap_or_else(|_| {
+    let Some((sender, patience)) = impatient else { return write.await };
+    timeout(patience, write).await.unwrap_or_else(|_| {
         let address = sender.connection.remote_address();
         tracing::warn!(%address, "closing the link of a client that does not read");
         sender.close_with(CloseCode::LaneBroken);

@@ -1,7 +1,7 @@
 //! Bounds under pressure.
 
 use bytes::Bytes;
-use dynamo_transport::{Event, Lane, Limits, Role, SendError};
+use dynamo_transport::{CloseCode, DisconnectReason, Event, Lane, Limits, Role, SendError};
 
 use crate::world::{Peer, World, limits, until};
 
@@ -170,4 +170,18 @@ async fn stalled_clients_send_no_more_than_the_pool_of_windows_together() {
     let bytes_max = (256 << 10) + 4 * ((256 << 10) + 2 * ((32 << 10) + POOL_BYTES / 16));
     assert!(sent * 4106 <= bytes_max, "{sent} frames were taken");
     node.frames(sent).await;
+}
+
+#[tokio::test]
+async fn the_link_of_a_client_that_does_not_read_is_closed() {
+    let world = World::new();
+    let flush_timeout = std::time::Duration::from_millis(10);
+    let mut node =
+        world.peer(Role::Node, "n", |config| config.limits.flush_timeout = flush_timeout);
+    node.endpoint.bound_client_windows(0);
+    let client = world.peer(Role::Client, "c", |config| config.limits = small());
+    client.endpoint.dial(node.address, None).await.unwrap();
+    let sender = node.connected().await.sender;
+    (0..1000).for_each(|_| sender.send(Lane::Bulk, vec![0; 4096].into()).unwrap());
+    assert_eq!(node.disconnected().await.1, DisconnectReason::Local(CloseCode::LaneBroken));
 }

@@ -69,7 +69,7 @@ async fn the_keys_of_a_request_count_at_the_size_of_their_steps() {
     let (stage, mut node) = start(|settings| settings.bytes_in_flight_max = 4 << 20);
     let (mut first, mut second) = (stage.connect().await, stage.connect().await);
     // The words of each request take 0.7 MB, and its steps 2 MB.
-    let keys = "$1|k|".repeat(5000);
+    let keys: String = (0..5000).map(|number| format!("$4|{number:04}|")).collect();
     first.send(&format!("*5001|$6|EXISTS|{keys}")).await;
     let _held = node.next().await;
     second.check(&format!("*5001|$3|DEL|{keys}"), "-TRYAGAIN overloaded").await;

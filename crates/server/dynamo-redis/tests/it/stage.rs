@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_config::access::AccessTable;
 use dynamo_config::settings::Settings;
-use dynamo_datatypes::{Command, Outcome};
+use dynamo_datatypes::{Command, Kind, Outcome, Summary};
 use dynamo_messages::{Failure, Reply, Request, Update, Updated};
 use dynamo_redis::RedisServer;
 use dynamo_service::clock::Clock;
@@ -101,6 +101,10 @@ impl Node {
     pub(crate) fn run(&mut self, name: &ObjectName, command: &Command) -> Outcome {
         match command {
             Command::Get => Outcome::Value(self.values.get(name).cloned()),
+            Command::Describe => {
+                let summary = Summary { kind: Kind::String, expires_at: None, expires_in: None };
+                Outcome::Summary(self.values.contains_key(name).then_some(summary))
+            }
             Command::Delete => Outcome::Flag(self.values.remove(name).is_some()),
             Command::Set { value, .. } => {
                 self.values.insert(name.clone(), value.clone());
