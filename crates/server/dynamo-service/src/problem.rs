@@ -158,7 +158,9 @@ pub fn describe(failure: &Failure) -> String {
             format!("{reached} of {needed} copies were confirmed; the change may take effect")
         }
         Failure::Overloaded { .. } => {
-            "the node is busy, starting or leaving and did not apply this request; try again"
+            "the node did not apply this request: it has reached limits.requests_max or \
+             limits.bytes_in_flight_max, has too much work for timing.request_timeout, or is starting \
+             or leaving; try again"
                 .to_owned()
         }
         Failure::StorageFull => {

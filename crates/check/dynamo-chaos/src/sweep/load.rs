@@ -168,8 +168,8 @@ fn start_clients(
 
 /// The words of a command. `KEY` is the key, and `OTHER` another one. `KEYS` is the key `count` times, `COUNT`
 /// that number, `NAMES` as many different keys, and `ENTRIES` as many keys with values.
-/// `VALUE` is the largest one. `MEMBERS` are many, which
-/// `FIELDS` and `SCORES` pair with a number. A number before `/SHRINK` shrinks with the values.
+/// `VALUE` is the largest one. `MEMBERS` are many, which `FIELDS` and `SCORES` pair with a number. A number
+/// before `/SHRINK` shrinks with the values.
 fn words((name, template): (&str, &str), target: &Target, count: usize) -> Vec<Bytes> {
     let (key, one) = (target.name.key.as_bytes().clone(), Bytes::from("1"));
     let members = target.members.iter().cloned();
