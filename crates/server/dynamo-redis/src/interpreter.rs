@@ -19,6 +19,9 @@ use crate::store::PAUSE_MIN;
 /// thread for well under 100 ms at a time.
 const BURST: Duration = Duration::from_millis(25);
 
+/// A script counts with at most this multiple of its processor time, because its long commands take time too.
+const STRETCH_MAX: u32 = 4;
+
 thread_local! {
     /// When this thread will have given other work as much time as its scripts have taken, counted from
     /// the start of the clock.
@@ -77,9 +80,11 @@ impl LuaInterpreter {
         };
         let Script { text, keys, arguments, seed, .. } = script;
         let input = dynamo_lua::Script { text, keys, arguments, seed: *seed, resp };
+        let began = self.uptime();
         let Run { result, took } =
             dynamo_lua::run(input, &mut Calls::new(script, key, now, self.clock));
-        self.charge(took);
+        // On a busy machine, the waits for a processor must not count as time that other work has had.
+        self.charge(self.uptime().saturating_sub(began).clamp(took, took * STRETCH_MAX));
         match result {
             Ok(value) => ScriptRun::ended(encoded(&value, version), took),
             Err(Refusal { code, text }) => ScriptRun::refused(

@@ -27,6 +27,9 @@ const STOP_CHECK: Duration = Duration::from_millis(5);
 /// How long the sockets may run before further wide requests start.
 const WIDE_PAUSE: Duration = Duration::from_micros(100);
 
+/// Beside an iteration of this length, a system call costs nothing.
+const LONG_ITERATION: Duration = Duration::from_millis(1);
+
 /// Where the loop's inputs come from.
 pub(crate) struct Sources {
     /// Requests of the listeners, queries of the node's state, and the order to stop.
@@ -125,8 +128,9 @@ impl EventLoop {
                 break;
             }
             // If the socket tasks share this thread, they must run between two iterations. Without
-            // inputs they run while the loop waits, and yielding would only cost a system call.
-            if !sources.is_empty() {
+            // inputs they run while the loop waits, and yielding would only cost a system call. After
+            // long work it pays: a task that at once sends more would else keep the sockets from being polled.
+            if !sources.is_empty() || last_iteration >= LONG_ITERATION {
                 tokio::task::yield_now().await;
             }
         }
