@@ -7,6 +7,9 @@ use bytes::Bytes;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::{Reply, Request};
 use dynamo_transport::{Endpoint, EndpointConfig, Event, Events, Lane, Link};
+use tokio::time::timeout;
+
+use super::stage::PATIENCE;
 
 #[derive(Debug)]
 pub(super) struct NativeLink {
@@ -17,8 +20,11 @@ pub(super) struct NativeLink {
 
 impl NativeLink {
     pub(super) async fn open(config: EndpointConfig, address: SocketAddr) -> Result<Self> {
-        let (endpoint, events) = Endpoint::bind(config)?;
-        Ok(Self { link: endpoint.dial(address, None).await?, events, _endpoint: endpoint })
+        let (endpoint, mut events) = Endpoint::bind(config)?;
+        let link = endpoint.dial(address, None).await?;
+        // A link that ends before its first event has no last one either, and `receive` would wait for ever.
+        timeout(PATIENCE, events.next()).await.context("the link has ended at once")?;
+        Ok(Self { link, events, _endpoint: endpoint })
     }
 
     /// Returns false if the link's queue is full.
