@@ -102,8 +102,8 @@ impl Shared {
             hello,
             for_clients: ClientBounds::new(limits.event_bytes_max),
             client_windows: OnceLock::new(),
-            // A handshake, and the probes for the size of packets behind it, take a few milliseconds.
-            handshake_rounds: Rounds::new(1),
+            // Each takes a few milliseconds. With fewer, a crowd would not get through to a busy node in time.
+            handshake_rounds: Rounds::new(4),
             limits,
             events: sink,
             tally: Arc::default(),
