@@ -392,8 +392,11 @@ impl Endpoint {
         self.shared.client_windows.get_or_init(windows);
     }
 
+    /// [`pause_long_frames`](Self::pause_long_frames) never delays a lone frame of up to this size.
+    pub const UNPAUSED_FRAME_BYTES_MAX: usize = crate::rounds::FREE_BYTES;
+
     /// Delivers no long frames and no long batches of clients for this time, after any earlier pause, and for
-    /// 250 ms at most. A consumer calls it when a frame above 32 KiB has taken much work, so that short frames pass
+    /// 250 ms at most. A consumer calls it when a long frame has taken much work, so that short frames pass
     /// before the next one.
     pub fn pause_long_frames(&self, time: Duration) {
         self.shared.for_clients.deliveries.pause(time);

@@ -25,7 +25,7 @@ pub const FRAME_VERSION: u8 = 1;
 /// Payloads up to this size are copied next to their headers, so that many small frames form one
 /// piece. Larger payloads are not copied. 4 KiB: copying it costs less than two more pieces,
 /// which quinn walks through for every packet until the peer has acknowledged them.
-const COPY_BYTES_MAX: usize = 4096;
+pub const COPY_BYTES_MAX: usize = 4096;
 
 /// Why a byte stream is not a sequence of frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]

@@ -19,7 +19,7 @@ pub(crate) const BULK_BYTES_MAX: usize = 512 << 20;
 const ANONYMOUS_WORDS_MAX: usize = 10;
 const ANONYMOUS_WORD_BYTES_MAX: usize = 16 << 10;
 /// The memory that a word takes besides its bytes, until its command has been answered.
-const WORD_OVERHEAD: usize = 128;
+pub(crate) const WORD_OVERHEAD: usize = 128;
 
 /// A command with its arguments.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -2,13 +2,14 @@
 
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_admission::{Admission, Limits};
 use dynamo_config::settings::Settings;
-use dynamo_messages::Reply;
 use dynamo_messages::encoding::{encode_peer, is_forward_reply};
+use dynamo_messages::{Reply, Request};
 use dynamo_protocol::{
     ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
     StoreWrite,
@@ -28,7 +29,7 @@ use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
 use crate::large_rows::LargeRows;
 use crate::links::Links;
-use crate::native::{NativeServer, Pipelines};
+use crate::native::{Call, NativeServer, Pipelines};
 use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
@@ -76,8 +77,10 @@ pub(crate) struct EffectExecutor {
     /// For the rows that writes load, so that slow readers cannot block them.
     write_load_memory: ReadMemory,
     pub(crate) admission: Admission,
+    /// The long replies that other threads could not decode, until `links` counts them.
+    undecodable_replies: Arc<AtomicU64>,
     pub(crate) wide_requests: WideRequests,
-    pub(crate) pipelines: Pipelines,
+    pub(crate) pipelines: Pipelines<(Call, Request)>,
     pub(crate) peer_writes: PeerWrites,
     pub(crate) native: NativeServer,
     pub(crate) links: Links,
@@ -120,6 +123,7 @@ impl EffectExecutor {
         // The state machine asks for one late sync at a time.
         let limits = ReadPoolLimits { threads: 1, queue_jobs: 1 };
         let syncs = ReadPool::start_named("storage-sync", &engine, limits)?;
+        let admission_limits = Limits::new(settings.timing.request_timeout, SMALL_BYTES_MAX);
         let executor = Self {
             engine,
             acknowledge_recovery: Some(acknowledge_recovery),
@@ -129,7 +133,7 @@ impl EffectExecutor {
             large_reads,
             large_rows: LargeRows::default(),
             wide_requests: WideRequests::new(settings.timing.request_timeout),
-            pipelines: Pipelines::new(settings.timing.request_timeout),
+            pipelines: Pipelines::new(admission_limits),
             syncs,
             late_sync: None,
             now: Instant::ZERO,
@@ -137,10 +141,8 @@ impl EffectExecutor {
             results,
             read_memory: ReadMemory::new(memory.read_records.clone(), memory),
             write_load_memory: ReadMemory::new(memory.loaded_rows.clone(), memory),
-            admission: Admission::new(Limits::new(
-                settings.timing.request_timeout,
-                SMALL_BYTES_MAX,
-            )),
+            admission: Admission::new(admission_limits),
+            undecodable_replies: Arc::default(),
             peer_writes: PeerWrites::new(memory),
             native,
             links: Links::new(memory, settings.native_requests_max),
@@ -230,6 +232,10 @@ impl EffectExecutor {
         self.iteration_load_bytes = 0;
         self.native.begin_iteration();
         self.wide_requests.begin_iteration(now);
+        if self.undecodable_replies.load(Ordering::Relaxed) > 0 {
+            self.links.counters.undecodable_peer_frames +=
+                self.undecodable_replies.swap(0, Ordering::Relaxed);
+        }
     }
 
     /// Notes the results of a storage thread. The commit thread reports one group at a time.
@@ -313,10 +319,14 @@ impl EffectExecutor {
         let Some(share) = self.read_memory.reserve(frame.len()) else { return false };
         let (memory, results, frame) =
             (self.read_memory.clone(), self.results.clone(), frame.clone());
+        let undecodable = Arc::clone(&self.undecodable_replies);
         let queued = self.reads.submit(Box::new(move |_| {
             match memory.decode(frame) {
                 Ok(envelope) => report(&results, vec![Event::Received { from, envelope }]),
-                Err(error) => tracing::warn!(%from, %error, "a message cannot be decoded"),
+                Err(error) => {
+                    tracing::warn!(%from, %error, "a message cannot be decoded");
+                    undecodable.fetch_add(1, Ordering::Relaxed);
+                }
             }
             drop(share);
         }));

@@ -27,7 +27,8 @@ const STOP_CHECK: Duration = Duration::from_millis(5);
 /// How long the sockets may run before further wide requests start.
 const WIDE_PAUSE: Duration = Duration::from_micros(100);
 
-/// Beside an iteration of this length, a system call costs nothing.
+/// After an iteration of this length, the loop always lets the sockets run. That costs a system call, which
+/// is too much for shorter ones.
 const LONG_ITERATION: Duration = Duration::from_millis(1);
 
 /// Where the loop's inputs come from.
@@ -128,8 +129,8 @@ impl EventLoop {
                 break;
             }
             // If the socket tasks share this thread, they must run between two iterations. Without
-            // inputs they run while the loop waits, and yielding would only cost a system call. After
-            // long work it pays: a task that at once sends more would else keep the sockets from being polled.
+            // inputs they usually run while the loop waits. But a task that answers each reply with
+            // more long work would wake the loop before the runtime has polled the sockets.
             if !sources.is_empty() || last_iteration >= LONG_ITERATION {
                 tokio::task::yield_now().await;
             }
@@ -163,7 +164,6 @@ impl EventLoop {
         self.stop_at.is_some_and(|at| {
             let idle = self.executor.waiters.len() == 0
                 && self.executor.native.is_idle()
-                && self.executor.pipelines.is_empty()
                 && self.node.is_idle();
             idle || self.clock.monotonic() >= at
         })

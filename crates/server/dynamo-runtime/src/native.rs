@@ -22,13 +22,13 @@ use dynamo_service::metrics::{Protocol, Route};
 use dynamo_service::permissions::Operation;
 use dynamo_service::quota::{Quota, Share};
 use dynamo_service::{Door, Ticket};
-use dynamo_transport::LinkId;
+use dynamo_transport::{Endpoint, LinkId};
 use dynamo_types::Instant;
 
-use crate::links::Links;
+use crate::links::{ClientLink, Links};
 use crate::older_clients;
 use crate::peers::Peers;
-pub(crate) use pipelines::{Pipelines, ReplySize};
+pub(crate) use pipelines::{Exit, Pipelines, ReplySize};
 use replies::Encoding;
 
 /// When a client with too many requests should try again, in milliseconds: some of its own requests
@@ -39,8 +39,6 @@ const RETRY_AFTER_MS: u32 = 20;
 /// frames pause for three times as long as these lists take.
 const QUICK_LIST_BYTES_MAX: usize = 512 << 10;
 const PAUSE_NANOS_PER_BYTE: u64 = 7;
-/// The transport does not pause shorter frames, so they must not make others pause either.
-const UNPAUSED_FRAME_BYTES_MAX: usize = 32 << 10;
 
 /// Admits and answers the requests of all native clients.
 #[derive(Debug)]
@@ -63,7 +61,7 @@ pub(crate) struct Call {
     /// The memory that the lists of an update take beyond their frame.
     lists: Share,
     /// The room of a pipelined get.
-    fetched: Share,
+    pub(crate) fetched: Share,
     /// Only the few requests that the audit log records have a note.
     note: Option<Box<AuditNote>>,
 }
@@ -81,6 +79,12 @@ struct AuditNote {
 impl Call {
     pub(crate) fn is_bulk(&self) -> bool {
         self.id & BULK_ID_BIT != 0
+    }
+
+    /// Whether this is a get behind other requests of its client. Bulk work does not count: admission makes it
+    /// yield, and it must not hold room in [`Pipelines`] meanwhile.
+    pub(crate) fn is_pipelined_get(&self, client: &ClientLink) -> bool {
+        self.ticket.route() == Route::Get && !self.is_bulk() && client.places.taken() > 1
     }
 }
 
@@ -138,8 +142,9 @@ impl NativeServer {
             self.door.measure(&mut ticket, || bucket_of_object(&request));
         }
         let lists = list_memory(&request, frame_bytes);
+        // A frame that is never paused must not make others pause either.
         if lists > QUICK_LIST_BYTES_MAX
-            && frame_bytes > UNPAUSED_FRAME_BYTES_MAX
+            && frame_bytes > Endpoint::UNPAUSED_FRAME_BYTES_MAX
             && let Some(endpoint) = peers.endpoint()
         {
             endpoint.pause_long_frames(Duration::from_nanos(PAUSE_NANOS_PER_BYTE * lists as u64));

@@ -66,7 +66,7 @@ impl Allowance {
         }
     }
 
-    /// A task of its own holds the slice for a round, so a connection that is not polled cannot keep it.
+    /// A slice is taken for one round.
     fn poll_slice(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
         if self.awaited.is_none() {
             let slices = Arc::clone(&self.slices.0);
@@ -76,14 +76,7 @@ impl Allowance {
                     drop(slice);
                 });
             } else {
-                let (grant, awaited) = oneshot::channel();
-                tokio::spawn(async move {
-                    let _slice = slices.acquire().await;
-                    if grant.send(()).is_ok() {
-                        tokio::task::yield_now().await;
-                    }
-                });
-                self.awaited = Some(awaited);
+                self.awaited = Some(take_turn(slices, tokio::task::yield_now));
             }
         }
         if let Some(awaited) = &mut self.awaited {
@@ -93,6 +86,22 @@ impl Allowance {
         (self.bytes, self.awaited) = (SLICE_BYTES.max(bytes), None);
         Poll::Ready(())
     }
+}
+
+/// Waits for one of the `turns`, and then keeps it until the future of `hold` ends. The receiver is ready when the
+/// turn begins. A task of its own does this, so a connection that is not polled cannot keep the turn.
+pub fn take_turn<Hold: Future<Output = ()> + Send>(
+    turns: Arc<Semaphore>,
+    hold: impl FnOnce() -> Hold + Send + 'static,
+) -> oneshot::Receiver<()> {
+    let (grant, granted) = oneshot::channel();
+    tokio::spawn(async move {
+        let _turn = turns.acquire().await;
+        if grant.send(()).is_ok() {
+            hold().await;
+        }
+    });
+    granted
 }
 
 /// A socket whose reads and writes keep to an [`Allowance`].

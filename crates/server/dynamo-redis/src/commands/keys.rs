@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Contents, Expiry, Kind, Outcome, Presence, Snapshot};
-use dynamo_messages::COMMANDS_MAX;
 use dynamo_types::ObjectName;
 
 use super::{Planned, Session};
@@ -88,10 +87,11 @@ pub(super) fn rename(
 /// Runs the command on every key, and counts those that existed.
 fn count_keys(mut arguments: Arguments, command: &Command) -> Planned {
     let mut names = arguments.repeat(Arguments::key)?;
-    // How often each key counts, unless that is once.
+    // How often each key counts. It stays empty for a single key.
     let mut repeats = Vec::new();
-    if names.len() > COMMANDS_MAX {
-        // A key that is named so often would take several updates, each of which may decode a large collection.
+    if names.len() > 1 {
+        // Each key gets one command. Hundreds would take several updates, each of which may decode a large
+        // collection.
         #[expect(
             clippy::disallowed_types,
             reason = "nothing iterates, and a tree is too slow for 120,000 keys"

@@ -5,10 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_service::slices::take_turn;
+
 use super::{Session, find, steps_max};
 use crate::plan::Plan;
 use crate::reply::Reply;
-use crate::request::Request;
+use crate::request::{Request, WORD_OVERHEAD};
 
 /// A plan of up to this many steps takes about a millisecond, and waits for nothing.
 const QUICK_STEPS_MAX: usize = 5_000;
@@ -19,8 +21,8 @@ const PAUSE_PER_STEP: Duration = Duration::from_micros(1);
 /// The memory for requests bounds how many wait.
 pub(super) fn turn_for(session: &Session, request: &Request) -> Option<Plan> {
     let queued = session.queued_bytes();
-    // Each word counts 128 bytes, so ordinary requests need no second search for their command.
-    if request.bytes + queued <= 128 * QUICK_STEPS_MAX {
+    // A step needs a word, so ordinary requests need no second search for their command.
+    if request.bytes + queued <= WORD_OVERHEAD * QUICK_STEPS_MAX {
         return None;
     }
     let steps = steps_max(session, find(&request.words).ok()?, request);
@@ -28,16 +30,8 @@ pub(super) fn turn_for(session: &Session, request: &Request) -> Option<Plan> {
     let turns = Arc::clone(&session.shared.long_plans);
     (steps > QUICK_STEPS_MAX).then(|| {
         Plan::alone(async move {
-            // A task of its own, so that a connection which is not polled cannot keep the turn.
-            let (grant, granted) = tokio::sync::oneshot::channel();
-            tokio::spawn(async move {
-                let _turn = turns.acquire().await;
-                if grant.send(()).is_ok() {
-                    tokio::time::sleep(pause).await;
-                }
-            });
             // The sender goes away only with the runtime.
-            let _granted = granted.await;
+            let _granted = take_turn(turns, move || tokio::time::sleep(pause)).await;
             Ok(Reply::Sequence(Vec::new()))
         })
     })

@@ -17,7 +17,8 @@ const UPDATE_BYTES_MAX: usize = 1 << 20;
 /// An update should list no more bytes of members than this. All other clients wait meanwhile.
 const LISTED_BYTES_MAX: usize = 1 << 20;
 
-/// An update with a script is long if it takes this time. The script itself has a tenth of it.
+/// A script runs for 10 ms at most. If its update takes this long, the script has waited for the thread or has
+/// listed a large collection.
 const LONG_SCRIPT: Duration = Duration::from_millis(100);
 
 /// Serves one queue, and learns from its updates.

@@ -142,6 +142,9 @@ impl<'a> Iteration<'a> {
             }
             Input::Stop { by } => {
                 self.stop_at.get_or_insert(by);
+                for exit in self.executor.pipelines.refuse_all() {
+                    self.end_pipeline_wait(exit);
+                }
                 self.handle(Event::Stopping);
             }
         }
@@ -190,8 +193,12 @@ impl<'a> Iteration<'a> {
             late.extend(self.executor.admission.take_late());
             has_ended = true;
         }
-        while let Some((call, request)) = self.executor.pipelines.poll(self.now.monotonic) {
-            self.end_pipeline_wait(call, request);
+        for exit in self.executor.pipelines.start_small() {
+            self.end_pipeline_wait(exit);
+            has_ended = true;
+        }
+        while let Some(exit) = self.executor.pipelines.poll(self.now.monotonic) {
+            self.end_pipeline_wait(exit);
             has_ended = true;
         }
         if !late.is_empty() {

@@ -7,102 +7,169 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
-use dynamo_messages::Request;
-use dynamo_service::metrics::Route;
-use dynamo_service::quota::{Quota, SMALL_BYTES_MAX};
+use dynamo_admission::Limits;
+use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
 use dynamo_types::Instant;
-
-use super::Call;
-use crate::links::ClientLink;
 
 /// A few rounds of the sockets move this much.
 const STARTED_BYTES_MAX: usize = 8 << 20;
 /// Smaller gets never wait: `limits.requests_max` of them fit into [`STARTED_BYTES_MAX`].
 const FREE_BYTES_MAX: usize = 2 << 10;
-/// Admission holds back the gets of larger objects.
-const COUNTED_BYTES_MAX: usize = 512 << 10;
-/// Eight clients with all their requests.
-const WAITING_MAX: usize = 8192;
+/// The memory of the gets that wait: eight clients with 1,024 gets of short keys each.
+const WAITING_BYTES_MAX: usize = 10 << 20;
+/// What a waiting get takes beyond its frame.
+const ENTRY_BYTES: usize = 1 << 10;
 
 /// The size of a client's recent replies. It follows a larger one at once, and smaller ones slowly.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ReplySize(Arc<AtomicUsize>);
-
-impl Default for ReplySize {
-    fn default() -> Self {
-        Self(Arc::new(SMALL_BYTES_MAX.into()))
-    }
-}
 
 impl ReplySize {
     pub(super) fn note(&self, bytes: usize) {
-        self.0.store(bytes.min(COUNTED_BYTES_MAX).max(self.bytes() / 8 * 7), Ordering::Relaxed);
+        // 0 means that the client has had no reply yet.
+        let faded = self.0.load(Ordering::Relaxed) / 8 * 7;
+        self.0.store(bytes.max(faded).max(1), Ordering::Relaxed);
     }
 
     fn bytes(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
+        match self.0.load(Ordering::Relaxed) {
+            0 => SMALL_BYTES_MAX,
+            bytes => bytes,
+        }
+    }
+
+    fn is_small(&self) -> bool {
+        self.bytes() <= FREE_BYTES_MAX
     }
 }
 
 /// The gets that wait, in the order of their arrival.
 #[derive(Debug)]
-pub(crate) struct Pipelines {
+pub(crate) struct Pipelines<Get> {
     started: Quota,
-    waiting: VecDeque<Waiting>,
-    wait_max: Duration,
+    waiting: VecDeque<Waiting<Get>>,
+    waiting_memory: Quota,
+    limits: Limits,
 }
 
 #[derive(Debug)]
-struct Waiting {
-    call: Call,
-    request: Request,
+struct Waiting<Get> {
+    get: Get,
     size: ReplySize,
     late_at: Instant,
+    _memory: Share,
 }
 
-impl Pipelines {
-    pub(crate) fn new(wait_max: Duration) -> Self {
-        Self { started: Quota::new(STARTED_BYTES_MAX), waiting: VecDeque::new(), wait_max }
+/// How the wait of a get ends.
+#[derive(Debug)]
+pub(crate) enum Exit<Get> {
+    /// The get keeps its share until it is answered.
+    Start(Get, Share),
+    Refuse(Get),
+}
+
+impl<Get> Pipelines<Get> {
+    pub(crate) fn new(limits: Limits) -> Self {
+        let [started, waiting_memory] = [STARTED_BYTES_MAX, WAITING_BYTES_MAX].map(Quota::new);
+        Self { started, waiting: VecDeque::new(), waiting_memory, limits }
     }
 
-    /// Returns a call whose wait has ended, without its request if it is refused. A client's only request
-    /// never waits.
+    /// Takes a get that follows other requests of its client. Returns a get whose wait has ended, which may
+    /// be an earlier one.
     pub(crate) fn admit(
         &mut self,
-        client: &ClientLink,
-        (call, request): (Call, Request),
+        get: Get,
+        frame_bytes: usize,
+        size: &ReplySize,
         now: Instant,
-    ) -> Option<(Call, Option<Request>)> {
-        // Admission makes bulk work yield, during which it must not hold room here.
-        if client.reply_size.bytes() <= FREE_BYTES_MAX
-            || call.is_bulk()
-            || call.ticket.route() != Route::Get
-            || client.places.taken() <= 1
-        {
-            return Some((call, Some(request)));
+    ) -> Option<Exit<Get>> {
+        if size.is_small() {
+            return Some(Exit::Start(get, Share::default()));
         }
-        if self.waiting.len() >= WAITING_MAX {
-            return Some((call, None));
-        }
-        let size = client.reply_size.clone();
-        self.waiting.push_back(Waiting { call, request, size, late_at: now + self.wait_max });
+        // A longer frame counts in the memory for requests.
+        let bytes = ENTRY_BYTES + frame_bytes.min(SMALL_BYTES_MAX);
+        let Some(_memory) = self.waiting_memory.take(bytes) else { return Some(Exit::Refuse(get)) };
+        let late_at = now + self.limits.default_timeout;
+        self.waiting.push_back(Waiting { get, size: size.clone(), late_at, _memory });
         self.poll(now)
     }
 
     /// The next get that has room, or has waited too long. While one waits, another is in progress, and
     /// its end causes an iteration.
-    pub(crate) fn poll(&mut self, now: Instant) -> Option<(Call, Option<Request>)> {
-        let share = self.started.take(self.waiting.front()?.size.bytes());
-        let Waiting { mut call, request, .. } =
-            self.waiting.pop_front_if(|first| share.is_some() || first.late_at <= now)?;
-        let Some(share) = share else { return Some((call, None)) };
-        call.fetched = share;
-        Some((call, Some(request)))
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<Exit<Get>> {
+        // Admission holds back the gets of larger objects.
+        let bytes = self.waiting.front()?.size.bytes().min(self.limits.small_object_bytes_max);
+        match self.started.take(bytes) {
+            Some(share) => self.waiting.pop_front().map(|first| Exit::Start(first.get, share)),
+            None => {
+                self.waiting.pop_front_if(|it| it.late_at <= now).map(|it| Exit::Refuse(it.get))
+            }
+        }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+    /// Starts the gets of clients whose replies have turned out to be small, wherever they stand.
+    pub(crate) fn start_small(&mut self) -> Vec<Exit<Get>> {
+        if !self.waiting.iter().any(|it| it.size.is_small()) {
+            return Vec::new();
+        }
+        let small: VecDeque<_>;
+        (small, self.waiting) = self.waiting.drain(..).partition(|it| it.size.is_small());
+        small.into_iter().map(|it| Exit::Start(it.get, Share::default())).collect()
+    }
+
+    pub(crate) fn refuse_all(&mut self) -> Vec<Exit<Get>> {
+        self.waiting.drain(..).map(|it| Exit::Refuse(it.get)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(1);
+
+    /// A client with large replies has taken all room with the returned shares, and its get 0 waits.
+    fn crowded() -> (Pipelines<u32>, ReplySize, Vec<Exit<u32>>) {
+        let mut pipelines = Pipelines::new(Limits::new(TIMEOUT, SMALL_BYTES_MAX));
+        let large = ReplySize::default();
+        large.note(1 << 20);
+        let started = std::iter::from_fn(|| pipelines.admit(0, 100, &large, Instant::ZERO));
+        let started = Vec::from_iter(started);
+        assert_eq!(started.len(), 16);
+        (pipelines, large, started)
+    }
+
+    #[test]
+    fn a_get_starts_when_another_is_answered_or_is_refused_at_its_timeout() {
+        let (mut pipelines, large, mut started) = crowded();
+        assert!(pipelines.admit(1, 100, &large, Instant::ZERO).is_none());
+        started.pop();
+        let next = pipelines.poll(Instant::ZERO);
+        assert!(matches!(next, Some(Exit::Start(0, _))) && pipelines.poll(Instant::ZERO).is_none());
+        assert!(matches!(pipelines.poll(Instant::ZERO + TIMEOUT), Some(Exit::Refuse(1))));
+    }
+
+    #[test]
+    fn a_new_client_passes_the_crowd_once_its_first_reply_is_small() {
+        let ((mut pipelines, _, _started), new) = (crowded(), ReplySize::default());
+        assert!(pipelines.admit(1, 100, &new, Instant::ZERO).is_none());
+        assert!(pipelines.start_small().is_empty());
+        new.note(0);
+        assert!(matches!(pipelines.start_small()[..], [Exit::Start(1, _)]));
+        assert!(matches!(pipelines.admit(2, 100, &new, Instant::ZERO), Some(Exit::Start(2, _))));
+        assert!(matches!(pipelines.refuse_all()[..], [Exit::Refuse(0)]));
+    }
+
+    #[test]
+    fn long_requests_fill_the_queue_sooner_than_short_ones() {
+        let waiting = [100, SMALL_BYTES_MAX].map(|frame_bytes| {
+            let (mut pipelines, large, _started) = crowded();
+            let waits = |_: &u32| pipelines.admit(1, frame_bytes, &large, Instant::ZERO).is_none();
+            (0..100_000).take_while(waits).count()
+        });
+        assert_eq!(waiting, [9327, 157]);
     }
 }

@@ -13,6 +13,7 @@ use dynamo_service::memory::discard;
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
+use dynamo_transport::frame::COPY_BYTES_MAX;
 use dynamo_transport::{Lane, LinkSender, SendError};
 
 use super::{Call, NativeServer, overloaded, without_results};
@@ -32,8 +33,6 @@ const TINY_QUEUE_BYTES_MAX: usize = 3 * SMALL_BYTES_MAX;
 
 /// What a queued reply takes beyond its bytes and their copy: its place in the queue, and its share.
 const QUEUED_BYTES: usize = 128;
-/// The transport copies frames up to this size.
-const COPIED_BYTES_MAX: usize = 4 << 10;
 
 /// What the event loop encodes of large replies in one iteration: a few milliseconds.
 const ITERATION_BYTES_MAX: usize = 2 << 20;
@@ -189,7 +188,7 @@ impl Outlet<'_> {
         let is_tiny = frame.len() <= TINY_BYTES_MAX;
         let free_bytes = if is_tiny { TINY_QUEUE_BYTES_MAX } else { SMALL_BYTES_MAX };
         if frame.len() <= SMALL_BYTES_MAX && self.sender.queued_bytes(lane) > free_bytes {
-            let bytes = frame.len() + frame.len().min(COPIED_BYTES_MAX) + QUEUED_BYTES;
+            let bytes = frame.len() + frame.len().min(COPY_BYTES_MAX) + QUEUED_BYTES;
             let share = self.budgets.iter().find_map(|budget| budget.take(bytes));
             frame = share.ok_or(SendError::QueueFull)?.tie_to(frame);
         }

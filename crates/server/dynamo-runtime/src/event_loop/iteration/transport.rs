@@ -10,7 +10,7 @@ use dynamo_types::{Format, NodeId};
 use super::Iteration;
 use crate::effect_executor::EffectExecutor;
 use crate::links::Peer;
-use crate::native::{self, Call};
+use crate::native::{self, Call, Exit};
 use crate::peer_writes::Intake;
 use crate::survey::{self, Viewer};
 use crate::waiters::Waiter;
@@ -139,6 +139,7 @@ impl Iteration<'_> {
         if links.client(link).is_some_and(|client| revoked.get(&client.key).is_some()) {
             return;
         }
+        let frame_bytes = frame.len();
         let Some((call, request)) = server.accept((links, peers), link, frame, now) else { return };
         if self.stop_at.is_some() {
             return server.reply(links, call, native::overloaded());
@@ -147,17 +148,22 @@ impl Iteration<'_> {
             return self.survey(|survey, shell| survey.request(shell, Viewer::Native(call)));
         }
         let client = links.client(link).expect("it has just sent a request");
-        if let Some((call, request)) = pipelines.admit(client, (call, request), now) {
-            self.end_pipeline_wait(call, request);
+        if !call.is_pipelined_get(client) {
+            return self.admit_request(Waiter::Native(call), request);
+        }
+        if let Some(exit) = pipelines.admit((call, request), frame_bytes, &client.reply_size, now) {
+            self.end_pipeline_wait(exit);
         }
     }
 
-    /// A call without its request is refused.
-    pub(super) fn end_pipeline_wait(&mut self, call: Call, request: Option<Request>) {
+    pub(super) fn end_pipeline_wait(&mut self, exit: Exit<(Call, Request)>) {
         let EffectExecutor { native: server, links, .. } = self.executor;
-        match request {
-            Some(request) => self.admit_request(Waiter::Native(call), request),
-            None => server.reply(links, call, native::overloaded()),
+        match exit {
+            Exit::Start((mut call, request), share) => {
+                call.fetched = share;
+                self.admit_request(Waiter::Native(call), request);
+            }
+            Exit::Refuse((call, _)) => server.reply(links, call, native::overloaded()),
         }
     }
 }
