@@ -28,7 +28,7 @@ use crate::redis::{from_redis_value, line};
 
 pub use options::SweepOptions;
 
-use cases::Case;
+use cases::{Aftermath, Case};
 use meter::Meter;
 use options::{State, Way};
 use probe::{Probe, Wait};
@@ -82,7 +82,7 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
         let mut probe = Probe::connect(&stage).await?;
         for (number, case) in cases.into_iter().enumerate() {
             // The case before it may have deleted all keys.
-            if state == State::Versions && case.deletes_bucket() {
+            if state == State::Versions && case.aftermath() != Aftermath::None {
                 stage.make_versions(number, &[case]).await?;
                 probe = Probe::connect(&stage).await?;
             }

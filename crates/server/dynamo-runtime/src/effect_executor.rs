@@ -215,6 +215,7 @@ impl EffectExecutor {
 
     /// Gives a client its one answer.
     pub(crate) fn reply(&mut self, client: ClientId, reply: Reply) {
+        self.wide_requests.release(client);
         let Some(waiter) = self.waiters.take(client) else {
             return tracing::error!(?client, "no client waits for this reply");
         };

@@ -154,7 +154,7 @@ impl EventLoop {
         let machine = self.node.poll_timeout();
         let stop = self.stop_at.map(|_| self.clock.monotonic() + STOP_CHECK);
         let EffectExecutor { admission, disk, wide_requests, .. } = &self.executor;
-        let wide = (!wide_requests.is_empty()).then(|| self.clock.monotonic() + WIDE_PAUSE);
+        let wide = wide_requests.wake_at(|| self.clock.monotonic() + WIDE_PAUSE);
         let all =
             [machine, stop, wide, admission.wake_at(), disk.wake_at(), Some(self.survey.wake_at())];
         all.into_iter().flatten().min()

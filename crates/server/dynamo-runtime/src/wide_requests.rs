@@ -1,7 +1,8 @@
 //! Spreads the requests that are no get or write of one key over the iterations of the event loop.
 //!
 //! A listing or a plan walks all partitions, which takes about half a millisecond. Hundreds in one iteration
-//! would hold up every small request.
+//! would hold up every small request. A listing then goes on with pages of a thousand rows, and collects about a
+//! MiB of keys from each replica, so only a few listings are in progress at once.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,76 +12,139 @@ use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
 use dynamo_types::Instant;
 
+/// Of the listings, and again of the other requests.
 const PER_ITERATION_MAX: usize = 2;
-/// So many take two seconds, and up to 10 MiB. A listener's places would not suffice: each native client has its own.
+/// More than the threads that read their pages can serve.
+const LISTINGS_MAX: usize = 16;
+/// A slower listing probably waits for a silent replica, and keeps its place only for this time.
+const COUNTED_TIME: Duration = Duration::from_secs(1);
+/// In each queue. So many take two seconds, and up to 10 MiB. A listener's places would not suffice: each native
+/// client has its own.
 const WAITING_MAX: usize = 4096;
 
-/// The requests that wait.
+/// The requests that wait. Administration has a queue of its own, so that it passes a crowd of listings.
 #[derive(Debug)]
 pub(crate) struct WideRequests {
+    listings: Queue,
+    others: Queue,
+    /// The listings in progress, each with the time at which it loses its place.
+    started_listings: Vec<(Instant, ClientId)>,
+    wait_max: Duration,
+    now: Instant,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
     /// Each with the time at which it is refused.
     waiting: VecDeque<(Instant, ClientId, Request)>,
-    wait_max: Duration,
-    started: usize,
-    now: Instant,
+    started_in_iteration: usize,
 }
 
 impl WideRequests {
     pub(crate) fn new(wait_max: Duration) -> Self {
-        Self { waiting: VecDeque::new(), wait_max, started: 0, now: Instant::ZERO }
+        let (listings, others, started_listings) = Default::default();
+        Self { listings, others, started_listings, wait_max, now: Instant::ZERO }
     }
 
     pub(crate) fn begin_iteration(&mut self, now: Instant) {
-        (self.started, self.now) = (0, now);
+        self.now = now;
+        (self.listings.started_in_iteration, self.others.started_in_iteration) = (0, 0);
+        self.started_listings.retain(|(until, _)| now < *until);
     }
 
-    /// Keeps the request if it must wait.
+    /// Keeps a wide request until [`poll`](Self::poll) returns it.
     pub(crate) fn admit(&mut self, client: ClientId, request: Request) -> Verdict {
-        use Request::{Get, Mutate, Renew, Update};
-        if matches!(request.plain(), Get { .. } | Mutate(_) | Update(_) | Renew { .. }) {
-            return Verdict::Start(request);
-        }
-        if self.waiting.is_empty() && self.started < PER_ITERATION_MAX {
-            self.started += 1;
-            return Verdict::Start(request);
-        }
-        if self.waiting.len() >= WAITING_MAX {
+        use Request::{BucketSizes, DeleteKeys, Get, List, ListFrom, Mutate, Renew, Update};
+        let queue = match request.plain() {
+            Get { .. } | Mutate(_) | Update(_) | Renew { .. } => return Verdict::Start(request),
+            List { .. } | ListFrom { .. } | DeleteKeys { .. } | BucketSizes { .. } => {
+                &mut self.listings
+            }
+            _ => &mut self.others,
+        };
+        if queue.waiting.len() >= WAITING_MAX {
             return Verdict::Refuse(Refusal::Busy);
         }
-        self.waiting.push_back((self.now + self.wait_max, client, request));
+        queue.waiting.push_back((self.now + self.wait_max, client, request));
         Verdict::Wait
     }
 
-    /// The next waiting request that this iteration has room for, or that has waited too long.
+    /// The next waiting request that has room, or that has waited too long.
     pub(crate) fn poll(&mut self) -> Option<(ClientId, Verdict)> {
-        let has_room = self.started < PER_ITERATION_MAX;
-        let (_, client, request) = self.waiting.pop_front_if(|it| has_room || it.0 <= self.now)?;
-        self.started += usize::from(has_room);
-        Some((
-            client,
-            if has_room { Verdict::Start(request) } else { Verdict::Refuse(Refusal::Busy) },
-        ))
+        self.others.poll(true, self.now).or_else(|| {
+            let (client, verdict) = self.listings.poll(self.has_room_for_listing(), self.now)?;
+            if matches!(verdict, Verdict::Start(_)) {
+                self.started_listings.push((self.now + COUNTED_TIME, client));
+            }
+            Some((client, verdict))
+        })
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+    /// Takes note of any request's reply.
+    pub(crate) fn release(&mut self, client: ClientId) {
+        self.started_listings.retain(|(_, started)| *started != client);
+    }
+
+    /// When the next iteration is due. `soon` stands for requests that only wait for a new iteration.
+    pub(crate) fn wake_at(&self, soon: impl FnOnce() -> Instant) -> Option<Instant> {
+        let late = self.listings.waiting.front().map(|(late_at, ..)| *late_at);
+        if !self.others.waiting.is_empty() || late.is_some() && self.has_room_for_listing() {
+            return Some(soon());
+        }
+        Some(self.started_listings.iter().map(|(until, _)| *until).fold(late?, Instant::min))
+    }
+
+    fn has_room_for_listing(&self) -> bool {
+        self.started_listings.len() < LISTINGS_MAX
+    }
+}
+
+impl Queue {
+    fn poll(&mut self, has_room: bool, now: Instant) -> Option<(ClientId, Verdict)> {
+        let starts = has_room && self.started_in_iteration < PER_ITERATION_MAX;
+        let (_, client, request) = self.waiting.pop_front_if(|it| starts || it.0 <= now)?;
+        self.started_in_iteration += usize::from(starts);
+        Some((
+            client,
+            if starts { Verdict::Start(request) } else { Verdict::Refuse(Refusal::Busy) },
+        ))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use dynamo_messages::Options;
+
     use super::*;
+
+    /// The clients whose wait ends in an iteration at this second, and whether they start.
+    fn iterate(wide: &mut WideRequests, second: u64) -> Vec<(u64, bool)> {
+        wide.begin_iteration(Instant::ZERO + Duration::from_secs(second));
+        let ended = std::iter::from_fn(|| wide.poll());
+        ended.map(|(client, verdict)| (client.0, matches!(verdict, Verdict::Start(_)))).collect()
+    }
 
     #[test]
     fn each_iteration_starts_two_in_the_order_of_their_arrival_and_refuses_the_overdue() {
         let mut wide = WideRequests::new(Duration::from_secs(1));
-        let started = [0, 1, 2, 3, 4]
-            .map(|id| matches!(wide.admit(ClientId(id), Request::Ring), Verdict::Start(_)));
-        assert_eq!((started, wide.poll().is_none()), ([true, true, false, false, false], true));
-        wide.begin_iteration(Instant::ZERO + Duration::from_secs(1));
-        assert!(matches!(wide.admit(ClientId(5), Request::Ring), Verdict::Wait));
-        let ended = std::iter::from_fn(|| wide.poll());
-        let ended = ended.map(|(client, verdict)| (client.0, matches!(verdict, Verdict::Start(_))));
-        assert_eq!(Vec::from_iter(ended), [(2, true), (3, true), (4, false)]);
+        (0..5).for_each(|id| drop(wide.admit(ClientId(id), Request::Ring)));
+        assert_eq!(iterate(&mut wide, 0), [(0, true), (1, true)]);
+        assert_eq!(iterate(&mut wide, 1), [(2, true), (3, true), (4, false)]);
+        assert_eq!(wide.wake_at(|| Instant::ZERO), None);
+    }
+
+    #[test]
+    fn a_listing_waits_until_another_ends_or_is_slow_and_administration_passes_it() {
+        let mut wide = WideRequests::new(Duration::from_secs(5));
+        let listing = Request::BucketSizes { after: None, options: Options::default() };
+        (0..18).for_each(|id| drop(wide.admit(ClientId(id), listing.clone())));
+        assert_eq!((0..20).flat_map(|_| iterate(&mut wide, 0)).count(), LISTINGS_MAX);
+        assert_eq!(wide.wake_at(|| Instant::ZERO), Some(Instant::ZERO + COUNTED_TIME));
+        wide.admit(ClientId(99), Request::Ring);
+        assert_eq!(iterate(&mut wide, 0), [(99, true)]);
+        wide.release(ClientId(3));
+        assert_eq!(wide.wake_at(|| Instant::ZERO), Some(Instant::ZERO));
+        assert_eq!(iterate(&mut wide, 0), [(16, true)]);
+        assert_eq!(iterate(&mut wide, 1), [(17, true)]);
     }
 }

@@ -76,7 +76,7 @@ impl Allowance {
                     drop(slice);
                 });
             } else {
-                self.awaited = Some(take_turn(slices, tokio::task::yield_now));
+                self.awaited = Some(take_turn(slices, tokio::task::yield_now()));
             }
         }
         if let Some(awaited) = &mut self.awaited {
@@ -88,17 +88,17 @@ impl Allowance {
     }
 }
 
-/// Waits for one of the `turns`, and then keeps it until the future of `hold` ends. The receiver is ready when the
+/// Waits for one of the `turns`, and then keeps it until `hold` has ended. The receiver is ready when the
 /// turn begins. A task of its own does this, so a connection that is not polled cannot keep the turn.
-pub fn take_turn<Hold: Future<Output = ()> + Send>(
+pub fn take_turn(
     turns: Arc<Semaphore>,
-    hold: impl FnOnce() -> Hold + Send + 'static,
+    hold: impl Future<Output = ()> + Send + 'static,
 ) -> oneshot::Receiver<()> {
     let (grant, granted) = oneshot::channel();
     tokio::spawn(async move {
         let _turn = turns.acquire().await;
         if grant.send(()).is_ok() {
-            hold().await;
+            hold.await;
         }
     });
     granted

@@ -23,6 +23,8 @@ pub(super) enum Value {
     /// Its fields are counters.
     Hash,
     SortedSet,
+    /// A bucket with many short keys.
+    ManyKeys,
 }
 
 impl Value {
@@ -48,9 +50,23 @@ pub(super) enum Form {
     Native(fn(&Target, RequestId) -> Request),
 }
 
+/// What a case leaves behind, besides its own value. The cases run in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Aftermath {
+    None,
+    /// The values of other cases are gone.
+    EmptyBucket,
+    /// A hundred listings of that bucket would take minutes.
+    DeletedKeys,
+}
+
 impl Case {
-    pub(super) fn deletes_bucket(&self) -> bool {
-        matches!(self.name, "flushdb" | "flushall" | "delete_bucket" | "DeleteKeys")
+    pub(super) fn aftermath(&self) -> Aftermath {
+        match (self.name, self.form) {
+            ("flushdb" | "flushall" | "delete_bucket" | "DeleteKeys", _) => Aftermath::EmptyBucket,
+            ("del", Form::Redis("NAMES")) => Aftermath::DeletedKeys,
+            _ => Aftermath::None,
+        }
     }
 
     pub(super) fn can_go(&self, way: Way) -> bool {
@@ -74,6 +90,7 @@ const STRING: &[Value] = &[Value::String];
 const SET: &[Value] = &[Value::Set];
 const HASH: &[Value] = &[Value::Hash];
 const SORTED_SET: &[Value] = &[Value::SortedSet];
+const LISTED: &[Value] = &[Value::Set, Value::ManyKeys];
 const NONE: &[Value] = &[];
 
 /// The values, the names of the commands, and the words that they all take.
@@ -104,8 +121,8 @@ const REDIS: &[(&[Value], &str, &str)] = &[
     (TYPED, "rename", "KEY OTHER"),
     (HASH, "renamenx", "KEY OTHER"),
     (&[Value::Set, Value::SortedSet], "sort sort_ro", "KEY alpha"),
-    (SET, "scan", "0 count 1000"),
-    (SET, "keys", "*"),
+    (LISTED, "scan", "0 count 1000"),
+    (LISTED, "keys", "*"),
     (SET, "dbsize randomkey flushdb flushall", ""),
 
     (HASH, "hset hmset", "KEY FIELDS"),
@@ -167,6 +184,7 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (SORTED_SET, "update_value", "POST /v1/kv/BUCKET/KEY", r#"{"commands":[{"op":"range"},{"op":"range"},{"op":"range"}]}"#),
     (ANY, "explain_key", "GET /v1/explain/BUCKET/KEY", ""),
     (ANY, "list_keys", "GET /v1/kv/BUCKET", ""),
+    (&[Value::ManyKeys], "list_keys", "GET /v1/kv/BUCKET", ""),
     (HASH, "delete_bucket", "DELETE /v1/buckets/BUCKET", ""),
     (HASH, "list_buckets", "GET /v1/buckets", ""),
     (NONE, "get_bucket", "GET /v1/buckets/other", ""),
@@ -209,7 +227,7 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
     (SET, "Update (script)", |to, id| update(to, id, vec![Command::Script(Box::new(Script::new(to.value.clone())))])),
     (ANY, "Explain", |to, _| Request::Explain { name: to.name.clone(), timeout_ms: None }),
     (OBJECT, "List", |to, _| Request::List { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
-    (SET, "ListFrom", |to, _| Request::ListFrom { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
+    (LISTED, "ListFrom", |to, _| Request::ListFrom { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
     (HASH, "BucketSizes", |_, _| Request::BucketSizes { after: None, options: Options::default() }),
     (HASH, "DeleteKeys", |to, _| Request::DeleteKeys { bucket: to.name.bucket.clone(), after: None, options: Options::default() }),
     (NONE, "GetBucket", |to, _| Request::GetBucket { bucket: to.name.bucket.clone() }),

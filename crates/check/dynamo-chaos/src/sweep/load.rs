@@ -225,7 +225,7 @@ fn redis_requests(
         }
     };
     let last = command(("ECHO", "last word")).get_packed_command();
-    [plain(&format!("SELECT {}", stage.database())), requests, plain("DISCARD"), last]
+    [plain(&format!("SELECT {}", target.database)), requests, plain("DISCARD"), last]
         .concat()
         .into()
 }

@@ -79,7 +79,7 @@ pub(super) enum Way {
 }
 
 impl SweepOptions {
-    /// The chosen cases. Those that delete a whole bucket come last, so that they take no other case's value.
+    /// The chosen cases, in the order in which they run.
     pub(super) fn cases<'a>(&self, all: &'a [Case]) -> Result<Vec<&'a Case>> {
         if let Some(name) = self.cases.iter().find(|name| all.iter().all(|it| it.name != *name)) {
             bail!("no case has the name {name}; sweep/cases.rs lists them");
@@ -87,7 +87,7 @@ impl SweepOptions {
         let is_chosen =
             |case: &&Case| self.cases.is_empty() || self.cases.iter().any(|it| it == case.name);
         let mut chosen: Vec<&Case> = all.iter().filter(is_chosen).collect();
-        chosen.sort_by_key(|case| case.deletes_bucket());
+        chosen.sort_by_key(|case| case.aftermath());
         Ok(chosen)
     }
 
@@ -106,7 +106,7 @@ impl State {
     /// Whether the state can change what a case costs.
     pub(super) fn suits(self, case: &Case) -> bool {
         match case.value {
-            None => self == Self::Cached,
+            None | Some(Value::ManyKeys) => self == Self::Cached,
             Some(Value::SmallObject | Value::SmallString) => {
                 matches!(self, Self::Cached | Self::Linearizable)
             }

@@ -28,6 +28,8 @@ const IN_FLIGHT_BYTES: usize = 256 << 20;
 const SIBLINGS: usize = 16;
 /// The members that a request names: with a score or a value each, they fill a Redis request.
 const NAMED_MAX: usize = 60_000;
+/// Twenty full pages of a listing.
+const LISTED_KEYS: usize = 20_000;
 /// The members of one command that fills a value.
 const FILLED_AT_ONCE: usize = 20_000;
 /// A start, or the filling of a value after a crowd has left, takes a few seconds.
@@ -52,6 +54,8 @@ pub(super) struct Stage {
 #[derive(Debug, Clone)]
 pub(super) struct Target {
     pub(super) name: ObjectName,
+    /// The database of Redis clients.
+    pub(super) database: u32,
     pub(super) value: Bytes,
     pub(super) members: Vec<Bytes>,
     pub(super) shrink: usize,
@@ -69,7 +73,7 @@ impl Target {
             key: Key::new(key.to_owned())?,
         };
         let members = (0..members).map(|number| member(number).into()).collect();
-        Ok(Self { name, value: vec![b'v'; value_bytes].into(), members, shrink })
+        Ok(Self { name, database: 0, value: vec![b'v'; value_bytes].into(), members, shrink })
     }
 }
 
@@ -145,7 +149,7 @@ impl Stage {
             .context("the node serves no Redis clients")
     }
 
-    pub(super) fn database(&self) -> u32 {
+    fn database(&self) -> u32 {
         if self.state == State::Linearizable { 100 } else { 0 }
     }
 
@@ -160,7 +164,8 @@ impl Stage {
     }
 
     fn target(&self, number: usize, value: Option<Value>) -> Result<Target> {
-        let typed = Bucket::of_redis_database(self.database()).context("no such database")?;
+        let database = if value == Some(Value::ManyKeys) { 1 } else { self.database() };
+        let typed = Bucket::of_redis_database(database).context("no such database")?;
         let bucket = match value {
             None => "other",
             Some(Value::Object | Value::SmallObject) if self.state == State::Linearizable => {
@@ -176,7 +181,7 @@ impl Stage {
         };
         let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
         let value_bytes = self.size_of(value.filter(|it| it.is_small()).unwrap_or(Value::Object));
-        Target::new(bucket, &key, (value_bytes, named), self.shrink)
+        Ok(Target { database, ..Target::new(bucket, &key, (value_bytes, named), self.shrink)? })
     }
 
     /// The members of the largest value, or its bytes. Some room stays for the additions of a split.
@@ -187,6 +192,7 @@ impl Stage {
         match value {
             Value::Object | Value::String => VALUE_BYTES_MAX / self.shrink,
             Value::SmallObject | Value::SmallString => SMALL_BYTES / self.shrink,
+            Value::ManyKeys => LISTED_KEYS / self.shrink,
             Value::Set => room / (3 + 16),
             Value::SortedSet => room / (3 + 8 + 16),
             Value::Hash if self.state == State::Uncached => room / (3 + 1 + 16),
@@ -202,6 +208,7 @@ impl Stage {
             (Some(Value::Object), State::Linearizable) | (Some(Value::SmallObject), _) => {
                 self.fill_object(&target, 1).await?;
             }
+            (Some(Value::ManyKeys), _) => self.fill_database(&target).await?,
             (Some(Value::Object), _) => self.fill_object(&target, SIBLINGS).await?,
             (Some(value), State::Deleted) => {
                 // The shares are forgotten once the delete has settled, which takes over a minute.
@@ -266,6 +273,21 @@ impl Stage {
                 };
                 redis.pipeline(&commands).await?;
             }
+        }
+    }
+
+    /// Makes a key of each of the target's members.
+    async fn fill_database(&self, target: &Target) -> Result<()> {
+        let (mut redis, until) = (self.redis().await?, now() + PATIENCE);
+        redis.call(command(("SELECT", target.database))).await?.extract_error()?;
+        let entries = Vec::from_iter(target.members.iter().map(|key| (&key[..], 1)));
+        loop {
+            let found = redis.call(command("DBSIZE")).await?;
+            if found == Reply::Int(entries.len().try_into()?) {
+                return Ok(());
+            }
+            ensure!(now() < until, "cannot fill the database: DBSIZE says {found:?}");
+            redis.call(command(("MSET", &entries))).await?;
         }
     }
 

@@ -97,13 +97,16 @@ fn count_keys(mut arguments: Arguments, command: &Command) -> Planned {
             reason = "nothing iterates, and a tree is too slow for 120,000 keys"
         )]
         let mut places = std::collections::HashMap::with_capacity(names.len());
-        names.retain(|name| {
-            let place = *places.entry(name.key.as_bytes().clone()).or_insert(repeats.len());
+        let mut is_first = Vec::with_capacity(names.len());
+        for name in &names {
+            let place = *places.entry(&name.key.as_bytes()[..]).or_insert(repeats.len());
             let is_new = place == repeats.len();
             repeats.extend(is_new.then_some(0));
             repeats[place] += usize::from(is_new || command.is_read());
-            is_new
-        });
+            is_first.push(is_new);
+        }
+        let mut is_first = is_first.into_iter();
+        names.retain(|_| is_first.next() == Some(true));
     }
     let commands = names.into_iter().map(|name| (name, command.clone())).collect();
     Ok(Plan::each(commands, move |all| {

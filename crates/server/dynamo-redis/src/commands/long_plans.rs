@@ -14,7 +14,7 @@ use crate::request::{Request, WORD_OVERHEAD};
 
 /// A plan of up to this many steps takes about a millisecond, and waits for nothing.
 const QUICK_STEPS_MAX: usize = 5_000;
-/// The time from a long plan to the next: four times what its steps take.
+/// The pause after a long plan: four times what its steps take.
 const PAUSE_PER_STEP: Duration = Duration::from_micros(1);
 
 /// A plan without a reply, which ends when it is the turn of this request. `None` if the request needs no turn.
@@ -30,8 +30,13 @@ pub(super) fn turn_for(session: &Session, request: &Request) -> Option<Plan> {
     let turns = Arc::clone(&session.shared.long_plans);
     (steps > QUICK_STEPS_MAX).then(|| {
         Plan::alone(async move {
+            let hold = async move {
+                // The connection plans in this round, and the pause follows, however long that takes.
+                tokio::task::yield_now().await;
+                tokio::time::sleep(pause).await;
+            };
             // The sender goes away only with the runtime.
-            let _granted = take_turn(turns, move || tokio::time::sleep(pause)).await;
+            let _granted = take_turn(turns, hold).await;
             Ok(Reply::Sequence(Vec::new()))
         })
     })

@@ -30,6 +30,9 @@ use crate::waiters::Waiter;
 /// because the socket tasks may share its thread.
 const INPUTS_PER_SOURCE_MAX: usize = 256;
 
+/// The state machine takes a few microseconds for each row of a scan.
+const SCANNED_ROWS_MAX: usize = 2048;
+
 /// The state machine hears of delays of at least this length. A full iteration takes less, and the
 /// state machine's timeouts are longer.
 const LAG_REPORTED_MIN: Duration = Duration::from_millis(20);
@@ -83,9 +86,16 @@ impl<'a> Iteration<'a> {
     }
 
     pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources) {
+        let mut scanned_rows = 0;
         for _ in 0..INPUTS_PER_SOURCE_MAX {
             let Ok(events) = sources.results.try_recv() else { break };
+            if let [Event::Scanned { rows, .. }] = &events[..] {
+                scanned_rows += rows.len();
+            }
             self.handle_results(events);
+            if scanned_rows >= SCANNED_ROWS_MAX {
+                break;
+            }
         }
         if let Ok(work) = sources.finished.try_recv() {
             self.finish_long_work(work);

@@ -34,7 +34,9 @@ const TINY_QUEUE_BYTES_MAX: usize = 3 * SMALL_BYTES_MAX;
 /// What a queued reply takes beyond its bytes and their copy: its place in the queue, and its share.
 const QUEUED_BYTES: usize = 128;
 
-/// What the event loop encodes of large replies in one iteration: a few milliseconds.
+/// The event loop encodes all replies up to this size itself: handing one on would cost as much.
+const SHORT_BYTES_MAX: usize = 32 << 10;
+/// What the event loop encodes of longer replies in one iteration: a few milliseconds.
 const ITERATION_BYTES_MAX: usize = 2 << 20;
 
 /// The replies that the event loop has encoded itself, or has handed on.
@@ -69,7 +71,7 @@ impl NativeServer {
             client.reply_size.note(bytes);
         }
         let mut share = None;
-        if bytes > SMALL_BYTES_MAX {
+        if bytes > SHORT_BYTES_MAX {
             let Encoding { iteration_bytes, lost } = &self.encoding;
             share = client.and_then(|_| self.door.reserve_reply(bytes).ok());
             if share.is_none()
@@ -82,7 +84,7 @@ impl NativeServer {
                 let (door, budgets) =
                     (self.door.clone(), [&self.replies, &client.backlog].map(Quota::clone));
                 let (sender, lost) = (client.sender.clone(), Arc::clone(lost));
-                // The shares bound the wait, to the time in which the budget for replies is encoded.
+                // The shares and the places of the calls bound the wait.
                 tokio::spawn(self.door.build(move || {
                     let outlet = Outlet { sender: &sender, budgets: budgets.each_ref() };
                     let is_lost = !send(&door, Some(outlet), call, reply, share);
