@@ -133,7 +133,7 @@ impl EffectExecutor {
             large_reads,
             large_rows: LargeRows::default(),
             wide_requests: WideRequests::new(settings.timing.request_timeout),
-            pipelines: Pipelines::new(admission_limits),
+            pipelines: Pipelines::new(admission_limits.small_object_bytes_max),
             syncs,
             late_sync: None,
             now: Instant::ZERO,

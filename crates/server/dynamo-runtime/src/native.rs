@@ -44,6 +44,7 @@ const PAUSE_NANOS_PER_BYTE: u64 = 7;
 #[derive(Debug)]
 pub(crate) struct NativeServer {
     pub(crate) door: Door,
+    pub(crate) request_timeout: Duration,
     /// The memory of all requests. A lone one may be charged with just this much.
     bytes_max: usize,
     replies: Quota,
@@ -93,6 +94,7 @@ impl NativeServer {
         let bytes_max = settings.bytes_in_flight_max;
         Self {
             door: Door::new(node, Protocol::Native, clock, bytes_max),
+            request_timeout: settings.timing.request_timeout,
             bytes_max,
             replies: node.memory(bytes_max).replies.clone(),
             encoding: Encoding::default(),

@@ -1,6 +1,8 @@
 //! The clients that wait for replies of the state machine.
 
-use dynamo_messages::Reply;
+use std::time::Duration;
+
+use dynamo_messages::{Reply, Request};
 use dynamo_protocol::ClientId;
 use dynamo_types::id_map::IdMap;
 use tokio::sync::oneshot;
@@ -42,4 +44,11 @@ impl Waiters {
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }
+}
+
+/// How long a request may wait for its turn. After its own timeout, its client has probably tried again.
+pub(crate) fn wait_max(request: &mut Request, default_timeout: Duration) -> Duration {
+    // The state machine must see a timeout of 0, to call it invalid.
+    let own = request.options_mut().and_then(|options| options.timeout_ms).filter(|ms| *ms > 0);
+    own.map_or(default_timeout, |ms| default_timeout.min(Duration::from_millis(ms.into())))
 }

@@ -12,6 +12,8 @@ use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
 use dynamo_types::Instant;
 
+use crate::waiters::wait_max;
+
 /// Of the listings, and again of the other requests.
 const PER_ITERATION_MAX: usize = 2;
 /// More than the threads that read their pages can serve.
@@ -53,7 +55,7 @@ impl WideRequests {
     }
 
     /// Keeps a wide request until [`poll`](Self::poll) returns it.
-    pub(crate) fn admit(&mut self, client: ClientId, request: Request) -> Verdict {
+    pub(crate) fn admit(&mut self, client: ClientId, mut request: Request) -> Verdict {
         use Request::{BucketSizes, DeleteKeys, Get, List, ListFrom, Mutate, Renew, Update};
         let queue = match request.plain() {
             Get { .. } | Mutate(_) | Update(_) | Renew { .. } => return Verdict::Start(request),
@@ -65,7 +67,11 @@ impl WideRequests {
         if queue.waiting.len() >= WAITING_MAX {
             return Verdict::Refuse(Refusal::Busy);
         }
-        queue.waiting.push_back((self.now + self.wait_max, client, request));
+        queue.waiting.push_back((
+            self.now + wait_max(&mut request, self.wait_max),
+            client,
+            request,
+        ));
         Verdict::Wait
     }
 
@@ -101,8 +107,9 @@ impl WideRequests {
 
 impl Queue {
     fn poll(&mut self, has_room: bool, now: Instant) -> Option<(ClientId, Verdict)> {
-        let starts = has_room && self.started_in_iteration < PER_ITERATION_MAX;
-        let (_, client, request) = self.waiting.pop_front_if(|it| starts || it.0 <= now)?;
+        let is_late = self.waiting.front()?.0 <= now;
+        let starts = !is_late && has_room && self.started_in_iteration < PER_ITERATION_MAX;
+        let (_, client, request) = self.waiting.pop_front_if(|_| starts || is_late)?;
         self.started_in_iteration += usize::from(starts);
         Some((
             client,
@@ -126,11 +133,20 @@ mod tests {
 
     #[test]
     fn each_iteration_starts_two_in_the_order_of_their_arrival_and_refuses_the_overdue() {
-        let mut wide = WideRequests::new(Duration::from_secs(1));
+        let mut wide = WideRequests::new(Duration::from_secs(2));
         (0..5).for_each(|id| drop(wide.admit(ClientId(id), Request::Ring)));
         assert_eq!(iterate(&mut wide, 0), [(0, true), (1, true)]);
-        assert_eq!(iterate(&mut wide, 1), [(2, true), (3, true), (4, false)]);
+        assert_eq!(iterate(&mut wide, 1), [(2, true), (3, true)]);
+        assert_eq!(iterate(&mut wide, 2), [(4, false)]);
         assert_eq!(wide.wake_at(|| Instant::ZERO), None);
+    }
+
+    #[test]
+    fn a_listing_is_not_started_after_its_own_timeout() {
+        let mut wide = WideRequests::new(Duration::from_secs(5));
+        let options = Options { timeout_ms: Some(1000), ..Options::default() };
+        wide.admit(ClientId(0), Request::BucketSizes { after: None, options });
+        assert_eq!(iterate(&mut wide, 1), [(0, false)]);
     }
 
     #[test]

@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use dynamo_admission::Limits;
 use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
 use dynamo_types::Instant;
 
@@ -50,7 +50,8 @@ pub(crate) struct Pipelines<Get> {
     started: Quota,
     waiting: VecDeque<Waiting<Get>>,
     waiting_memory: Quota,
-    limits: Limits,
+    /// Admission holds back the gets of larger objects.
+    counted_bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -70,9 +71,9 @@ pub(crate) enum Exit<Get> {
 }
 
 impl<Get> Pipelines<Get> {
-    pub(crate) fn new(limits: Limits) -> Self {
+    pub(crate) fn new(counted_bytes_max: usize) -> Self {
         let [started, waiting_memory] = [STARTED_BYTES_MAX, WAITING_BYTES_MAX].map(Quota::new);
-        Self { started, waiting: VecDeque::new(), waiting_memory, limits }
+        Self { started, waiting: VecDeque::new(), waiting_memory, counted_bytes_max }
     }
 
     /// Takes a get that follows other requests of its client. Returns a get whose wait has ended, which may
@@ -82,7 +83,7 @@ impl<Get> Pipelines<Get> {
         get: Get,
         frame_bytes: usize,
         size: &ReplySize,
-        now: Instant,
+        (now, wait_max): (Instant, Duration),
     ) -> Option<Exit<Get>> {
         if size.is_small() {
             return Some(Exit::Start(get, Share::default()));
@@ -90,7 +91,7 @@ impl<Get> Pipelines<Get> {
         // A longer frame counts in the memory for requests.
         let bytes = ENTRY_BYTES + frame_bytes.min(SMALL_BYTES_MAX);
         let Some(_memory) = self.waiting_memory.take(bytes) else { return Some(Exit::Refuse(get)) };
-        let late_at = now + self.limits.default_timeout;
+        let late_at = now + wait_max;
         self.waiting.push_back(Waiting { get, size: size.clone(), late_at, _memory });
         self.poll(now)
     }
@@ -98,8 +99,7 @@ impl<Get> Pipelines<Get> {
     /// The next get that has room, or has waited too long. While one waits, another is in progress, and
     /// its end causes an iteration.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<Exit<Get>> {
-        // Admission holds back the gets of larger objects.
-        let bytes = self.waiting.front()?.size.bytes().min(self.limits.small_object_bytes_max);
+        let bytes = self.waiting.front()?.size.bytes().min(self.counted_bytes_max);
         match self.started.take(bytes) {
             Some(share) => self.waiting.pop_front().map(|first| Exit::Start(first.get, share)),
             None => {
@@ -125,18 +125,17 @@ impl<Get> Pipelines<Get> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_secs(1);
+    const AT_START: (Instant, Duration) = (Instant::ZERO, TIMEOUT);
 
     /// A client with large replies has taken all room with the returned shares, and its get 0 waits.
     fn crowded() -> (Pipelines<u32>, ReplySize, Vec<Exit<u32>>) {
-        let mut pipelines = Pipelines::new(Limits::new(TIMEOUT, SMALL_BYTES_MAX));
+        let mut pipelines = Pipelines::new(512 << 10);
         let large = ReplySize::default();
         large.note(1 << 20);
-        let started = std::iter::from_fn(|| pipelines.admit(0, 100, &large, Instant::ZERO));
+        let started = std::iter::from_fn(|| pipelines.admit(0, 100, &large, AT_START));
         let started = Vec::from_iter(started);
         assert_eq!(started.len(), 16);
         (pipelines, large, started)
@@ -145,7 +144,7 @@ mod tests {
     #[test]
     fn a_get_starts_when_another_is_answered_or_is_refused_at_its_timeout() {
         let (mut pipelines, large, mut started) = crowded();
-        assert!(pipelines.admit(1, 100, &large, Instant::ZERO).is_none());
+        assert!(pipelines.admit(1, 100, &large, AT_START).is_none());
         started.pop();
         let next = pipelines.poll(Instant::ZERO);
         assert!(matches!(next, Some(Exit::Start(0, _))) && pipelines.poll(Instant::ZERO).is_none());
@@ -155,11 +154,11 @@ mod tests {
     #[test]
     fn a_new_client_passes_the_crowd_once_its_first_reply_is_small() {
         let ((mut pipelines, _, _started), new) = (crowded(), ReplySize::default());
-        assert!(pipelines.admit(1, 100, &new, Instant::ZERO).is_none());
+        assert!(pipelines.admit(1, 100, &new, AT_START).is_none());
         assert!(pipelines.start_small().is_empty());
         new.note(0);
         assert!(matches!(pipelines.start_small()[..], [Exit::Start(1, _)]));
-        assert!(matches!(pipelines.admit(2, 100, &new, Instant::ZERO), Some(Exit::Start(2, _))));
+        assert!(matches!(pipelines.admit(2, 100, &new, AT_START), Some(Exit::Start(2, _))));
         assert!(matches!(pipelines.refuse_all()[..], [Exit::Refuse(0)]));
     }
 
@@ -167,7 +166,7 @@ mod tests {
     fn long_requests_fill_the_queue_sooner_than_short_ones() {
         let waiting = [100, SMALL_BYTES_MAX].map(|frame_bytes| {
             let (mut pipelines, large, _started) = crowded();
-            let waits = |_: &u32| pipelines.admit(1, frame_bytes, &large, Instant::ZERO).is_none();
+            let waits = |_: &u32| pipelines.admit(1, frame_bytes, &large, AT_START).is_none();
             (0..100_000).take_while(waits).count()
         });
         assert_eq!(waiting, [9327, 157]);

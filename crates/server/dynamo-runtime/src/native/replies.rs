@@ -34,7 +34,7 @@ const TINY_QUEUE_BYTES_MAX: usize = 3 * SMALL_BYTES_MAX;
 /// What a queued reply takes beyond its bytes and their copy: its place in the queue, and its share.
 const QUEUED_BYTES: usize = 128;
 
-/// The event loop encodes all replies up to this size itself: handing one on would cost as much.
+/// The event loop encodes all replies below this size itself: handing one on would cost as much.
 const SHORT_BYTES_MAX: usize = 32 << 10;
 /// What the event loop encodes of longer replies in one iteration: a few milliseconds.
 const ITERATION_BYTES_MAX: usize = 2 << 20;
@@ -45,6 +45,13 @@ pub(super) struct Encoding {
     iteration_bytes: AtomicUsize,
     /// The handed-on replies that reached no client. Each unfinished one holds a clone.
     lost: Arc<AtomicU64>,
+}
+
+impl Encoding {
+    /// Counts a reply, and says whether it is too much for this iteration.
+    fn is_busy_with(&self, bytes: usize) -> bool {
+        self.iteration_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > ITERATION_BYTES_MAX
+    }
 }
 
 impl NativeServer {
@@ -66,32 +73,37 @@ impl NativeServer {
             reply = older_clients::adapt_reply(reply, client.format);
         }
         let bytes = value_bytes(&reply);
-        // A refusal says nothing about the sizes of objects.
-        if let Some(client) = client.filter(|_| !matches!(reply, Reply::Failed(_))) {
+        // Only a get that is served says something about the sizes of objects.
+        if let Some(client) = client
+            && call.ticket.route() == Route::Get
+            && !matches!(reply, Reply::Failed(_))
+        {
             client.reply_size.note(bytes);
         }
         let mut share = None;
-        if bytes > SHORT_BYTES_MAX {
-            let Encoding { iteration_bytes, lost } = &self.encoding;
-            share = client.and_then(|_| self.door.reserve_reply(bytes).ok());
+        if bytes > SMALL_BYTES_MAX {
+            share = client.and_then(|_| self.replies.take(bytes));
             if share.is_none()
                 && let Some(refusal) = without_room(&call, &reply)
             {
                 discard(std::mem::replace(&mut reply, refusal));
-            } else if let Some(client) = client
-                && iteration_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > ITERATION_BYTES_MAX
-            {
-                let (door, budgets) =
-                    (self.door.clone(), [&self.replies, &client.backlog].map(Quota::clone));
-                let (sender, lost) = (client.sender.clone(), Arc::clone(lost));
-                // The shares and the places of the calls bound the wait.
-                tokio::spawn(self.door.build(move || {
-                    let outlet = Outlet { sender: &sender, budgets: budgets.each_ref() };
-                    let is_lost = !send(&door, Some(outlet), call, reply, share);
-                    lost.fetch_add(is_lost.into(), Ordering::Relaxed);
-                }));
-                return;
             }
+        }
+        // A reply waits for the other thread only with a share, which bounds that queue.
+        if let Some(client) = client
+            && (share.is_some() || (SHORT_BYTES_MAX..=SMALL_BYTES_MAX).contains(&bytes))
+            && self.encoding.is_busy_with(bytes)
+            && let Some(share) = share.take().or_else(|| self.replies.take(bytes))
+        {
+            let (door, budgets) =
+                (self.door.clone(), [&self.replies, &client.backlog].map(Quota::clone));
+            let (sender, lost) = (client.sender.clone(), Arc::clone(&self.encoding.lost));
+            tokio::spawn(self.door.build(move || {
+                let outlet = Outlet { sender: &sender, budgets: budgets.each_ref() };
+                let is_lost = !send(&door, Some(outlet), call, reply, Some(share));
+                lost.fetch_add(is_lost.into(), Ordering::Relaxed);
+            }));
+            return;
         }
         let outlet =
             client.map(|it| Outlet { sender: &it.sender, budgets: [&self.replies, &it.backlog] });

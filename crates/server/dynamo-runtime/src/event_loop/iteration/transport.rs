@@ -13,7 +13,7 @@ use crate::links::Peer;
 use crate::native::{self, Call, Exit};
 use crate::peer_writes::Intake;
 use crate::survey::{self, Viewer};
-use crate::waiters::Waiter;
+use crate::waiters::{Waiter, wait_max};
 
 /// Most links from unknown nodes at once. Such a node has a certificate of the cluster's authority
 /// and wants to join. Operators admit few nodes at a time, and unknown nodes must not take
@@ -140,7 +140,9 @@ impl Iteration<'_> {
             return;
         }
         let frame_bytes = frame.len();
-        let Some((call, request)) = server.accept((links, peers), link, frame, now) else { return };
+        let Some((call, mut request)) = server.accept((links, peers), link, frame, now) else {
+            return;
+        };
         if self.stop_at.is_some() {
             return server.reply(links, call, native::overloaded());
         }
@@ -151,7 +153,9 @@ impl Iteration<'_> {
         if !call.is_pipelined_get(client) {
             return self.admit_request(Waiter::Native(call), request);
         }
-        if let Some(exit) = pipelines.admit((call, request), frame_bytes, &client.reply_size, now) {
+        let times = (now, wait_max(&mut request, server.request_timeout));
+        if let Some(exit) = pipelines.admit((call, request), frame_bytes, &client.reply_size, times)
+        {
             self.end_pipeline_wait(exit);
         }
     }
