@@ -23,7 +23,7 @@ use dynamo_versioning::Record;
 use super::keyed_queue::{HashKey, KeyedQueue};
 use crate::collections::CollectionSettings;
 use crate::rows::begins_with;
-use chain::Chain;
+use chain::{Chain, capacity_for};
 
 pub(crate) use chain::Attempt;
 pub(crate) use loans::Loan;
@@ -34,6 +34,9 @@ const CHAINS_PER_KEY: usize = 2;
 const REPLACES_AFTER: usize = 256;
 /// The memory of an entry besides its chains, with the longest name.
 const ENTRY_BYTES: usize = 2048;
+
+/// A copy of up to this size takes a few microseconds, so it does no harm if it is evicted at once.
+const CHEAP_COPY_BYTES_MAX: usize = 64 << 10;
 
 /// An object's position and name.
 pub(crate) type Named<'a> = (Position, &'a ObjectName);
@@ -84,6 +87,14 @@ impl Chains {
         };
         let shared = self.change(key, |entry, settings| entry.learn(settings, version, bytes).1);
         shared.map(|shared| set_value(record, version, shared)).is_some()
+    }
+
+    /// Whether a read must leave this record out of the cache, because that would evict it at once. Each of
+    /// many reads would otherwise hold a copy of its own, which no budget counts.
+    pub(super) fn is_too_small_for(&self, record: &Record) -> bool {
+        let bytes = record.value_bytes();
+        bytes > CHEAP_COPY_BYTES_MAX
+            && self.settings.is_some_and(|it| ENTRY_BYTES + capacity_for(bytes) > it.cache_bytes)
     }
 
     fn forget_unless_patchable(&mut self, key: Named<'_>, record: &Record) {

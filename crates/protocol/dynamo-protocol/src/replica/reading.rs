@@ -9,6 +9,7 @@ use dynamo_types::{Instant, ObjectName, Position, WallTime};
 use dynamo_versioning::Record;
 
 use super::Replica;
+use super::chains::{Loan, Named};
 use super::schedule::{Overflow, Trial, Waiter};
 use super::task::{self, Task, TaskKind};
 use crate::counters::Counters;
@@ -35,7 +36,7 @@ impl Replica {
         Reading { key, record, commands, wall, is_present }: Reading<'_>,
     ) -> Result<Result<Vec<Outcome>, DecodeError>, Trial> {
         let trial = self.schedule.trial(now, id.map(Waiter::Operation));
-        let mut loan = is_present.then(|| self.chains.lend(key, record)).flatten();
+        let mut loan = self.lend_for_reading(key, record, is_present);
         let interpreter = self.interpreter.as_deref();
         let outcomes = task::read(record, &mut loan, wall, commands, interpreter, &trial.budget);
         self.chains.take_back(key, &mut loan);
@@ -56,7 +57,7 @@ impl Replica {
             let task = Task {
                 key: (key.0, key.1.clone()),
                 record: record.clone(),
-                loan: is_present.then(|| self.chains.lend(key, record)).flatten(),
+                loan: self.lend_for_reading(key, record, is_present),
                 commands: Arc::from(commands),
                 interpreter: self.interpreter.clone(),
                 kind: TaskKind::Read { now: wall, outcomes: None },
@@ -64,5 +65,15 @@ impl Replica {
             self.schedule.delegate(Waiter::Operation(id), None, task);
         }
         overflow
+    }
+
+    fn lend_for_reading(
+        &mut self,
+        key: Named<'_>,
+        record: &Record,
+        is_present: bool,
+    ) -> Option<Loan> {
+        let is_cacheable = is_present && !self.chains.is_too_small_for(record);
+        is_cacheable.then(|| self.chains.lend(key, record)).flatten()
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use dynamo_admission::{Admission, Refusal, Verdict};
 use dynamo_messages::Request;
-use dynamo_protocol::{ClientId, Effect, Event, FinishedWork, Node};
+use dynamo_protocol::{ClientId, Effect, Event, FinishedWork, LoadedRow, Node};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::Input;
 use dynamo_service::memory::discard;
@@ -32,6 +32,8 @@ const INPUTS_PER_SOURCE_MAX: usize = 256;
 
 /// The state machine takes a few microseconds for each row of a scan.
 const SCANNED_ROWS_MAX: usize = 2048;
+/// It copies each large collection that is loaded into its cache, which takes up to a millisecond for a MiB.
+const LOADED_BYTES_MAX: usize = 8 << 20;
 
 /// The state machine hears of delays of at least this length. A full iteration takes less, and the
 /// state machine's timeouts are longer.
@@ -86,14 +88,16 @@ impl<'a> Iteration<'a> {
     }
 
     pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources) {
-        let mut scanned_rows = 0;
+        let (mut scanned_rows, mut loaded_bytes) = (0, 0);
         for _ in 0..INPUTS_PER_SOURCE_MAX {
             let Ok(events) = sources.results.try_recv() else { break };
-            if let [Event::Scanned { rows, .. }] = &events[..] {
-                scanned_rows += rows.len();
+            match &events[..] {
+                [Event::Scanned { rows, .. }] => scanned_rows += rows.len(),
+                [Event::Loaded { row: LoadedRow::Found(row), .. }] => loaded_bytes += row.len(),
+                _ => {}
             }
             self.handle_results(events);
-            if scanned_rows >= SCANNED_ROWS_MAX {
+            if scanned_rows >= SCANNED_ROWS_MAX || loaded_bytes >= LOADED_BYTES_MAX {
                 break;
             }
         }

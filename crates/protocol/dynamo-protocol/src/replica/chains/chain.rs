@@ -158,6 +158,6 @@ impl Chain {
 }
 
 /// A collection begins anew once its patches have half of its length.
-fn capacity_for(length: usize) -> usize {
+pub(super) fn capacity_for(length: usize) -> usize {
     length * 2
 }
