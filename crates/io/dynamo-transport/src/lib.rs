@@ -43,6 +43,7 @@ pub mod link;
 mod outbox;
 mod reset;
 mod rounds;
+mod runtime;
 mod tls;
 mod tuning;
 

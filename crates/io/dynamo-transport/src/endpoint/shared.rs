@@ -26,6 +26,7 @@ use crate::limits::Limits;
 use crate::link::{ClientBounds, Ended, Link, LinkId, LinkSender, LinkTask, Window, Windows};
 use crate::outbox::Outbox;
 use crate::rounds::Rounds;
+use crate::runtime::Runtime;
 use crate::tls::Protocol;
 use crate::tuning;
 
@@ -91,7 +92,7 @@ impl Shared {
             tuning::endpoint(&identity, &limits),
             (own.role == Role::Node).then(|| configs.server.clone()),
             socket,
-            Arc::new(quinn::TokioRuntime),
+            Arc::new(Runtime::default()),
         )
         .map_err(at_socket)?;
 
