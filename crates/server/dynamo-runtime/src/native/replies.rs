@@ -26,6 +26,9 @@ const REPLY_LANE: Lane = Lane::Foreground(0);
 /// The lane for short replies while long ones fill [`REPLY_LANE`].
 const SPARE_LANE: Lane = Lane::Background;
 
+/// With one more reply of 17 MiB, the spare lane still has 2 MiB for short ones.
+const SPARE_RESULT_BYTES_MAX: usize = 16 << 20;
+
 /// Refusals are shorter than this. So many bytes of them wait on a lane without a share, which suffices for the
 /// 1,024 requests of a client.
 const TINY_BYTES_MAX: usize = 256;
@@ -153,17 +156,21 @@ fn send(
         encode_client(&ClientFrame::Reply { id: call.id, reply })
     };
     let mut frame = encode(reply);
-    if let Some(refusal) = without_room {
+    if let Some(refusal) = &without_room {
         let memory = share.map_or_else(|| door.reserve_reply(frame.len()), Ok);
-        frame = memory.map_or_else(|_| encode(refusal), |memory| memory.tie_to(frame));
+        frame = memory.map_or_else(|_| encode(refusal.clone()), |memory| memory.tie_to(frame));
     }
     let sent = outlet.map(|outlet| {
         let error = match outlet.queue(REPLY_LANE, frame.clone()) {
             Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
             sent => return sent,
         };
-        // A put keeps its own reply, which is short: its client must learn that it was stored.
-        let frame = refusal(error).filter(|_| is_object).map_or(frame, encode);
+        // A write keeps its own reply, because its client must learn that it was stored. But long results must
+        // leave room for the short replies.
+        let is_crowding = frame.len() > SMALL_BYTES_MAX
+            && outlet.sender.queued_bytes(SPARE_LANE) > SPARE_RESULT_BYTES_MAX;
+        let refusal = if is_object { refusal(error) } else { without_room.filter(|_| is_crowding) };
+        let frame = refusal.map_or(frame, encode);
         let sent = outlet.queue(SPARE_LANE, frame);
         if sent == Err(SendError::QueueFull) {
             tracing::warn!(link = %call.link, "closing the link of a client that has too many unread replies");
