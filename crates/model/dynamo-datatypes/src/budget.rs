@@ -25,6 +25,13 @@ const BYTES_PER_STEP: usize = 32;
 /// More than the longest string.
 const STRING_BYTES_MAX: usize = BATCH_BYTES_MAX;
 
+/// The steps to copy a state's bytes. They count in whole units of 256 KiB, so a shorter value is never
+/// postponed for its length.
+pub(crate) fn steps_to_copy(bytes: usize) -> usize {
+    const UNIT_BYTES: usize = 256 << 10;
+    bytes / UNIT_BYTES * (UNIT_BYTES / BYTES_PER_STEP)
+}
+
 /// The work that one update or read may do, in *steps*. A step is the visit of one member, and takes about
 /// 15 ns. A budget serves once.
 ///
@@ -192,5 +199,23 @@ impl Contents {
             Self::Hash(fields) => fields.len(),
             Self::SortedSet(members) => members.len(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+    use crate::{ActorId, Replica, State, WallTime};
+
+    #[test]
+    fn a_long_string_takes_steps_whatever_the_commands_are() {
+        let fits = [255 << 10, 256 << 10].map(|length| {
+            let mut string = Replica::new(ActorId(1));
+            string.run(WallTime(1), Command::set(vec![0; length]));
+            State::decode_within(&string.state().encode(), &Budget::trial(6_000)).is_ok()
+        });
+        assert_eq!(fits, [true, false]);
     }
 }

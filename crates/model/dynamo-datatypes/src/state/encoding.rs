@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 
 use super::patch::Patch;
 use super::{Body, Deadline, Fold, Life, NEVER, Part, PartId, Run, Share, State, Sum, Tag};
-use crate::budget::{Budget, CHANGE, COPY, PART_BYTES_MIN};
+use crate::budget::{Budget, CHANGE, COPY, PART_BYTES_MIN, steps_to_copy};
 use crate::codec::{DecodeError, Field, Reader, Sink};
 use crate::contents::{Kind, Score};
 use crate::reads::saturated;
@@ -79,6 +79,8 @@ impl State {
     }
 
     pub(crate) fn decode_within(bytes: &Bytes, budget: &Budget) -> Result<Self, DecodeError> {
+        // Decoding copies no value, but an update's next version does, however short its commands are.
+        spend(budget, steps_to_copy(bytes.len()))?;
         let mut input = Input { reader: Reader::new(bytes), dots: SmallVec::new() };
         match input.get()? {
             LAYOUT | PATCHABLE_LAYOUT => {}
