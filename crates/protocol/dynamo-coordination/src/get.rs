@@ -13,7 +13,8 @@
 //! fallbacks (Paper §4.6). A fallback's answer counts only if it keeps a hint of the key: a
 //! fallback without a hint knows nothing about the key (history 14).
 //!
-//! A get that [may degrade](DegradedGet) answers with fewer than r answers instead of failing.
+//! A get that [may degrade](DegradedGet) answers with fewer than r answers instead of failing, unless it
+//! lacks them only because replicas are overloaded.
 //!
 //! | module | subject |
 //! |---|---|
@@ -60,6 +61,8 @@ pub struct Get {
     /// Replicas with a damaged row or an incomplete partition. They do not count as answers, and
     /// repair sends them everything.
     unsure: Vec<NodeId>,
+    /// Replicas that are reachable, but have refused to answer.
+    overloaded: Vec<NodeId>,
     answers: Answers,
     checks: Checks,
     far: FarNodes,
@@ -103,6 +106,7 @@ impl Get {
             next: 0,
             waiting: SmallVec::new(),
             unsure: Vec::new(),
+            overloaded: Vec::new(),
             answers: Answers::default(),
             checks: Checks::default(),
             far,
@@ -285,9 +289,13 @@ impl Get {
                 self.unsure.push(from);
                 return self.give_up_on(from);
             }
-            ReadOutcome::Overloaded | ReadOutcome::NoHint | ReadOutcome::Stale => {
+            ReadOutcome::Overloaded => {
+                if !self.is_fallback(from) && !self.overloaded.contains(&from) {
+                    self.overloaded.push(from);
+                }
                 return self.give_up_on(from);
             }
+            ReadOutcome::NoHint | ReadOutcome::Stale => return self.give_up_on(from),
         };
         if self.answers.add_piece(from, record, without_values, at, self.checks.collected()) {
             self.fastest.get_or_insert(from);
@@ -361,6 +369,12 @@ impl Get {
         let Some(DegradedGet { waits_until, needs_replica }) = self.degraded else {
             return false;
         };
+        // The quorum is within reach, so a later attempt can give the right answer.
+        let has_refused = |node: &&NodeId| !self.answers.is_whole(**node);
+        let refusals = self.overloaded.iter().filter(has_refused).count();
+        if self.answers.whole().count() + refusals >= usize::from(self.plan.needed) {
+            return false;
+        }
         let has_all_answers = self.waiting.is_empty() && self.next >= self.candidates();
         (has_all_answers || waits_until.is_none())
             && self.answers.whole().any(|answer| !needs_replica || !self.is_fallback(answer.node))
