@@ -4,7 +4,6 @@
 //! would hold up every small request. A listing then goes on with pages of a thousand rows, and collects about a
 //! MiB of keys from each replica, so only a few listings are in progress at once.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use dynamo_admission::{Refusal, Verdict};
@@ -13,6 +12,7 @@ use dynamo_protocol::ClientId;
 use dynamo_types::Instant;
 
 use crate::waiters::wait_max;
+use crate::waitlist::Waitlist;
 
 /// Of the listings, and again of the other requests.
 const PER_ITERATION_MAX: usize = 2;
@@ -37,8 +37,7 @@ pub(crate) struct WideRequests {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// Each with the time at which it is refused.
-    waiting: VecDeque<(Instant, ClientId, Request)>,
+    waiting: Waitlist<(ClientId, Request)>,
     started_in_iteration: usize,
 }
 
@@ -67,11 +66,8 @@ impl WideRequests {
         if queue.waiting.len() >= WAITING_MAX {
             return Verdict::Refuse(Refusal::Busy);
         }
-        queue.waiting.push_back((
-            self.now + wait_max(&mut request, self.wait_max),
-            client,
-            request,
-        ));
+        let late_at = self.now + wait_max(&mut request, self.wait_max);
+        queue.waiting.push((client, request), late_at);
         Verdict::Wait
     }
 
@@ -93,8 +89,8 @@ impl WideRequests {
 
     /// When the next iteration is due. `soon` stands for requests that only wait for a new iteration.
     pub(crate) fn wake_at(&self, soon: impl FnOnce() -> Instant) -> Option<Instant> {
-        let late = self.listings.waiting.front().map(|(late_at, ..)| *late_at);
-        if !self.others.waiting.is_empty() || late.is_some() && self.has_room_for_listing() {
+        let late = self.listings.waiting.late_at();
+        if self.others.waiting.first().is_some() || late.is_some() && self.has_room_for_listing() {
             return Some(soon());
         }
         Some(self.started_listings.iter().map(|(until, _)| *until).fold(late?, Instant::min))
@@ -107,14 +103,15 @@ impl WideRequests {
 
 impl Queue {
     fn poll(&mut self, has_room: bool, now: Instant) -> Option<(ClientId, Verdict)> {
-        let is_late = self.waiting.front()?.0 <= now;
-        let starts = !is_late && has_room && self.started_in_iteration < PER_ITERATION_MAX;
-        let (_, client, request) = self.waiting.pop_front_if(|_| starts || is_late)?;
-        self.started_in_iteration += usize::from(starts);
-        Some((
-            client,
-            if starts { Verdict::Start(request) } else { Verdict::Refuse(Refusal::Busy) },
-        ))
+        if let Some((client, _)) = self.waiting.pop_late(now) {
+            return Some((client, Verdict::Refuse(Refusal::Busy)));
+        }
+        if !has_room || self.started_in_iteration >= PER_ITERATION_MAX {
+            return None;
+        }
+        let (client, request) = self.waiting.pop_first()?;
+        self.started_in_iteration += 1;
+        Some((client, Verdict::Start(request)))
     }
 }
 

@@ -207,10 +207,6 @@ impl<'a> Iteration<'a> {
             late.extend(self.executor.admission.take_late());
             has_ended = true;
         }
-        for exit in self.executor.pipelines.start_small() {
-            self.end_pipeline_wait(exit);
-            has_ended = true;
-        }
         while let Some(exit) = self.executor.pipelines.poll(self.now.monotonic) {
             self.end_pipeline_wait(exit);
             has_ended = true;
@@ -238,6 +234,11 @@ impl<'a> Iteration<'a> {
             self.node.handle_timeout(self.now);
         }
         self.execute_effects();
+        let small = self.executor.pipelines.start_small();
+        if !small.is_empty() {
+            small.into_iter().for_each(|exit| self.end_pipeline_wait(exit));
+            self.execute_effects();
+        }
         // Replies make room for waiting requests, which may also be answered in this iteration.
         while self.end_waits() {
             self.execute_effects();

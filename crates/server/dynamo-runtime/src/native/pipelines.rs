@@ -4,13 +4,14 @@
 //! nodes too, and a small get would wait behind them. The size of an object is unknown until it is read, so a get
 //! counts as much as its client's recent replies.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
 use dynamo_types::Instant;
+
+use crate::waitlist::Waitlist;
 
 /// A few rounds of the sockets move this much.
 const STARTED_BYTES_MAX: usize = 8 << 20;
@@ -48,7 +49,7 @@ impl ReplySize {
 #[derive(Debug)]
 pub(crate) struct Pipelines<Get> {
     started: Quota,
-    waiting: VecDeque<Waiting<Get>>,
+    waiting: Waitlist<Waiting<Get>>,
     waiting_memory: Quota,
     /// Admission holds back the gets of larger objects.
     counted_bytes_max: usize,
@@ -58,7 +59,6 @@ pub(crate) struct Pipelines<Get> {
 struct Waiting<Get> {
     get: Get,
     size: ReplySize,
-    late_at: Instant,
     _memory: Share,
 }
 
@@ -73,7 +73,7 @@ pub(crate) enum Exit<Get> {
 impl<Get> Pipelines<Get> {
     pub(crate) fn new(counted_bytes_max: usize) -> Self {
         let [started, waiting_memory] = [STARTED_BYTES_MAX, WAITING_BYTES_MAX].map(Quota::new);
-        Self { started, waiting: VecDeque::new(), waiting_memory, counted_bytes_max }
+        Self { started, waiting: Waitlist::default(), waiting_memory, counted_bytes_max }
     }
 
     /// Takes a get that follows other requests of its client. Returns a get whose wait has ended, which may
@@ -91,35 +91,29 @@ impl<Get> Pipelines<Get> {
         // A longer frame counts in the memory for requests.
         let bytes = ENTRY_BYTES + frame_bytes.min(SMALL_BYTES_MAX);
         let Some(_memory) = self.waiting_memory.take(bytes) else { return Some(Exit::Refuse(get)) };
-        let late_at = now + wait_max;
-        self.waiting.push_back(Waiting { get, size: size.clone(), late_at, _memory });
+        self.waiting.push(Waiting { get, size: size.clone(), _memory }, now + wait_max);
         self.poll(now)
     }
 
     /// The next get that has room, or has waited too long. While one waits, another is in progress, and
     /// its end causes an iteration.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<Exit<Get>> {
-        let bytes = self.waiting.front()?.size.bytes().min(self.counted_bytes_max);
-        match self.started.take(bytes) {
-            Some(share) => self.waiting.pop_front().map(|first| Exit::Start(first.get, share)),
-            None => {
-                self.waiting.pop_front_if(|it| it.late_at <= now).map(|it| Exit::Refuse(it.get))
-            }
+        if let Some(late) = self.waiting.pop_late(now) {
+            return Some(Exit::Refuse(late.get));
         }
+        let bytes = self.waiting.first()?.size.bytes().min(self.counted_bytes_max);
+        let share = self.started.take(bytes)?;
+        self.waiting.pop_first().map(|first| Exit::Start(first.get, share))
     }
 
     /// Starts the gets of clients whose replies have turned out to be small, wherever they stand.
     pub(crate) fn start_small(&mut self) -> Vec<Exit<Get>> {
-        if !self.waiting.iter().any(|it| it.size.is_small()) {
-            return Vec::new();
-        }
-        let small: VecDeque<_>;
-        (small, self.waiting) = self.waiting.drain(..).partition(|it| it.size.is_small());
+        let small = self.waiting.extract(|it| it.size.is_small());
         small.into_iter().map(|it| Exit::Start(it.get, Share::default())).collect()
     }
 
     pub(crate) fn refuse_all(&mut self) -> Vec<Exit<Get>> {
-        self.waiting.drain(..).map(|it| Exit::Refuse(it.get)).collect()
+        self.waiting.extract(|_| true).into_iter().map(|it| Exit::Refuse(it.get)).collect()
     }
 }
 
