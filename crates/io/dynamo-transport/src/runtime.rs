@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use quinn::{AsyncTimer, AsyncUdpSocket, TokioRuntime};
 
-/// So many polls take about a millisecond, and read 500 packets.
+/// So many polls of 50 µs take about a millisecond.
 const POLLS_PER_ROUND_MAX: usize = 16;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -20,8 +20,8 @@ use crate::tuning::{FIRST_WINDOW_BYTES, full_window_bytes};
 const SHARES: usize = 16;
 /// A loan is renewed after this many bytes at the earliest, because each renewal takes a packet.
 const RENEWAL_BYTES_MIN: usize = FIRST_WINDOW_BYTES as usize / 2;
-/// A loan is renewed only if its client needs that within four round trips and this time. A slower client
-/// does not wait for credit, so its loan shrinks as it is used.
+/// A renewal must follow the previous one within four round trips plus this time. A client that sends more
+/// slowly is not short of credit, so it gets no more.
 const RENEWAL_SLACK: Duration = Duration::from_millis(10);
 /// The short frames that a link may always have in flight: 256 MiB for 4,096 clients, if all fall silent at once.
 const SEND_BYTES_MIN: usize = 64 << 10;
