@@ -148,7 +148,11 @@ impl HttpClient {
         }
     }
 
-    async fn get_path(&self, address: SocketAddr, path: &str) -> Result<RawAnswer, Failure> {
+    pub(crate) async fn get_path(
+        &self,
+        address: SocketAddr,
+        path: &str,
+    ) -> Result<RawAnswer, Failure> {
         self.ask((Method::GET, address, path), &[], None).await
     }
 
@@ -231,7 +235,7 @@ impl HttpClient {
 }
 
 /// The path of an object. The names in a run need no escaping.
-fn object_path(name: &ObjectName) -> String {
+pub(crate) fn object_path(name: &ObjectName) -> String {
     format!("/v1/kv/{}/{}", name.bucket, name.key)
 }
 

@@ -72,9 +72,11 @@ impl<'a> Meter<'a> {
                     }
                     metrics => metrics?,
                 };
-                // A Redis connection outlives its client until its writes have ended. One is the probe's.
+                // A Redis connection or an HTTP request outlives its client until its work has ended. One of
+                // each may be the probe's.
                 if metrics.total("dynamo_requests_waiting")? == 0.0
                     && metrics.total("dynamo_redis_connections")? <= 1.0
+                    && metrics.total("dynamo_http_requests_in_flight")? <= 1.0
                     || self.peak_bytes()? > bytes_max
                 {
                     break metrics;

@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, oneshot, watch};
 use super::native::NativeLink;
 use super::stage::{PATIENCE, Stage};
 use crate::clock::pass;
-use crate::http::{Answer, HttpClient, Query};
+use crate::http::{HttpClient, object_path};
 use crate::redis::{Connection, line};
 
 /// The pause between two gets. No stall that matters fits between them.
@@ -107,8 +107,11 @@ impl Clients {
         self.sent += 1;
         match self.sent % 3 {
             0 => {
-                let answer = self.http.0.get(self.http.1, &name(), Query::default()).await;
-                ensure!(matches!(answer, Ok(Answer::Object(..))), "over HTTP: {answer:?}");
+                let answer = self.http.0.get_path(self.http.1, &object_path(&name())).await;
+                ensure!(
+                    answer.as_ref().is_ok_and(|it| it.status() == 200),
+                    "over HTTP: {answer:?}"
+                );
             }
             1 => drop(self.redis.call(line("GET probe")).await?.extract_error()?),
             _ => {
