@@ -2,6 +2,7 @@
 //!
 //! This crate knows no language. The store brings an [`Interpreter`], which turns a script into calls.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::panic::RefUnwindSafe;
@@ -48,6 +49,11 @@ pub trait Interpreter: fmt::Debug + Send + Sync + RefUnwindSafe {
 
     /// Runs a script to its end. The script reaches its key only through `key`.
     fn run(&self, script: &Script, key: &mut ScriptKey<'_>) -> ScriptRun;
+
+    /// The interpreter for the keys of the bucket with this name, if it differs from this one.
+    fn for_bucket(&self, _bucket: &str) -> Option<Arc<dyn Interpreter>> {
+        None
+    }
 }
 
 /// The key of a script that is running.

@@ -90,7 +90,7 @@ pub(crate) use reading::Reading;
 pub(crate) use retries::{recap_in, with_recap};
 pub(crate) use schedule::{Overflow, Trial, Waiter};
 pub(crate) use slots::Place;
-pub(crate) use task::{Computation, Task, TaskKind};
+pub(crate) use task::{Computation, Task, TaskKind, interpreter_for};
 pub(crate) use turns::LocalUpdate;
 
 /// What waits until rows of the `meta` column are synced.

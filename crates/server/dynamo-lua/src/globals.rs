@@ -19,7 +19,7 @@ const ALLOWED: [(&str, &str); 4] = [
         "assert error getmetatable ipairs next pairs rawequal rawget rawset select setmetatable \
          tonumber type",
     ),
-    ("string", "len lower reverse sub upper"),
+    ("string", "len lower reverse upper"),
     ("table", "getn insert maxn remove"),
     (
         "math",

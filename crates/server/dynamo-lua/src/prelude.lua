@@ -71,8 +71,27 @@ function globals.unpack(...)
     return bounded("too many results to unpack", unpack(...))
 end
 
-function globals.string.byte(...)
-    return bounded("stack overflow (string slice too long)", string.byte(...))
+-- Luau casts a position to 32 bits, and Redis to 64. There, a number beyond that range becomes the most negative.
+local POSITION_MAX = 2 ^ 30
+
+local function position(value)
+    local number = tonumber(value)
+    if number == nil then
+        return value
+    end
+    return if number < 2 ^ 63 then math.clamp(number, -POSITION_MAX, POSITION_MAX) else -POSITION_MAX
+end
+
+local function text(value)
+    return if type(value) == "number" then number_text(value) else value
+end
+
+function globals.string.sub(subject, first, last)
+    return string.sub(text(subject), position(first), position(last))
+end
+
+function globals.string.byte(subject, first, last)
+    return bounded("stack overflow (string slice too long)", string.byte(text(subject), position(first), position(last)))
 end
 
 local function look_up(replacement, ...)

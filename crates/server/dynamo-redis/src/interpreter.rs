@@ -1,16 +1,18 @@
 //! Runs Lua scripts for the node, encodes their replies, and keeps them to half of a thread's time.
 
 use std::cell::Cell;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use dynamo_datatypes::{Interpreter, Score, Script, ScriptKey, ScriptRun};
 use dynamo_lua::{Refusal, Resp, Run, Value};
 use dynamo_service::clock::Clock;
-use dynamo_types::{Instant, WallTime};
+use dynamo_types::{Bucket, Instant, WallTime};
 
 use crate::commands::Calls;
 use crate::error::Error;
+use crate::key_counts::databases;
 use crate::numbers::score_text;
 use crate::reply::{Reply, Version, bulk, line};
 use crate::store::PAUSE_MIN;
@@ -22,6 +24,8 @@ const BURST: Duration = Duration::from_millis(25);
 /// A script counts with at most this multiple of its processor time, because its long commands take time too.
 const STRETCH_MAX: u32 = 4;
 
+static DATABASES: LazyLock<Vec<(u32, Bucket)>> = LazyLock::new(|| databases().collect());
+
 thread_local! {
     /// When this thread will have given other work as much time as its scripts have taken, counted from
     /// the start of the clock.
@@ -32,13 +36,20 @@ thread_local! {
 #[derive(Debug, Clone, Copy)]
 pub struct LuaInterpreter {
     clock: Clock,
+    /// The number of the database whose scripts it runs.
+    database: Option<u32>,
 }
 
 impl LuaInterpreter {
     /// All interpreters of a process must have the same clock, because they share each thread's time.
     #[must_use]
     pub fn new(clock: Clock) -> Self {
-        Self { clock }
+        Self { clock, database: None }
+    }
+
+    pub(crate) fn in_bucket(self, bucket: &str) -> Self {
+        let database = DATABASES.iter().find(|(_, it)| it.as_str() == bucket);
+        Self { database: database.map(|(number, _)| *number), ..self }
     }
 
     /// Runs a script that has no key, as soon as this thread has time for it.
@@ -82,7 +93,7 @@ impl LuaInterpreter {
         let input = dynamo_lua::Script { text, keys, arguments, seed: *seed, resp };
         let began = self.uptime();
         let Run { result, took } =
-            dynamo_lua::run(input, &mut Calls::new(script, key, now, self.clock));
+            dynamo_lua::run(input, &mut Calls::new(script, (self.database, key), now, self.clock));
         // On a busy machine, the waits for a processor must not count as time that other work has had.
         self.charge(self.uptime().saturating_sub(began).clamp(took, took * STRETCH_MAX));
         match result {
@@ -112,6 +123,10 @@ impl Interpreter for LuaInterpreter {
     fn run(&self, script: &Script, key: &mut ScriptKey<'_>) -> ScriptRun {
         let now = key.now();
         self.interpret(script, Some(key), now)
+    }
+
+    fn for_bucket(&self, bucket: &str) -> Option<Arc<dyn Interpreter>> {
+        Some(Arc::new(self.in_bucket(bucket)))
     }
 }
 

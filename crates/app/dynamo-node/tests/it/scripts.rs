@@ -66,6 +66,7 @@ fn a_refused_script_changes_nothing_and_has_a_code_of_its_own() {
             (r#"redis.pcall("GET", "other")"#, "CROSSSLOT"),
             (r#"pcall(redis.call, "LPUSH", KEYS[1], 1)"#, "UNSUPPORTED"),
             (r#"redis.pcall("KEYS", "*")"#, "UNSUPPORTED"),
+            (r#"redis.pcall("SELECT", 1)"#, "UNSUPPORTED a script cannot leave its database"),
             (r#"redis.pcall("MGET", "k", "k", "k", "k", "k")"#, "ABORTED"),
             ("while true do pcall(function() while true do end end) end", "ABORTED"),
             (r#"return string.rep("x", 2^30)"#, "ABORTED"),
@@ -76,6 +77,11 @@ fn a_refused_script_changes_nothing_and_has_a_code_of_its_own() {
                 expected,
             );
             check(&mut other, "EXISTS k", "0");
+        }
+        let select = r#"'return redis.call("SELECT", tonumber(ARGV[1]))'"#;
+        for (command, keys) in [("EVAL", "1 k"), ("EVAL_RO", "1 k"), ("EVAL", "0")] {
+            check(&mut client, &format!("{command} {select} {keys} {database}"), "OK");
+            check(&mut client, &format!("{command} {select} {keys} {}", 100 - database), "UNSUPP");
         }
         check(&mut client, "EVAL 'return 1' 2 a b", "CROSSSLOT");
         check(&mut client, r#"EVAL 'return redis.call("GET", "k")' 0"#, "CROSSSLOT");

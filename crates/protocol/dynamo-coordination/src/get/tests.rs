@@ -705,7 +705,10 @@ fn a_get_degrades_if_replicas_are_cut_off_but_not_if_they_are_overloaded() {
     };
     let overloaded = GetEvent::Answered { from: B, outcome: ReadOutcome::Overloaded };
     assert!(matches!(end(2, GetEvent::Lost { node: B })[..], [GetEffect::Answer { .. }]));
-    assert!(matches!(end(2, overloaded.clone())[..], [GetEffect::Failed { reached: 1, needed: 2 }]));
+    assert!(matches!(
+        end(2, overloaded.clone())[..],
+        [GetEffect::Failed { reached: 1, needed: 2 }]
+    ));
     // B's answer would not have made a quorum of three.
     assert!(matches!(end(3, overloaded)[..], [GetEffect::Answer { .. }]));
 }

@@ -37,7 +37,8 @@ impl Replica {
     ) -> Result<Result<Vec<Outcome>, DecodeError>, Trial> {
         let trial = self.schedule.trial(now, id.map(Waiter::Operation));
         let mut loan = self.lend_for_reading(key, record, is_present);
-        let interpreter = self.interpreter.as_deref();
+        let interpreter = task::interpreter_for(self.interpreter.as_ref(), &key.1.bucket, commands);
+        let interpreter = interpreter.as_deref();
         let outcomes = task::read(record, &mut loan, wall, commands, interpreter, &trial.budget);
         self.chains.take_back(key, &mut loan);
         self.schedule.spend(now, &trial.budget);

@@ -13,7 +13,7 @@ use dynamo_datatypes::{
     Writer,
 };
 use dynamo_types::limits::OBJECT_BYTES_MAX;
-use dynamo_types::{ObjectName, Position, WallTime};
+use dynamo_types::{Bucket, ObjectName, Position, WallTime};
 use dynamo_versioning::{Content, DotSet, Record};
 
 use super::PutRefusal;
@@ -78,7 +78,8 @@ pub(crate) struct UpdateTask {
 impl Task {
     pub(crate) fn run(&mut self) {
         let Self { record, loan, commands, .. } = self;
-        let interpreter = self.interpreter.as_deref();
+        let interpreter = interpreter_for(self.interpreter.as_ref(), &self.key.1.bucket, commands);
+        let interpreter = interpreter.as_deref();
         match &mut self.kind {
             TaskKind::Read { now, outcomes } => {
                 let budget = Budget::default();
@@ -93,6 +94,16 @@ impl Task {
             TaskKind::Other(computation) => computation.run(commands, interpreter),
         }
     }
+}
+
+/// The interpreter that commands on a key of this bucket need, if they need one.
+pub(crate) fn interpreter_for(
+    general: Option<&Arc<dyn Interpreter>>,
+    bucket: &Bucket,
+    commands: &[Command],
+) -> Option<Arc<dyn Interpreter>> {
+    let general = general.filter(|_| commands.iter().any(Command::is_script))?;
+    Some(general.for_bucket(bucket.as_str()).unwrap_or_else(|| Arc::clone(general)))
 }
 
 /// Answers commands that only read: from the loan if there is one, and else from a fresh decoding.

@@ -33,6 +33,8 @@ const LONG_STEPS_MIN: usize = 4_000;
 /// Answers the calls of one script.
 pub(crate) struct Calls<'a, 'k> {
     script: &'a Script,
+    /// `None` in a bucket that is no database.
+    database: Option<u32>,
     /// `None` if the script has no key.
     key: Option<&'a mut ScriptKey<'k>>,
     now: WallTime,
@@ -45,11 +47,19 @@ pub(crate) struct Calls<'a, 'k> {
 impl<'a, 'k> Calls<'a, 'k> {
     pub(crate) fn new(
         script: &'a Script,
-        key: Option<&'a mut ScriptKey<'k>>,
+        (database, key): (Option<u32>, Option<&'a mut ScriptKey<'k>>),
         now: WallTime,
         clock: Clock,
     ) -> Self {
-        Self { script, key, now, seeds: Seeds::new(script.seed), clock, own_time: Duration::ZERO }
+        Self {
+            script,
+            database,
+            key,
+            now,
+            seeds: Seeds::new(script.seed),
+            clock,
+            own_time: Duration::ZERO,
+        }
     }
 
     fn plan(&mut self, words: Vec<Bytes>) -> Result<Plan, Error> {
@@ -60,6 +70,9 @@ impl<'a, 'k> Calls<'a, 'k> {
             }
             _ => Error::mistake("Unknown Redis command called from script"),
         })?;
+        if spec.name == "select" {
+            return self.select(&words[1]);
+        }
         let Handler::Data(plan) = spec.plan else {
             let detail =
                 format!("'{}' cannot run in a script, which reaches only its own key", spec.name);
@@ -69,6 +82,19 @@ impl<'a, 'k> Calls<'a, 'k> {
             return Err(Error::mistake("Write commands are not allowed from read-only scripts."));
         }
         plan(Arguments::new(spec.name, words, ANY_BUCKET.clone(), self.now, self.seeds.next()))
+    }
+
+    /// Some libraries select the database that they are in already.
+    fn select(&self, number: &[u8]) -> Result<Plan, Error> {
+        if self.database.is_some_and(|own| own.to_string().as_bytes() == number) {
+            return Ok(Plan::reply(Reply::OK));
+        }
+        let detail = format!(
+            "a script cannot leave its database for database {}; select that one on the connection, \
+             or give the library the connection's number",
+            quoted(number)
+        );
+        Err(Error::problem(ProblemKind::Unsupported, detail))
     }
 
     fn is_declared(&self, step: &Step) -> bool {

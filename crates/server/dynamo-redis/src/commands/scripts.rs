@@ -81,8 +81,9 @@ fn run(
     };
     let Some(key) = key else {
         let (clock, patience) = (session.shared.store.clock, session.shared.store.patience);
+        let interpreter = LuaInterpreter::new(clock).in_bucket(arguments.bucket.as_str());
         return Ok(Plan::alone(async move {
-            let reply = LuaInterpreter::new(clock).run_without_key(&script, patience).await;
+            let reply = interpreter.run_without_key(&script, patience).await;
             Ok(log_refusal(reply.map(Reply::Encoded).map_err(Error::loud).into()))
         }));
     };

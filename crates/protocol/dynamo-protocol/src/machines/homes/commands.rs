@@ -12,7 +12,7 @@ use core::any::Any;
 use dynamo_datatypes::{Budget, Command, Interpreter, Outcome, State, Writer};
 use dynamo_messages::{Failure, Invalid, OperationId};
 use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
-use dynamo_types::{Instant, PartitionId};
+use dynamo_types::{Bucket, Instant, PartitionId};
 use dynamo_versioning::{Content, Dot};
 
 use super::batches::Queued;
@@ -132,12 +132,13 @@ impl Homes<'_> {
     pub(super) fn try_commands(
         &mut self,
         inputs: &Inputs,
-        commands: &[Command],
+        (bucket, commands): (&Bucket, &[Command]),
         woken: Option<OperationId>,
     ) -> Result<Computed, Trial> {
         let (now, replica) = (self.base.now.monotonic, &mut self.base.replica);
         let trial = replica.schedule.trial(now, woken.map(Waiter::Operation));
-        let computed = inputs.compute(commands, replica.interpreter.as_deref(), &trial.budget);
+        let interpreter = replica::interpreter_for(replica.interpreter.as_ref(), bucket, commands);
+        let computed = inputs.compute(commands, interpreter.as_deref(), &trial.budget);
         replica.schedule.spend(now, &trial.budget);
         self.base.counters.work_steps += trial.budget.spent() as u64;
         if trial.has_failed() { Err(trial) } else { Ok(computed) }

@@ -126,7 +126,10 @@ impl Homes<'_> {
                 let bytes_max =
                     self.base.config.limits.value_bytes_max.min(LINEARIZABLE_VALUE_BYTES_MAX);
                 let inputs = Inputs { present: present.clone(), next, atomic: *atomic, bytes_max };
-                match computed.map_or_else(|| self.try_commands(&inputs, commands, woken), Ok) {
+                match computed.map_or_else(
+                    || self.try_commands(&inputs, (&request.name.bucket, commands), woken),
+                    Ok,
+                ) {
                     Ok(computed) => self.result_of_update(computed, current)?,
                     Err(trial) => return Ok(Ran::TooLong(trial, inputs)),
                 }

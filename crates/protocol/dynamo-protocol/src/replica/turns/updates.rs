@@ -201,9 +201,10 @@ impl Turn<'_> {
         let is_first = !core::mem::replace(&mut self.has_tried, true);
         let waiter = (is_first && self.schedule.has_woken()).then(|| Waiter::Slot(slot.clone()));
         let trial = self.schedule.trial(now, waiter);
+        let interpreter = task::interpreter_for(self.interpreter, &key.1.bucket, &update.commands);
         let mut writer: Writer<'_> = self.writer_for(held, (update, job), base, is_complete);
         let settled = is_complete.then(|| self.copies.partition(self.partition).settled_dots());
-        (writer.settled, writer.interpreter) = (settled, self.interpreter.map(Arc::as_ref));
+        (writer.settled, writer.interpreter) = (settled, interpreter.as_deref());
         writer.budget = Some(&trial.budget);
         let mut loan = self.chains.lend(key, base);
         let computed = task::update(base, &mut loan, writer, &update.commands, update.atomic);
