@@ -5,6 +5,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use dynamo_client::{Bucket, Profile};
 
+/// The bucket whose settings each run resets.
+pub(crate) const OWN_BUCKET: &str = "bench";
+
 /// `dynamo bench`.
 #[derive(Debug, Clone, Args)]
 pub struct BenchArguments {
@@ -42,14 +45,15 @@ pub struct BenchArguments {
     /// Repeats the same sequence of choices.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// The bucket, whose settings are changed to `--profile`. A linearizable bucket, such as :bench,
-    /// gets the default settings, and each read-modify-write there is a compare-and-set loop.
-    #[arg(long, default_value = "bench", value_parser = bucket)]
+    /// The bucket to write into. One that has keys or settings keeps its settings, apart from those that
+    /// the next four options name; only `bench` and `:bench` are reset. In a linearizable bucket, each
+    /// read-modify-write is a compare-and-set loop.
+    #[arg(long, default_value = OWN_BUCKET, value_parser = bucket)]
     pub bucket: Bucket,
-    /// The bucket's profile. In `timestamp` puts carry no context; else each carries the last one
-    /// that was seen for its key.
-    #[arg(long, default_value = "timestamp", value_parser = profile)]
-    pub profile: Profile,
+    /// The bucket's profile; `timestamp` for a new bucket. Where the last write wins, puts carry no
+    /// context; else each carries the last one that was seen for its key.
+    #[arg(long, value_parser = profile)]
+    pub profile: Option<Profile>,
     /// Copies that a put waits for, instead of the profile's.
     #[arg(long)]
     pub w: Option<u8>,

@@ -3,13 +3,13 @@
 use std::sync::Mutex;
 
 use dynamo_client::{
-    BucketSettings, Client, ClientConfig, ConnectError, DescribeError, Durability, Profile,
-    SettingsError,
+    BucketSettings, Client, ClientConfig, ConnectError, DescribeError, Durability, ListError,
+    Profile, Reconciliation, Replication, SettingsError,
 };
 use thiserror::Error;
 use tokio::time::sleep_until;
 
-use crate::arguments::BenchArguments;
+use crate::arguments::{BenchArguments, OWN_BUCKET};
 use crate::clock;
 use crate::http::{HttpAccess, HttpTarget};
 use crate::measurement::{record_operations, write_records};
@@ -25,9 +25,12 @@ pub enum BenchError {
     /// The client cannot connect to the cluster.
     #[error("cannot connect")]
     Connect(#[from] ConnectError),
-    /// The cluster does not report its members.
-    #[error("cannot ask for the members")]
+    /// The cluster does not report its members, or the bucket's settings.
+    #[error("cannot ask for the members and the bucket")]
     Describe(#[from] DescribeError),
+    /// The cluster does not say whether the bucket has keys.
+    #[error("cannot find out whether the bucket is in use")]
+    List(#[source] ListError),
     /// The bucket cannot be set up.
     #[error("cannot set up the bucket")]
     Settings(#[from] SettingsError),
@@ -72,20 +75,7 @@ pub async fn run_with_access(
         .filter(|member| member.reachable || member.node == view.answered_by)
         .map(|member| member.http_address.clone())
         .collect();
-    // The last write wins in a linearizable bucket anyway. The node refuses other settings by name.
-    let is_linearizable = arguments.bucket.is_linearizable();
-    let profile = match arguments.profile {
-        Profile::Timestamp if is_linearizable => Profile::default(),
-        profile => profile,
-    };
-    let settings = BucketSettings::of_profile(profile, view.replication);
-    let settings = BucketSettings {
-        r: arguments.r.unwrap_or(settings.r),
-        w: arguments.w.unwrap_or(settings.w),
-        durability: if arguments.buffered { Durability::Buffered } else { settings.durability },
-        ..settings
-    };
-    client.set_bucket(&arguments.bucket, settings).await?;
+    let settings = prepare_bucket(&client, &arguments, view.replication).await?;
 
     let http = HttpTarget::discover(http_addresses, access).await;
     let protocol = if arguments.http {
@@ -93,7 +83,8 @@ pub async fn run_with_access(
     } else {
         Protocol::Native(client, Mutex::default())
     };
-    let with_contexts = profile != Profile::Timestamp && !is_linearizable;
+    let with_contexts =
+        settings.reconciliation == Reconciliation::Siblings && !arguments.bucket.is_linearizable();
     let target = Target { bucket: arguments.bucket.clone(), protocol, with_contexts };
     let workload = |seed| {
         let BenchArguments { mix, distribution, records, value_bytes, .. } = arguments;
@@ -106,6 +97,44 @@ pub async fn run_with_access(
     }
     let cpu = CpuSource::new(&arguments.pids, http);
     Ok(measure(&arguments, &target, workload(arguments.seed), &cpu).await)
+}
+
+/// Returns the settings under which the benchmark runs.
+async fn prepare_bucket(
+    client: &Client,
+    arguments: &BenchArguments,
+    replication: Replication,
+) -> Result<BucketSettings, BenchError> {
+    let bucket = &arguments.bucket;
+    let present = client.bucket(bucket).await?;
+    let has_keys = async || {
+        let mut list = client.list(bucket);
+        list.next_page().await.map(|page| page.is_some()).map_err(BenchError::List)
+    };
+    let is_in_use = bucket.as_str().trim_start_matches(':') != OWN_BUCKET
+        && (present.version > 0 || has_keys().await?);
+    let of_profile = |profile| match profile {
+        // The last write wins in a linearizable bucket anyway. The node refuses other settings by name.
+        Profile::Timestamp if bucket.is_linearizable() => {
+            BucketSettings::of_profile(Profile::default(), replication)
+        }
+        profile => BucketSettings::of_profile(profile, replication),
+    };
+    let base = match arguments.profile {
+        None if is_in_use => present.settings,
+        profile => of_profile(profile.unwrap_or(Profile::Timestamp)),
+    };
+    let settings = BucketSettings {
+        r: arguments.r.unwrap_or(base.r),
+        w: arguments.w.unwrap_or(base.w),
+        durability: if arguments.buffered { Durability::Buffered } else { base.durability },
+        expiry: present.settings.expiry.filter(|_| is_in_use),
+        ..base
+    };
+    if !is_in_use || settings != present.settings {
+        client.set_bucket(bucket, settings).await?;
+    }
+    Ok(settings)
 }
 
 async fn measure(

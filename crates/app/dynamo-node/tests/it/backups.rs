@@ -92,3 +92,25 @@ fn buckets_exported_under_load_and_imported_into_an_empty_cluster_are_equal() {
     }
     assert_eq!(contents(&empty, "carts").1[2].len(), 3, "siblings were compared");
 }
+
+#[test]
+fn a_benchmark_changes_only_the_named_settings_of_a_bucket_in_use() {
+    let cluster = Cluster::start_with_replication(1);
+    let bench = |bucket: &str, options: &str| {
+        let line =
+            format!("bench --records 5 --operations 5 --warm-up 0s --bucket {bucket} {options}");
+        dynamo(&cluster, line.split_whitespace());
+        let shown = get(cluster.http(1), &format!("/v1/buckets/{bucket}")).json();
+        ["profile", "durability", "expiry_ms"].map(|field| shown[field].to_string()).join(" ")
+    };
+    dynamo(&cluster, ["put", "carts", "alice", "milk"]);
+    for bucket in ["sessions", "bench"] {
+        dynamo(&cluster, ["bucket", "set", bucket, "--expiry-seconds", "600"]);
+    }
+    assert_eq!(bench("carts", ""), r#""business-logic" "synced" null"#);
+    assert_eq!(bench("sessions", "--buffered"), r#""business-logic" "buffered" 600000"#);
+    assert_eq!(bench("sessions", "--profile timestamp"), r#""timestamp" "synced" 600000"#);
+    for own in ["new", "bench"] {
+        assert_eq!(bench(own, ""), r#""timestamp" "synced" null"#);
+    }
+}
