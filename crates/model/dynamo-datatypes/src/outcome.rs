@@ -78,8 +78,8 @@ pub enum CommandError {
     ScoreNotNumber,
     /// The value would grow beyond its limit.
     #[error(
-        "the value would grow beyond the size limit; remove members or use several keys, or wait \
-         until its counters have settled after removals and restarts"
+        "the value would grow beyond the size limit; spread it over several keys; in a collection, \
+         removals make room, those of counters once they have settled"
     )]
     TooLarge,
     /// The result exceeds [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX), and cannot be postponed.

@@ -274,7 +274,13 @@ fn parse_settings(
 ) -> Result<(BucketSettings, BucketPolicy, SlaChange), String> {
     let body: ChangeBody = body::parse_json(bytes)?;
     body.check_fixed_fields(bucket, facts)?;
-    let profile = body.profile.map(|name| fields::PROFILE.find(&name)).transpose()?;
+    let profile = match body.profile.as_deref() {
+        Some(fields::LINEARIZABLE) if bucket.is_linearizable() => None,
+        Some(fields::LINEARIZABLE) => {
+            return Err("a bucket is linearizable only if its name begins with `:` or `@:`".into());
+        }
+        name => name.map(|name| fields::PROFILE.find(name)).transpose()?,
+    };
     let mut settings = BucketSettings::of_profile(profile.unwrap_or_default(), facts.replication);
     if let Some(name) = body.reconciliation {
         settings.reconciliation = fields::RECONCILIATION.find(&name)?;
@@ -363,6 +369,17 @@ mod tests {
             limits: Limits::default(),
             secret: ClusterSecret([0; 32]),
         }
+    }
+
+    #[test]
+    fn a_linearizable_bucket_shows_and_takes_its_kind_as_its_profile() {
+        let (users, facts) = (Bucket::parse(":users").unwrap(), facts());
+        let settings = BucketSettings::of_profile(Profile::default(), facts.replication);
+        let body = BucketBody::new(&facts, &users, &settings, BucketPolicy::default_for(&users), 0);
+        let body = serde_json::to_string(&body).unwrap();
+        assert!(body.contains(r#""profile":"linearizable""#), "{body}");
+        assert_eq!(parse_settings(body.as_bytes(), &users, &facts).unwrap().0, settings);
+        assert!(parse_settings(br#"{"profile":"linearizable"}"#, &bucket(), &facts).is_err());
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl<'a> BucketBody<'a> {
     ) -> Self {
         Self {
             bucket: bucket.as_str(),
-            profile: settings.profile.name(),
+            profile: profile_name(bucket, settings),
             reconciliation: settings.reconciliation.name(),
             r: settings.r,
             w: settings.w,
@@ -54,6 +54,12 @@ impl<'a> BucketBody<'a> {
             version,
         }
     }
+}
+
+/// No profile applies to a linearizable bucket, so it shows its kind instead.
+#[must_use]
+pub fn profile_name(bucket: &Bucket, settings: BucketSettings) -> &'static str {
+    if bucket.is_linearizable() { fields::LINEARIZABLE } else { settings.profile.name() }
 }
 
 /// What an operator who gives a bucket this policy should know about the cluster.

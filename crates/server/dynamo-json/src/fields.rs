@@ -23,6 +23,9 @@ pub struct Choice<T: 'static> {
 pub const PROFILE: Choice<Profile> =
     Choice { field: "profile", all: &Profile::ALL, name: Profile::name };
 
+/// What a linearizable bucket shows as its profile.
+pub const LINEARIZABLE: &str = "linearizable";
+
 /// What clients see of concurrent versions.
 pub const RECONCILIATION: Choice<Reconciliation> = Choice {
     field: "reconciliation",
@@ -78,7 +81,7 @@ impl<T: Copy> Choice<T> {
 }
 
 macro_rules! schemas {
-    ($($schema:ident: $choice:ident,)*) => {$(
+    ($($schema:ident: $choice:ident $(+ $further:ident)?,)*) => {$(
         #[doc = concat!("Stands for the names of `", stringify!($choice), "` in the OpenAPI description.")]
         #[derive(Debug)]
         pub struct $schema;
@@ -88,6 +91,7 @@ macro_rules! schemas {
         impl PartialSchema for $schema {
             fn schema() -> RefOr<Schema> {
                 let names = $choice.all.iter().map(|value| ($choice.name)(*value));
+                $(let names = names.chain([$further]);)?
                 ObjectBuilder::new().schema_type(Type::String).enum_values(Some(names)).into()
             }
         }
@@ -95,7 +99,7 @@ macro_rules! schemas {
 }
 
 schemas! {
-    ProfileName: PROFILE,
+    ProfileName: PROFILE + LINEARIZABLE,
     ReconciliationName: RECONCILIATION,
     DurabilityName: DURABILITY,
     QuorumName: QUORUM,

@@ -19,7 +19,7 @@ pub mod typed;
 mod values;
 mod versions;
 
-pub use buckets::{BucketBody, SettingsBody, policy_warning};
+pub use buckets::{BucketBody, SettingsBody, policy_warning, profile_name};
 pub use cluster::{ClusterBody, RingBody, cluster, ring};
 pub use contents::{DeletionBody, SizeBody};
 pub use explanation::{ExplanationBody, explanation};

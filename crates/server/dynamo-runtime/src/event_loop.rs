@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dynamo_protocol::{Event, FinishedWork, Node};
 use dynamo_service::clock::Clock;
-use dynamo_service::input::{Input, Starting};
+use dynamo_service::input::{Input, Standing};
 use dynamo_transport::Events;
 use dynamo_types::Instant;
 use tokio::sync::mpsc;
@@ -70,9 +70,9 @@ impl EventLoop {
         clock: Clock,
         executor: EffectExecutor,
         survey: Survey,
-        starting: Starting,
+        standing: Standing,
     ) -> Self {
-        let notices = Notices::new(&node, clock.monotonic(), starting);
+        let notices = Notices::new(&node, clock.monotonic(), standing);
         Self { node: Box::new(node), clock, executor, survey, notices, stop_at: None }
     }
 

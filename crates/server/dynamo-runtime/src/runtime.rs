@@ -85,7 +85,7 @@ impl Runtime {
         let (worker, finished) = Worker::start()?;
         let (executor, results) =
             EffectExecutor::start(disk, settings, memory, (native, peers, worker))?;
-        let event_loop = EventLoop::new(machine, clock, executor, survey, handle.starting());
+        let event_loop = EventLoop::new(machine, clock, executor, survey, handle.standing());
         let watch =
             |seed: &String| seeds::watch(Arc::clone(endpoint), directory.clone(), seed.clone());
         let mut watchers: JoinSet<()> = settings.seeds.iter().map(watch).collect();

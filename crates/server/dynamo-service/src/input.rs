@@ -64,23 +64,39 @@ pub enum AskError {
         "this node has just started or resumed, and still waits for the other members; try again"
     )]
     Starting,
+    /// The node is no member any more; nothing was done.
+    #[error("this node was removed from the cluster; ask another node")]
+    Removed,
 }
 
-/// Whether the node has yet to try its peers. While it is set, the handles report a busy node as
-/// [`AskError::Starting`].
+/// The reasons for which the node refuses requests without being busy. The handles report them as
+/// [`AskError::Starting`] and [`AskError::Removed`]. Only the event loop changes them.
 #[derive(Debug, Clone, Default)]
-pub struct Starting(Arc<AtomicBool>);
+pub struct Standing {
+    is_starting: Arc<AtomicBool>,
+    is_removed: Arc<AtomicBool>,
+}
 
-impl Starting {
-    /// Whether the node is starting.
+impl Standing {
+    /// Whether the node has yet to try its peers.
     #[must_use]
-    pub fn get(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+    pub fn is_starting(&self) -> bool {
+        self.is_starting.load(Ordering::Relaxed)
     }
 
-    /// Only the event loop calls this.
-    pub fn set(&self, is_starting: bool) {
-        self.0.store(is_starting, Ordering::Relaxed);
+    /// A node starts again after it has stood still.
+    pub fn set_starting(&self, is_starting: bool) {
+        self.is_starting.store(is_starting, Ordering::Relaxed);
+    }
+
+    /// A removal is final.
+    pub fn note_removal(&self) {
+        self.is_removed.store(true, Ordering::Relaxed);
+    }
+
+    fn refusal(&self) -> Option<AskError> {
+        let removed = self.is_removed.load(Ordering::Relaxed).then_some(AskError::Removed);
+        removed.or_else(|| self.is_starting().then_some(AskError::Starting))
     }
 }
 
@@ -89,7 +105,7 @@ impl Starting {
 pub struct NodeHandle {
     inputs: mpsc::Sender<Input>,
     is_copy: Arc<AtomicBool>,
-    starting: Starting,
+    standing: Standing,
     /// Shared by all listeners, which each count their own clients.
     pub(crate) metrics: RequestMetrics,
     audit: Audit,
@@ -101,8 +117,8 @@ impl NodeHandle {
     #[must_use]
     pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
-        let (is_copy, starting, metrics, audit, memory) = Default::default();
-        (Self { inputs, is_copy, starting, metrics, audit, memory }, receiver)
+        let (is_copy, standing, metrics, audit, memory) = Default::default();
+        (Self { inputs, is_copy, standing, metrics, audit, memory }, receiver)
     }
 
     /// The node's memory. The first call makes it, for this `limits.bytes_in_flight_max`.
@@ -125,17 +141,19 @@ impl NodeHandle {
         let (answer, answered) = oneshot::channel();
         self.submit(Input::Request { request, answer })?;
         match answered.await.map_err(|_| AskError::Abandoned)? {
-            Reply::Failed(Failure::Overloaded { .. }) if self.starting.get() => {
-                Err(AskError::Starting)
+            Reply::Failed(Failure::Overloaded { .. })
+                if let Some(reason) = self.standing.refusal() =>
+            {
+                Err(reason)
             }
             reply => Ok(reply),
         }
     }
 
-    /// The flag that all clones of this handle share.
+    /// The flags that all clones of this handle share.
     #[must_use]
-    pub fn starting(&self) -> Starting {
-        self.starting.clone()
+    pub fn standing(&self) -> Standing {
+        self.standing.clone()
     }
 
     /// Makes all later requests fail with [`AskError::Copy`]. State and overview stay available.
@@ -198,9 +216,9 @@ mod tests {
                 answer.send(reply.clone()).unwrap();
             }
         });
-        handle.starting().set(true);
+        handle.standing().set_starting(true);
         assert_eq!(handle.ask(Request::ListBuckets).await, Err(AskError::Starting));
-        handle.starting().set(false);
+        handle.standing().set_starting(false);
         assert_eq!(handle.ask(Request::ListBuckets).await, Ok(busy));
     }
 }

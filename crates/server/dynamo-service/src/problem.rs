@@ -138,7 +138,7 @@ impl ProblemKind {
     #[must_use]
     pub fn of_ask(error: AskError, mutates: bool) -> Self {
         match error {
-            AskError::Overloaded => Self::Overloaded,
+            AskError::Overloaded | AskError::Removed => Self::Overloaded,
             AskError::Copy | AskError::Starting => Self::NotReady,
             AskError::Abandoned if mutates => Self::OutcomeUnknown,
             AskError::Stopping | AskError::Abandoned => Self::Stopping,

@@ -8,10 +8,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{
-    Bucket, BucketDetails, BucketPolicy, BucketSettings, Client, SettingsError, Sla,
-};
-use dynamo_json::BucketBody;
+use dynamo_client::{BucketDetails, BucketPolicy, BucketSettings, Client, SettingsError, Sla};
+use dynamo_json::{BucketBody, profile_name};
 
 use crate::arguments::{BucketCommand, BucketSetArguments};
 use crate::output;
@@ -178,17 +176,12 @@ fn print(buckets: &[BucketDetails], as_json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// No profile applies to a linearizable bucket, so tables show its sort instead.
-fn profile_name(bucket: &Bucket, settings: BucketSettings) -> String {
-    if bucket.is_linearizable() { "linearizable" } else { settings.profile.name() }.to_owned()
-}
-
 fn row(info: &BucketDetails) -> Vec<String> {
     let settings = &info.settings;
     let expiry = settings.expiry.map(|expiry| humantime::format_duration(expiry).to_string());
     vec![
         info.bucket.to_string(),
-        profile_name(&info.bucket, *settings),
+        profile_name(&info.bucket, *settings).to_owned(),
         if info.bucket.is_linearizable() { "-" } else { settings.reconciliation.name() }.to_owned(),
         settings.r.to_string(),
         settings.w.to_string(),

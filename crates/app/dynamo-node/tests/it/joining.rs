@@ -63,6 +63,9 @@ fn a_node_joins_gets_its_share_and_another_leaves() {
     cluster.wait(2, "removed", |ready| {
         ready.status == 503 && ready.json()["detail"].as_str().unwrap().contains("was removed")
     });
+    let refused = get(cluster.http(2), "/v1/kv/b/k");
+    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
+    assert!(refused.json()["detail"].as_str().unwrap().contains("was removed"));
     assert!(
         cluster.log(2).contains("this node was removed from the cluster"),
         "{}",

@@ -1,11 +1,12 @@
 //! Tells the operator and the listeners about conditions of this node: it waits for its peers, its
-//! clock is wrong, or no member knows it.
+//! clock is wrong, no member knows it, or it was removed.
 
 use std::time::Duration;
 
+use dynamo_membership::MemberStatus;
 use dynamo_membership::gossip::MEMBERS_JOINED_MAX;
 use dynamo_protocol::Node;
-use dynamo_service::input::Starting;
+use dynamo_service::input::Standing;
 use dynamo_types::{Instant, NodeId};
 
 use crate::clock_warning::ClockWarning;
@@ -19,14 +20,14 @@ pub(super) struct Notices {
     clock_warning: ClockWarning,
     /// When to warn next if no member knows this node.
     warns_unknown_at: Instant,
-    starting: Starting,
+    standing: Standing,
 }
 
 impl Notices {
-    pub(super) fn new(node: &Node, now: Instant, starting: Starting) -> Self {
-        starting.set(node.is_starting());
+    pub(super) fn new(node: &Node, now: Instant, standing: Standing) -> Self {
+        standing.set_starting(node.is_starting());
         let warns_unknown_at = now + UNKNOWN_WARNING_DELAY;
-        Self { clock_warning: ClockWarning::new(), warns_unknown_at, starting }
+        Self { clock_warning: ClockWarning::new(), warns_unknown_at, standing }
     }
 
     /// Reports all conditions that are new, or due to be repeated.
@@ -39,6 +40,9 @@ impl Notices {
             );
         }
         self.note_start(node);
+        if node.members().get(own).is_some_and(|member| member.status == MemberStatus::Removed) {
+            self.standing.note_removal();
+        }
         if now >= self.warns_unknown_at {
             self.warns_unknown_at = now + UNKNOWN_WARNING_INTERVAL;
             if let Some(reason) = why_unknown(node) {
@@ -50,10 +54,10 @@ impl Notices {
     /// Tells the listeners and the log when the node starts or stops waiting for its peers.
     fn note_start(&self, node: &Node) {
         let is_starting = node.is_starting();
-        if is_starting == self.starting.get() {
+        if is_starting == self.standing.is_starting() {
             return;
         }
-        self.starting.set(is_starting);
+        self.standing.set_starting(is_starting);
         if is_starting {
             tracing::warn!("this process stood still; requests wait until it has tried its peers");
         } else {
