@@ -8,63 +8,16 @@ import argparse
 import hashlib
 import os
 import random
-import shutil
-import socket
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-# How long anything may take that is not proportional to the data.
-PATIENCE_SECONDS = 120
-KEY, SECRET = "tester", "a-secret-for-this-test"
-
-
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    end = time.monotonic() + PATIENCE_SECONDS
-    while not condition():
-        if time.monotonic() > end:
-            sys.exit(f"waited in vain until {what}")
-        time.sleep(0.01)
-
-
-class Server:
-    """MinIO on loopback, with the bucket `backups`."""
-
-    def __init__(self, program: Path, directory: Path) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.address = f"127.0.0.1:{free.getsockname()[1]}"
-        self.program, self.directory = program, directory
-        self.bucket = directory / "data" / "backups"
-        self.bucket.mkdir(parents=True)
-        self.process = self.spawn()
-
-    def spawn(self) -> subprocess.Popen[bytes]:
-        variables = {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET}
-        variables |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "HOME": str(self.directory)}
-        words = [str(self.program), "server", "--quiet", "--address", self.address]
-        return subprocess.Popen([*words, str(self.bucket.parent)], env=variables)
-
-    def is_ready(self) -> bool:
-        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        try:
-            with direct.open(f"http://{self.address}/minio/health/cluster", timeout=5):
-                return True
-        except OSError:
-            return False
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def fail_for(self, seconds: float) -> None:
-        self.kill()
-        time.sleep(seconds)
-        self.process = self.spawn()
+from s3_servers import KEY, SECRET, Ceph, Minio, Server, wait_until
 
 
 @dataclass
@@ -156,11 +109,12 @@ class Trial:
             sys.exit(f"{bucket} differs from the bucket that was saved")
 
     def refusals(self) -> None:
+        tokens = [("s3://backups/a", {"AWS_SESSION_TOKEN": "other"}, "AWS_SESSION_TOKEN")]
         for place, variables, words in [
+            *(tokens if self.server.checks_session_tokens else []),
             ("s3://backups/a", {"AWS_ACCESS_KEY_ID": ""}, "S3 needs keys"),
             ("s3://backups/a", {"AWS_ACCESS_KEY_ID": "other"}, "check AWS_ACCESS_KEY_ID"),
             ("s3://backups/a", {"AWS_SECRET_ACCESS_KEY": "other"}, "check AWS_SECRET_ACCESS_KEY"),
-            ("s3://backups/a", {"AWS_SESSION_TOKEN": "other"}, "AWS_SESSION_TOKEN"),
             ("s3://backups/a", {"AWS_ENDPOINT_URL": f"https://{self.server.address}"}, "TLS"),
             ("s3://absent/a", {}, "has no bucket absent"),
         ]:
@@ -184,14 +138,14 @@ class Trial:
         self.backup("s3://backups/a b+ü").end().must(1, "it holds 1/")
 
     def failures(self, outage: float) -> None:
-        place, folder = "s3://backups/b", self.server.bucket / "b"
+        place = "s3://backups/b"
         half = len(list((self.directory / "local").glob("*.lz4"))) // 2
         killed = self.backup(place)
-        wait_until("half of the backup is stored", (folder / f"{half:08}.lz4").exists)
+        wait_until("half of the backup is stored", lambda: self.server.has(f"b/{half:08}.lz4"))
         killed.kill()
         self.run("restore", place, "--check").must(1, "unfinished")
         resumed = self.backup(place)
-        wait_until("the backup goes on", (folder / f"{half + 1:08}.lz4").exists)
+        wait_until("the backup goes on", lambda: self.server.has(f"b/{half + 1:08}.lz4"))
         self.server.fail_for(outage)
         resumed.end().must(0, "going on").must(0, "trying again")
 
@@ -213,32 +167,39 @@ class Trial:
         if 0 not in codes:
             self.backup(place).end().must(0)
         self.run("restore", place, "--check").must(0)
-        shutil.rmtree(self.server.bucket / "c" / "manifest.ndjson")
+        if not self.server.accepts("DELETE", "c/manifest.ndjson"):
+            sys.exit("cannot delete the manifest")
         self.restore(place, "salvaged", "--salvage").end().must(1, "only a part")
         self.compare("salvaged")
+
+    def warnings(self) -> None:
+        self.run("put", ":locks", "k", "holder").must(0)
+        self.run("backup", "s3://backups/d", "--bucket", ":locks").must(0, "1 object in 1 bucket,")
+        self.run("restore", "s3://backups/d", "--check-first").must(0, ":locks is in use")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    for name in ("minio", "dynamo", "config"):
+    parser.add_argument("server", type=Path, help="the program of MinIO, or `ceph`")
+    for name in ("dynamo", "config"):
         parser.add_argument(name, type=Path)
     for name in ("objects", "size", "outage"):
         parser.add_argument(name, type=int)
     given = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory:
-        server = Server(given.minio, Path(directory))
-        trial = Trial([str(given.dynamo), "--config", str(given.config)], server, Path(directory))
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        server = Ceph(directory, stack) if given.server == Path("ceph") else Minio(given.server, directory, stack)
+        trial = Trial([str(given.dynamo), "--config", str(given.config)], server, directory)
         try:
-            wait_until("the server is ready", server.is_ready)
             trial.fill(given.objects, given.size)
             trial.refusals()
             trial.speeds()
             trial.failures(given.outage)
             trial.rivals()
+            trial.warnings()
         finally:
             for running in trial.started:
                 running.process.kill()
-            server.kill()
     print("all copies are equal")
 
 

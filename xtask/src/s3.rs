@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use crate::conda;
 use crate::programs::{self, COMMAND, NODE};
 use crate::scratch_cluster::Cluster;
+use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
 pub(crate) const TRIAL: &str = "scripts/s3.py";
@@ -17,11 +18,35 @@ pub(crate) const TRIAL: &str = "scripts/s3.py";
 const MINIO: &str = "minio-server=2025.01.20.14.49.07";
 pub(crate) const NO_SERVER: &str = "the S3 server needs `minio` or `micromamba` on the path";
 
+const CEPH: [Need; 3] = [
+    Need {
+        name: "radosgw",
+        why: "as the S3 server",
+        debian_package: "radosgw",
+        is_there: || find_program("radosgw").is_some(),
+    },
+    Need {
+        name: "ceph-mon",
+        why: "to run a cluster for radosgw",
+        debian_package: "ceph-mon",
+        is_there: || find_program("ceph-mon").is_some(),
+    },
+    Need {
+        name: "ceph-osd",
+        why: "to hold the objects of radosgw",
+        debian_package: "ceph-osd",
+        is_there: || find_program("ceph-osd").is_some(),
+    },
+];
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Run `dynamo-node` and `dynamo` from this directory and build nothing.
     #[arg(long, value_name = "DIRECTORY")]
     binaries: Option<PathBuf>,
+    /// Use Ceph's gateway from Debian instead of MinIO.
+    #[arg(long)]
+    ceph: bool,
     /// Nodes of the cluster. A single node is faster, and so hides less of the cost of S3.
     #[arg(long, value_name = "COUNT", default_value_t = Options::FOR_CI.nodes)]
     nodes: u16,
@@ -38,23 +63,27 @@ pub(crate) struct Options {
 
 impl Options {
     pub(crate) const FOR_CI: Self =
-        Self { binaries: None, nodes: 3, objects: 600, size: 100_000, outage: 1 };
+        Self { binaries: None, ceph: false, nodes: 3, objects: 600, size: 100_000, outage: 1 };
 }
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let minio = server()?.context(NO_SERVER)?;
+    let server = if options.ceph { provide(&CEPH).map(|()| "ceph".into())? } else { minio()? };
     let programs =
         programs::given_or_built(workspace, options.binaries.as_deref(), &[NODE, COMMAND])?;
     let nodes = format!("--nodes={}", options.nodes);
     let replication = format!("--replication={}", options.nodes.min(3));
     Cluster::with(workspace, &programs, &[&nodes, &replication, "--partitions=16"], |cluster| {
         let mut trial = Command::new("python3");
-        trial.arg("-u").arg(workspace.root().join(TRIAL)).arg(&minio);
+        trial.args(["-u", "-B"]).arg(workspace.root().join(TRIAL)).arg(&server);
         trial.arg(programs.join(COMMAND.1)).arg(cluster.directory.join("client/client.toml"));
         must_succeed(
             trial.args([options.objects, options.size, options.outage].map(|it| it.to_string())),
         )
     })
+}
+
+pub(crate) fn minio() -> Result<PathBuf> {
+    server()?.context(NO_SERVER)
 }
 
 /// The machine's own MinIO, or one that micromamba installs once per machine.

@@ -61,6 +61,7 @@ fn find_or(
 Name it with --config FILE or DYNAMO_CONFIG, or put it where dynamo looks for it:
   ~/{PERSONAL}
   {}{hidden}
+A node of `dynamo-node run --single-node DIRECTORY` has it as DIRECTORY/client/client.toml.
 No cluster yet? `dynamo-node init` makes one, with this file in its directory client.
 In Dynamo's source tree, `cargo xtask cluster up` starts one that dynamo finds by itself.",
             system.display()

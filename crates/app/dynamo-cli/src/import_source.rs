@@ -17,6 +17,7 @@ use crate::arguments::{Origin, SourceArguments};
 use crate::import_file::formats::{Dialect, Format, Reader};
 use crate::import_file::{self, Entry, Object};
 use crate::output;
+use crate::output::counted;
 use crate::redis_source::{RedisSource, RedisUrl};
 
 /// Keys that the check remembers to find repetitions, at about 50 bytes each.
@@ -88,7 +89,7 @@ impl Source {
         ensure!(bucket.is_typed(), "the values of Redis need a typed bucket, such as @{bucket}");
         let source = tokio::task::spawn_blocking(move || RedisSource::open(&url)).await?;
         let source = source.with_context(|| format!("cannot use {name}"))?;
-        output::note(&format!("reading {} keys of {name} for {bucket}", source.count()));
+        output::note(&format!("reading {} of {name} for {bucket}", counted(source.count(), "key")));
         Ok((bucket, Self { name, kind: Kind::Redis(Box::new(source)) }))
     }
 
@@ -98,10 +99,10 @@ impl Source {
         &self.name
     }
 
-    /// What messages call the source's records.
+    /// What messages call one record of the source.
     #[must_use]
     pub fn unit(&self) -> &'static str {
-        if matches!(self.kind, Kind::Redis(_)) { "keys" } else { "lines" }
+        if matches!(self.kind, Kind::Redis(_)) { "key" } else { "line" }
     }
 
     /// About how many objects there are, if that is known.

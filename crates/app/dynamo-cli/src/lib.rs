@@ -30,6 +30,7 @@ pub mod redis_source;
 mod retries;
 mod s3;
 pub mod saved_settings;
+mod signals;
 pub mod typed_value;
 
 use std::process::ExitCode;
@@ -49,7 +50,9 @@ pub fn run() -> ExitCode {
         )
         .with_writer(std::io::stderr)
         .init();
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+    let runtime = signals::end_first_process_too()
+        .and_then(|()| tokio::runtime::Builder::new_current_thread().enable_all().build());
+    let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => return output::failure(&error.into()),
     };

@@ -1,5 +1,6 @@
 //! Prints results to stdout, and everything else to stderr.
 
+use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
@@ -33,6 +34,17 @@ pub fn note(text: &str) {
     let lines: Vec<String> = text.lines().map(harmless).collect();
     // If stderr is gone, nobody can be told. The command still finishes its work.
     drop(writeln!(io::stderr(), "{}", lines.join("\n")));
+}
+
+/// A number with a noun whose plural ends in s: `1 key`, `2 keys`.
+pub(crate) fn counted(count: impl Display, noun: &str) -> String {
+    counted_as(count, noun, &format!("{noun}s"))
+}
+
+/// A number with the words that follow it: `1 key is`, `2 keys are`.
+pub(crate) fn counted_as(count: impl Display, one: &str, several: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {}", if count == "1" { one } else { several })
 }
 
 /// Whether a character could steer a terminal: a control character, or one that breaks the line or

@@ -20,6 +20,7 @@ use redis::{Value, cmd};
 
 use crate::import_file::Entry;
 use crate::output;
+use crate::output::counted;
 use connection::parse;
 use field_expiry::FieldExpiry;
 use server::{Restarted, Server};
@@ -166,7 +167,10 @@ impl LeftOut {
         let mut warn = |count, message| take(Entry::Skipped { count, message });
         for (name, keys) in self.skipped {
             let count = keys.count;
-            warn(count, format!("skipped {count} keys of the unsupported type {name}: {keys}"))?;
+            warn(
+                count,
+                format!("skipped {} of the unsupported type {name}: {keys}", counted(count, "key")),
+            )?;
         }
         let FieldExpiry { hashes, is_forbidden, .. } = self.field_expiry;
         if hashes.count > 0 {

@@ -1,10 +1,18 @@
 //! Reads and writes whole objects in a bucket of S3, or of a server that speaks its protocol.
 //!
-//! `rusty-s3` signs the requests and parses listings. `account` reads the variables, `connection`
-//! sends one request, and this module repeats what fails for a passing reason. All calls block.
+//! `rusty-s3` signs the requests and parses listings. `account` reads the variables, `keys` gets those of a role,
+//! `connection` sends one request by its `route`, and this module repeats what fails for a passing reason. All
+//! calls block.
 
 mod account;
+mod action;
 mod connection;
+mod keys;
+mod route;
+#[cfg(test)]
+pub(crate) mod test_server;
+#[cfg(test)]
+mod tests;
 mod url;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,19 +24,18 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::StatusCode;
 use md5::{Digest as _, Md5};
-use rusty_s3::S3Action;
 use rusty_s3::actions::ListObjectsV2;
 
 use crate::output;
 use crate::retries::{RequestError as _, repeat};
 use account::Account;
+use action::Action;
 use connection::{Connection, Failure, Request};
 
+pub(crate) use account::Variables;
 pub(crate) use connection::Object;
 pub use url::S3Url;
 
-/// How long a signature is valid. Servers allow their clock to differ from ours by as much.
-const SIGNATURE_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// A page of a listing has at most 1,000 names of 1 KiB, which escapes may triple.
 const PAGE_BYTES_MAX: u64 = 8 << 20;
 
@@ -37,8 +44,10 @@ pub(crate) struct S3 {
     account: Account,
     connection: Connection,
     patience: Duration,
-    /// Cleared if the server says that it has no conditional writes.
+    /// Cleared if the server turns out to have no conditional writes.
     has_conditions: AtomicBool,
+    /// Cleared if the server refuses an `ETag` in quotes, as Ceph's gateway does.
+    quotes_tags: AtomicBool,
 }
 
 /// What a put may replace.
@@ -51,58 +60,82 @@ pub(crate) enum Replaces {
 
 impl S3 {
     /// Sends no request yet. A failing request is repeated for as long as `patience`.
-    pub(crate) fn new(bucket: &str, patience: Duration) -> anyhow::Result<Self> {
-        let account = Account::new(bucket, |name| std::env::var(name).ok())?;
-        Ok(Self { account, connection: Connection::new()?, patience, has_conditions: true.into() })
+    pub(crate) fn new(
+        bucket: &str,
+        variables: &Variables<'_>,
+        patience: Duration,
+    ) -> anyhow::Result<Self> {
+        let (account, connection) = (Account::new(bucket, variables)?, Connection::new(variables)?);
+        let [has_conditions, quotes_tags] = [true; 2].map(AtomicBool::new);
+        Ok(Self { account, connection, patience, has_conditions, quotes_tags })
     }
 
     /// Returns the first `bytes_max` bytes of an object, or `None` if it does not exist.
     pub(crate) fn get(&self, key: &str, bytes_max: u64) -> anyhow::Result<Option<Object>> {
-        let Account { bucket, credentials, .. } = &self.account;
-        match self.send(bucket.get_object(Some(credentials), key), &[], Bytes::new(), bytes_max) {
+        match self.send(Action::Get(key), &[], bytes_max, self.patience) {
             Err(Failure::Refused { code, .. }) if code == "NoSuchKey" => Ok(None),
             sent => Ok(Some(self.explained(sent)?)),
         }
+    }
+
+    /// Whether the server lists this folder at the first attempt.
+    pub(crate) fn serves(&self, prefix: &str) -> bool {
+        self.send(Action::List { prefix, after: None }, &[], 0, Duration::ZERO).is_ok()
     }
 
     /// Stores an object, and returns its `ETag`. Returns `None` if another program has written it.
     pub(crate) fn put(
         &self,
         key: &str,
-        bytes: Bytes,
+        bytes: &Bytes,
         replaces: &Replaces,
     ) -> anyhow::Result<Option<String>> {
-        let Account { bucket, credentials, .. } = &self.account;
         // The signature does not cover the body. With this digest, the server refuses a damaged one.
-        let digest = STANDARD.encode(Md5::digest(&bytes));
+        let digest = STANDARD.encode(Md5::digest(bytes));
         let mut headers = vec![("content-md5", &*digest)];
+        headers.extend(self.account.encryption.iter().map(|(name, value)| (*name, &**value)));
         let is_conditional = self.has_conditions.load(Ordering::Relaxed);
+        let is_quoted = self.quotes_tags.load(Ordering::Relaxed);
         headers.extend(is_conditional.then_some(match replaces {
             Replaces::Nothing => ("if-none-match", "*"),
-            Replaces::Version(etag) => ("if-match", etag.as_str()),
+            Replaces::Version(etag) => ("if-match", if is_quoted { etag } else { bare(etag) }),
         }));
-        match self.send(bucket.put_object(Some(credentials), key), &headers, bytes.clone(), 0) {
-            // An earlier attempt of this put may be the other writer, if its answer was lost.
-            Err(Failure::Refused { status: StatusCode::PRECONDITION_FAILED, .. }) => {
-                let stored = self.get(key, bytes.len() as u64 + 1)?;
-                Ok(stored.filter(|stored| stored.bytes == bytes).map(|stored| stored.etag))
+        match self.send(Action::Put(key, bytes), &headers, 0, self.patience) {
+            Err(Failure::Refused { status: StatusCode::PRECONDITION_FAILED, .. })
+                if is_conditional =>
+            {
+                let Some(stored) = self.get(key, bytes.len() as u64 + 1)? else { return Ok(None) };
+                // An earlier attempt of this put may be the other writer, if its answer was lost.
+                if stored.bytes == *bytes {
+                    return Ok(Some(stored.etag));
+                }
+                if !matches!(replaces, Replaces::Version(etag) if bare(etag) == bare(&stored.etag))
+                {
+                    return Ok(None);
+                }
+                // The object is unchanged, so the server has misread the condition.
+                if !self.quotes_tags.swap(false, Ordering::Relaxed) {
+                    self.give_up_conditions();
+                }
             }
             Err(Failure::Refused { status: StatusCode::NOT_IMPLEMENTED, .. }) if is_conditional => {
-                output::note(
-                    "warning: the server has no conditional writes, so nothing keeps a second \
-                     backup from writing to the same path",
-                );
-                self.has_conditions.store(false, Ordering::Relaxed);
-                self.put(key, bytes, replaces)
+                self.give_up_conditions();
             }
-            sent => Ok(Some(self.explained(sent)?.etag)),
+            sent => return Ok(Some(self.explained(sent)?.etag)),
         }
+        self.put(key, bytes, replaces)
+    }
+
+    fn give_up_conditions(&self) {
+        output::note(
+            "warning: the server has no conditional writes, so nothing keeps a second backup from \
+             writing to the same path",
+        );
+        self.has_conditions.store(false, Ordering::Relaxed);
     }
 
     pub(crate) fn delete(&self, key: &str) -> anyhow::Result<()> {
-        let Account { bucket, credentials, .. } = &self.account;
-        let sent = self.send(bucket.delete_object(Some(credentials), key), &[], Bytes::new(), 0);
-        self.explained(sent).map(drop)
+        self.explained(self.send(Action::Delete(key), &[], 0, self.patience)).map(drop)
     }
 
     /// Tells `each` the name and size of every object and folder directly below `prefix`.
@@ -111,12 +144,10 @@ impl S3 {
         prefix: &str,
         each: &mut dyn FnMut(&str, u64) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let mut list = self.account.bucket.list_objects_v2(Some(&self.account.credentials));
-        list.with_prefix(prefix);
-        list.with_delimiter("/");
+        let mut after = None;
         loop {
-            let page =
-                self.explained(self.send(list.clone(), &[], Bytes::new(), PAGE_BYTES_MAX))?;
+            let list = Action::List { prefix, after: after.as_deref() };
+            let page = self.explained(self.send(list, &[], PAGE_BYTES_MAX, self.patience))?;
             let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&page.bytes));
             let page = page.ok().with_context(|| self.account.is_no_s3())?;
             let objects = page.contents.into_iter().map(|it| (it.key, it.size.unwrap_or(0)));
@@ -127,34 +158,34 @@ impl S3 {
                     each(key.strip_prefix(prefix).unwrap_or(&key), bytes)?;
                 }
             }
-            let Some(token) = page.next_continuation_token else { return Ok(()) };
-            list.with_continuation_token(token);
+            after = page.next_continuation_token;
+            if after.is_none() {
+                return Ok(());
+            }
         }
     }
 
     /// Returns the first `bytes_max` bytes of the answer.
-    fn send<'a, A: S3Action<'a>>(
+    fn send(
         &self,
-        mut action: A,
+        action: Action<'_>,
         headers: &[(&'static str, &str)],
-        body: Bytes,
         bytes_max: u64,
+        patience: Duration,
     ) -> Result<Object, Failure> {
-        for (name, value) in headers {
-            action.headers_mut().insert(*name, (*value).to_owned());
-        }
-        let has_failed = AtomicBool::new(false);
-        self.connection.block_on(repeat(self.patience, || async {
-            let url = action.sign(SIGNATURE_LIFETIME).into();
-            let (method, body) = (A::METHOD.to_str(), body.clone());
-            let sent =
-                self.connection.send(Request { method, url, headers, body, bytes_max }).await;
+        let Self { account: Account { bucket, keys, .. }, connection, .. } = self;
+        let attempt = async || {
+            let (method, url) = action.sign(bucket, &keys.current(connection).await?, headers);
+            connection.send(Request { method, url, headers, body: action.body(), bytes_max }).await
+        };
+        let has_warned = AtomicBool::new(patience.is_zero());
+        connection.block_on(repeat(patience, || async {
+            let sent = attempt().await;
             if let Err(failure) = &sent
                 && !failure.is_refusal()
-                && !has_failed.swap(true, Ordering::Relaxed)
+                && !has_warned.swap(true, Ordering::Relaxed)
             {
-                let (server, limit) =
-                    (&self.account.server, humantime::Duration::from(self.patience));
+                let (server, limit) = (&self.account.server, humantime::Duration::from(patience));
                 output::note(&format!("warning: {server}: {failure}; trying again for {limit}"));
             }
             sent
@@ -164,4 +195,8 @@ impl S3 {
     fn explained(&self, sent: Result<Object, Failure>) -> anyhow::Result<Object> {
         sent.map_err(|failure| anyhow::anyhow!(self.account.explain(&failure)))
     }
+}
+
+fn bare(etag: &str) -> &str {
+    etag.trim_matches('"')
 }

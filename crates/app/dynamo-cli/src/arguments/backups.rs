@@ -27,8 +27,9 @@ pub struct ReadArguments {
 pub struct BackupArguments {
     /// A new or empty directory, or that of an unfinished backup. Or `s3://BUCKET/PATH`.
     ///
-    /// S3 needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It also uses
-    /// AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.
+    /// S3 needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_WEB_IDENTITY_TOKEN_FILE and
+    /// AWS_ROLE_ARN. It also uses AWS_SESSION_TOKEN, AWS_REGION, AWS_ENDPOINT_URL, AWS_S3_ADDRESSING_STYLE,
+    /// AWS_SERVER_SIDE_ENCRYPTION, AWS_SSE_KMS_KEY_ID, HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
     #[arg(value_name = "DIR", value_parser = location())]
     pub location: Location,
     /// Saves only this bucket. Can be repeated.
@@ -66,6 +67,9 @@ pub struct RestoreArguments {
     /// Only checks that the backup is whole, which needs no cluster.
     #[arg(long, conflicts_with_all = ["salvage", "keep_settings", "prefix", "missing", "into", "dry_run"])]
     pub check: bool,
+    /// Compares all files in S3 with their checksums before it writes, and so downloads them twice.
+    #[arg(long)]
+    pub check_first: bool,
     /// Restores what is intact of an unfinished or damaged backup. The exit code is 1 then.
     #[arg(long)]
     pub salvage: bool,

@@ -11,6 +11,7 @@ use super::folder::Folder;
 use super::manifest::{self, Entry, Reader, SavedRevocation};
 use super::part::{self, Damage, Part};
 use super::salvage::{self, Orphan};
+use crate::output::counted;
 use crate::saved_settings::SavedSettings;
 
 /// What the selected buckets of a backup hold in intact parts, and what they lack. It is smaller than
@@ -36,11 +37,20 @@ pub(crate) struct SavedBucket {
     pub(crate) parts: BTreeMap<u64, Part>,
 }
 
-/// Reads the manifest and all parts of the buckets in `only`, or of all buckets if that is empty.
+/// How closely a check looks at the parts that the manifest lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// It downloads nothing, so other damage shows only when the restore reads the part.
+    Sizes,
+    Checksums,
+}
+
+/// Reads the manifest, and checks the parts of the buckets in `only`, or of all buckets if that is empty.
 /// Tells `checked` of each part, with the error if it cannot be used.
 pub(crate) fn check(
     folder: &dyn Folder,
     only: &[Bucket],
+    depth: Depth,
     mut checked: impl FnMut(Option<Damage>),
 ) -> anyhow::Result<Report> {
     let mut report = Report::default();
@@ -74,9 +84,13 @@ pub(crate) fn check(
     }
     report.buckets.retain(|bucket, _| is_selected(bucket));
     report.missing = report.parts().map(|part| part.missing).sum();
+    // Keys that may read but not list get the check by checksums.
+    let sizes = (depth == Depth::Sizes).then(|| part::stored(folder).ok()).flatten();
     for (bucket, number) in listed {
         let Some(saved) = report.buckets.get_mut(&bucket) else { continue };
-        let damage = saved.parts[&number].read(folder)?.err();
+        let part = &saved.parts[&number];
+        let is_there = sizes.as_ref().is_some_and(|sizes| sizes.get(&number) == Some(&part.bytes));
+        let damage = if is_there { None } else { part.read(folder)?.err() };
         if damage.is_some() {
             saved.parts.remove(&number);
         }
@@ -139,6 +153,11 @@ impl Report {
         self.began.is_none() && self.ended.is_none()
     }
 
+    /// Counts parts that have turned out to be unusable after the check.
+    pub(crate) fn add_damaged_parts(&mut self, count: u64) {
+        self.damaged_parts += count;
+    }
+
     /// Why the backup is not whole, if it is not.
     pub(crate) fn defect(&self) -> Option<String> {
         if let Some(damage) = &self.manifest_damage {
@@ -146,9 +165,10 @@ impl Report {
         } else if self.ended.is_none() {
             Some("the backup is unfinished, and `dynamo backup` can go on with it".to_owned())
         } else if self.damaged_parts > 0 {
-            Some(format!("{} of its files are damaged or absent", self.damaged_parts))
+            Some(format!("it has {}", counted(self.damaged_parts, "damaged or absent file")))
         } else if self.missing > 0 {
-            Some(format!("it lacks {} objects that the cluster refused to return", self.missing))
+            let objects = counted(self.missing, "object");
+            Some(format!("it lacks {objects} that the cluster refused to return"))
         } else {
             None
         }
@@ -158,7 +178,8 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bytes = HumanBytes(self.parts().map(|part| part.bytes).sum());
-        write!(f, "{} objects in {} buckets, {bytes}", self.objects(), self.buckets.len())?;
+        let buckets = counted(self.buckets.len(), "bucket");
+        write!(f, "{} in {buckets}, {bytes}", counted(self.objects(), "object"))?;
         match (&self.began, &self.ended) {
             (Some(began), Some(ended)) => write!(f, ", saved from {began} to {ended}"),
             (Some(began), None) => write!(f, ", saved from {began} on"),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::s3::S3Url;
+use crate::s3::{S3Url, Variables};
 
 /// Where a backup is, as the command line names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +64,10 @@ impl Location {
     pub(crate) fn folder(&self, patience: Duration) -> anyhow::Result<Box<dyn Folder>> {
         Ok(match self {
             Self::Directory(path) => Box::new(directory::Directory(path.clone())),
-            Self::S3(url) => Box::new(s3::S3Folder::new(url, patience)?),
+            Self::S3(url) => {
+                let variables = Variables(&|name| std::env::var(name).ok());
+                Box::new(s3::S3Folder::new(url, &variables, patience)?)
+            }
         })
     }
 }

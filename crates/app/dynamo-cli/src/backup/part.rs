@@ -101,7 +101,7 @@ pub(crate) struct Part {
 }
 
 /// Why a file cannot be used. The message names it.
-pub(super) type Damage = anyhow::Error;
+pub(crate) type Damage = anyhow::Error;
 
 impl Part {
     pub(super) fn new(summary: Summary, bytes: usize, hash: blake3::Hash) -> Self {
@@ -134,8 +134,8 @@ impl Part {
         blake3::hash(file).to_string() == self.blake3
     }
 
-    pub(crate) fn objects(&self, folder: &dyn Folder) -> anyhow::Result<Objects> {
-        self.unpack(&self.read(folder)??)
+    pub(crate) fn objects(&self, folder: &dyn Folder) -> anyhow::Result<Result<Objects, Damage>> {
+        Ok(self.read(folder)?.and_then(|file| self.unpack(&file)))
     }
 
     pub(super) fn unpack(&self, file: &[u8]) -> anyhow::Result<Objects> {

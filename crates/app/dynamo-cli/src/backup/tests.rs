@@ -8,7 +8,7 @@ use dynamo_client::{Bucket, ClusterId, Key, WallTime};
 use proptest::prelude::*;
 use tempfile::{TempDir, tempdir};
 
-use super::check::Report;
+use super::check::{Depth, Report};
 use super::folder::{Folder, Location};
 use super::manifest::{self, Entry, Place, Start};
 use super::part::{self, Draft, SavedObject};
@@ -39,7 +39,7 @@ fn folder(directory: &Path) -> Box<dyn Folder> {
 }
 
 fn check(directory: &Path, only: &[Bucket]) -> anyhow::Result<Report> {
-    super::check::check(&*folder(directory), only, drop)
+    super::check::check(&*folder(directory), only, Depth::Checksums, drop)
 }
 
 fn part_path(directory: &Path, number: u64) -> PathBuf {
@@ -76,7 +76,7 @@ fn salvaged(directory: &Path, only: &[Bucket]) -> Vec<(String, SavedObject)> {
     let mut found = Vec::new();
     for (bucket, saved) in check(directory, only).unwrap().buckets {
         for part in saved.parts.values() {
-            let mut objects = part.objects(&*folder(directory)).unwrap();
+            let mut objects = part.objects(&*folder(directory)).unwrap().unwrap();
             let objects = std::iter::from_fn(|| objects.next().unwrap());
             found.extend(objects.map(|object| (bucket.to_string(), object)));
         }
@@ -170,7 +170,9 @@ fn a_backup_that_lacks_an_object_is_not_whole() {
     draft.add_missing(object("4").key);
     writer.add_part(draft).unwrap();
     writer.finish(Vec::new()).unwrap();
-    assert!(check(directory.path(), &[]).unwrap().defect().unwrap().contains("lacks 1 objects"));
+    assert!(
+        check(directory.path(), &[]).unwrap().defect().unwrap().contains("lacks 1 object that")
+    );
 }
 
 #[test]
@@ -298,4 +300,21 @@ fn parts_without_labels_are_salvaged_behind_a_damaged_line_but_never_into_anothe
         let count = |name| found.iter().filter(|(bucket, _)| bucket == name).count();
         assert_eq!(["a", "b", "c"].map(count), expected, "line {line}");
     }
+}
+
+#[test]
+fn a_check_by_sizes_finds_an_absent_or_short_part_and_leaves_other_damage_to_the_reading() {
+    let directory = finished();
+    let (folder, path) = (folder(directory.path()), part_path(directory.path(), 1));
+    let by_sizes = || super::check::check(&*folder, &[], Depth::Sizes, drop).unwrap();
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[20] ^= 1;
+    fs::write(&path, &bytes).unwrap();
+    let report = by_sizes();
+    assert_eq!(report.defect(), None);
+    let mut parts = report.buckets.values().flat_map(|bucket| bucket.parts.values());
+    assert!(parts.any(|part| part.objects(&*folder).unwrap().is_err()));
+    fs::write(&path, &bytes[1..]).unwrap();
+    fs::remove_file(part_path(directory.path(), 2)).unwrap();
+    assert_eq!(by_sizes().defect().unwrap(), "it has 2 damaged or absent files");
 }

@@ -17,6 +17,7 @@ use crate::backup::part::{Draft, SavedObject};
 use crate::backup::writer::{Saved, Writer};
 use crate::ndjson::Value;
 use crate::output;
+use crate::output::counted;
 use crate::progress::Progress;
 use crate::retries::{LONG_PATIENCE, repeat};
 use crate::saved_settings::SavedSettings;
@@ -69,7 +70,11 @@ pub(super) async fn backup(
     let earlier = writer.saved().clone();
     let left = estimate.map(|objects| objects.saturating_sub(earlier.objects));
     if let Some(left) = left {
-        output::note(&format!("saving about {left} objects of {} buckets", buckets.len()));
+        output::note(&format!(
+            "saving about {} of {}",
+            counted(left, "object"),
+            counted(buckets.len(), "bucket")
+        ));
     }
     let (steps, waiting) = mpsc::channel(WAITING_STEPS_MAX);
     let writing = tokio::task::spawn_blocking(move || write(writer, waiting));
@@ -95,14 +100,15 @@ pub(super) async fn backup(
 
     let Saved { objects, buckets, missing, .. } = &saved;
     output::note(&format!(
-        "saved {objects} objects in {} buckets, {}, in {:.1} s: {:.0} objects/s",
-        buckets.len(),
+        "saved {} in {}, {}, in {:.1} s: {:.0} objects/s",
+        counted(objects, "object"),
+        counted(buckets.len(), "bucket"),
         HumanBytes(saved.bytes()),
         progress.elapsed().as_secs_f64(),
         progress.rate(),
     ));
     if *missing > 0 {
-        bail!("the backup lacks {missing} objects that the cluster refused to return");
+        bail!("the backup lacks {} that the cluster refused to return", counted(missing, "object"));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -5,15 +5,16 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use dynamo_client::{BucketDetails, Client, Key, SiblingReply};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::comparing::follows_expiry;
 use super::reading::{Found, NextPage, ReadOptions, Reading, listing};
 use crate::arguments::ExportArguments;
 use crate::ndjson::{Line, Value, typed, write_line};
+use crate::output::{counted, counted_as};
 use crate::progress::Progress;
 use crate::retries::SHORT_PATIENCE;
 use crate::saved_settings::SavedSettings;
+use crate::signals::Signals;
 use crate::{export_file, output};
 
 pub(super) async fn export(
@@ -30,12 +31,10 @@ pub(super) async fn export(
         return Ok(write_all(client, &arguments, file).await?.exit_code());
     };
     // These signals would end the process before it has removed its partial file.
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
+    let mut signals = Signals::take_over()?;
     let written = tokio::select! {
         written = write_all(client, &arguments, file) => written,
-        _ = interrupt.recv() => bail!("{name} is unchanged: the export was interrupted"),
-        _ = terminate.recv() => bail!("{name} is unchanged: the export was terminated"),
+        signal = signals.next() => bail!("{name} is unchanged: the export was {}", signal.verb),
     };
     let written = written.with_context(|| format!("{name} is unchanged"))?;
     if replacement.would_lose_objects() {
@@ -107,15 +106,19 @@ async fn write_all(
     }
     out.flush()?;
     progress.finish();
-    output::note(&format!("{} objects, {:.0}/s", progress.done(), progress.rate()));
+    output::note(&format!("{}, {:.0}/s", counted(progress.done(), "object"), progress.rate()));
     if with_own_expiry > 0 {
         output::note(&format!(
-            "warning: {with_own_expiry} objects have another expiry than their bucket, which an \
-             export does not hold; `dynamo backup` saves it"
+            "warning: {} another expiry than the bucket, which an export does not hold; \
+             `dynamo backup` saves it",
+            counted_as(with_own_expiry, "object has", "objects have")
         ));
     }
     if missing > 0 {
-        output::note(&format!("{missing} objects are missing in the export, see above"));
+        output::note(&format!(
+            "{} missing in the export, see above",
+            counted_as(missing, "object is", "objects are")
+        ));
     } else if progress.done() == 0 {
         output::note(&format!("the bucket {bucket} is empty"));
     }

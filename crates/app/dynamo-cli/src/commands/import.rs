@@ -15,6 +15,7 @@ use super::writing::{Destination, Outcome};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
 use crate::import_source::Source;
+use crate::output::{counted, counted_as};
 use crate::progress::Progress;
 use crate::retries::{ObjectError, SHORT_PATIENCE};
 use crate::saved_settings::SavedSettings;
@@ -71,22 +72,26 @@ pub(super) async fn import(
     let Import { progress, repeated, with_siblings, unchanged, expired, skipped, failed, .. } =
         import;
     progress.finish();
-    let written = progress.done() - unchanged - expired;
-    read.with_context(|| format!("the import stopped after writing {written} objects"))?;
+    let written = counted(progress.done() - unchanged - expired, "object");
+    read.with_context(|| format!("the import stopped after writing {written}"))?;
     if progress.done() + skipped + failed == 0 {
         output::note(&format!("warning: {name} holds no objects"));
     }
     if repeated > 0 {
         let all_stay = blind && !bucket.is_typed() && !bucket.is_linearizable();
         let effect = if all_stay { "with --blind all values stay" } else { "the last one counts" };
-        output::note(&format!("warning: {repeated} objects repeat an earlier key; {effect}"));
+        output::note(&format!(
+            "warning: {} an earlier key; {effect}",
+            counted_as(repeated, "object repeats", "objects repeat")
+        ));
     }
     if with_siblings > 0
         && client.bucket(&bucket).await?.settings.reconciliation != Reconciliation::Siblings
     {
         output::note(&format!(
-            "warning: {with_siblings} objects have siblings, but a get in {bucket} returns only one; \
-             see `dynamo bucket set --reconciliation siblings`"
+            "warning: {} siblings, but a get in {bucket} returns only one; \
+             see `dynamo bucket set --reconciliation siblings`",
+            counted_as(with_siblings, "object has", "objects have")
         ));
     }
     let left_out = [(expired, "expired"), (skipped, "skipped")].map(|(count, what)| match count {
@@ -94,9 +99,10 @@ pub(super) async fn import(
         _ => format!("{count} {what}, "),
     });
     output::note(&format!(
-        "{written} objects written, {unchanged} unchanged, {}{failed} {unit} failed, in {:.1} s: \
+        "{written} written, {unchanged} unchanged, {}{} failed, in {:.1} s: \
          {:.0} objects/s",
         left_out.concat(),
+        counted(failed, unit),
         progress.elapsed().as_secs_f64(),
         progress.rate(),
     ));

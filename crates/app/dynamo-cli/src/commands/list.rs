@@ -11,6 +11,7 @@ use serde_json::json;
 use super::reading::listing;
 use crate::arguments::ListArguments;
 use crate::output;
+use crate::output::counted_as;
 
 pub(super) async fn list(client: &Client, arguments: ListArguments) -> anyhow::Result<ExitCode> {
     let after = arguments.after.clone().map(Key::new).transpose()?;
@@ -50,7 +51,10 @@ pub(super) async fn list(client: &Client, arguments: ListArguments) -> anyhow::R
         output::bytes(&page, false)?;
     }
     if escaped > 0 {
-        output::note(&format!("warning: {escaped} keys are escaped; --json prints them exactly"));
+        output::note(&format!(
+            "warning: {} escaped; --json prints keys exactly",
+            counted_as(escaped, "key is", "keys are")
+        ));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -22,6 +22,7 @@ use super::{typed, versions};
 use crate::arguments::{
     DeleteArguments, GetArguments, PutArguments, RenewArguments, RequestArguments,
 };
+use crate::output::{counted, counted_as};
 use crate::{clock, output};
 
 /// How long a put looks for other versions of its key. A warning is not worth a longer wait.
@@ -306,10 +307,10 @@ pub(super) fn receipt_line(
         QuorumMet::Regular => "",
         QuorumMet::Degraded => "; degraded: fewer than the quorum",
     };
-    format!(
-        "stored: {copies} copies, {synced} synced, on {nodes} nodes in {zones} zones, \
-         {hints} as hints{quorum}"
-    )
+    let (copies, hints) =
+        (counted_as(copies, "copy", "copies"), counted_as(hints, "as a hint", "as hints"));
+    let (nodes, zones) = (counted(nodes, "node"), counted(zones, "zone"));
+    format!("stored: {copies}, {synced} synced, on {nodes} in {zones}, {hints}{quorum}")
 }
 
 /// Like the body of an HTTP 300, except that a missing `expires_at` is null instead of absent.

@@ -13,10 +13,10 @@ use dynamo_client::{Bucket, Client};
 use tokio::sync::mpsc;
 
 use crate::arguments::RestoreArguments;
-use crate::backup::check::{self, Report, SavedBucket};
-use crate::backup::folder::Folder;
-use crate::backup::part::Objects;
-use crate::output;
+use crate::backup::check::{self, Depth, Report, SavedBucket};
+use crate::backup::folder::{Folder, Location};
+use crate::backup::part::{Damage, Objects};
+use crate::output::{self, counted};
 use crate::progress::Progress;
 use crate::saved_settings::SavedSettings;
 use objects::{Counts, Restore};
@@ -28,6 +28,8 @@ const WAITING_STEPS_MAX: usize = 1;
 enum Step {
     Bucket(Bucket, Option<SavedSettings>),
     Objects(Objects),
+    /// A part that has passed the check cannot be used.
+    Damage(Damage),
 }
 
 /// `restore --check`.
@@ -50,9 +52,9 @@ pub(super) async fn restore(
     if let Some(w) = arguments.w.filter(|w| *w > n) {
         bail!("-w is {w}, but the cluster has only {n} replicas of a key");
     }
-    let (folder, report) = open(arguments).await?;
-    let (defect, objects) = (report.defect(), report.objects());
-    if let Some(defect) = defect.as_ref().filter(|_| !arguments.salvage) {
+    let (folder, mut report) = open(arguments).await?;
+    let objects = report.objects();
+    if let Some(defect) = report.defect().filter(|_| !arguments.salvage) {
         bail!("nothing was restored from {name}: {defect}; --salvage restores what is intact");
     }
     output::note(&format!(
@@ -63,7 +65,8 @@ pub(super) async fn restore(
         revocations::restore(client, cluster.cluster, &report, arguments).await?;
 
     let (steps, waiting) = mpsc::channel(WAITING_STEPS_MAX);
-    let reading = tokio::task::spawn_blocking(move || read(&*folder, report.buckets, &steps));
+    let buckets = std::mem::take(&mut report.buckets);
+    let reading = tokio::task::spawn_blocking(move || read(&*folder, buckets, &steps));
     let mut restore = Restore::new(client, arguments, cluster.replication, objects);
     let restored = restore.run(waiting).await;
     let Restore { progress, counts, .. } = restore;
@@ -73,7 +76,8 @@ pub(super) async fn restore(
         .map_err(|error| anyhow!("{error:#}; the restore is unfinished, and can be repeated"))?;
     summarise(&counts, &progress, arguments.dry_run)?;
 
-    if let Some(defect) = defect {
+    report.add_damaged_parts(counts.damaged_parts);
+    if let Some(defect) = report.defect() {
         let verb = if arguments.dry_run { "would be" } else { "was" };
         bail!("only a part of {name} {verb} restored: {defect}");
     }
@@ -82,13 +86,13 @@ pub(super) async fn restore(
     }
     ensure!(
         counts.refused_buckets == 0,
-        "{} buckets were left out, because their settings were refused; --keep-settings restores \
-         their objects",
-        counts.refused_buckets
+        "left out {} whose settings were refused; --keep-settings restores the objects",
+        counted(counts.refused_buckets, "bucket")
     );
     ensure!(
         failed_revocations == 0,
-        "{failed_revocations} revoked certificates are still accepted"
+        "the cluster still accepts {}",
+        counted(failed_revocations, "revoked certificate")
     );
     Ok(ExitCode::from(if counts.refused == 0 { 0 } else { output::FAILED }))
 }
@@ -100,16 +104,34 @@ fn check_target(arguments: &RestoreArguments) -> anyhow::Result<()> {
         from.is_typed() == into.is_typed(),
         "{from} cannot go into {into}; both names must begin with @, or neither"
     );
+    if let Some(warning) = unseen_by_redis(into) {
+        output::note(&warning);
+    }
     Ok(())
+}
+
+/// A warning if a name looks like that of a Redis database, but is none.
+fn unseen_by_redis(bucket: &Bucket) -> Option<String> {
+    let number = bucket.as_str().trim_start_matches(['@', ':']).strip_prefix("redis-")?;
+    let number: u32 = number.parse().ok()?;
+    let mut databases = (0..=u32::from(u8::MAX)).filter_map(Bucket::of_redis_database);
+    let advice = Bucket::of_redis_database(number)
+        .map_or(String::new(), |meant| format!("; database {number} is the bucket {meant}"));
+    (!databases.any(|it| it == *bucket))
+        .then(|| format!("warning: no Redis database shows the bucket {bucket}{advice}"))
 }
 
 async fn open(arguments: &RestoreArguments) -> anyhow::Result<(Box<dyn Folder>, Report)> {
     let (location, only) = (arguments.location.clone(), arguments.buckets.clone());
     let patience = arguments.patience();
+    // A second reading of a directory is cheap, but a second download takes time and money.
+    let reads_once =
+        matches!(location, Location::S3(_)) && !(arguments.check || arguments.check_first);
+    let depth = if reads_once { Depth::Sizes } else { Depth::Checksums };
     let checking = tokio::task::spawn_blocking(move || {
         let folder = location.folder(patience)?;
         let mut progress = Progress::new("files checked", None);
-        let report = check::check(&*folder, &only, |damage| {
+        let report = check::check(&*folder, &only, depth, |damage| {
             if let Some(error) = damage {
                 progress.problem(&format!("{error:#}"));
             }
@@ -121,7 +143,7 @@ async fn open(arguments: &RestoreArguments) -> anyhow::Result<(Box<dyn Folder>, 
     checking.await?.with_context(|| format!("cannot use {} as a backup", arguments.location))
 }
 
-/// Reads the parts that the check has found intact, until their end or until the restore stops.
+/// Reads the parts that have passed the check, until their end or until the restore stops.
 fn read(
     folder: &dyn Folder,
     buckets: BTreeMap<Bucket, SavedBucket>,
@@ -131,7 +153,9 @@ fn read(
     let mut buckets = Vec::from_iter(buckets);
     buckets.sort_by_key(|(bucket, _)| bucket.is_linearizable());
     for (bucket, SavedBucket { settings, parts }) in buckets {
-        let objects = parts.values().map(|part| part.objects(folder).map(Step::Objects));
+        let objects = parts
+            .values()
+            .map(|part| anyhow::Ok(part.objects(folder)?.map_or_else(Step::Damage, Step::Objects)));
         for step in [Ok(Step::Bucket(bucket, settings))].into_iter().chain(objects) {
             if steps.blocking_send(step?).is_err() {
                 return Ok(());
@@ -144,19 +168,34 @@ fn read(
 fn summarise(counts: &Counts, progress: &Progress, is_dry_run: bool) -> std::io::Result<()> {
     let Counts { created, replaced, unchanged, expired, refused, .. } = counts;
     if counts.lacking_siblings > 0 {
-        output::note(&format!("warning: {} objects lack saved siblings", counts.lacking_siblings));
+        let objects = counted(counts.lacking_siblings, "object");
+        output::note(&format!("warning: saved siblings are missing in {objects}"));
     }
     let rest = format!("{unchanged} unchanged, {expired} expired");
     if is_dry_run {
         output::note("a dry run does not show whether the cluster refuses objects or settings");
         return output::line(&format!(
-            "{created} objects would be created, {replaced} replaced, {rest}"
+            "{} would be created, {replaced} replaced, {rest}",
+            counted(*created, "object")
         ));
     }
     let (seconds, rate) = (progress.elapsed().as_secs_f64(), progress.rate());
-    let written = created + replaced;
+    let written = counted(created + replaced, "object");
     output::note(&format!(
-        "{written} objects written, {rest}, {refused} refused, in {seconds:.1} s: {rate:.0} objects/s"
+        "{written} written, {rest}, {refused} refused, in {seconds:.1} s: {rate:.0} objects/s"
     ));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_only_looks_like_a_redis_database_gets_a_warning() {
+        let warning = |name: &'static str| unseen_by_redis(&Bucket::parse(name).unwrap());
+        assert_eq!(["@redis-1", "@:redis-15", "@redis-scripts"].map(warning), [None, None, None]);
+        assert!(warning("@redis-101").unwrap().ends_with("database 101 is the bucket @:redis-1"));
+        assert!(warning("@redis-16").unwrap().ends_with("shows the bucket @redis-16"));
+    }
 }

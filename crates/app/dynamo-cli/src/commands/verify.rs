@@ -15,6 +15,7 @@ use crate::clock;
 use crate::import_file::{Object, TypedObject};
 use crate::import_source::Source;
 use crate::output;
+use crate::output::{counted, counted_as};
 use crate::progress::Progress;
 use crate::redis_source::RedisSource;
 use crate::retries::{ObjectError, SHORT_PATIENCE, repeat};
@@ -251,22 +252,24 @@ impl Verification {
 
     fn report(&self, unit: &str) -> anyhow::Result<ExitCode> {
         self.progress.finish();
-        let nodes = self.names.len();
+        let nodes = counted(self.names.len(), "node");
         let different =
             self.differences.values().sum::<u64>() + self.surplus + u64::from(self.settings_differ);
         output::line(&format!(
-            "{} objects compared at {nodes} nodes: {different} differences, {} bad {unit}",
-            self.progress.done(),
-            self.bad_lines
+            "{} compared at {nodes}: {}, {}",
+            counted(self.progress.done(), "object"),
+            counted(different, "difference"),
+            counted(self.bad_lines, &format!("bad {unit}"))
         ))?;
         for (node, count) in &self.differences {
             let name = self.names.get(node).cloned().unwrap_or_default();
-            output::line(&format!("{name}: {count} differences"))?;
+            output::line(&format!("{name}: {}", counted(count, "difference")))?;
         }
         if self.surplus > 0 {
             let Self { surplus, bucket, .. } = self;
             output::line(&format!(
-                "{surplus} keys are only in {bucket}; an import deletes no key"
+                "{} only in {bucket}; an import deletes no key",
+                counted_as(surplus, "key is", "keys are")
             ))?;
         }
         if self.settings_differ {

@@ -9,14 +9,16 @@ use bytes::Bytes;
 use dynamo_tls::outside::{self, Fault};
 use http_body_util::{BodyExt as _, Full};
 use hyper::StatusCode;
+use hyper::header::PROXY_AUTHORIZATION;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use thiserror::Error;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
+use super::Variables;
+use super::route::Route;
 use crate::output;
 use crate::retries::RequestError;
 
@@ -26,10 +28,22 @@ const SILENCE_MAX: Duration = Duration::from_secs(20);
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 125_000;
 /// What is read of a refusal. Its code and message stand at the start.
 const REFUSAL_BYTES_MAX: u64 = 16 << 10;
+/// Parts of the codes by which servers ask for another attempt, whatever the status.
+const PASSING_CODES: [&str; 8] = [
+    "BadDigest",
+    "ConditionalRequestConflict",
+    "IDPCommunicationError",
+    "LimitExceeded",
+    "RequestTimeout",
+    "SlowDown",
+    "Throttl",
+    "TooManyRequests",
+];
 
 /// Has a runtime of its own, so that hashing and encrypting never delay the links to the cluster.
 pub(super) struct Connection {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: Client<HttpsConnector<Route>, Full<Bytes>>,
+    route: Route,
     /// `None` only while it is dropped.
     runtime: Option<Runtime>,
 }
@@ -56,6 +70,11 @@ pub(super) enum Failure {
     Untrusted(String),
     #[error("the server does not speak TLS")]
     NoTls,
+    /// Something on this side is wrong, or the answer makes no sense.
+    #[error("{0}")]
+    Unusable(String),
+    #[error("cannot assume the role: {0}")]
+    NoRole(Box<Failure>),
     #[error("it answers {}", [status.as_str(), code, message].join(" ").trim_end())]
     Refused {
         status: StatusCode,
@@ -68,16 +87,13 @@ pub(super) enum Failure {
 }
 
 impl Connection {
-    pub(super) fn new() -> anyhow::Result<Self> {
+    pub(super) fn new(variables: &Variables<'_>) -> anyhow::Result<Self> {
         let builder = HttpsConnectorBuilder::new().with_tls_config(outside::client_config()?);
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(SILENCE_MAX));
-        let connector = builder.https_or_http().enable_http1().wrap_connector(tcp);
+        let route = Route::new(variables, SILENCE_MAX)?;
+        let connector = builder.https_or_http().enable_http1().wrap_connector(route.clone());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let client = Client::builder(TokioExecutor::new()).build(connector);
-        Ok(Self { client, runtime: Some(runtime) })
+        Ok(Self { client, route, runtime: Some(runtime) })
     }
 
     pub(super) fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
@@ -90,7 +106,10 @@ impl Connection {
         let upload = Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
         let request = hyper::Request::builder().method(method).uri(url);
         let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, *value));
-        let request = request.body(Full::new(body)).map_err(|error| Failure::of(&error))?;
+        let mut request = request.body(Full::new(body)).map_err(|error| Failure::of(&error))?;
+        let password = self.route.authorization(request.uri());
+        let password = password.map_err(|reason| Failure::Unusable(reason.to_owned()))?;
+        request.headers_mut().extend(password.map(|it| (PROXY_AUTHORIZATION, it)));
         let (head, mut body) =
             within(SILENCE_MAX + upload, self.client.request(request)).await?.into_parts();
 
@@ -109,11 +128,13 @@ impl Connection {
             return Ok(Object { bytes, etag: header("etag").unwrap_or_default() });
         }
         let text = String::from_utf8_lossy(&bytes);
+        let field =
+            |name| element(&text, name).map(|it| output::harmless(it.trim_end_matches('.')));
         Err(Failure::Refused {
             status: head.status,
-            code: element(&text, "Code").unwrap_or_default(),
-            message: element(&text, "Message").unwrap_or_default(),
-            region: header("x-amz-bucket-region").or_else(|| element(&text, "Region")),
+            code: field("Code").unwrap_or_default(),
+            message: field("Message").unwrap_or_default(),
+            region: header("x-amz-bucket-region").or_else(|| field("Region")),
         })
     }
 }
@@ -149,11 +170,11 @@ impl RequestError for Failure {
     fn is_refusal(&self) -> bool {
         match self {
             Self::Broken(_) => false,
-            Self::Untrusted(_) | Self::NoTls => true,
+            Self::Untrusted(_) | Self::NoTls | Self::Unusable(_) => true,
+            Self::NoRole(cause) => cause.is_refusal(),
             Self::Refused { status, code, .. } => {
-                let passing_codes = ["RequestTimeout", "BadDigest", "ConditionalRequestConflict"];
                 !matches!(status.as_u16(), 408 | 429 | 500 | 502..=504)
-                    && !passing_codes.contains(&&**code)
+                    && !PASSING_CODES.iter().any(|part| code.contains(part))
             }
         }
     }
@@ -167,8 +188,8 @@ async fn within<T, E: Error + 'static>(
     timeout(limit, step).await.map_err(silent)?.map_err(|error| Failure::of(&error))
 }
 
-/// The text of an element of an error document, which is flat.
-fn element(document: &str, name: &str) -> Option<String> {
+/// The text of the first element with this name, which must hold no other.
+pub(super) fn element<'a>(document: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = document.split_once(&format!("<{name}>"))?;
-    Some(output::harmless(rest.split_once('<')?.0.trim_end_matches('.')))
+    Some(rest.split_once('<')?.0.trim())
 }

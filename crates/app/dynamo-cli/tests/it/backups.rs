@@ -68,7 +68,7 @@ fn an_export_follows_links_keeps_permissions_and_writes_to_pipes() {
     let (store, backup) = store_with_backup();
     fs::set_permissions(&backup, Permissions::from_mode(0o660)).unwrap();
     symlink(&backup, store.path("latest")).unwrap();
-    assert_says(&store.dynamo(&["export", "b", argument(&store.path("latest"))]), 0, "1 objects");
+    assert_says(&store.dynamo(&["export", "b", argument(&store.path("latest"))]), 0, "1 object,");
     assert_eq!(backups(&store), [EXPORT]);
     assert_eq!(fs::metadata(&backup).unwrap().permissions().mode() & 0o777, 0o660);
     for stdout in ["-", "/dev/stdout"] {
@@ -106,11 +106,11 @@ fn an_equal_value_with_another_expiry_is_a_difference() {
     let run = |command| store.dynamo_with_input(&[command, "b", "-"], EXPORT.as_bytes());
     let set = |seconds| store.dynamo(&["bucket", "set", "b", "--expiry-seconds", seconds]);
     assert_says(&set("60"), 0, "existing values keep theirs");
-    assert_says(&run("import"), 0, "1 objects written");
+    assert_says(&run("import"), 0, "1 object written");
     assert_says(&set("0"), 0, "existing values keep theirs");
-    assert_says(&store.dynamo(&["export", "b"]), 0, "1 objects have another expiry");
+    assert_says(&store.dynamo(&["export", "b"]), 0, "1 object has another expiry");
     assert_says(&run("verify"), 1, "a has another expiry");
-    assert_says(&run("import"), 0, "1 objects written");
+    assert_says(&run("import"), 0, "1 object written");
     assert_says(&run("verify"), 0, "");
     assert_says(&run("import"), 0, "1 unchanged");
 }
@@ -123,7 +123,7 @@ fn scattered_siblings_are_all_kept_and_a_repeated_key_verifies() {
         {"key":"k","value":"jam","sibling":0}
         {"key":"n","value":2}"#;
     let run = |command| store.dynamo_with_input(&[command, "b", "-"], file);
-    assert_says(&run("import"), 0, "1 objects repeat an earlier key");
+    assert_says(&run("import"), 0, "1 object repeats an earlier key");
     let export = store.dynamo(&["export", "b"]);
     let expected = [
         r#"{"key":"k","value":"jam","sibling":0}"#,
@@ -136,7 +136,7 @@ fn scattered_siblings_are_all_kept_and_a_repeated_key_verifies() {
     assert_says(&run("verify"), 1, "line 4: n is absent");
 
     store.must(&["bucket", "set", "b", "--profile", "timestamp"]);
-    assert_says(&run("import"), 0, "1 objects have siblings, but a get in b returns only one");
+    assert_says(&run("import"), 0, "1 object has siblings, but a get in b returns only one");
 }
 
 #[test]

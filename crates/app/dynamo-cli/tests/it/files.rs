@@ -65,7 +65,7 @@ fn a_bad_line_is_named_and_the_others_are_imported() {
     let lines = b"{\"key\":\"a\",\"value\":1}\n{\"key\":2}\n{\"key\":\"c\",\"value\":3}\n";
     let import = store.dynamo_with_input(&["import", "b", "-"], lines);
     assert_says(&import, 1, "line 2: ");
-    assert!(text(&import.stderr).contains("2 objects written, 0 unchanged, 1 lines failed"));
+    assert!(text(&import.stderr).contains("2 objects written, 0 unchanged, 1 line failed"));
     assert_eq!(store.puts(), 2);
 }
 
@@ -81,7 +81,7 @@ fn verify_finds_the_node_that_lost_an_object() {
     store.lose(2, "k00007");
     let differs = store.dynamo(&["verify", "b", argument(&file)]);
     assert_eq!(differs.status.code(), Some(1));
-    assert!(text(&differs.stdout).contains("node-2: 1 differences"), "{}", text(&differs.stdout));
+    assert!(text(&differs.stdout).contains("node-2: 1 difference\n"), "{}", text(&differs.stdout));
     assert!(text(&differs.stderr).contains("k00007"), "{}", text(&differs.stderr));
 }
 

@@ -262,7 +262,7 @@ fn the_base64_of_etcd_and_consul_is_decoded() {
     assert_says(
         &store.dynamo_with_input(&["import", "b", "-", "--from", "etcd"], file),
         0,
-        "1 objects",
+        "1 object",
     );
     let exported =
         r#"{"key_base64":"/w==","value_base64":"AP8=","content_type":"application/octet-stream"}"#;
@@ -305,11 +305,11 @@ fn what_is_wrong_or_lost_is_named() {
         (Etcd, br#"{"kvs":[{"key":"YQ=="}]}"#, "--keys-only"),
         (Etcd, br#"{"kvs":[{"key":"YQ=="},{"key":"Yg=="}]}"#, "export without that option"),
         (Etcd, b"{\"kvs\":[\n{\"key\":\"%\"}]}", "line 2: `key` is not standard base64"),
-        (Etcd, br#"{"kvs":[{"key":"YQ==","lease":7}]}"#, "the leases of 1 keys"),
+        (Etcd, br#"{"kvs":[{"key":"YQ==","lease":7}]}"#, "the leases of 1 key are"),
         (Etcd, br#"{"kvs":[],"more":true}"#, "etcd has more keys"),
         (Etcd, CONSUL.as_bytes(), "line 2: no list `kvs`"),
         (Consul, br#"{"key":"a","value":"milk"}"#, "line 1: needs `key`, `flags` and `value`"),
-        (Consul, br#"[{"key":"a","flags":4,"value":""}]"#, "the flags of 1 keys"),
+        (Consul, br#"[{"key":"a","flags":4,"value":""}]"#, "the flags of 1 key are"),
     ] {
         let found = read(format, file);
         assert!(found.last().is_some_and(|last| last.contains(message)), "{message}: {found:?}");

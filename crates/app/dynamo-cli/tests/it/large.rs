@@ -14,7 +14,7 @@ fn an_export_continues_after_an_object_too_large_for_a_reply() {
     assert_eq!(export.status.code(), Some(1));
     let said = text(&export.stderr);
     assert!(said.contains("bucket/b: refused: it takes 40 MiB"), "{said}");
-    assert!(said.contains("1 objects are missing"), "{said}");
+    assert!(said.contains("1 object is missing"), "{said}");
 }
 
 #[test]

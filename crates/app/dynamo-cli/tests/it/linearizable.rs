@@ -36,6 +36,6 @@ fn an_import_reads_after_an_unknown_outcome_and_writes_no_second_time() {
     store.forget_outcomes();
     assert_says(&store.dynamo(&["put", ":b", "k", "old"]), 1, "may still take effect");
     let imported = store.dynamo_with_input(&["import", ":b", "-"], br#"{"key":"k","value":"new"}"#);
-    assert_says(&imported, 0, "1 objects written");
+    assert_says(&imported, 0, "1 object written");
     assert_eq!(store.puts(), 2);
 }

@@ -44,7 +44,7 @@ fn a_get_exits_with_4_for_an_absent_key_and_with_3_for_siblings() {
 fn scripts_can_rely_on_every_byte_of_a_get_and_a_put() {
     let store = FakeStore::start(1);
     let put = store.dynamo(&["put", "carts", "k", "milk"]);
-    let receipt = "stored: 1 copies, 1 synced, on 1 nodes in 1 zones, 0 as hints\ncontext: 1\n";
+    let receipt = "stored: 1 copy, 1 synced, on 1 node in 1 zone, 0 as hints\ncontext: 1\n";
     assert_eq!(text(&put.stdout), receipt);
     assert_eq!(text(&store.dynamo(&["get", "carts", "k"]).stdout), "milk");
 
@@ -256,7 +256,7 @@ fn keys_are_listed_exactly_in_a_pipe_and_harmlessly_on_a_terminal() {
     }
     let lines = store.dynamo(&["list", "b"]);
     assert_eq!(lines.stdout, b"a'\\\nb\\nc\n\xff\x07\n");
-    assert_says(&lines, 0, "1 keys are escaped");
+    assert_says(&lines, 0, "1 key is escaped");
     assert_eq!(store.dynamo(&["list", "b", "-0"]).stdout, b"a'\\\0b\nc\0\xff\x07\0");
     let json = [r#"{"key":"a'\\"}"#, r#"{"key":"b\nc"}"#, r#"{"key_base64":"/wc="}"#, ""];
     assert_eq!(text(&store.dynamo(&["list", "b", "--json"]).stdout), json.join("\n"));

@@ -49,7 +49,7 @@ fn an_import_copies_the_four_types_with_their_expiry_and_names_the_others() {
     let store = FakeStore::start(1);
     let (import, commands) = run(&store, "import", PASSWORD, keys());
     assert_says(&import, 0, "5 objects written, 0 unchanged, 2 skipped, 0 keys failed");
-    assert_says(&import, 0, "skipped 1 keys of the unsupported type list: `queue`");
+    assert_says(&import, 0, "skipped 1 key of the unsupported type list: `queue`");
     assert_says(&import, 0, "database 5 has keys too");
     assert_eq!(commands.iter().filter(|command| command.starts_with("SSCAN many")).count(), 3);
 
@@ -87,7 +87,7 @@ fn oversized_keys_and_values_fail_alone_and_are_not_read() {
         (b"small".into(), small),
     ];
     let (import, commands) = run(&store, "import", PASSWORD, keys.into());
-    assert_says(&import, 1, "1 objects written, 0 unchanged, 4 keys failed");
+    assert_says(&import, 1, "1 object written, 0 unchanged, 4 keys failed");
     assert_says(&import, 1, "`film`: no node accepts a value of more than 16 MiB");
     assert_says(&import, 1, "k…`: a key has at most 1024 bytes");
     assert!(!commands.iter().any(|command| command == "GET film" || command.starts_with("SSCAN")));

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::{ANOTHER_WRITER, Folder, ManifestFile, ensure_empty};
 use crate::backup::manifest;
-use crate::s3::{Replaces, S3, S3Url};
+use crate::s3::{Replaces, S3, S3Url, Variables};
 
 /// The manifest is stored again once the parts since its last upload are this many times its size.
 /// So its uploads add at most a sixteenth to a backup of any size.
@@ -35,8 +35,12 @@ struct S3Manifest {
 }
 
 impl S3Folder {
-    pub(super) fn new(url: &S3Url, patience: Duration) -> anyhow::Result<Self> {
-        Ok(Self { s3: Arc::new(S3::new(&url.bucket, patience)?), url: url.clone() })
+    pub(super) fn new(
+        url: &S3Url,
+        variables: &Variables<'_>,
+        patience: Duration,
+    ) -> anyhow::Result<Self> {
+        Ok(Self { s3: Arc::new(S3::new(&url.bucket, variables, patience)?), url: url.clone() })
     }
 
     fn key(&self, file: &str) -> String {
@@ -50,9 +54,13 @@ impl Folder for S3Folder {
     }
 
     fn read(&self, file: &str, bytes_max: u64) -> anyhow::Result<io::Result<Vec<u8>>> {
-        let object = self.s3.get(&self.key(file), bytes_max)?;
-        let absent = || io::Error::new(ErrorKind::NotFound, "no such object");
-        Ok(object.map(|object| object.bytes).ok_or_else(absent))
+        match self.s3.get(&self.key(file), bytes_max) {
+            Ok(Some(object)) => Ok(Ok(object.bytes)),
+            Ok(None) => Ok(Err(io::Error::new(ErrorKind::NotFound, "no such object"))),
+            // The fault is in this object alone: it may be archived, or encrypted with a lost key.
+            Err(error) if self.s3.serves(&self.url.prefix) => Ok(Err(io::Error::other(error))),
+            Err(error) => Err(error),
+        }
     }
 
     fn list(&self, each: &mut dyn FnMut(&str, u64) -> anyhow::Result<()>) -> anyhow::Result<()> {
@@ -60,7 +68,7 @@ impl Folder for S3Folder {
     }
 
     fn create(&self, file: &str, bytes: Bytes) -> anyhow::Result<()> {
-        self.s3.put(&self.key(file), bytes, &Replaces::Nothing)?.context(ANOTHER_WRITER).map(drop)
+        self.s3.put(&self.key(file), &bytes, &Replaces::Nothing)?.context(ANOTHER_WRITER).map(drop)
     }
 
     fn remove(&self, file: &str) -> anyhow::Result<()> {
@@ -87,7 +95,7 @@ impl S3Manifest {
     fn upload(&mut self, is_finished: bool) -> anyhow::Result<()> {
         let signature = if is_finished { "" } else { &self.signature };
         let bytes = [&self.text, signature.as_bytes()].concat();
-        let etag = self.s3.put(&self.key, bytes.into(), &self.stored)?.context(ANOTHER_WRITER)?;
+        let etag = self.s3.put(&self.key, &bytes.into(), &self.stored)?.context(ANOTHER_WRITER)?;
         (self.stored, self.unlisted_bytes) = (Replaces::Version(etag), 0);
         Ok(())
     }
@@ -112,5 +120,26 @@ impl ManifestFile for S3Manifest {
     fn finish(&mut self, line: &[u8]) -> anyhow::Result<()> {
         self.text.extend_from_slice(line);
         self.upload(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::s3::test_server::{TestServer, refusal, variable_in};
+
+    #[test]
+    fn an_unreadable_object_is_damage_only_while_the_server_serves() {
+        let read = |listing: u16| {
+            let server = TestServer::start(move |asked| match asked.line.contains("/b/part?") {
+                true => refusal(403, "InvalidObjectState"),
+                false => refusal(listing, "AccessDenied"),
+            });
+            let (url, variables) = (S3Url::parse("s3://b").unwrap().unwrap(), server.variables());
+            let variables = Variables(&|name| variable_in(&variables, name));
+            S3Folder::new(&url, &variables, Duration::ZERO).unwrap().read("part", 9)
+        };
+        assert!(read(200).unwrap().unwrap_err().to_string().contains("archive"));
+        assert!(read(403).is_err());
     }
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::super::change::confirm;
 use crate::arguments::{BucketDeleteArguments, BucketListArguments};
 use crate::output;
+use crate::output::counted;
 use crate::progress::Progress;
 
 #[derive(Serialize)]
@@ -41,7 +42,7 @@ pub(super) async fn list_all(
             usage.keys.to_string(),
             usage.bytes.to_string(),
             if usage.is_exact { "counted" } else { "estimated" }.to_owned(),
-            super::profile_name(&usage.info.bucket, usage.info.settings),
+            super::profile_name(&usage.info.bucket, usage.info.settings).to_owned(),
             if usage.info.version > 0 { "own" } else { "default" }.to_owned(),
         ]
     };
@@ -61,7 +62,7 @@ pub(super) async fn delete(
     if !yes {
         let listed = list.next_page().await.context("cannot list the keys")?.unwrap_or_default();
         let has_more = list.next_page().await.context("cannot list the keys")?.is_some();
-        let keys = count_keys(listed.len() as u64);
+        let keys = counted(listed.len(), "key");
         let keys = if has_more { format!("more than {keys}") } else { keys };
         confirm(&format!("{bucket} has {keys}. Delete all its objects and its settings for good?"))
             .await?;
@@ -74,7 +75,7 @@ pub(super) async fn delete(
         }
     };
     progress.finish();
-    let keys = count_keys(progress.done());
+    let keys = counted(progress.done(), "key");
     let remedy = match &outcome {
         Err(DeleteBucketError::Keys(PutError::NotEnoughReplicas { .. }))
             if bucket.is_linearizable() =>
@@ -93,8 +94,4 @@ pub(super) async fn delete(
         return Ok(output::json(&DeletionBody::new(&bucket, progress.done(), None))?);
     }
     Ok(output::line(&format!("deleted {bucket} with {keys}"))?)
-}
-
-fn count_keys(keys: u64) -> String {
-    format!("{keys} {}", if keys == 1 { "key" } else { "keys" })
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use dynamo_client::{
     Bucket, Client, Expiry, Invalid, Key, PutError, Replication, SettingsError, SiblingReply,
     WallTime,
@@ -47,6 +47,8 @@ pub(super) struct Counts {
     pub(super) expired: u64,
     pub(super) refused: u64,
     pub(super) refused_buckets: u64,
+    /// The parts that `--salvage` has passed over after the check.
+    pub(super) damaged_parts: u64,
     /// The objects that have fewer siblings afterwards than were saved.
     pub(super) lacking_siblings: u64,
 }
@@ -120,6 +122,14 @@ impl<'a> Restore<'a> {
                     while let Some(object) = objects.next()? {
                         self.take(&mut current, object).await?;
                     }
+                }
+                Step::Damage(damage) if self.arguments.salvage => {
+                    self.counts.damaged_parts += 1;
+                    self.progress.problem(&format!("{damage:#}"));
+                }
+                Step::Damage(damage) => {
+                    self.finish_jobs().await?;
+                    bail!("{damage:#}; --salvage restores the other parts");
                 }
             }
         }

@@ -88,6 +88,13 @@ impl Target {
                  arrives while its key is restored"
             ));
         }
+        if bucket.is_linearizable() && !arguments.missing && !is_empty().await? {
+            progress.note(&format!(
+                "warning: {bucket} is in use: the restore gives its locks back to their earlier \
+                 holders, and sets back its counters, fencing tokens too; --missing keeps the \
+                 present values"
+            ));
+        }
         let destination =
             Destination { client: client.clone(), bucket: bucket.clone(), r, w, patience };
         Ok(Self {

@@ -10,6 +10,7 @@ use super::document::{self, Fields, field, string};
 use super::{Record, Take, each};
 use crate::import_file::records::{Part, Records};
 use crate::ndjson::{BINARY, TEXT};
+use crate::output::counted;
 
 /// Reads `{"header":{…},"kvs":[{"key":…,"value":…},…]}`. etcd omits empty lists and values.
 pub(super) fn read_etcd(text: impl BufRead, take: Take<'_>) -> anyhow::Result<Vec<String>> {
@@ -52,7 +53,8 @@ pub(super) fn read_etcd(text: impl BufRead, take: Take<'_>) -> anyhow::Result<Ve
         Ok(())
     })?;
     let partial = is_partial.then(|| "etcd has more keys than the file holds".to_owned());
-    let leases = (leased > 0).then(|| format!("the leases of {leased} keys are not imported"));
+    let leases =
+        (leased > 0).then(|| format!("the leases of {} are not imported", counted(leased, "key")));
     Ok(warnings.into_iter().chain(partial).chain(leases).collect())
 }
 
@@ -70,7 +72,8 @@ pub(super) fn read_consul(text: impl BufRead, take: Take<'_>) -> anyhow::Result<
         flagged += u64::from(is_set(&fields, "flags"));
         Ok(record(string(key).context("unusable key")?.into(), decode(&fields, "value")?))
     })?;
-    let flags = (flagged > 0).then(|| format!("the flags of {flagged} keys are not imported"));
+    let flags =
+        (flagged > 0).then(|| format!("the flags of {} are not imported", counted(flagged, "key")));
     Ok(flags.into_iter().collect())
 }
 
