@@ -62,6 +62,8 @@ pub enum Command {
     /// The keys stay the same, so nodes keep their ids and revoked clients stay revoked. A node takes
     /// its new files within seconds.
     Renew(RenewArguments),
+    /// Copy one node's files out of a mounted Secret of Kubernetes. The Helm chart runs this.
+    Unpack(UnpackArguments),
     /// Check or explain settings.
     Config(ConfigArguments),
     /// Print completions for a shell.
@@ -98,6 +100,9 @@ pub struct ConfigArguments {
     /// The node's configuration file [default: /etc/dynamo/dynamo.toml].
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub config: Option<PathBuf>,
+    /// The directory of a node of `run --single-node`.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "config", value_parser = path())]
+    pub single_node: Option<PathBuf>,
     /// Set a value that overrides the file and the environment; may repeat.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
@@ -110,6 +115,20 @@ pub struct ConfigArguments {
     /// Explain the settings as the page docs/operate/configuration.md.
     #[arg(long, requires = "explain")]
     pub markdown: bool,
+}
+
+/// Options of `unpack`.
+#[derive(Debug, Args)]
+pub struct UnpackArguments {
+    /// The directory with the files of all nodes, as scripts/deploy/secrets.sh names them.
+    #[arg(long, value_name = "DIRECTORY", value_parser = path())]
+    pub from: PathBuf,
+    /// The node's name.
+    #[arg(long)]
+    pub name: String,
+    /// Where the node's files go; files of the same name are replaced.
+    #[arg(long, value_name = "DIRECTORY", value_parser = path())]
+    pub into: PathBuf,
 }
 
 /// Options of a new cluster.

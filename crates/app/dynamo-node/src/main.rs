@@ -10,7 +10,7 @@ use clap::error::ErrorKind;
 use clap_complete::Shell;
 use dynamo_node::arguments::{
     AddNodeArguments, Arguments, Command, ConfigArguments, FIRST_STEPS, INSTALLED_CONFIG,
-    InitArguments, SettingsArguments, command,
+    InitArguments, SettingsArguments, UnpackArguments, command,
 };
 use dynamo_node::{config_file, init, logging, run, settings};
 
@@ -59,9 +59,14 @@ fn execute(command: Command) -> Result<()> {
             arguments.single_node.as_deref().map(init::prepare_single_node).transpose()?;
             let settings = load_for(&arguments, "genesis")?;
             start_log(&settings);
-            if arguments.single_node.is_some() {
+            if let Some(directory) = &arguments.single_node {
                 tracing::warn!(
                     "a single node always keeps one copy (N = 1); to grow, restore a backup in a cluster"
+                );
+                let client = directory.join("client/client.toml");
+                tracing::info!(
+                    "use it with: dynamo --config {} put carts alice milk",
+                    client.display()
                 );
             }
             run::run_with_reload(settings, move || load_for(&arguments, "genesis"))
@@ -77,6 +82,9 @@ fn execute(command: Command) -> Result<()> {
         Command::AddNode(arguments) => add_node(arguments),
         Command::AddClient(arguments) => add_client(&arguments.into()),
         Command::Renew(arguments) => Ok(write!(stdout(), "{}", init::renew(&arguments.into())?)?),
+        Command::Unpack(UnpackArguments { from, name, into }) => {
+            Ok(init::unpack(&from, &name, &into)?)
+        }
         Command::Config(arguments) => config(&arguments),
         Command::Completions { shell } => completions(shell),
         Command::Man { dir } => man(&dir),
@@ -243,7 +251,11 @@ fn config(arguments: &ConfigArguments) -> Result<()> {
         write!(stdout(), "{text}")?;
         return Ok(());
     }
-    let file = arguments.config.as_deref().unwrap_or(Path::new(INSTALLED_CONFIG));
+    let of_single_node = arguments.single_node.as_deref().map(init::single_node_config);
+    let file = of_single_node
+        .as_deref()
+        .or(arguments.config.as_deref())
+        .unwrap_or(Path::new(INSTALLED_CONFIG));
     let settings = load(file, &arguments.overrides, "genesis")?;
     start_log(&settings::Settings { log_filter: "warn".to_owned(), ..settings.clone() });
     let checked = run::check(&settings)?;

@@ -4,7 +4,7 @@
 //! [`create`] makes a cluster whose nodes share one address, [`create_on_machines`] one with a
 //! machine for each node, and [`prepare_single_node`] a cluster of one.
 //! [`add_node`] and [`add_client`] extend an existing cluster, and
-//! [`renew`] replaces its certificates.
+//! [`renew`] replaces its certificates. [`unpack`] gives a pod its node's files.
 //!
 //! Everything is made in memory first and checked as a node would check it, so that a cluster
 //! that cannot work leaves nothing behind.
@@ -19,6 +19,7 @@ mod machines;
 mod renew;
 mod repeats;
 mod single_node;
+mod unpack;
 mod zone_loss;
 
 use std::net::{IpAddr, SocketAddr};
@@ -48,6 +49,7 @@ pub use machines::{
 pub use renew::{AuthorityStep, Renewal, RenewalError, RenewalPlan, renew};
 pub use repeats::{RepeatError, existing, existing_on_machines};
 pub use single_node::{SingleNodeError, prepare_single_node, single_node_config};
+pub use unpack::{UnpackError, unpack};
 pub use zone_loss::zone_loss_advice;
 
 /// The plan of a cluster whose nodes share one address.

@@ -35,8 +35,13 @@ fn a_single_node_makes_its_files_and_finds_its_data_again() {
         );
         assert_eq!(cluster.status_with_token(1, "not-the-token-of-this-node"), 401);
         assert!(cluster.log(1).contains("one copy (N = 1)"));
-        assert!(cluster.terminate(1).success());
+        let client = directory.join("client/client.toml");
+        assert!(cluster.log(1).contains(&format!("dynamo --config {}", client.display())));
+        assert!(client.is_file() && cluster.terminate(1).success());
     }
+    let mut check = with_addresses(&cluster, &["config", "--check", "--single-node"]);
+    let checked = check.arg(&directory).output().unwrap();
+    assert!(checked.status.success(), "{}", errors(&checked));
 }
 
 #[test]
