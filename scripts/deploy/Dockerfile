@@ -4,15 +4,19 @@
 FROM docker.io/library/rust:1.95-bookworm AS build
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends libclang-dev \
-    && rustup component add clippy rustfmt llvm-tools
+    && rustup component add clippy rustfmt
+# `--build-arg PROFILE=release` skips the training: the build is quicker, and the programs are slower.
+ARG PROFILE=dist
+RUN if [ "$PROFILE" = dist ]; then rustup component add llvm-tools; fi
 WORKDIR /source
 COPY . .
-# The caches keep RocksDB and the compiled libraries for the next build.
+# The caches keep RocksDB and the compiled libraries for the next build. Cargo judges a source by its time,
+# and a copied file may be older than the programs of another checkout in the cache.
 RUN --mount=type=cache,target=/root/.cache/dynamo \
     --mount=type=cache,target=/usr/local/cargo/registry \
-    --mount=type=cache,target=/source/target \
-    cargo xtask optimise \
-    && scripts/deploy/image-files.sh target/dist /image
+    --mount=type=cache,target=/source/target,sharing=locked \
+    find . -path ./target -prune -o -type f -exec touch {} + \
+    && cargo xtask image --profile "$PROFILE" --files /image
 
 FROM scratch
 COPY --from=build /image/root/ /

@@ -1,24 +1,36 @@
 #!/usr/bin/env bash
-# Runs `dynamo` with the operator's certificate in a pod, which it then deletes:
+# Runs `dynamo` with the operator's certificate and the keys for backups in a pod, which it then deletes:
 #
 #   scripts/deploy/dynamo-in-pod.sh default dynamo cluster health
 #
-# `dynamo` reaches the nodes over UDP, which `kubectl port-forward` does not carry. The pod has a fixed
-# name, so one command runs at a time.
+# `dynamo` reaches the nodes over UDP, which `kubectl port-forward` does not carry. The pod only waits, and
+# `kubectl exec` starts the command: output that a pod writes before kubectl has attached to it is lost.
 set -euo pipefail
 
 if (($# < 3)); then
     echo "usage: $0 NAMESPACE RELEASE ARGUMENT_OF_DYNAMO..." >&2
     exit 2
 fi
-namespace=$1 name=$2-command
+namespace=--namespace=$1 name=$2-command
 shift 2
 
-template=$(kubectl get podtemplate "$name" --namespace="$namespace" --output='jsonpath={.template}')
+template=$(kubectl get podtemplate "$name" "$namespace" --output='jsonpath={.template}')
+# The image has no `sleep`, so `dynamo` waits for a configuration that never comes. If this script is killed,
+# the pod ends after a week.
+changes='{"metadata": {"generateName": "'$name'-"}, "spec": {
+    "activeDeadlineSeconds": 604800, "terminationGracePeriodSeconds": 1,
+    "containers": [{"name": "'$name'", "stdin": true, "args": ["--config=/dev/stdin", "cluster"]}]}}'
+pod=$(echo '{"apiVersion": "v1", "kind": "Pod",' "${template#\{}" |
+    kubectl patch --local --filename=- --patch="$changes" --output=json |
+    kubectl create "$namespace" --filename=- --output=name)
+trap 'kubectl delete "$pod" "$namespace" --wait=false >/dev/null' EXIT
+
+if ! kubectl wait "$pod" "$namespace" --for=condition=Ready --timeout=5m >/dev/null; then
+    kubectl events --for="$pod" "$namespace" >&2
+    exit 1
+fi
 terminal=false
 if [[ -t 0 && -t 1 ]]; then
     terminal=true
 fi
-# kubectl demands an image, and the template replaces it.
-exec kubectl run "$name" --namespace="$namespace" --image=replaced --restart=Never --rm --quiet \
-    --stdin --tty="$terminal" --override-type=strategic --overrides="$template" -- "$@"
+kubectl exec "$pod" "$namespace" --container="$name" --stdin --tty="$terminal" -- dynamo "$@"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lays out the files of the image, for the Dockerfile and for `cargo xtask image`:
+# Lays out the files of the image. `cargo xtask image` runs this, and adds the licences of the linked crates.
 #
 #   INTO/root/    both programs, their libraries, the public authorities, and the licences
 #   INTO/state/   the directory that the image's user owns below /var/lib

@@ -5,6 +5,9 @@
 #
 # RELEASE-nodes holds the files of all pods, and RELEASE-client those of the operator. The authority's
 # key stays in DIRECTORY. Further options go to `dynamo-node init`, if DIRECTORY has no cluster yet.
+#
+# Each pod gets the files of DIRECTORY/POD and of DIRECTORY/all-pods. The latter win, and the text of
+# all-pods/tokens.toml is added to each dynamo.toml.
 set -euo pipefail
 
 if (($# < 4)) || [[ ! $4 =~ ^[1-9][0-9]*$ ]]; then
@@ -20,6 +23,13 @@ for ((ordinal = 0; ordinal < count; ordinal++)); do
 done
 domain=$release-nodes.$namespace.svc
 
+# Adds the names by which clients reach the Service to the certificate for HTTPS.
+name_service() {
+    local service=$release.$namespace.svc
+    dynamo-node renew --dir "$directory" --only "$1" --https-name "$release" --https-name "$release.$namespace" \
+        --https-name "$service" --https-name "$service.cluster.local" >/dev/null
+}
+
 # The programs' advice is for machines with systemd, so only their errors are shown.
 if [[ ! -e $directory/genesis.toml ]]; then
     nodes=()
@@ -27,6 +37,9 @@ if [[ ! -e $directory/genesis.toml ]]; then
         nodes+=("--node=$pod=$pod.$domain")
     done
     dynamo-node init --dir "$directory" "${nodes[@]}" "$@" >/dev/null
+    for pod in "${pods[@]}"; do
+        name_service "$pod"
+    done
     echo "made a cluster in $directory; keep it secret, and back it up" >&2
 elif ! grep --quiet --fixed-strings "\"$release-0.$domain:" "$directory/genesis.toml"; then
     echo "cannot use $directory: its cluster has no node at $release-0.$domain;" \
@@ -34,21 +47,49 @@ elif ! grep --quiet --fixed-strings "\"$release-0.$domain:" "$directory/genesis.
     exit 1
 fi
 
-files=()
+staged=$(mktemp -d)
+trap 'rm -r "$staged"' EXIT
+
+# Copies the files of a folder for a pod. `dynamo-node unpack` turns their names back into paths.
+stage() {
+    local file name
+    while IFS= read -r -d '' file; do
+        name=${file#"$2"/}
+        if [[ $name == *__* || $name =~ [^-._/[:alnum:]] ]]; then
+            echo "cannot use $file: a name has letters, digits, \`.\`, \`-\` and single \`_\`; rename it" >&2
+            exit 1
+        elif [[ $name =~ ^identity/((https-)?(certificate|key)\.pem|ca\.pem|cluster-secret)$ ]]; then
+            name=${name#identity/}
+        fi
+        cat "$file" >"$staged/$1.${name//\//__}"
+    done < <(find -L "$2/" -type f ! -name '.*' ! -name has-run -print0)
+}
+
 for pod in "${pods[@]}"; do
     if [[ ! -e $directory/$pod ]]; then
         dynamo-node add-node --dir "$directory" "--node=$pod=$pod.$domain" >/dev/null
+        name_service "$pod"
         echo "made $pod; once its pod runs, let it join with \`dynamo cluster commit --join $pod\`" >&2
     fi
-    for file in "$directory/$pod"/{dynamo.toml,genesis.toml,http-token,identity/*}; do
-        files+=("--from-file=$pod.${file##*/}=$file")
-    done
+    stage "$pod" "$directory/$pod"
+    if [[ -d $directory/all-pods ]]; then
+        stage "$pod" "$directory/all-pods"
+    fi
+    if [[ -e $staged/$pod.tokens.toml ]]; then
+        { echo; cat "$staged/$pod.tokens.toml"; } >>"$staged/$pod.dynamo.toml"
+        rm "$staged/$pod.tokens.toml"
+    fi
+    if [[ $(<"$staged/$pod.http-token") != "$(<"$staged/$release-0.http-token")" ]]; then
+        echo "cannot use $directory: $pod and $release-0 have different files http-token;" \
+            'put the right one into all-pods/' >&2
+        exit 1
+    fi
 done
 
 secret() {
     kubectl create secret generic --namespace="$namespace" --dry-run=client --output=yaml "$@"
 }
-of_nodes=$(secret "$release-nodes" "${files[@]}")
+of_nodes=$(secret "$release-nodes" --from-file="$staged")
 of_client=$(secret "$release-client" --from-file="$directory/client/client.toml" \
     --from-file="$directory/client/identity")
 printf '%s\n---\n%s\n' "$of_nodes" "$of_client"

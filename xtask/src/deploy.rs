@@ -1,25 +1,51 @@
-//! `cargo xtask deploy`: checks the compose file and the Helm chart without Docker or a cluster.
+//! `cargo xtask deploy`: follows the manual on containers, with a real Docker or a real Kubernetes.
 //!
-//! This task installs the tools. The scripts in `scripts/deploy/checks` do the rest.
+//! This task installs the tools. `scripts/deploy/checks/lab.sh` gives them a machine of their own, and the
+//! scripts beside it do the rest.
 
-use std::env;
-use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 
-use crate::image::{self, Source};
+use crate::console::progress;
+use crate::image::{self, DEPLOY, Source};
+use crate::setup::toolchain::{Need, find_program, provide};
+use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{conda, s3};
 
-/// A package of conda-forge, and its program.
-type Tool = (&'static str, &'static str);
+/// Packages of conda-forge, each with one of its programs.
+const KUBERNETES: [(&str, &str); 9] = [
+    ("coredns=1.8.4", "coredns"),
+    ("etcd=3.4.16", "etcd"),
+    ("kubernetes-client=1.34.3", "kubectl"),
+    ("kubernetes-helm=4.2.0", "helm"),
+    ("kubernetes-node=1.34.3", "kube-proxy"),
+    ("kubernetes-node=1.34.3", "kubelet"),
+    ("kubernetes-server=1.34.3", "kube-apiserver"),
+    ("kubernetes-server=1.34.3", "kube-controller-manager"),
+    ("kubernetes-server=1.34.3", "kube-scheduler"),
+];
 
-const COMPOSE: Tool = ("docker-compose=5.5.1", "docker-compose");
-const HELM: Tool = ("kubernetes-helm=4.2.0", "helm");
-const KUBECTL: Tool = ("kubernetes-client=1.34.3", "kubectl");
-const API_SERVER: Tool = ("kubernetes-server=1.34.3", "kube-apiserver");
-const ETCD: Tool = ("etcd=3.4.16", "etcd");
+/// A release of Debian, and the packages that a root file system has beyond the least.
+type System = (&'static str, &'static str);
+
+/// The machine of the checks. Debian 13 has Docker 26.
+const LAB: System = (
+    "trixie",
+    "busybox-static,containerd,containernetworking-plugins,curl,docker-buildx,docker-cli,\
+     docker-compose,docker.io,iproute2,iptables,mount,openssl,python3,redis-tools",
+);
+/// With this machine's Rust, it stands in for the Dockerfile's base image, which no check may download.
+const BUILDER: System = ("bookworm", "ca-certificates,g++,libclang-dev,make");
+
+const MMDEBSTRAP: Need = Need {
+    name: "mmdebstrap",
+    why: "to install Docker beside this machine's own system",
+    debian_package: "mmdebstrap",
+    is_there: || find_program("mmdebstrap").is_some(),
+};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -29,38 +55,75 @@ pub(crate) struct Options {
 
 #[derive(Debug, clap::Subcommand)]
 enum Check {
-    /// Validate both, and install the chart in an API server of Kubernetes that runs no pods.
-    Validate(Source),
-    /// Run the services of the compose file as containers.
-    Compose(Source),
-    /// Run the chart's pods as containers: restarts, a lost volume, a fourth node and a backup.
-    Pods(Source),
+    /// Run a single node and the compose file.
+    #[command(alias = "compose")]
+    Docker {
+        /// Let Docker build the image, without training.
+        #[arg(long, conflicts_with_all = ["profile", "binaries"])]
+        build: bool,
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Take the chart through its procedures, while clients write.
+    #[command(aliases = ["pods", "validate"])]
+    Kubernetes(Source),
 }
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let (script, source, tools): (_, _, &[Tool]) = match &options.check {
-        Check::Validate(source) => {
-            ("validate.py", source, &[COMPOSE, HELM, KUBECTL, API_SERVER, ETCD])
-        }
-        Check::Compose(source) => ("compose.py", source, &[COMPOSE]),
-        Check::Pods(source) => ("pods.py", source, &[HELM, KUBECTL]),
-    };
-    let mut check = image::isolated(workspace, script)?;
-    let mut programs = tools.iter().map(install).collect::<Result<Vec<_>>>()?;
-    if matches!(options.check, Check::Pods(_)) {
-        programs.push(s3::server()?.context(s3::NO_SERVER)?);
+    if let Some(obstacle) = image::obstacle() {
+        bail!(obstacle);
     }
-    must_succeed(check.env("PATH", path_with(&programs)?).arg(image::build(workspace, source)?))
+    let image = |source| anyhow::Ok(("/given/image".to_owned(), image::build(workspace, source)?));
+    let (script, mounts) = match &options.check {
+        Check::Docker { build: true, .. } => ("docker.py", builder()?),
+        Check::Docker { source, .. } => ("docker.py", vec![image(source)?]),
+        Check::Kubernetes(source) => {
+            let programs = KUBERNETES.iter().map(install).chain([s3::minio()]);
+            let mounts = programs.map(|program| on_the_path(program?)).chain([image(source)]);
+            ("kubernetes.py", mounts.collect::<Result<_>>()?)
+        }
+    };
+    let mut lab = Command::new(workspace.root().join(DEPLOY).join("checks/lab.sh"));
+    lab.arg(root_of(LAB)?).arg(script);
+    for (inside, outside) in mounts {
+        lab.arg(outside).arg(inside);
+    }
+    must_succeed(&mut lab)
 }
 
-fn install((package, program): &Tool) -> Result<PathBuf> {
+/// The parts of the base image, each with its place in the lab.
+fn builder() -> Result<Vec<(String, PathBuf)>> {
+    let home = |name| std::env::var_os(name).with_context(|| format!("rustup has not set {name}"));
+    Ok(vec![
+        ("/given/base".to_owned(), root_of(BUILDER)?),
+        ("/given/rust/cargo".to_owned(), home("CARGO_HOME")?.into()),
+        ("/given/rust/rustup".to_owned(), home("RUSTUP_HOME")?.into()),
+    ])
+}
+
+fn root_of((release, packages): System) -> Result<PathBuf> {
+    provide(&[MMDEBSTRAP])?;
+    let directory = shared_cache::path(&format!("tools/debian-{release}"))?;
+    let is_complete = |directory: &Path| {
+        packages
+            .split(',')
+            .all(|name| directory.join("usr/share/doc").join(name).symlink_metadata().is_ok())
+    };
+    make_once(&directory, is_complete, |fresh| {
+        progress(&format!("installing Debian {release} in a directory, once for this machine"));
+        let mut install = Command::new("mmdebstrap");
+        install.args(["--quiet", "--variant=apt", "--include", packages, release]);
+        must_succeed(install.arg(fresh))
+    })?;
+    Ok(directory)
+}
+
+fn install((package, program): &(&str, &str)) -> Result<PathBuf> {
     let missing = || format!("cannot install {program}: micromamba is missing; put it on the path");
     conda::pinned(package, program)?.with_context(missing)
 }
 
-/// This program's path, after the folders of these programs.
-fn path_with(programs: &[PathBuf]) -> Result<OsString> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let folders = programs.iter().filter_map(|program| Some(program.parent()?.to_owned()));
-    Ok(env::join_paths(folders.chain(env::split_paths(&path)))?)
+fn on_the_path(program: PathBuf) -> Result<(String, PathBuf)> {
+    let name = program.file_name().context("a program has a name")?;
+    Ok((format!("/usr/local/bin/{}", name.display()), program))
 }

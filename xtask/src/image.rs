@@ -19,10 +19,10 @@ use fs_err as fs;
 
 use crate::console::{progress, say};
 use crate::optimise::programs_for_users;
-use crate::programs;
 use crate::setup::prebuilt;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, create_empty, must_succeed, output_of};
+use crate::{licences, programs};
 
 /// The folder of the Dockerfile, the compose file, the chart and their checks.
 pub(crate) const DEPLOY: &str = "scripts/deploy";
@@ -70,6 +70,9 @@ pub(crate) struct Options {
     /// Also run a single node from the image, in a container without privileges. Needs root.
     #[arg(long)]
     check: bool,
+    /// Only lay out the image's files in this new directory, as the Dockerfile does.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "check")]
+    files: Option<PathBuf>,
     #[command(flatten)]
     source: Source,
 }
@@ -85,15 +88,28 @@ pub(crate) struct Source {
     binaries: Option<PathBuf>,
 }
 
+impl Source {
+    fn programs(&self, workspace: &Workspace) -> Result<PathBuf> {
+        let built = || programs_for_users(workspace, &self.profile);
+        let programs = self.binaries.clone().map_or_else(built, Ok)?;
+        prebuilt::refuse_in(&programs)?;
+        Ok(programs)
+    }
+}
+
 impl Options {
     pub(crate) fn for_ci() -> Self {
-        Self { check: true, source: Source { profile: programs::DEV.to_owned(), binaries: None } }
+        let source = Source { profile: programs::DEV.to_owned(), binaries: None };
+        Self { check: true, files: None, source }
     }
 }
 
 /// Makes the image, and prints the path of its archive.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let check = options.check.then(|| isolated(workspace, "single_node.py")).transpose()?;
+    if let Some(into) = &options.files {
+        return lay_out(workspace, &options.source.programs(workspace)?, into);
+    }
+    let check = options.check.then(|| isolated(workspace)).transpose()?;
     let directory = build(workspace, &options.source)?;
     if let Some(mut check) = check {
         must_succeed(check.arg(&directory))?;
@@ -105,34 +121,41 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 /// Makes the image, and returns its directory.
 pub(crate) fn build(workspace: &Workspace, source: &Source) -> Result<PathBuf> {
     provide(&TO_BUILD)?;
-    let (programs, folder) = match (&source.binaries, source.profile.as_str()) {
-        (Some(given), _) => (given.clone(), "image-given".to_owned()),
-        (None, profile) => {
-            // An image of the tests' programs never takes the place of an image for users.
-            let is_for_users = [programs::DIST, programs::RELEASE].contains(&profile);
-            let folder = if is_for_users { "image".to_owned() } else { format!("image-{profile}") };
-            (programs_for_users(workspace, profile)?, folder)
-        }
+    let programs = source.programs(workspace)?;
+    // An image of the tests' programs never takes the place of an image for users.
+    let folder = match source.profile.as_str() {
+        _ if source.binaries.is_some() => "image-given".to_owned(),
+        programs::DIST | programs::RELEASE => "image".to_owned(),
+        profile => format!("image-{profile}"),
     };
-    prebuilt::refuse_in(&programs)?;
     let directory = workspace.target().join(folder);
     let scratch = directory.join("scratch");
     create_empty(&directory)?;
     progress("making the image");
-    let made = run_last_stage(&workspace.root().join(DEPLOY), &programs, &scratch, &directory);
+    let made = run_last_stage(workspace, &programs, &scratch, &directory);
     let removed = fs::remove_dir_all(&scratch);
     made?;
     removed?;
     Ok(directory)
 }
 
-fn run_last_stage(deploy: &Path, programs: &Path, scratch: &Path, into: &Path) -> Result<()> {
+fn lay_out(workspace: &Workspace, programs: &Path, into: &Path) -> Result<()> {
+    let mut script = Command::new(workspace.root().join(DEPLOY).join("image-files.sh"));
+    must_succeed(script.args([programs, into]))?;
+    licences::write(workspace, &into.join("root/usr"))
+}
+
+fn run_last_stage(
+    workspace: &Workspace,
+    programs: &Path,
+    scratch: &Path,
+    into: &Path,
+) -> Result<()> {
     // This folder takes the place of the stage `build`.
     let stage = scratch.join("build");
     fs::create_dir_all(&stage)?;
-    let mut lay_out = Command::new(deploy.join("image-files.sh"));
-    must_succeed(lay_out.arg(programs).arg(stage.join("image")))?;
-    let dockerfile = fs::read_to_string(deploy.join("Dockerfile"))?;
+    lay_out(workspace, programs, &stage.join("image"))?;
+    let dockerfile = fs::read_to_string(workspace.root().join(DEPLOY).join("Dockerfile"))?;
     let last = dockerfile.rfind("\nFROM ").context("the Dockerfile has no stage")?;
     fs::write(stage.join("Dockerfile"), &dockerfile[last..])?;
 
@@ -158,9 +181,8 @@ pub(crate) fn obstacle() -> Option<String> {
     Some(format!("the checks of containers need root, to make a network of their own: {error:#}"))
 }
 
-/// The command of a check that starts containers. It reaches no network of this machine, and all its
-/// processes end with it.
-pub(crate) fn isolated(workspace: &Workspace, script: &str) -> Result<Command> {
+/// The command of the check. It reaches no network of this machine, and all its processes end with it.
+fn isolated(workspace: &Workspace) -> Result<Command> {
     if let Some(obstacle) = obstacle() {
         bail!(obstacle);
     }
@@ -168,7 +190,7 @@ pub(crate) fn isolated(workspace: &Workspace, script: &str) -> Result<Command> {
     let mut check = namespaces();
     check
         .args(["python3", "-u", "-B"])
-        .arg(workspace.root().join(DEPLOY).join("checks").join(script));
+        .arg(workspace.root().join(DEPLOY).join("checks/single_node.py"));
     Ok(check)
 }
 

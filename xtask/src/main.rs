@@ -8,7 +8,8 @@
 //! [`image`], [`deploy`], [`optimise`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
-//! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs, [`clock`] waits on
+//! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs,
+//! [`licences`] collects those of the libraries, [`clock`] waits on
 //! conditions, [`passed`] holds the options for the program that a task runs, [`console`] prints.
 
 mod alerts;
@@ -28,6 +29,7 @@ mod examples;
 mod fix;
 mod fuzz;
 mod image;
+mod licences;
 mod model;
 mod npm;
 mod openapi;
@@ -126,7 +128,7 @@ enum Task {
     Package(package::Options),
     /// Make the container image.
     Image(image::Options),
-    /// Check the compose file and the Helm chart. Needs root.
+    /// Follow the manual on containers, with a real Docker or Kubernetes. Needs root.
     Deploy(deploy::Options),
     /// Package the libraries, and check that each package compiles and has docs without dead links.
     Crates,

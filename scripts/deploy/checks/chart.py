@@ -1,33 +1,44 @@
-"""Makes the Secrets and renders the chart, with the commands that an operator uses."""
+"""Checks what the procedures do not reach: the chart's refusals, and each of its options."""
 
-import json
-import os
-from typing import Any
+from commands import attempt, demand, output_of
 
-from containers import DEPLOY, Engine, output_of
-
-NAMESPACE, RELEASE = "shop", "dynamo"
-CHART = DEPLOY / "helm"
+CHART = "scripts/deploy/helm"
 IMAGE = "--set=image=localhost/dynamo"
-BACKUPS = "--set=backup.schedule=0 3 * * *,backup.destination=s3://backups/shop,backup.secret=s3-keys"
-
-
-def secrets(engine: Engine, nodes: int) -> str:
-    """The image's own `dynamo-node` makes the cluster's files, in the folder `cluster`."""
-    path = f"PATH={engine.root}/usr/bin:{os.environ['PATH']}"
-    return output_of("env", path, DEPLOY / "secrets.sh", NAMESPACE, RELEASE, engine.directory / "cluster", str(nodes))
+DRY_RUN = ["kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "--filename=-"]
+# Takes the other branch of each condition in the templates.
+ALL_OPTIONS = [
+    "--set=backup.schedule=0 3 * * *,backup.destination=s3://backups/shop,backup.serviceAccountName=default",
+    "--set=https=true,distinctMachines=false,storage.className=fast,imagePullSecrets[0].name=registry",
+    "--set=nodeSelector.disk=ssd,tolerations[0].operator=Exists,podAnnotations.team=shop",
+    "--set=imagePullPolicy=Always,user=any,backup.authority=text",
+    '--set-json=settings={"limits.requests_max": 1000000, "log.format": "json", "writes.distinct_zones": true}',
+    *(
+        f"--set={of}env[0].name=TZ,{of}volumes[0].name=more,{of}volumes[0].secret.secretName=more,"
+        f"{of}volumeMounts[0].name=more,{of}volumeMounts[0].mountPath=/more"
+        for of in ["", "backup."]
+    ),
+]
+PROMETHEUS = ["--set=prometheus.tokenSecret=monitor", "--set-file=prometheus.rules=docs/monitoring/alerts.yml"]
 
 
 def render(*options: str) -> str:
-    return output_of("helm", "template", RELEASE, CHART, f"--namespace={NAMESPACE}", IMAGE, *options)
+    return output_of("helm", "template", "other", CHART, IMAGE, *options)
 
 
-def objects(manifests: str) -> dict[tuple[str, str], Any]:
-    """The objects of a YAML text, by kind and name. kubectl converts them without a server."""
-    words = ["kubectl", "patch", "--local", "--filename=-", "--type=merge", "--patch={}", "--output=json"]
-    rest, found = output_of(*words, given=manifests), {}
-    while rest := rest.lstrip():
-        item, end = json.JSONDecoder().raw_decode(rest)
-        found[item["kind"], item["metadata"]["name"]] = item
-        rest = rest[end:]
-    return found
+def demand_refusal(reason: str, *words: str, given: str = "") -> None:
+    ended = attempt(*words, given=given)
+    demand(ended.returncode != 0 and reason in ended.stderr, f"no refusal that names {reason!r}: {ended}")
+
+
+def check() -> None:
+    for options in [[], ALL_OPTIONS]:
+        output_of("helm", "lint", "--strict", CHART, IMAGE, *options, *PROMETHEUS)
+        output_of(*DRY_RUN, given=render(*options))
+    demand_refusal("preStep", *DRY_RUN, given=render().replace("preStop", "preStep"))
+    demand_refusal("`image` is missing", "helm", "template", CHART)
+    demand_refusal("replica", "helm", "template", CHART, IMAGE, "--set=replica=4")
+    whole = render(*ALL_OPTIONS, *PROMETHEUS)
+    for text in ['value: "1000000"', "kind: PodMonitor", "DynamoNodeDown", "DynamoBackupIsOld"]:
+        demand(text in whole, f"the objects lack {text}")
+    demand("runAsUser" not in whole and "runAsUser: 1000000" in render("--set=user=1000000"), "`user` has no effect")
+    print("the API server accepts the chart with all options")

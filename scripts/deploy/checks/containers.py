@@ -1,7 +1,7 @@
 """Runs the image with runc: without privileges, without capabilities, and on a read-only root.
 
-The checks start as root in namespaces of their own, so their ports are free and their processes and
-files go with them. Each container runs as user 65532 of the machine. It sees that user as number 0,
+The check starts as root in namespaces of its own, so its ports are free and its processes and
+files go with it. Each container runs as user 65532 of the machine. It sees that user as number 0,
 because runc without privileges maps a single user.
 """
 
@@ -10,44 +10,20 @@ import os
 import subprocess
 import sys
 import tarfile
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-DEPLOY = Path(__file__).resolve().parent.parent
+from commands import PATIENCE_SECONDS, attempt, demand, output_of
+
 # Only the check sees the file system that it mounts here, and the kernel frees it when the check ends.
 SCRATCH = Path("/run")
 USER = 65532
 AS_USER = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"]
-# Far longer than any step takes with unoptimised programs on a busy machine.
-PATIENCE_SECONDS = 180
 # Twice what a node needs with the default settings.
 OPEN_FILES_MAX = 4096
-
-
-def demand(holds: object, complaint: str) -> None:
-    if not holds:
-        sys.exit(f"error: {complaint}")
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    end = time.monotonic() + PATIENCE_SECONDS
-    while not condition():
-        demand(time.monotonic() < end, f"waited in vain until {what}")
-        time.sleep(0.05)
-
-
-def attempt(*words: str | Path, given: str = "") -> subprocess.CompletedProcess[str]:
-    return subprocess.run(words, input=given, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
-
-
-def output_of(*words: str | Path, given: str = "") -> str:
-    ended = attempt(*words, given=given)
-    demand(ended.returncode == 0, f"`{' '.join(map(str, words))}` failed:\n{ended.stdout}{ended.stderr}")
-    return ended.stdout
 
 
 @dataclass
@@ -65,8 +41,6 @@ class Launch:
     arguments: Sequence[str] | None = None
     variables: Mapping[str, str] = field(default_factory=dict)
     mounts: Sequence[Mount] = ()
-    # The name of a network namespace. Without it, the container shares the network of the check.
-    network: str | None = None
 
 
 @dataclass
@@ -84,6 +58,9 @@ class Container:
         self.demand_alive()
         return attempt(*self.runc, "exec", self.name, *command).returncode == 0
 
+    def has_said(self, words: str) -> bool:
+        return words in self.log.read_text()
+
     def wait(self) -> int:
         return self.process.wait(PATIENCE_SECONDS)
 
@@ -93,14 +70,17 @@ class Container:
         demand(code == 0, f"{self.name} ended with {code}")
         return self.log.read_text()
 
-    def stop(self) -> None:
+    def signal(self, name: str) -> None:
         self.demand_alive()
-        output_of(*self.runc, "kill", self.name, "TERM")
+        output_of(*self.runc, "kill", self.name, name)
+
+    def stop(self) -> None:
+        self.signal("TERM")
         self.finish()
 
 
 class Engine:
-    """Does the work of Docker or of a kubelet, for one image."""
+    """Does the work of Docker for one image."""
 
     def __init__(self, image: Path, directory: Path) -> None:
         self.directory = directory
@@ -137,8 +117,7 @@ class Engine:
         for target in ["/proc", "/dev"]:
             self.make_mount_point(target, True)
         (bundle / "config.json").write_text(json.dumps(self.specification(launch)))
-        enter = ["nsenter", f"--net=/run/netns/{launch.network}"] if launch.network else []
-        runc = [*enter, *AS_USER, "runc", f"--root={self.state}"]
+        runc = [*AS_USER, "runc", f"--root={self.state}"]
         with (bundle / "log").open("wb") as log:
             words = [*runc, "run", f"--bundle={bundle}", name]
             process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=bundle)

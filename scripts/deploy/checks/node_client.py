@@ -4,6 +4,7 @@ import http.client
 import socket
 import ssl
 from dataclasses import dataclass
+from pathlib import Path
 
 # Longer than the 2 s after which a node answers that a request has timed out.
 TIMEOUT_SECONDS = 10
@@ -15,14 +16,13 @@ NO_ANSWER = 0
 class Client:
     host: str
     token: str | None = None
-    uses_tls: bool = False
+    # With a file of authorities, the client speaks HTTPS.
+    authority: Path | None = None
 
     def http(self, method: str, path: str, body: str | None = None, port: int = 8100) -> tuple[int, str]:
         connection = http.client.HTTPConnection(self.host, port, timeout=TIMEOUT_SECONDS)
-        if self.uses_tls:
-            # A kubelet's probe does not check the certificate either.
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        if self.authority:
+            context = ssl.create_default_context(cafile=self.authority)
             connection = http.client.HTTPSConnection(self.host, port, timeout=TIMEOUT_SECONDS, context=context)
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
         try:

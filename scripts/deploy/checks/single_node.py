@@ -1,15 +1,15 @@
 """Runs the image as `docker run` does, with its own command and health check: `cargo xtask image --check`."""
 
-from containers import USER, Container, Engine, Launch, Mount, demand, engine, wait_until
+from functools import partial
+
+from commands import demand, expect, wait_until
+from containers import USER, Container, Engine, Launch, Mount, engine
 from node_client import Client
 
 TOKEN = "a-token-for-this-check"
 KEY = "/v1/kv/carts/alice"
 LICENCES = ["dynamo", "libc6", "libgcc-s1", "libstdc++6", "ca-certificates"]
-
-
-def expect(what: str, found: object, expected: object) -> None:
-    demand(found == expected, f"{what}: expected {expected!r}, found {found!r}")
+LINKED_LICENCES = ["rocksdb/LICENSE.Apache", "luau/LICENSE.txt", "tokio/LICENSE"]
 
 
 def start(docker: Engine, variables: dict[str, str]) -> Container:
@@ -30,10 +30,23 @@ def health_check(docker: Engine) -> list[str]:
     return list(command)
 
 
+def check_signals(docker: Engine) -> None:
+    """The command is process 1, and repeats a request to a port on which nothing listens."""
+    variables = {"AWS_ENDPOINT_URL": "http://127.0.0.1:9", "AWS_ACCESS_KEY_ID": "k", "AWS_SECRET_ACCESS_KEY": "s"}
+    for name, code in [("INT", 130), ("TERM", 143)]:
+        command = docker.start("command", Launch(["dynamo", "restore", "--check", "s3://b"], variables=variables))
+        wait_until("the command has begun", partial(command.has_said, "trying again"))
+        command.signal(name)
+        expect(f"the exit code after SIG{name}", command.wait(), code)
+
+
 def check(docker: Engine) -> None:
     expect("the image's user", docker.config["User"], f"{USER}:{USER}")
     for package in LICENCES:
         demand((docker.root / "usr/share/doc" / package / "copyright").is_file(), f"{package} has no licence")
+    linked = (docker.root / "usr/share/doc/dynamo/third-party-licences").read_text()
+    expect("the missing licences", [name for name in LINKED_LICENCES if name not in linked], [])
+    check_signals(docker)
     version = docker.start("command", Launch(entrypoint=["dynamo", "--version"])).finish()
     demand(version.startswith("dynamo "), f"`dynamo --version` prints {version!r}")
     expect("the health check without a node", docker.start("probe", Launch(entrypoint=health_check(docker))).wait(), 1)

@@ -1,29 +1,30 @@
-"""Clients that write new keys and read acknowledged keys, through every running pod, ready or not."""
+"""Clients that write new keys and read acknowledged keys. They repeat no request."""
 
 import itertools
 import random
 import threading
 from collections import Counter
-from collections.abc import Callable
 
-from containers import demand, wait_until
+from commands import demand, wait_until
 from node_client import NO_ANSWER, Client
 
 WRITERS = 2
 # Leaves most of two processors to the nodes.
-PAUSE_SECONDS = 0.02
-# A node may refuse a request, or stop before it answers.
-FAILURES = {503, NO_ANSWER}
+PAUSE_SECONDS = 0.05
+# Writes after each step: enough to reach many partitions.
+WRITES = 50
+# A node may refuse a request, stop before it answers, or not know the outcome.
+FAILURES = {503, 504, NO_ANSWER}
 
 
 class Traffic:
-    def __init__(self, token: str, addresses: Callable[[], list[str]]) -> None:
-        self.token, self.addresses = token, addresses
+    def __init__(self, client: Client) -> None:
+        self.client = client
         self.acknowledged: list[str] = []
         self.numbers = itertools.count()
         self.lock = threading.Lock()
-        self.counts: Counter[tuple[str, int]] = Counter()
-        self.faults: list[str] = []
+        self.counts: Counter[str] = Counter()
+        self.faults: list[tuple[int, str]] = []
         self.ended = threading.Event()
         self.writers = [threading.Thread(target=self.write, daemon=True) for _ in range(WRITERS)]
         for writer in self.writers:
@@ -31,41 +32,31 @@ class Traffic:
 
     def write(self) -> None:
         while not self.ended.wait(PAUSE_SECONDS):
-            if addresses := self.addresses():
-                key = f"key-{next(self.numbers)}"
-                status, body = Client(random.choice(addresses), self.token).http("PUT", f"/v1/kv/carts/{key}", key)
-                # A put whose replica stops meanwhile has an unknown outcome.
-                self.count("put", key, status, body, status in FAILURES | {204, 504})
-                if status == 204:
-                    self.acknowledged.append(key)
-                if self.acknowledged:
-                    self.read(random.choice(addresses), random.choice(self.acknowledged))
+            key = f"key-{next(self.numbers)}"
+            if self.ask("PUT", key, key, (204, "")):
+                self.acknowledged.append(key)
+                earlier = random.choice(self.acknowledged)
+                self.ask("GET", earlier, None, (200, earlier))
 
-    def read(self, address: str, key: str) -> int:
-        status, body = Client(address, self.token).http("GET", f"/v1/kv/carts/{key}")
-        self.count("get", key, status, body, status in FAILURES or (status, body) == (200, key))
-        return status
-
-    def count(self, request: str, key: str, status: int, body: str, is_allowed: bool) -> None:
+    def ask(self, method: str, key: str, body: str | None, expected: tuple[int, str]) -> bool:
+        status, text = self.client.http(method, f"/v1/kv/carts/{key}", body)
         with self.lock:
-            self.counts[request, status] += 1
-            if not is_allowed:
-                self.faults.append(f"a {request} of {key} answers {status} {body}")
-
-    def wait_for_writes(self, count: int) -> list[str]:
-        """Returns keys that were acknowledged after this call began."""
-        first = len(self.acknowledged)
-        wait_until(f"{count} more puts are acknowledged", lambda: len(self.acknowledged) >= first + count)
-        return self.acknowledged[first : first + count]
+            self.counts[method] += 1
+            if (status, text) != expected:
+                self.faults.append((status, f"{method} {key}: {text}"))
+        return (status, text) == expected
 
     def stop(self) -> None:
         self.ended.set()
         for writer in self.writers:
             writer.join()
 
-    def judge(self, step: str) -> None:
-        """Prints the answers since the last call, and fails if one of them was wrong."""
+    def judge(self, step: str, is_outage: bool = False) -> None:
+        """Demands that every request since the last call was served. In an outage, it may have failed."""
+        enough = len(self.acknowledged) + WRITES
+        wait_until("more puts are acknowledged", lambda: len(self.acknowledged) >= enough or self.faults[WRITES:])
         with self.lock:
-            counts, self.counts = sorted(self.counts.items()), Counter()
-        print(f"{step}: " + ", ".join(f"{count} x {kind} {status or 'unanswered'}" for (kind, status), count in counts))
-        demand(not self.faults, f"{len(self.faults)} answers are wrong, such as: {self.faults[:3]}")
+            counts, faults, self.counts, self.faults = self.counts, self.faults, Counter(), []
+        print(f"{step}: {counts['PUT']} puts, {counts['GET']} gets, {len(faults)} failed")
+        wrong = [fault for fault in faults if not (is_outage and fault[0] in FAILURES)]
+        demand(not wrong, f"{len(wrong)} answers are wrong, such as: {wrong[:5]}")

@@ -1,6 +1,11 @@
-# The image of scripts/deploy/Dockerfile in your registry, with its tag. Required.
+# The image of scripts/deploy/Dockerfile in your registry, with its tag. Required, of release 0.1.4 or later.
 image: ""
+# Always, IfNotPresent or Never. If empty, Kubernetes chooses by the tag.
+imagePullPolicy: ""
 imagePullSecrets: []
+
+# The number of the user and the group of all containers. With `any`, the platform assigns them, as OpenShift does.
+user: 65532
 
 # The number of pods. It changes no membership: a new pod needs `dynamo cluster commit --join`, and a
 # pod must have left the cluster before this number drops.
@@ -29,6 +34,12 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
+# Further variables and volumes of the nodes, in the form of Kubernetes.
+env: []
+volumes: []
+volumeMounts: []
+
+# The pod of dynamo-in-pod.sh gets the same access to S3, even without a schedule.
 backup:
   # A schedule in the form of cron, such as "0 3 * * *". If empty, there are no backups.
   schedule: ""
@@ -36,3 +47,23 @@ backup:
   destination: ""
   # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and any other variable of docs/operate/backup.md.
   secret: ""
+  # Or a service account to which your platform gives a role.
+  serviceAccountName: ""
+  # The authority of the S3 server as PEM, if it is no public one: --set-file backup.authority=FILE.
+  authority: ""
+  env: []
+  volumes: []
+  volumeMounts: []
+  # A Job fails after this time, even if its pod never starts. Until then, it keeps later backups from starting.
+  deadlineSeconds: 72000
+
+# Objects for the Prometheus Operator.
+prometheus:
+  # A Secret whose key `token` holds a token with the permission `monitor`. If empty, there is no PodMonitor.
+  tokenSecret: ""
+  # The alert rules: --set-file prometheus.rules=docs/monitoring/alerts.yml. If empty, there is no PrometheusRule.
+  rules: ""
+  # With a schedule, a further rule alerts if no backup has succeeded for this time. It needs kube-state-metrics.
+  backupAgeSeconds: 93600
+  # The labels by which your Prometheus selects both objects.
+  labels: {}

@@ -18,12 +18,13 @@ use crate::workspace::{create_empty, output_of, written};
 use cluster::Cluster;
 
 /// Files that are checked by name, because the cluster runs without them.
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "usr/lib/sysctl.d/50-dynamo.conf",
     "usr/lib/systemd/system/dynamo.service",
     "usr/share/bash-completion/completions/dynamo",
     "usr/share/bash-completion/completions/dynamo-node",
     "usr/share/doc/dynamo/copyright",
+    "usr/share/doc/dynamo/third-party-licences",
     "usr/share/fish/vendor_completions.d/dynamo.fish",
     "usr/share/fish/vendor_completions.d/dynamo-node.fish",
     "usr/share/man/man1/dynamo.1",

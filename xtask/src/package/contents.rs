@@ -4,7 +4,7 @@
 //! INSTALL, LICENSE        in the archive only; the package has its own form of the license
 //! bin/                    both programs
 //! lib/                    for systemd: the service, its user, its directories and its UDP buffers
-//! share/                  man pages, and completions for bash, fish and zsh
+//! share/                  man pages, completions for bash, fish and zsh, and the libraries' licences
 //! ```
 
 use std::path::Path;
@@ -13,6 +13,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use fs_err::{self as fs, File};
 
+use crate::licences;
 use crate::programs::{COMMAND, NODE};
 use crate::workspace::{Workspace, create_empty, must_succeed};
 
@@ -33,6 +34,7 @@ pub(super) fn lay_out(workspace: &Workspace, programs: &Path, into: &Path) -> Re
     let files = workspace.root().join(FILES).join(".");
     let license = workspace.root().join("LICENSE");
     must_succeed(Command::new("cp").arg("--recursive").args([&files, &license]).arg(into))?;
+    licences::write(workspace, into)?;
     let pages = into.join("share/man/man1");
     for (_, name) in [COMMAND, NODE] {
         let program = into.join("bin").join(name);

@@ -8,11 +8,4 @@ metadata:
 template:
   metadata:
     labels: {{- $labels | nindent 6 }}
-  spec:
-    {{- include "dynamo.pod" . | nindent 4 }}
-    restartPolicy: Never
-    containers:
-      # `kubectl run` adds the arguments to the container that has the pod's name.
-      - name: {{ .Release.Name }}-command
-        {{- include "dynamo.client" . | nindent 8 }}
-    volumes: {{- include "dynamo.clientVolumes" . | nindent 6 }}
+  spec: {{- include "dynamo.client" (list . (printf "%s-command" .Release.Name) list) | nindent 4 }}

@@ -1,11 +1,26 @@
 {{- $secret := printf "%s-nodes" .Release.Name }}
-{{- /* `helm template` asks no cluster, and so finds no Secret to check. */}}
+{{- /* The checksum of each pod's files. `helm template` asks no cluster, and so finds no Secret. */}}
+{{- $sums := dict }}
 {{- with lookup "v1" "Secret" .Release.Namespace $secret }}
-  {{- $files := .data }}
+  {{- range $key, $file := .data }}
+    {{- $pod := splitList "." $key | first }}
+    {{- $_ := print (get $sums $pod) $key $file | sha256sum | set $sums $pod }}
+  {{- end }}
   {{- range until (int $.Values.replicas) }}
-    {{- if not (hasKey $files (printf "%s-%d.key.pem" $.Release.Name .)) }}
+    {{- if not (hasKey $sums (printf "%s-%d" $.Release.Name .)) }}
       {{- fail (printf "the Secret %s has no files for %s-%d; run scripts/deploy/secrets.sh for %d nodes first" $secret $.Release.Name . (int $.Values.replicas)) }}
     {{- end }}
+  {{- end }}
+{{- end }}
+{{- /* A new revision restarts the pods. Changed files cause one, but the files of a pod that comes or goes do not. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $revision := dig "spec" "template" "metadata" "annotations" "dynamo/files-revision" "first" $running }}
+{{- $runningPods := dig "spec" "replicas" 0 $running | int }}
+{{- $runningSums := dig "metadata" "annotations" "dynamo/files" "{}" $running | fromJson }}
+{{- range until (min $runningPods (int .Values.replicas) | int) }}
+  {{- $pod := printf "%s-%d" $.Release.Name . }}
+  {{- if ne (get $runningSums $pod) (get $sums $pod) }}
+    {{- $revision = toJson $sums | sha256sum }}
   {{- end }}
 {{- end }}
 {{- $labels := include "dynamo.labels" (list . "node") }}
@@ -15,6 +30,8 @@ kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
   labels: {{- $labels | nindent 4 }}
+  annotations:
+    dynamo/files: {{ toJson $sums | quote }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ .Release.Name }}-nodes
@@ -26,9 +43,7 @@ spec:
   template:
     metadata:
       labels: {{- $labels | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{ toJson . }}
-      {{- end }}
+      annotations: {{ merge (dict "dynamo/files-revision" $revision) .Values.podAnnotations | toJson }}
     spec:
       {{- include "dynamo.pod" . | nindent 6 }}
       # Requests get `timing.shutdown_grace` (5 s) to end, then the database closes.
@@ -41,6 +56,18 @@ spec:
               labelSelector:
                 matchLabels: {{- $labels | nindent 18 }}
       {{- end }}
+      # The node sees only its own files, as they were when its pod started.
+      initContainers:
+        - name: files
+          {{- include "dynamo.container" . | nindent 10 }}
+          args: [unpack, --from=/all-nodes, --name=$(POD_NAME), --into=/etc/dynamo]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: all-nodes, mountPath: /all-nodes, readOnly: true}
+            - {name: files, mountPath: /etc/dynamo}
       containers:
         - name: node
           {{- include "dynamo.container" . | nindent 10 }}
@@ -59,6 +86,13 @@ spec:
               {{- /* Helm reads numbers as floats, and would print a million as 1e+06. */}}
               value: {{ kindIs "float64" $value | ternary (int64 $value) $value | quote }}
             {{- end }}
+            {{- include "dynamo.entries" .Values.env | indent 12 }}
+          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+          # The Service sends new connections to a stopping pod until every machine has heard of the stop.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          {{- end }}
           ports:
             - {name: quic, containerPort: 7100, protocol: UDP}
             - {name: http, containerPort: 8100}
@@ -85,13 +119,12 @@ spec:
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/dynamo}
-            # The container sees only its own files. Each is a mount, because an update of the Secret
-            # would empty a mounted folder. A pod gets updated files when it restarts.
-            {{- range list "dynamo.toml" "genesis.toml" "http-token" "identity/ca.pem" "identity/certificate.pem" "identity/cluster-secret" "identity/https-certificate.pem" "identity/https-key.pem" "identity/key.pem" }}
-            - {name: files, mountPath: /etc/dynamo/{{ . }}, subPathExpr: $(POD_NAME).{{ base . }}, readOnly: true}
-            {{- end }}
+            - {name: files, mountPath: /etc/dynamo, readOnly: true}
+            {{- include "dynamo.entries" .Values.volumeMounts | indent 12 }}
       volumes:
-        - name: files
+        {{- include "dynamo.entries" .Values.volumes | indent 8 }}
+        - {name: files, emptyDir: {medium: Memory}}
+        - name: all-nodes
           secret:
             secretName: {{ $secret }}
             defaultMode: 288 # 0440: the group of fsGroup reads the files.

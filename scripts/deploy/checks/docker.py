@@ -1,0 +1,69 @@
+"""Types the commands of the README and the manual into a real Docker: `cargo xtask deploy docker`."""
+
+import os
+from pathlib import Path
+
+from commands import attempt, demand, expect, output_of, wait_until
+from lab import IMAGE, block, serve, showing_logs, type_in
+from node_client import Client
+
+TOKEN = "a-token-for-this-check"
+OWN_TOKEN = {"$(openssl rand -hex 16)": TOKEN}
+KEY = "/v1/kv/carts/alice"
+BASE_IMAGE = "docker.io/library/rust:1.95-bookworm"
+BASE_VARIABLES = "PATH=/cargo/bin:/usr/sbin:/usr/bin CARGO_HOME=/cargo RUSTUP_HOME=/rustup CARGO_NET_OFFLINE=true"
+BUILD_SECONDS_MAX = 2 * 3600
+
+
+def provide_image() -> None:
+    if IMAGE.exists():
+        output_of("docker", "load", f"--input={IMAGE}")
+        return
+    files = "tar --create --directory=/given/base . --directory=/given/rust cargo/bin cargo/registry rustup"
+    type_in(f"{files} | docker import --change 'ENV {BASE_VARIABLES}' - {BASE_IMAGE}")
+    type_in(block("Containers"), {"docker build": "docker build --build-arg PROFILE=release"}, BUILD_SECONDS_MAX)
+    print("Docker has built the image")
+
+
+def wait_for_health(container: str) -> None:
+    words = ["docker", "inspect", "--format={{.State.Health.Status}}", container]
+    wait_until("the node is healthy", lambda: output_of(*words).strip() == "healthy", pause=0.5)
+
+
+def single_node() -> None:
+    client = Client("127.0.0.1", TOKEN)
+    _, start = block("A single node", 1, "README.md").split("\n", 1)
+    container = type_in(start, OWN_TOKEN).strip()
+    wait_for_health(container)
+    expect("SET", client.redis("SET greeting hello"), "+OK")
+    output_of("docker", "rm", "--force", container)
+
+    type_in(block("Try it"), OWN_TOKEN)
+    expect("a get", client.http("GET", KEY), (200, "milk"))
+    expect("GET in a new container", client.redis("GET greeting"), "hello")
+    type_in(block("Back up a single node"), {"sudo ": ""})
+    demand(Path("/srv/backups/monday/manifest.ndjson").is_file(), "the backup has no manifest")
+    output_of("docker", "stop", "dynamo")
+    expect("the exit code after a stop", output_of("docker", "wait", "dynamo").strip(), "0")
+    print("a single node serves, finds its data again, is backed up, and stops cleanly")
+
+
+def three_nodes() -> None:
+    os.environ["TOKEN"] = TOKEN
+    client = Client("127.0.0.1", TOKEN)
+    type_in(block("Three nodes"))
+    expect("a put on all nodes", client.http("PUT", f"{KEY}?w=3", "tea", port=8101)[0], 204)
+    output_of("docker", "compose", "--file=scripts/deploy/compose.yaml", "down")
+    print(type_in(block("Three nodes")), end="")
+    for port in (8101, 8102, 8103):
+        expect("a get after `down` and `up`", client.http("GET", f"{KEY}?r=3", port=port), (200, "tea"))
+    print("three nodes start from the compose file, and find their data again")
+
+
+if __name__ == "__main__":
+    with showing_logs():
+        serve("dockerd", "dockerd")
+        wait_until("Docker serves", lambda: attempt("docker", "info").returncode == 0, pause=0.5)
+        provide_image()
+        single_node()
+        three_nodes()
