@@ -366,13 +366,16 @@ impl Get {
 
     /// Whether the get is now content with the answers that it has.
     fn may_degrade(&self) -> bool {
-        let Some(DegradedGet { waits_until, needs_replica }) = self.degraded else {
+        let Some(DegradedGet { waits_until, needs_replica, ignores_overload }) = self.degraded
+        else {
             return false;
         };
-        // The quorum is within reach, so a later attempt can give the right answer.
+        // The quorum is within reach, so a later attempt will probably give the right answer.
         let has_refused = |node: &&NodeId| !self.answers.is_whole(**node);
         let refusals = self.overloaded.iter().filter(has_refused).count();
-        if self.answers.whole().count() + refusals >= usize::from(self.plan.needed) {
+        if !ignores_overload
+            && self.answers.whole().count() + refusals >= usize::from(self.plan.needed)
+        {
             return false;
         }
         let has_all_answers = self.waiting.is_empty() && self.next >= self.candidates();

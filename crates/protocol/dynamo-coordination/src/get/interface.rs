@@ -38,6 +38,7 @@ pub struct DegradedGet {
     /// When the get stops waiting for silent nodes; `None` once that has passed.
     pub(super) waits_until: Option<Instant>,
     pub(super) needs_replica: bool,
+    pub(super) ignores_overload: bool,
 }
 
 impl DegradedGet {
@@ -45,7 +46,13 @@ impl DegradedGet {
     /// `needs_replica`, hints alone are not enough.
     #[must_use]
     pub fn new(at: Instant, needs_replica: bool) -> Self {
-        Self { waits_until: Some(at), needs_replica }
+        Self { waits_until: Some(at), needs_replica, ignores_overload: false }
+    }
+
+    /// The get also degrades beside overloaded replicas. That suits an owner that would go on without any answer.
+    #[must_use]
+    pub fn ignoring_overload(self) -> Self {
+        Self { ignores_overload: true, ..self }
     }
 }
 

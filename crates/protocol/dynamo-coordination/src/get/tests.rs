@@ -695,8 +695,8 @@ fn far_nodes_send_the_value_if_the_near_one_is_late() {
 
 #[test]
 fn a_get_degrades_if_replicas_are_cut_off_but_not_if_they_are_overloaded() {
-    let end = |needed, of_b: GetEvent| {
-        let degraded = DegradedGet::new(Instant(1_000_000_000), false);
+    let usual = DegradedGet::new(Instant(1_000_000_000), false);
+    let end = |degraded, needed, of_b: GetEvent| {
         let mut get = Get::degrading(plan(needed, 3), Vec::new(), Some(degraded), Instant::ZERO);
         answer(&mut get, A, ReadOutcome::Missing);
         get.handle(Instant(1_000), of_b);
@@ -704,11 +704,13 @@ fn a_get_degrades_if_replicas_are_cut_off_but_not_if_they_are_overloaded() {
         effects(&mut get)
     };
     let overloaded = GetEvent::Answered { from: B, outcome: ReadOutcome::Overloaded };
-    assert!(matches!(end(2, GetEvent::Lost { node: B })[..], [GetEffect::Answer { .. }]));
+    assert!(matches!(end(usual, 2, GetEvent::Lost { node: B })[..], [GetEffect::Answer { .. }]));
     assert!(matches!(
-        end(2, overloaded.clone())[..],
+        end(usual, 2, overloaded.clone())[..],
         [GetEffect::Failed { reached: 1, needed: 2 }]
     ));
+    let of_update = end(usual.ignoring_overload(), 2, overloaded.clone());
+    assert!(matches!(of_update[..], [GetEffect::Answer { .. }]));
     // B's answer would not have made a quorum of three.
-    assert!(matches!(end(3, overloaded)[..], [GetEffect::Answer { .. }]));
+    assert!(matches!(end(usual, 3, overloaded)[..], [GetEffect::Answer { .. }]));
 }

@@ -144,8 +144,10 @@ fn send(
     reply: Reply,
     share: Option<Share>,
 ) -> bool {
-    let is_object =
-        matches!(reply.plain(), Reply::Object(_) | Reply::Updated(Updated { receipt: None, .. }));
+    let is_object = matches!(
+        reply.plain(),
+        Reply::Object(_) | Reply::Updated(Updated { receipt: None, is_repeat: false, .. })
+    );
     let without_room = without_room(&call, &reply);
     let mut problem = None;
     // The metrics count the reply that was encoded last.
@@ -167,7 +169,7 @@ fn send(
         };
         // A write keeps its own reply, because its client must learn that it was stored. But long results must
         // leave room for the short replies.
-        let is_crowding = frame.len() > SMALL_BYTES_MAX
+        let is_crowding = frame.len() > TINY_BYTES_MAX
             && outlet.sender.queued_bytes(SPARE_LANE) > SPARE_RESULT_BYTES_MAX;
         let refusal = if is_object { refusal(error) } else { without_room.filter(|_| is_crowding) };
         let frame = refusal.map_or(frame, encode);

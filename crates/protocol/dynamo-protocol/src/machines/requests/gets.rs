@@ -154,6 +154,7 @@ impl Requests<'_> {
                 relaxed.may_degrade.then(|| DegradedGet::new(self.degrade_at(deadline), !values));
             if relaxed.may_degrade && purpose.dependent_write().is_some() {
                 // Additions go on without any answer, and their put needs time too.
+                degraded = degraded.map(DegradedGet::ignoring_overload);
                 let degrade_at = self.degrade_at(deadline);
                 deadline = degrade_at + deadline.saturating_since(degrade_at) / 4;
             }
