@@ -90,6 +90,7 @@ class Ceph(Server):
         monitor, cluster, store = f"[v2:{free_address()}]", str(uuid.uuid4()), str(uuid.uuid4())
         settings = {"fsid": cluster, "mon_host": monitor, "ms_bind_msgr1": "false", "mon_data_avail_crit": "0"}
         settings |= {f"auth_{party}_required": "none" for party in ("cluster", "service", "client")}
+        settings |= {"ms_mon_client_mode": "crc"}
         settings |= {name: str(directory) for name in ("run_dir", "crash_dir")}
         settings |= {name: f"{directory}/{name}" for name in ("mon_data", "osd_data", "log_file")}
         settings |= {"mon_cluster_log_file": f"{directory}/cluster.log", "err_to_stderr": "false"}

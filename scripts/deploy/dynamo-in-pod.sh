@@ -33,4 +33,16 @@ terminal=false
 if [[ -t 0 && -t 1 ]]; then
     terminal=true
 fi
-kubectl exec "$pod" "$namespace" --container="$name" --stdin --tty="$terminal" -- dynamo "$@"
+command=(kubectl exec "$pod" "$namespace" --container="$name" --stdin --tty="$terminal" -- dynamo "$@")
+if [[ -t 1 || -f /dev/stdout ]]; then
+    "${command[@]}"
+    exit
+fi
+# Kubernetes resets the connection soon after the command has ended, and drops what a slow reader has left.
+# So a pipe gets the output from a file, which has no name any more.
+spool=$(mktemp) code=0
+exec 3>"$spool" 4<"$spool"
+rm "$spool"
+"${command[@]}" >&3 || code=$?
+cat <&4
+exit "$code"

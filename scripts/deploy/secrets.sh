@@ -7,14 +7,15 @@
 # key stays in DIRECTORY. Further options go to `dynamo-node init`, if DIRECTORY has no cluster yet.
 #
 # Each pod gets the files of DIRECTORY/POD and of DIRECTORY/all-pods. The latter win, and the text of
-# all-pods/tokens.toml is added to each dynamo.toml.
+# all-pods/tokens.toml is added to each dynamo.toml. To replace the operator's certificate, put that of another
+# administrator, with its key, into DIRECTORY/client/identity.
 set -euo pipefail
 
 if (($# < 4)) || [[ ! $4 =~ ^[1-9][0-9]*$ ]]; then
     echo "usage: $0 NAMESPACE RELEASE DIRECTORY NUMBER_OF_NODES [OPTION_OF_INIT]..." >&2
     exit 2
 fi
-namespace=$1 release=$2 directory=$3 count=$4
+namespace=$1 release=$2 directory=${3%/} count=$4
 shift 4
 
 pods=()
@@ -62,7 +63,7 @@ stage() {
             name=${name#identity/}
         fi
         cat "$file" >"$staged/$1.${name//\//__}"
-    done < <(find -L "$2/" -type f ! -name '.*' ! -name has-run -print0)
+    done < <(find -L "$2" -type f ! -name '.*' ! -name has-run -print0)
 }
 
 for pod in "${pods[@]}"; do
@@ -79,9 +80,11 @@ for pod in "${pods[@]}"; do
         { echo; cat "$staged/$pod.tokens.toml"; } >>"$staged/$pod.dynamo.toml"
         rm "$staged/$pod.tokens.toml"
     fi
-    if [[ $(<"$staged/$pod.http-token") != "$(<"$staged/$release-0.http-token")" ]]; then
-        echo "cannot use $directory: $pod and $release-0 have different files http-token;" \
-            'put the right one into all-pods/' >&2
+    token=$(<"$staged/$pod.http-token")
+    own_token=$(<"$directory/client/http-token")
+    if [[ $token != "$own_token" ]]; then
+        echo "cannot use $directory: the http-token of $pod differs from client/http-token;" \
+            'put the right one into both client/ and all-pods/' >&2
         exit 1
     fi
 done

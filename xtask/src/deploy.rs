@@ -35,7 +35,7 @@ type System = (&'static str, &'static str);
 const LAB: System = (
     "trixie",
     "busybox-static,containerd,containernetworking-plugins,curl,docker-buildx,docker-cli,\
-     docker-compose,docker.io,iproute2,iptables,mount,openssl,python3,redis-tools",
+     docker-compose,docker.io,iproute2,iptables,mount,nginx,openssl,python3,redis-tools",
 );
 /// With this machine's Rust, it stands in for the Dockerfile's base image, which no check may download.
 const BUILDER: System = ("bookworm", "ca-certificates,g++,libclang-dev,make");

@@ -10,7 +10,7 @@ ALL_OPTIONS = [
     "--set=backup.schedule=0 3 * * *,backup.destination=s3://backups/shop,backup.serviceAccountName=default",
     "--set=https=true,distinctMachines=false,storage.className=fast,imagePullSecrets[0].name=registry",
     "--set=nodeSelector.disk=ssd,tolerations[0].operator=Exists,podAnnotations.team=shop",
-    "--set=imagePullPolicy=Always,user=any,backup.authority=text",
+    "--set=imagePullPolicy=Always,user=any,spreadOverZones=true,backup.authority=text",
     '--set-json=settings={"limits.requests_max": 1000000, "log.format": "json", "writes.distinct_zones": true}',
     *(
         f"--set={of}env[0].name=TZ,{of}volumes[0].name=more,{of}volumes[0].secret.secretName=more,"

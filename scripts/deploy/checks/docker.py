@@ -1,6 +1,7 @@
 """Types the commands of the README and the manual into a real Docker: `cargo xtask deploy docker`."""
 
 import os
+import re
 from pathlib import Path
 
 from commands import attempt, demand, expect, output_of, wait_until
@@ -60,6 +61,22 @@ def three_nodes() -> None:
     print("three nodes start from the compose file, and find their data again")
 
 
+def behind_nginx() -> None:
+    """The proxy of the manual stands before the three nodes, in an nginx that compresses everything."""
+    proxy = re.sub(r"10\.0\.0\.(\d):8100", r"127.0.0.1:810\1", block("Behind nginx", page="docs/operate/proxy.md"))
+    Path("/run/nginx.conf").write_text(f"events {{}} http {{ gzip on; gzip_types *; gzip_min_length 0; {proxy} }}")
+    Path("/var/log/nginx").mkdir()
+    Path("/var/lib/nginx").mkdir()
+    serve("nginx", "nginx", "-c", "/run/nginx.conf", "-e", "stderr", "-g", "daemon off;")
+    wait_until("nginx serves", lambda: Client("127.0.0.1").http("GET", "/readyz", port=8080)[0] == 200)
+    curl = ["curl", "--silent", "--fail", "--compressed", "--oauth2-bearer", TOKEN, "127.0.0.1:8080/v1/kv/:users/a"]
+    output_of(*curl, "--request", "PUT", "--data", "first")
+    tag = output_of(*curl, "--output", "/dev/null", "--write-out", "%header{etag}")
+    demand(tag, "a get through nginx has no ETag")
+    output_of(*curl, "--request", "PUT", "--data", "second", "--header", f"If-Match: {tag}")
+    print("a compare-and-set passes through nginx")
+
+
 if __name__ == "__main__":
     with showing_logs():
         serve("dockerd", "dockerd")
@@ -67,3 +84,4 @@ if __name__ == "__main__":
         provide_image()
         single_node()
         three_nodes()
+        behind_nginx()

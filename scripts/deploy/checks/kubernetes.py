@@ -101,6 +101,7 @@ def check_commands() -> None:
         expect("the lines of an export", int(found), EXPORTED_OBJECTS)
     expect("a short output", output_of(*IN_POD, "get", "carts", "key-0"), "key-0")
     expect("the exit code for an absent key", subprocess.call([*IN_POD, "get", "carts", "none"]), 4)
+    chart.demand_refusal("Read-only", *IN_POD, "backup", "/tmp/monday")
     with subprocess.Popen([*IN_POD, "import", "large", "-"], stdin=subprocess.PIPE, start_new_session=True) as waiting:
         wait_until("the command has a pod", command_pods, pause=0.5)
         os.killpg(waiting.pid, signal.SIGINT)

@@ -17,7 +17,7 @@ settings: {}
 # Serves HTTP and Redis clients only over TLS, with the certificates that `dynamo-node init` made.
 https: false
 
-# The volume of each pod. Kubernetes does not let an upgrade change these.
+# The volume of each pod. Kubernetes does not let an upgrade change these. To enlarge a volume, edit its claim.
 storage:
   size: 10Gi
   # If empty, the cluster's default class.
@@ -30,6 +30,9 @@ resources:
 
 # Whether each pod needs a machine of its own. Without that, one machine may hold all copies of an object.
 distinctMachines: true
+# Whether the pods spread evenly over the platform's zones. With more pods than zones, also tell the cluster where
+# each runs: `dynamo cluster commit --zone POD=ZONE`.
+spreadOverZones: false
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}

@@ -69,6 +69,8 @@ containers:
     command: [dynamo]
     args: {{ toJson $arguments }}
     env:
+      # Files end with the pod, so a backup or an export to /tmp must fail.
+      - {name: TMPDIR, value: /scratch}
       - name: JOB_NAME
         valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}
       {{- if $backup.authority }}
@@ -82,7 +84,7 @@ containers:
     {{- end }}
     volumeMounts:
       - {name: client, mountPath: /etc/dynamo, readOnly: true}
-      - {name: temporary, mountPath: /tmp}
+      - {name: temporary, mountPath: /scratch}
       {{- if $backup.authority }}
       - {name: s3, mountPath: /etc/s3, readOnly: true}
       {{- end }}

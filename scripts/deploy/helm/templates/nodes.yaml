@@ -56,6 +56,14 @@ spec:
               labelSelector:
                 matchLabels: {{- $labels | nindent 18 }}
       {{- end }}
+      {{- if .Values.spreadOverZones }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- $labels | nindent 14 }}
+      {{- end }}
       # The node sees only its own files, as they were when its pod started.
       initContainers:
         - name: files

@@ -54,6 +54,10 @@ impl Route {
             let alone = Matcher::builder().http(value.clone()).build();
             let is_url = alone.intercept(&Uri::from_static("http://server")).is_some();
             ensure!(value.is_empty() || is_url, "{name} is not a URL such as http://HOST:PORT");
+            // It would take a part of such a password for the host, which messages show.
+            let rest = value.split_once("://").map_or(&**value, |(_, rest)| rest);
+            let (user, _) = rest.rsplit_once('@').unwrap_or_default();
+            ensure!(!user.contains(['@', '/', '?', '#']), "percent-encode the password in {name}");
         }
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);

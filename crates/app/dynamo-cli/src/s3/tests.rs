@@ -83,7 +83,9 @@ fn a_proxy_gets_plain_requests_whole_and_others_as_a_tunnel_unless_the_host_is_e
     assert!(server.asked().is_empty());
     delete(format!("{direct} {http} NO_PROXY=127.0.0.0/8"));
     assert!(!server.asked()[0].headers.contains_key("proxy-authorization"));
-    assert!(Connection::new(&Variables(&|name| variable_in("HTTP_PROXY=ftp://x", name))).is_err());
+    for wrong in ["HTTP_PROXY=ftp://proxy", "HTTPS_PROXY=http://me:p@ss@proxy"] {
+        assert!(Connection::new(&Variables(&|name| variable_in(wrong, name))).is_err(), "{wrong}");
+    }
 }
 
 #[test]

@@ -93,6 +93,9 @@ impl Release {
             let mut all = json!({"profile": "business-logic", "reconciliation": "siblings", "n": 3,
                 "r": 2, "w": 2, "durability": "synced", "expiry_ms": null, "quorum": "any",
                 "degraded": "refuse", "sla": null, "version": 1});
+            if bucket["bucket"].as_str().unwrap().contains(':') {
+                all["profile"] = json!("linearizable");
+            }
             all.as_object_mut().unwrap().extend(bucket.as_object().unwrap().clone());
             all
         };

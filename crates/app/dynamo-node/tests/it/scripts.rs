@@ -66,7 +66,7 @@ fn a_refused_script_changes_nothing_and_has_a_code_of_its_own() {
             (r#"redis.pcall("GET", "other")"#, "CROSSSLOT"),
             (r#"pcall(redis.call, "LPUSH", KEYS[1], 1)"#, "UNSUPPORTED"),
             (r#"redis.pcall("KEYS", "*")"#, "UNSUPPORTED"),
-            (r#"redis.pcall("SELECT", 1)"#, "UNSUPPORTED a script cannot leave its database"),
+            (r#"redis.pcall("SELECT", 1)"#, "UNSUPPORTED unsupported (a script cannot leave"),
             (r#"redis.pcall("MGET", "k", "k", "k", "k", "k")"#, "ABORTED"),
             ("while true do pcall(function() while true do end end) end", "ABORTED"),
             (r#"return string.rep("x", 2^30)"#, "ABORTED"),
