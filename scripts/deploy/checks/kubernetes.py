@@ -139,7 +139,9 @@ def schedule_backups(more: str = "") -> None:
 
 def jobs(condition: str) -> list[str]:
     found = [job for job in kubectl_get("jobs")["items"] if "conditions" in job["status"]]
-    return [job["metadata"]["name"] for job in found if any(it["type"] == condition for it in job["status"]["conditions"])]
+    return [
+        job["metadata"]["name"] for job in found if any(it["type"] == condition for it in job["status"]["conditions"])
+    ]
 
 
 def back_up() -> str:
@@ -178,7 +180,9 @@ def check() -> None:
     traffic = Traffic(client())
     traffic.judge("install")
     check_commands()
-    chart.demand_refusal("no files for dynamo-3", "helm", "upgrade", "dynamo", chart.CHART, "--reuse-values", "--set=replicas=4")
+    chart.demand_refusal(
+        "no files for dynamo-3", "helm", "upgrade", "dynamo", chart.CHART, "--reuse-values", "--set=replicas=4"
+    )
     type_in(block("Upgrade"), {"REGISTRY/dynamo:NEW": "localhost/dynamo:next"})
     traffic.judge("upgrade")
     add_token(3)

@@ -108,7 +108,9 @@ def start_containerd() -> None:
     architecture = output_of("dpkg", "--print-architecture").strip()
     config = {"os": "linux", "architecture": architecture, "rootfs": files, "config": {"Cmd": ["/sleep", "inf"]}}
     write(layer.with_name("config.json"), config)
-    write(layer.with_name("manifest.json"), [{"Config": "config.json", "RepoTags": [PAUSE_IMAGE], "Layers": [layer.name]}])
+    write(
+        layer.with_name("manifest.json"), [{"Config": "config.json", "RepoTags": [PAUSE_IMAGE], "Layers": [layer.name]}]
+    )
     type_in(f"tar --create --directory={layer.parent} . | ctr --namespace=k8s.io images import -")
     output_of("ctr", "--namespace=k8s.io", "images", "import", IMAGE)
     output_of("ctr", "--namespace=k8s.io", "images", "tag", "localhost/dynamo:latest", "localhost/dynamo:first")
@@ -177,7 +179,9 @@ def make_volumes() -> None:
             "nodeAffinity": {"required": {"nodeSelectorTerms": [here]}},
         }
         items.append({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": folder.name}, "spec": spec})
-    output_of("kubectl", "create", "--filename=-", given=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    output_of(
+        "kubectl", "create", "--filename=-", given=json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+    )
 
 
 def start() -> None:

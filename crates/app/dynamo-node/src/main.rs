@@ -130,27 +130,7 @@ fn create(arguments: InitArguments) -> Result<()> {
     if let Some(advice) = init::zone_loss_advice(&genesis) {
         report(&advice);
     }
-    let directory = plan.directory.display();
-    writeln!(stdout(), "cluster {} in {directory}", genesis.cluster)?;
-    for member in &genesis.members {
-        let (name, node, quic, http) =
-            (&member.name, member.node, &member.address, &member.http_address);
-        writeln!(stdout(), "  {name}  {node}  QUIC {quic}  HTTP {http}")?;
-    }
-    writeln!(stdout(), "start each with: dynamo-node run --config {directory}/node-1/dynamo.toml")?;
-    writeln!(
-        stdout(),
-        "then use them with: dynamo --config {directory}/client/client.toml put carts alice milk"
-    )?;
-    if !plan.host.is_loopback() {
-        writeln!(
-            stdout(),
-            "{} is not loopback: HTTP needs `http.tokens` or `http.insecure` in each dynamo.toml; for a \
-             cluster of several machines, use --node instead of --host",
-            plan.host
-        )?;
-    }
-    Ok(())
+    Ok(write!(stdout(), "{}", init::report_of(&plan, &genesis))?)
 }
 
 fn create_on_machines(arguments: InitArguments) -> Result<()> {

@@ -18,6 +18,7 @@ mod known_nodes;
 mod machines;
 mod renew;
 mod repeats;
+mod report;
 mod single_node;
 mod unpack;
 mod zone_loss;
@@ -48,6 +49,7 @@ pub use machines::{
 };
 pub use renew::{AuthorityStep, Renewal, RenewalError, RenewalPlan, renew};
 pub use repeats::{RepeatError, existing, existing_on_machines};
+pub use report::report_of;
 pub use single_node::{SingleNodeError, prepare_single_node, single_node_config};
 pub use unpack::{UnpackError, unpack};
 pub use zone_loss::zone_loss_advice;
