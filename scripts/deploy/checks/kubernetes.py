@@ -200,7 +200,8 @@ def check() -> None:
     type_in(block("A lost volume"))
     traffic.judge("a lost volume")
     output_of("kubectl", "delete", "pods", "--selector=app.kubernetes.io/component=node")
-    output_of(*IN_POD, "cluster", "wait")
+    # DNS gives the old addresses for a while.
+    wait_until("the cluster is whole", lambda: machine.succeeds(*IN_POD, "cluster", "wait"))
     wait_until("the Service has a pod", lambda: client().http("GET", "/readyz")[0] == 200, pause=1)
     traffic.judge("new addresses for all at once", is_outage=True)
     saved = list(traffic.acknowledged)

@@ -61,7 +61,6 @@ exec "$@"
 # As in a cluster of kubeadm, answers are cached for 30 s.
 COREFILE = f""".:53 {{
     bind {ADDRESS}
-    errors
     kubernetes cluster.local {{
         kubeconfig {KUBECONFIG} lab
         ttl 30

@@ -18,7 +18,7 @@ mod url;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -193,7 +193,22 @@ impl S3 {
     }
 
     fn explained(&self, sent: Result<Object, Failure>) -> anyhow::Result<Object> {
-        sent.map_err(|failure| anyhow::anyhow!(self.account.explain(&failure)))
+        let failure = match sent {
+            Ok(object) => return Ok(object),
+            Err(failure) => failure,
+        };
+        let server = &self.account.server;
+        let may_be_the_proxy = match &failure {
+            Failure::Refused { code, .. } => code.is_empty(),
+            other => matches!(other, Failure::Broken(_)),
+        };
+        match self.connection.proxy_for(server).filter(|_| may_be_the_proxy) {
+            Some(proxy) => bail!(
+                "cannot reach {server} through the proxy {proxy}: {failure}; check the proxy and its \
+                 password, or name the server in NO_PROXY"
+            ),
+            None => bail!(self.account.explain(&failure)),
+        }
     }
 }
 

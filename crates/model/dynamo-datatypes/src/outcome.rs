@@ -77,10 +77,7 @@ pub enum CommandError {
     #[error("resulting score is not a number (NaN)")]
     ScoreNotNumber,
     /// The value would grow beyond its limit.
-    #[error(
-        "the value would grow beyond the size limit; spread it over several keys; in a collection, \
-         removals make room, those of counters once they have settled"
-    )]
+    #[error("the value would grow beyond the size limit; spread it over several keys")]
     TooLarge,
     /// The result exceeds [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX), and cannot be postponed.
     #[error("the result is too large; ask for fewer members")]

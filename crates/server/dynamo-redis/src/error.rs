@@ -9,7 +9,7 @@ use std::fmt;
 use dynamo_datatypes::CommandError;
 use dynamo_messages::Failure;
 use dynamo_service::input::AskError;
-use dynamo_service::problem::{ProblemKind, describe};
+use dynamo_service::problem::{ProblemKind, describe, describe_command};
 use dynamo_types::{Key, KeyError};
 
 /// Redis quotes at most this much of what a client has sent.
@@ -177,7 +177,7 @@ impl From<CommandError> for Error {
         match error {
             CommandError::WrongKind => Self::WRONG_TYPE,
             CommandError::TooLarge | CommandError::ResultTooLarge => {
-                Self::problem(ProblemKind::ValueTooLarge, error)
+                Self::problem(ProblemKind::ValueTooLarge, describe_command(error))
             }
             CommandError::Postponed => Self::problem(ProblemKind::Overloaded, error),
             CommandError::NotAllowed | CommandError::OutOfTime => {

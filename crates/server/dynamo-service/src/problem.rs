@@ -2,6 +2,7 @@
 //!
 //! `docs/use/errors.md` documents them, and a test compares it with [`ProblemKind::ALL`].
 
+use dynamo_messages::datatypes::CommandError;
 use dynamo_messages::{Failure, Invalid};
 use http::StatusCode;
 
@@ -167,6 +168,18 @@ pub fn describe(failure: &Failure) -> String {
             "a disk, or the space for hints, is full; nothing was applied".to_owned()
         }
         Failure::StorageFailed => "the node cannot use its disk; nothing was applied".to_owned(),
+    }
+}
+
+/// Why a command has failed, with the setting that it has met.
+#[must_use]
+pub fn describe_command(error: CommandError) -> String {
+    match error {
+        CommandError::TooLarge => format!(
+            "{error}, or raise limits.value_bytes_max for strings or limits.collection_bytes_max for \
+             collections"
+        ),
+        other => other.to_string(),
     }
 }
 

@@ -5,7 +5,6 @@
 
 use anyhow::{Context as _, bail, ensure};
 use dynamo_tls::outside::REMEDY;
-use hyper::StatusCode;
 use rusty_s3::{Bucket, UrlStyle};
 
 use super::connection::Failure;
@@ -69,10 +68,6 @@ impl Account {
     pub(super) fn explain(&self, failure: &Failure) -> String {
         let (server, bucket) = (&self.server, self.bucket.name());
         let (code, region) = match failure {
-            Failure::Refused { status: StatusCode::PROXY_AUTHENTICATION_REQUIRED, .. } => {
-                return "the proxy demands a password; put it into the URL of HTTP_PROXY"
-                    .to_owned();
-            }
             Failure::Refused { code, region, .. } => (code, region),
             Failure::Unusable(reason) => return reason.clone(),
             Failure::NoRole(cause) if matches!(**cause, Failure::Untrusted(_)) => {

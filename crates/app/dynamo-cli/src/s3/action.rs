@@ -22,7 +22,7 @@ pub(super) enum Action<'a> {
 }
 
 impl Action<'_> {
-    /// Returns the method and the URL. The signature covers the headers.
+    /// Returns the method and the URL. The signature covers the headers, except `If-Match`.
     pub(super) fn sign(
         self,
         bucket: &Bucket,
@@ -54,7 +54,8 @@ fn sign<'a, A: S3Action<'a>>(
     mut action: A,
     headers: &[(&'static str, &str)],
 ) -> (&'static str, String) {
-    for (name, value) in headers {
+    // A gateway may add or remove the quotes of an `ETag`.
+    for (name, value) in headers.iter().filter(|(name, _)| *name != "if-match") {
         action.headers_mut().insert(*name, (*value).to_owned());
     }
     (A::METHOD.to_str(), action.sign(SIGNATURE_LIFETIME).into())

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use dynamo_tls::outside::{self, Fault};
 use http_body_util::{BodyExt as _, Full};
 use hyper::StatusCode;
-use hyper::header::PROXY_AUTHORIZATION;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -74,7 +73,7 @@ pub(super) enum Failure {
     #[error("{0}")]
     Unusable(String),
     #[error("cannot assume the role: {0}")]
-    NoRole(Box<Failure>),
+    NoRole(Box<Self>),
     #[error("it answers {}", [status.as_str(), code, message].join(" ").trim_end())]
     Refused {
         status: StatusCode,
@@ -96,6 +95,11 @@ impl Connection {
         Ok(Self { client, route, runtime: Some(runtime) })
     }
 
+    /// The proxy through which this server is reached, without its password.
+    pub(super) fn proxy_for(&self, server: &str) -> Option<String> {
+        self.route.proxy_for(&server.parse().ok()?)
+    }
+
     pub(super) fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
         self.runtime.as_ref().expect("only `drop` takes the runtime").block_on(work)
     }
@@ -107,9 +111,8 @@ impl Connection {
         let request = hyper::Request::builder().method(method).uri(url);
         let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, *value));
         let mut request = request.body(Full::new(body)).map_err(|error| Failure::of(&error))?;
-        let password = self.route.authorization(request.uri());
-        let password = password.map_err(|reason| Failure::Unusable(reason.to_owned()))?;
-        request.headers_mut().extend(password.map(|it| (PROXY_AUTHORIZATION, it)));
+        let for_proxy = self.route.headers(request.uri());
+        request.headers_mut().extend(for_proxy.map_err(|it| Failure::Unusable(it.to_owned()))?);
         let (head, mut body) =
             within(SILENCE_MAX + upload, self.client.request(request)).await?.into_parts();
 

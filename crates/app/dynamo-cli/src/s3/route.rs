@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use hyper::Uri;
-use hyper::header::HeaderValue;
+use hyper::header::{CONNECTION, HeaderMap, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
-use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tower_service::Service;
@@ -34,11 +34,6 @@ pub(super) struct Stream {
     /// Whether requests must carry their whole URL, for a proxy.
     is_forwarded: bool,
 }
-
-/// The proxy cannot be reached, or has refused a tunnel. The message leaves out its password.
-#[derive(Debug, thiserror::Error)]
-#[error("the proxy {0} has failed: {1}")]
-struct ProxyError(Uri, String);
 
 impl Route {
     pub(super) fn new(
@@ -69,18 +64,23 @@ impl Route {
         })
     }
 
-    /// The `Proxy-Authorization` of a request, if it travels without a tunnel.
+    /// The headers that a request needs if it passes a proxy without a tunnel.
     ///
     /// # Errors
     /// The proxy for this URL is of a kind that cannot be used.
-    pub(super) fn authorization(&self, url: &Uri) -> Result<Option<HeaderValue>, &'static str> {
-        match self.proxies.intercept(url) {
-            Some(proxy) if proxy.uri().scheme_str() != Some("http") => Err(
-                "the proxy's URL must begin with http://; check HTTP_PROXY, HTTPS_PROXY and NO_PROXY",
-            ),
-            Some(proxy) if is_plain(url) => Ok(proxy.basic_auth().cloned()),
-            _ => Ok(None),
+    pub(super) fn headers(&self, url: &Uri) -> Result<HeaderMap, &'static str> {
+        let Some(proxy) = self.proxies.intercept(url) else { return Ok(HeaderMap::new()) };
+        if !is_plain(proxy.uri()) {
+            return Err("a proxy's URL must begin with http://; check HTTP_PROXY and HTTPS_PROXY");
         }
+        // Some proxies close each connection without saying so, and the next request would fail on it.
+        let close = (CONNECTION, HeaderValue::from_static("close"));
+        let password = proxy.basic_auth().map(|it| (PROXY_AUTHORIZATION, it.clone()));
+        Ok(password.into_iter().chain([close]).filter(|_| is_plain(url)).collect())
+    }
+
+    pub(super) fn proxy_for(&self, url: &Uri) -> Option<String> {
+        self.proxies.intercept(url).map(|proxy| proxy.uri().to_string())
     }
 
     async fn connect(mut self, url: Uri) -> Result<Stream, Box<dyn Error + Send + Sync>> {
@@ -89,13 +89,13 @@ impl Route {
         };
         let is_forwarded = is_plain(&url);
         let socket = if is_forwarded {
-            self.tcp.call(proxy.uri().clone()).await.map_err(|error| failed(&proxy, &error))?
+            self.tcp.call(proxy.uri().clone()).await?
         } else {
             let mut tunnel = Tunnel::new(proxy.uri().clone(), self.tcp);
             if let Some(password) = proxy.basic_auth() {
                 tunnel = tunnel.with_auth(password.clone());
             }
-            tunnel.call(url).await.map_err(|error| failed(&proxy, &error))?
+            tunnel.call(url).await?
         };
         Ok(Stream { socket, is_forwarded })
     }
@@ -103,11 +103,6 @@ impl Route {
 
 fn is_plain(url: &Uri) -> bool {
     url.scheme_str() == Some("http")
-}
-
-fn failed(proxy: &Intercept, error: &(dyn Error + 'static)) -> ProxyError {
-    let cause = std::iter::successors(Some(error), |&it| it.source()).last().unwrap_or(error);
-    ProxyError(proxy.uri().clone(), cause.to_string())
 }
 
 impl Service<Uri> for Route {

@@ -12,6 +12,7 @@ use dynamo_messages::{
     Options, Precondition, Reply, ReplyExtras, Request as StoreRequest, RequestExtras, Update,
     Updated,
 };
+use dynamo_service::problem::describe_command;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_service::{Door, NoRoom, SHORT_ELEMENTS_MAX};
 use dynamo_types::{Expiry, ObjectName, QuorumMet, RequestId, WallTime};
@@ -287,7 +288,7 @@ async fn run(
         }
         _ => ProblemKind::CommandRefused,
     };
-    Err(Problem::new(kind, format!("commands[{index}]: {error}")))
+    Err(Problem::new(kind, format!("commands[{index}]: {}", describe_command(error))))
 }
 
 /// The response with the JSON that `body` makes of some outcomes.
