@@ -199,14 +199,15 @@ def check() -> None:
         traffic.judge(f"authority: {step}")
     type_in(block("A lost volume"))
     traffic.judge("a lost volume")
+    saved = list(traffic.acknowledged)
+    job = back_up()
+    traffic.judge("backup")
+    # This comes last: for two minutes afterwards, the kernel may lead a new connection to an old address.
     output_of("kubectl", "delete", "pods", "--selector=app.kubernetes.io/component=node")
     # DNS gives the old addresses for a while.
     wait_until("the cluster is whole", lambda: machine.succeeds(*IN_POD, "cluster", "wait"))
     wait_until("the Service has a pod", lambda: client().http("GET", "/readyz")[0] == 200, pause=1)
     traffic.judge("new addresses for all at once", is_outage=True)
-    saved = list(traffic.acknowledged)
-    job = back_up()
-    traffic.judge("backup")
     traffic.stop()
     read_all(traffic.acknowledged, "at the end")
     restore(job, saved)
