@@ -3,6 +3,9 @@
 #
 #   scripts/deploy/dynamo-in-pod.sh default dynamo cluster health
 #
+# Like ssh, it passes on all its input. So give it `</dev/null` in a loop that reads lines, and `--yes` beside a
+# piped file.
+#
 # `dynamo` reaches the nodes over UDP, which `kubectl port-forward` does not carry. The pod only waits, and
 # `kubectl exec` starts the command: output that a pod writes before kubectl has attached to it is lost.
 set -euo pipefail
@@ -23,14 +26,15 @@ changes='{"metadata": {"generateName": "'$name'-"}, "spec": {
 pod=$(echo '{"apiVersion": "v1", "kind": "Pod",' "${template#\{}" |
     kubectl patch --local --filename=- --patch="$changes" --output=json |
     kubectl create "$namespace" --filename=- --output=name)
-trap 'kubectl delete "$pod" "$namespace" --wait=false >/dev/null' EXIT
+spool=
+trap 'kubectl delete "$pod" "$namespace" --wait=false >/dev/null; rm -f "$spool"' EXIT
 
 if ! kubectl wait "$pod" "$namespace" --for=condition=Ready --timeout=5m >/dev/null; then
     kubectl events --for="$pod" "$namespace" >&2
     exit 1
 fi
 terminal=false
-if [[ -t 0 && -t 1 ]]; then
+if [[ -t 0 && -t 1 && -t 2 ]]; then
     terminal=true
 fi
 command=(kubectl exec "$pod" "$namespace" --container="$name" --stdin --tty="$terminal" -- dynamo "$@")
@@ -39,10 +43,17 @@ if [[ -t 1 || -f /dev/stdout ]]; then
     exit
 fi
 # Kubernetes resets the connection soon after the command has ended, and drops what a slow reader has left.
-# So a pipe gets the output from a file, which has no name any more.
+# So the output goes to a file, and another process passes it on until the file is gone.
 spool=$(mktemp) code=0
-exec 3>"$spool" 4<"$spool"
+exec 3<"$spool"
+{
+    while [[ -e $spool ]] && kill -0 $$; do
+        cat
+        sleep 0.2
+    done
+    cat
+} <&3 &
+"${command[@]}" >"$spool" || code=$?
 rm "$spool"
-"${command[@]}" >&3 || code=$?
-cat <&4
+wait $!
 exit "$code"

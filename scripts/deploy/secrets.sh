@@ -48,6 +48,12 @@ elif ! grep --quiet --fixed-strings "\"$release-0.$domain:" "$directory/genesis.
     exit 1
 fi
 
+if [[ -e $directory/$release-$count ]]; then
+    echo "cannot leave out $release-$count: its pod could not restart; name all nodes, or delete" \
+        "$directory/$release-$count once that node has left the cluster" >&2
+    exit 1
+fi
+
 staged=$(mktemp -d)
 trap 'rm -r "$staged"' EXIT
 

@@ -15,8 +15,9 @@ use crate::workspace::Workspace;
 pub(crate) const FILE: &str = "share/doc/dynamo/third-party-licences";
 /// What the names of such files contain, in capitals.
 const NAMES: [&str; 5] = ["COPYING", "COPYRIGHT", "LICENCE", "LICENSE", "NOTICE"];
-/// RocksDB is offered under Apache 2.0 or under the GPL in this file. The programs use it under the former.
-const UNUSED: &str = "rocksdb/COPYING";
+/// The ends of paths whose licences cover nothing that is linked. The first holds the GPL, which RocksDB offers
+/// beside Apache 2.0.
+const UNUSED: [&str; 5] = ["rocksdb/COPYING", "contrib", "examples", "programs", "tests"];
 /// Crates that carry a library in C or C++ keep its licences at most this many folders down.
 const DEPTH_MAX: usize = 4;
 
@@ -78,10 +79,13 @@ fn texts(folder: &Path, depth: usize) -> Result<BTreeMap<String, String>> {
         let entry = entry?;
         let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
         let is_named = |part: &str| name.to_uppercase().contains(part);
+        if UNUSED.iter().any(|end| path.ends_with(end)) {
+            continue;
+        }
         if path.is_dir() && depth > 0 {
             let below = texts(&path, depth - 1)?.into_iter();
             found.extend(below.map(|(path, text)| (format!("{name}/{path}"), text)));
-        } else if path.is_file() && NAMES.into_iter().any(is_named) && !path.ends_with(UNUSED) {
+        } else if path.is_file() && NAMES.into_iter().any(is_named) {
             found.insert(name, String::from_utf8_lossy(&fs::read(path)?).trim().to_owned());
         }
     }

@@ -191,6 +191,7 @@ def check() -> None:
         scale(heading)
         traffic.judge(heading.lower())
     check_token()
+    chart.demand_refusal("cannot leave out", "scripts/deploy/secrets.sh", "default", "dynamo", str(CLUSTER), "3")
     renew(4)
     check_renewal()
     traffic.judge("renewal")

@@ -9,7 +9,7 @@ from node_client import Client
 TOKEN = "a-token-for-this-check"
 KEY = "/v1/kv/carts/alice"
 LICENCES = ["dynamo", "libc6", "libgcc-s1", "libstdc++6", "ca-certificates"]
-LINKED_LICENCES = ["rocksdb/LICENSE.Apache", "luau/LICENSE.txt", "tokio/LICENSE"]
+LINKED_LICENCES = ["rocksdb/LICENSE.Apache", "Roblox Corporation", "tokio/LICENSE"]
 
 
 def start(docker: Engine, variables: dict[str, str]) -> Container:

@@ -4,7 +4,8 @@ image: ""
 imagePullPolicy: ""
 imagePullSecrets: []
 
-# The number of the user and the group of all containers. With `any`, the platform assigns them, as OpenShift does.
+# The number of the user and the group of all containers. With `any`, the platform must assign them and an
+# fsGroup, as OpenShift does.
 user: 65532
 
 # The number of pods. It changes no membership: a new pod needs `dynamo cluster commit --join`, and a
@@ -12,6 +13,7 @@ user: 65532
 replicas: 3
 
 # Settings of all nodes, by the keys of docs/operate/configuration.md, such as `storage.cache_bytes: 1GiB`.
+# On the command line, escape the dot: --set 'settings.storage\.cache_bytes=1GiB'.
 settings: {}
 
 # Serves HTTP and Redis clients only over TLS, with the certificates that `dynamo-node init` made.
