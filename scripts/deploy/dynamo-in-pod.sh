@@ -18,16 +18,19 @@ namespace=--namespace=$1 name=$2-command
 shift 2
 
 template=$(kubectl get podtemplate "$name" "$namespace" --output='jsonpath={.template}')
+pod=pod/$name-$RANDOM$RANDOM spool=
+trap 'kubectl delete "$pod" "$namespace" --wait=false --ignore-not-found >/dev/null; rm -f "$spool"' EXIT
+# kubectl may handle the signal itself, and bash would then go on.
+trap 'exit 130' INT
+
 # The image has no `sleep`, so `dynamo` waits for a configuration that never comes. If this script is killed,
 # the pod ends after a week.
-changes='{"metadata": {"generateName": "'$name'-"}, "spec": {
+changes='{"metadata": {"name": "'${pod#pod/}'"}, "spec": {
     "activeDeadlineSeconds": 604800, "terminationGracePeriodSeconds": 1,
     "containers": [{"name": "'$name'", "stdin": true, "args": ["--config=/dev/stdin", "cluster"]}]}}'
-pod=$(echo '{"apiVersion": "v1", "kind": "Pod",' "${template#\{}" |
+echo '{"apiVersion": "v1", "kind": "Pod",' "${template#\{}" |
     kubectl patch --local --filename=- --patch="$changes" --output=json |
-    kubectl create "$namespace" --filename=- --output=name)
-spool=
-trap 'kubectl delete "$pod" "$namespace" --wait=false >/dev/null; rm -f "$spool"' EXIT
+    kubectl create "$namespace" --filename=- >/dev/null
 
 if ! kubectl wait "$pod" "$namespace" --for=condition=Ready --timeout=5m >/dev/null; then
     kubectl events --for="$pod" "$namespace" >&2

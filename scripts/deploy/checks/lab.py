@@ -50,6 +50,8 @@ def type_in(commands: str, filled_in: Mapping[str, str] | None = None, seconds: 
 def showing_logs() -> Iterator[None]:
     """Prints the end of each log after a failure."""
     LOGS.mkdir()
+    # A caller in the background ignores SIGINT, and the commands would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     try:
         yield
