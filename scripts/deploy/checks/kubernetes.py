@@ -8,6 +8,7 @@ import os
 import signal
 import ssl
 import subprocess
+from base64 import b64decode
 from functools import partial
 from pathlib import Path
 
@@ -168,7 +169,7 @@ def restore(job: str, keys: list[str]) -> None:
 
 def read_all(keys: list[str], when: str) -> None:
     exported = [json.loads(line) for line in output_of(*IN_POD, "export", "carts").splitlines()]
-    lost = set(keys) - {line["key"] for line in exported if line["value"] == line["key"]}
+    lost = set(keys) - {line["key"] for line in exported if b64decode(line["value_base64"]).decode() == line["key"]}
     demand(not lost, f"{len(lost)} acknowledged keys are missing {when}, such as {sorted(lost)[:5]}")
     print(f"all {len(keys)} acknowledged keys are there {when}")
 

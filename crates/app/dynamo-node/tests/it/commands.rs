@@ -82,8 +82,18 @@ fn every_command_has_a_man_page() {
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
     found.sort();
-    let commands =
-        ["add-client", "add-node", "completions", "config", "init", "man", "ready", "renew", "run"];
+    let commands = [
+        "add-client",
+        "add-node",
+        "completions",
+        "config",
+        "init",
+        "man",
+        "ready",
+        "renew",
+        "run",
+        "unpack",
+    ];
     let mut expected = commands.map(|command| format!("dynamo-node-{command}.1")).to_vec();
     expected.push("dynamo-node.1".to_owned());
     assert_eq!(found, expected);

@@ -78,8 +78,6 @@ fn a_refused_script_changes_nothing_and_has_a_code_of_its_own() {
             );
             check(&mut other, "EXISTS k", "0");
         }
-        let oversized = client.call(r#"EVAL 'redis.call("SET", KEYS[1], ("x"):rep(2^21))' 1 k"#);
-        assert!(oversized.contains("size limit") && !oversized.contains("remov"), "{oversized}");
         let select = r#"'return redis.call("SELECT", tonumber(ARGV[1]))'"#;
         for (command, keys) in [("EVAL", "1 k"), ("EVAL_RO", "1 k"), ("EVAL", "0")] {
             check(&mut client, &format!("{command} {select} {keys} {database}"), "OK");

@@ -46,6 +46,10 @@ fn commands_over_http_take_effect_together_and_once() {
     let cart = json!({"type": "set", "value": ["milk", {"base64": "/w=="}], "expires_at": moment});
     assert_eq!(read(&cluster, "%40b/cart").json(), cart);
 
+    let oversized = run("@b/text", json!([{"op": "set", "value": "x".repeat(1_100_000)}])).json();
+    let advice = oversized["detail"].as_str().unwrap();
+    assert!(advice.contains("limits.value_bytes_max") && !advice.contains("remov"), "{advice}");
+
     let add = json!({"op": "add-members", "members": ["jam"]});
     for (key, commands, problem) in [
         ("@b/cart", json!([add, {"op": "increment"}]), "command-refused"),
