@@ -47,6 +47,9 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
             case.body["certificate"] = CERTIFICATE.read_text()
         for command in case.body.get("commands", []):
             keep_one_expiry(command)
+        # Only a bucket's name makes it linearizable.
+        if case.body.get("profile") == "linearizable":
+            del case.body["profile"]
         if case.method == "PUT" and case.path == "/v1/buckets/{bucket}" and is_typed(case):
             for setting in ("profile", "reconciliation", "expiry_ms"):
                 case.body.pop(setting, None)

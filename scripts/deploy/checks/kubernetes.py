@@ -5,6 +5,7 @@ Clients reach the Service by its name over HTTPS. Unless all pods are down, ever
 
 import json
 import os
+import shutil
 import signal
 import ssl
 import subprocess
@@ -160,6 +161,7 @@ def back_up() -> str:
 def restore(job: str, keys: list[str]) -> None:
     output_of("helm", "uninstall", "dynamo", "--wait")
     output_of("kubectl", "delete", "pvc,secret,job", "--all")
+    shutil.rmtree(CLUSTER)
     install()
     expect("a get in the new cluster", client().http("GET", f"/v1/kv/carts/{keys[0]}")[0], 404)
     schedule_backups()
