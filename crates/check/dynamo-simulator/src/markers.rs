@@ -34,6 +34,10 @@ markers! {
     LocalQuorum = "local quorum", at_least 2000;
     /// A get or a put completed below its quorum.
     DegradedAnswer = "degraded answer", at_least 20;
+    /// A get was answered on its short path.
+    EqualRows = "get from equal rows", at_least 2000;
+    /// A home did without the get of an update.
+    EntryAnswer = "entry node's answer", at_least 20;
     /// A process died between two effects of one turn.
     CrashedMidTurn = "crash between effects", at_least 200;
     /// One machine lost power.

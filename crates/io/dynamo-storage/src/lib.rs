@@ -26,6 +26,8 @@ pub mod error;
 pub mod files;
 pub mod group_commit;
 pub mod memory;
+#[cfg(feature = "rocksdb")]
+pub mod priority;
 pub mod range;
 pub mod read_pool;
 

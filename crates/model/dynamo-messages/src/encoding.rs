@@ -16,7 +16,7 @@
 //!
 //! Decoding copies neither values nor records. They are slices of the frame, which stays in memory
 //! as long as any of them does. Names of objects are copied, because they are short and some live
-//! long.
+//! long. A [batch](crate::Batch) has no archive, but a compact encoding.
 //!
 //! rkyv tolerates unused bytes, so a frame is **not** canonical: never hash or compare frames.
 //! Encoding copies a value once, and a record twice: into its canonical bytes, then into the frame.
@@ -24,6 +24,7 @@
 //! Begin with `layouts.rs`, which lists every message with its fields.
 
 mod archive;
+mod batch;
 mod bounds;
 mod codec;
 mod compact;

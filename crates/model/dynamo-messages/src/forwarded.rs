@@ -1,10 +1,12 @@
-//! One form for the six messages that hand a client's request to another node.
+//! One form for the seven messages that hand a client's request to another node.
 
 use alloc::boxed::Box;
 
 use bytes::Bytes;
 use dynamo_types::ObjectName;
 
+use crate::attempts::Attempt;
+use crate::batch::EntryAnswer;
 use crate::client::{Request, RequestExtras};
 use crate::peer::{OperationId, PeerMessage};
 
@@ -24,6 +26,8 @@ pub struct Forwarded {
     pub is_in_doubt: bool,
     /// The bucket's row at the forwarding node, if it has one. The receiver may have missed it.
     pub settings: Option<Bytes>,
+    /// The sender's answer to the get of an update. It travels only with a cancellable attempt.
+    pub answer: Option<EntryAnswer>,
 }
 
 impl Forwarded {
@@ -35,7 +39,15 @@ impl Forwarded {
         request: Request,
         extras: RequestExtras,
     ) -> Self {
-        Self { operation, remaining_ms, request, extras, is_in_doubt: false, settings: None }
+        Self {
+            operation,
+            remaining_ms,
+            request,
+            extras,
+            is_in_doubt: false,
+            settings: None,
+            answer: None,
+        }
     }
 
     /// What a message forwards; `None` if it forwards nothing.
@@ -73,6 +85,18 @@ impl Forwarded {
                 let (request, extras) = request.into_parts();
                 Self { settings, ..new(operation, remaining_ms, request, extras) }
             }
+            M::ForwardWithAnswer {
+                operation,
+                remaining_ms,
+                update,
+                mut extras,
+                settings,
+                answer,
+            } => {
+                extras.attempt = Some(Attempt::Cancellable(answer.register));
+                let first = new(operation, remaining_ms, Update(update), extras);
+                Self { settings, answer: Some(answer), ..first }
+            }
             _ => return None,
         })
     }
@@ -81,9 +105,15 @@ impl Forwarded {
     #[must_use]
     pub fn into_message(self) -> PeerMessage {
         use PeerMessage as M;
-        let Self { operation, remaining_ms, request, extras, is_in_doubt, settings } = self;
+        let Self { operation, remaining_ms, request, mut extras, is_in_doubt, settings, answer } =
+            self;
         let is_ordinary = request.linearizable_bucket().is_none() && extras.attempt.is_none();
+        let answer = answer.filter(|it| extras.attempt == Some(Attempt::Cancellable(it.register)));
         match (request, settings) {
+            (Request::Update(update), settings) if let Some(answer) = answer => {
+                extras.attempt = None;
+                M::ForwardWithAnswer { operation, remaining_ms, update, extras, settings, answer }
+            }
             (Request::Mutate(mutation), None) if is_ordinary && extras == <_>::default() => {
                 M::Forward { operation, remaining_ms, mutation }
             }
@@ -125,9 +155,8 @@ impl PeerMessage {
                 Some((*operation, &mutation.name))
             }
             Self::ForwardUpdate { operation, update, .. }
-            | Self::ForwardUpdateWithSettings { operation, update, .. } => {
-                Some((*operation, &update.name))
-            }
+            | Self::ForwardUpdateWithSettings { operation, update, .. }
+            | Self::ForwardWithAnswer { operation, update, .. } => Some((*operation, &update.name)),
             Self::ForwardToHome { operation, request, .. } => Some((*operation, request.object()?)),
             _ => None,
         }

@@ -17,6 +17,7 @@
 extern crate alloc;
 
 pub mod attempts;
+pub mod batch;
 pub mod client;
 pub mod comparison;
 pub mod encoding;
@@ -31,6 +32,7 @@ pub mod revocation;
 pub mod samples;
 
 pub use attempts::{ATTEMPTS_FROM, Attempt, Cancellation};
+pub use batch::{BATCHES_FROM, Batch, CachedReply, EntryAnswer};
 pub use client::RENEWALS_FROM;
 pub use client::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView,

@@ -4,6 +4,7 @@ use dynamo_types::{Bucket, Format};
 use dynamo_versioning::{Content, Record};
 
 use crate::attempts::ATTEMPTS_FROM;
+use crate::batch::BATCHES_FROM;
 use crate::client::{
     EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, Request, SCRIPTS_FROM, TYPES_FROM,
 };
@@ -74,6 +75,9 @@ impl PeerMessage {
         match self {
             Self::ForwardToHome { request, .. } if needs_attempts(request) => {
                 Needs::Cluster(ATTEMPTS_FROM)
+            }
+            Self::Batch(_) | Self::CachedReply(_) | Self::ForwardWithAnswer { .. } => {
+                Needs::Cluster(BATCHES_FROM)
             }
             Self::CancelAttempt(_)
             | Self::AttemptCancelled { .. }

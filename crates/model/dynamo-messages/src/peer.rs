@@ -12,6 +12,7 @@ use dynamo_types::{
 use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 
 use crate::attempts::Cancellation;
+use crate::batch::{Batch, CachedReply, EntryAnswer};
 use crate::client::{Mutation, Reply, Request, RequestExtras, Update};
 use crate::comparison::Fingerprint;
 use crate::linearizable::{Vote, Voted};
@@ -456,6 +457,25 @@ pub enum PeerMessage {
         operation: OperationId,
         /// The sender's versions in the part, or none if the sums are equal.
         fingerprints: Vec<Fingerprint>,
+    },
+    /// Several short messages about keys.
+    Batch(Batch),
+    /// Answers a `Read` in place of `ReadReply`.
+    CachedReply(CachedReply),
+    /// Forwards the cancellable first attempt at a plain `SET` or `DEL`, with the sender's answer to its get.
+    ForwardWithAnswer {
+        /// The forwarding node's name for the request.
+        operation: OperationId,
+        /// How long the client will still wait, in milliseconds.
+        remaining_ms: u32,
+        /// The update, as the client sent it.
+        update: Update,
+        /// The update's further options, without its attempt.
+        extras: RequestExtras,
+        /// The bucket's row at the forwarding node, as in `Buckets`, if it has one.
+        settings: Option<Bytes>,
+        /// What the forwarding node holds of the key.
+        answer: EntryAnswer,
     },
 }
 

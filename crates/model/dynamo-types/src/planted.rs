@@ -73,6 +73,10 @@ planted_bugs! {
     TwinSurvives = "twin_survives" by Simulator,
     /// A replica cancels an update whose coordinator it has already answered.
     CancelsAnswered = "cancels_answered" by Simulator,
+    /// A short get takes differing answers for equal ones.
+    ShortGetIgnoresDifference = "short_get_ignores_difference" by Simulator,
+    /// A home relies on an entry node's answer, however long that has travelled.
+    EntryAnswerNeverAges = "entry_answer_never_ages" by Scripts,
     /// The rule for delayed messages drops an obsolete version but keeps its dot in the message's
     /// context.
     DelayedFilterKeepsContext = "delayed_filter_keeps_ctx" by Simulator,

@@ -14,6 +14,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use thiserror::Error;
 
 pub use encoding::DecodeRecordError;
+pub(crate) use encoding::lone_value_start;
 
 use crate::dot::Dot;
 use crate::dot_set::DotSet;

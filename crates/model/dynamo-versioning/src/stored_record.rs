@@ -45,6 +45,21 @@ pub enum DecodeStoredRecordError {
     Record(#[from] DecodeRecordError),
 }
 
+/// Where the record begins in a row.
+pub(crate) fn record_start(row: &[u8]) -> Option<usize> {
+    let mut cursor = Cursor::new(row);
+    decode_own_write(&mut cursor).ok()?;
+    Some(row.len() - cursor.rest().len())
+}
+
+fn decode_own_write(cursor: &mut Cursor<'_>) -> Result<Option<OwnWrite>, DecodeStoredRecordError> {
+    match cursor.byte()? {
+        0 => Ok(None),
+        1 => Ok(Some(OwnWrite { actor: ActorId(cursor.u64()?), counter: cursor.varint()? })),
+        flag => Err(DecodeStoredRecordError::Flag(flag)),
+    }
+}
+
 impl StoredRecord {
     /// The row's bytes: one byte for the note's presence, the note, the record's canonical bytes.
     #[must_use]
@@ -66,11 +81,7 @@ impl StoredRecord {
     /// Refuses everything that [`StoredRecord::encode`] would not have written.
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeStoredRecordError> {
         let mut cursor = Cursor::new(bytes);
-        let own = match cursor.byte()? {
-            0 => None,
-            1 => Some(OwnWrite { actor: ActorId(cursor.u64()?), counter: cursor.varint()? }),
-            flag => return Err(DecodeStoredRecordError::Flag(flag)),
-        };
+        let own = decode_own_write(&mut cursor)?;
         Ok(Self { record: Record::decode(&bytes.slice_ref(cursor.rest()))?, own })
     }
 

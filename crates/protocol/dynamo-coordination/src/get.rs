@@ -41,7 +41,7 @@ use checks::Checks;
 use values::FarNodes;
 
 pub use interface::{DegradedGet, GetEffect, GetEvent, GetPlan};
-pub use values::INLINE_VALUE_BYTES;
+pub use values::{INLINE_VALUE_BYTES, first_value_limit};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {

@@ -19,6 +19,10 @@ dynamo_types::counters! {
     lists_coordinated,
     /// Explanations that this node coordinated, of what each replica of an object holds.
     explanations_coordinated,
+    /// Gets that were answered from equal cached rows, without a merge.
+    gets_from_equal_rows,
+    /// Forwarded updates that asked no replica, because their entry node's answer equalled this node's.
+    updates_with_entry_answer,
     /// Gets whose replicas held different versions.
     gets_that_differed,
     /// Gets that were answered with several siblings.

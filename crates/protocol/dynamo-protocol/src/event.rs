@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_messages::{Envelope, Request};
+use dynamo_messages::{Envelope, PeerMessage, Request};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::StoredRecord;
 
@@ -125,5 +125,20 @@ impl ScannedRow {
     /// The record in a row of objects. `None` if the row is damaged or cannot be decoded.
     pub(crate) fn stored(&self) -> Option<StoredRecord> {
         StoredRecord::decode(self.value.as_ref()?).ok()
+    }
+}
+
+impl Event {
+    /// One event for each message of a batch that has arrived, or else this event alone. A shell can then store
+    /// what follows from each by itself.
+    #[must_use]
+    pub fn into_parts(self) -> Vec<Self> {
+        let Self::Received { from, envelope: Envelope { hlc, message: PeerMessage::Batch(batch) } } =
+            self
+        else {
+            return Vec::from([self]);
+        };
+        let received = |message| Self::Received { from, envelope: Envelope { hlc, message } };
+        batch.into_parts().into_iter().map(received).collect()
     }
 }

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_membership::{DecodeGossipError, SwimEvent};
-use dynamo_messages::{Mutation, Options, Reply};
+use dynamo_messages::{Mutation, Options};
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, Instant, NodeId, Now, ObjectName};
@@ -28,7 +28,6 @@ use crate::counters::Counters;
 use crate::effect::{Effect, StoreId};
 use crate::event::Event;
 use crate::long_work::{FinishedWork, LongWork, LongWorkSettings};
-use crate::machines::base::replies::Origin;
 use crate::machines::base::{Base, Owner, Page};
 use crate::machines::buckets::{Buckets, BucketsState};
 use crate::machines::checks::Checks;
@@ -37,7 +36,7 @@ use crate::machines::handoff::{Handoff, HandoffState};
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::homes::{Homes, HomesState};
 use crate::machines::listings::{Listings, ListingsState};
-use crate::machines::membership::{Membership, MembershipState, Screened, UNCONFIRMED, removed};
+use crate::machines::membership::{Membership, MembershipState, removed};
 use crate::machines::placement::PlacementState;
 use crate::machines::reports::{Reports, ReportsState};
 use crate::machines::requests::{Requests, RequestsState};
@@ -78,7 +77,8 @@ pub enum StartError {
 /// late, until the node has [tried its peers](Self::is_starting).
 ///
 /// Time never goes back. Everything stored between two polls that return `None` leaves as one
-/// store.
+/// store, and the short messages for a node share [batches](dynamo_messages::Batch). So a shell should pass
+/// all events that have arrived before it polls.
 #[derive(Debug)]
 pub struct Node {
     base: Base,
@@ -187,15 +187,7 @@ impl Node {
                 self.membership.forget_format(node);
                 self.peer_lost(node);
             }
-            Event::Received { from, envelope } => match self.membership().screen(from, envelope) {
-                Screened::Passed(envelope) => self.envelope_received(from, envelope),
-                Screened::Withheld => {}
-                Screened::Refused(operation) => {
-                    self.base.request_began();
-                    self.base
-                        .answer(Origin::Peer { node: from, operation }, Reply::Failed(UNCONFIRMED));
-                }
-            },
+            Event::Received { from, envelope } => self.envelope_arrived(from, envelope),
             Event::Datagram { from, bytes } => self.swim_event(SwimEvent::Datagram { from, bytes }),
             Event::LoopLag(lag) => self.swim_event(SwimEvent::LoopLag(lag)),
             Event::Stopping => self.swim_event(SwimEvent::Stopping),
@@ -233,6 +225,8 @@ impl Node {
             self.background_tick();
             self.settle();
         }
+        self.requests().short_gets_timeout();
+        self.settle();
         while let Some(operation) = self.base.operations.due(now.monotonic) {
             self.operation_timeout(operation);
             self.settle();
@@ -259,6 +253,7 @@ impl Node {
             self.handoff.poll_timeout(),
             self.exchanges.poll_timeout(),
             self.base.operations.poll_timeout(),
+            self.requests.poll_timeout(),
         ];
         let regular =
             [self.time.poll_timeout(), self.transfers.poll_timeout(), self.upkeep.poll_timeout()];
@@ -268,18 +263,23 @@ impl Node {
     /// The next effect to carry out. `None` ends the turn: everything that the node wanted to send
     /// or store has been handed out.
     pub fn poll_effect(&mut self) -> Option<Effect> {
+        // The loads of these gets come first, so that the writes which follow them share the turn's store.
+        while !self.base.has_effects() && self.requests().begin_gets() {
+            self.settle();
+        }
         if !self.base.has_effects() {
             self.transfers().pass_on_registers();
             self.transfers().reshare();
             self.reports().send_reports();
             self.settle();
-            while self.continue_deferred_work() {
+            while self.continue_deferred_work() || self.requests().begin_gets() {
                 self.settle();
             }
             // Homes run last, so that all requests of the turn share their rounds.
-            while self.run_homes() {
+            while self.run_homes() || self.requests().begin_gets() {
                 self.settle();
             }
+            self.base.close_batches();
             self.base.replica.flush(self.base.now);
             self.settle();
         }
@@ -364,7 +364,7 @@ impl Node {
         let replica = &mut self.base.replica;
         replica.chains.take_back((task.key.0, &task.key.1), &mut task.loan);
         match replica.schedule.finish(task) {
-            (Waiter::Slot(key), _) => replica.wake_slot(key),
+            (Waiter::Slot(key), _) => replica.wake_slot(&key),
             (Waiter::Operation(id), task) => match task.map(|it| it.kind) {
                 Some(TaskKind::Other(update)) => self.homes().long_update_finished(id, update),
                 Some(TaskKind::Read { outcomes: Some(outcomes), .. }) => {

@@ -262,7 +262,7 @@ impl Replica {
         let partitions: Vec<PartitionId> = standings.iter().map(|(id, _)| *id).collect();
         let is_first_start = recovered.meta.is_empty() && !recovered.incomplete;
         let mut replica = Self {
-            slots: Slots::new(config.bytes_in_flight_max),
+            slots: Slots::new(config.bytes_in_flight_max, hash_key),
             stores: Stores::new(puts_max),
             copies: Copies::new(config, standings, actor),
             loads: Loads::default(),
@@ -382,6 +382,11 @@ impl Replica {
     /// Whether the node accepts no more writes.
     pub(crate) fn is_stopped(&self) -> bool {
         self.stores.is_stopped()
+    }
+
+    /// Whether a change of the object at this position waits or is being stored.
+    pub(crate) fn is_changing(&self, position: Position) -> bool {
+        self.slots.is_open_at(position)
     }
 
     /// Whether no hint is being stored or removed.

@@ -91,8 +91,8 @@ const SHARE_MIN: u8 = 1;
 /// What a window adds to the share if its requests were not slow, in percent.
 const STEP: u8 = 1;
 /// How long unused allowance accumulates, so that small pieces of work need not wait for each
-/// other.
-const BURST: Duration = Duration::from_millis(20);
+/// other. Requests wait for the work of a burst.
+const BURST: Duration = Duration::from_millis(2);
 /// At least this many units accumulate: otherwise no work could begin at a low share.
 const BURST_UNITS_MIN: i64 = 16;
 /// Parts in a unit. At a rate of one unit a second, each nanosecond earns one part.

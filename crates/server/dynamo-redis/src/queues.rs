@@ -3,20 +3,24 @@
 //! A key has one update in flight, and the steps that wait meanwhile form the next. So a key's
 //! commands run in the order of their arrival, and a hot key costs one write for many commands.
 //!
+//! One task, the [dispatcher](dispatcher), owns all queues. It takes the steps of all connections in batches, and
+//! the node's replies too.
+//!
 //! The queues need no bound of their own: each step has a place of `redis.requests_max`, or is the
 //! only one of its connection.
 
 mod batcher;
+mod dispatcher;
 mod job;
 mod updater;
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dynamo_datatypes::{Command, Outcome};
 use dynamo_service::Door;
+use dynamo_service::clock::Clock;
+use dynamo_service::mailbox::Mailbox;
 use dynamo_types::ObjectName;
 use tokio::sync::oneshot;
 
@@ -24,9 +28,9 @@ use crate::budget::ReplyWork;
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::store::Store;
-use batcher::Batcher;
+use dispatcher::{Dispatcher, Submitted};
 pub(crate) use job::Answer;
-use job::{Job, not_applied};
+use job::Job;
 use updater::Updater;
 
 /// Commands for one key, which run in one update.
@@ -50,19 +54,27 @@ pub(crate) struct Sender(u64);
 /// One outcome for each command of a step.
 pub(crate) type Outcomes = Result<Vec<Outcome>, Error>;
 
-/// The queues of all keys that have an update in flight.
+/// The way to the queues of all keys.
 #[derive(Debug)]
 pub(crate) struct Queues {
-    store: Arc<Store>,
-    updater: Updater,
-    waiting: Mutex<BTreeMap<ObjectName, VecDeque<Job>>>,
+    submitted: Mailbox<Submitted>,
+    clock: Clock,
     senders: AtomicU64,
 }
 
+impl Drop for Queues {
+    fn drop(&mut self) {
+        self.submitted.push(Submitted::End);
+    }
+}
+
 impl Queues {
+    /// Starts the dispatcher, inside a runtime.
     pub(crate) fn new(store: Arc<Store>, door: Arc<Door>, metrics: Arc<Metrics>) -> Arc<Self> {
+        let (submitted, clock) = (Mailbox::default(), store.clock);
         let updater = Updater::new(Arc::clone(&store), door, metrics);
-        Arc::new(Self { store, updater, waiting: Mutex::default(), senders: AtomicU64::new(0) })
+        tokio::spawn(Dispatcher::new(store, updater).run(submitted.clone()));
+        Arc::new(Self { submitted, clock, senders: AtomicU64::new(0) })
     }
 
     pub(crate) fn new_sender(&self) -> Sender {
@@ -70,28 +82,16 @@ impl Queues {
     }
 
     /// Puts the step behind all earlier steps of its key. A write runs even if the receiver is dropped.
-    pub(crate) fn submit(
-        self: &Arc<Self>,
-        sender: Sender,
-        step: Step,
-    ) -> oneshot::Receiver<Answer> {
+    pub(crate) fn submit(&self, sender: Sender, step: Step) -> oneshot::Receiver<Answer> {
         let (answer, answered) = oneshot::channel();
-        let job = Job::new(step.commands, sender, self.store.clock.monotonic(), answer);
-        match self.waiting().entry(step.name) {
-            Entry::Occupied(queue) => queue.into_mut().push_back(job),
-            Entry::Vacant(queue) => {
-                // Unless another thread takes it, the task starts only after the connection has
-                // queued all commands that it has read. They then share the first update.
-                tokio::spawn(Arc::clone(self).serve(queue.key().clone(), vec![job]));
-                queue.insert(VecDeque::new());
-            }
-        }
+        let job = Job::new(step.commands, sender, self.clock.monotonic(), answer);
+        self.submitted.push(Submitted::Step(step.name, job));
         answered
     }
 
     /// Runs one command, and returns its outcome unless that is a failure.
     pub(crate) fn run(
-        self: &Arc<Self>,
+        &self,
         name: ObjectName,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, Error>> + use<> {
@@ -102,68 +102,5 @@ impl Queues {
                 outcome => outcome.ok_or_else(Error::mismatch),
             }
         }
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<ObjectName, VecDeque<Job>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Sends one update after the other, until the key's queue is empty.
-    async fn serve(self: Arc<Self>, name: ObjectName, mut unfinished: Vec<Job>) {
-        let mut batcher = Batcher::new();
-        while let Some(batch) = self.next_batch(&name, unfinished, &batcher) {
-            let began = self.store.clock.monotonic();
-            unfinished = match self.updater.send(&name, &batch).await {
-                Ok(updated) => {
-                    let took = self.store.clock.monotonic().saturating_since(began);
-                    batcher.note_outcomes(&batch, &updated.outcomes, took);
-                    let exceeded = updater::exceeded_limit(&name.bucket, &updated);
-                    batcher.note_limit(batch.len(), exceeded.is_some());
-                    self.updater.deliver(&name, batch, updated, began).await
-                }
-                Err(error) => self.fail(&name, batch, &error),
-            };
-        }
-    }
-
-    /// Takes the jobs of the next update, unfinished ones first. Removes an empty queue.
-    fn next_batch(
-        &self,
-        name: &ObjectName,
-        unfinished: Vec<Job>,
-        batcher: &Batcher,
-    ) -> Option<Vec<Job>> {
-        let mut waiting = self.waiting();
-        let queue = waiting.get_mut(name)?;
-        // A lone job skips the queue, which then never allocates.
-        if queue.is_empty() && matches!(&unfinished[..], [job] if !job.is_needless()) {
-            return Some(unfinished);
-        }
-        unfinished.into_iter().rev().for_each(|job| queue.push_front(job));
-        let (now, patience) = (self.store.clock.monotonic(), self.store.patience);
-        let is_late =
-            |job: &Job| batcher.follows_other_long_job(job) && job.is_overdue(now, patience);
-        while let Some(job) = queue.pop_front_if(|job| job.is_needless() || is_late(job)) {
-            job.fail(Error::behind_long_work());
-        }
-        if queue.is_empty() {
-            waiting.remove(name);
-            return None;
-        }
-        Some(batcher.take(&name.bucket, queue))
-    }
-
-    /// Fails the queue's overdue jobs together with an update. Returns the jobs to send again.
-    fn fail(&self, name: &ObjectName, batch: Vec<Job>, error: &Error) -> Vec<Job> {
-        let now = self.store.clock.monotonic();
-        let not_applied = if error.is_uncertain() { not_applied() } else { error.clone() };
-        // Each update may take a whole timeout to fail, so a long queue would outlast its clients.
-        if let Some(queue) = self.waiting().get_mut(name) {
-            while let Some(job) = queue.pop_front_if(|job| job.is_overdue(now, self.store.patience))
-            {
-                job.fail(not_applied.clone());
-            }
-        }
-        self.updater.fail(batch, error, &not_applied, now)
     }
 }

@@ -16,6 +16,7 @@ use dynamo_protocol::{
 };
 use dynamo_service::memory::Memory;
 use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_storage::priority::at_low_priority;
 use dynamo_storage::{
     Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadPool, ReadPoolLimits, ScanItem,
     StorageEngine, WriteError,
@@ -64,6 +65,8 @@ pub(crate) struct EffectExecutor {
     /// For the reads of rows that are known to be large.
     large_reads: ReadPool,
     large_rows: LargeRows,
+    /// For the scans that yield the processors to requests.
+    yielding_scans: ReadPool,
     /// The thread for late syncs, so that the commit thread goes on meanwhile.
     syncs: ReadPool,
     /// The late sync that was begun last.
@@ -117,6 +120,8 @@ impl EffectExecutor {
         })?;
         let limits = ReadPoolLimits { threads: settings.read_threads, ..ReadPoolLimits::default() };
         let reads = ReadPool::start(&engine, limits)?;
+        let yielding_scans =
+            at_low_priority(|| ReadPool::start_named("storage-scan", &engine, limits))?;
         // Each thread holds a row twice before it is charged.
         let limits = ReadPoolLimits { threads: 2, ..ReadPoolLimits::default() };
         let large_reads = ReadPool::start_named("storage-large", &engine, limits)?;
@@ -132,6 +137,7 @@ impl EffectExecutor {
             reads,
             large_reads,
             large_rows: LargeRows::default(),
+            yielding_scans,
             wide_requests: WideRequests::new(settings.timing.request_timeout),
             pipelines: Pipelines::new(admission_limits.small_object_bytes_max),
             syncs,
@@ -208,7 +214,7 @@ impl EffectExecutor {
                 std::process::abort();
             }
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
-                self.scan(ScanRequest { scan, column, from, to, rows_max, bytes_max })
+                self.scan(ScanRequest { scan, column, from, to, rows_max, bytes_max }, false)
             }
         }
     }
@@ -365,10 +371,12 @@ impl EffectExecutor {
         queued.err().map(|_| Event::Stored { store, result: StoreResult::Refused })
     }
 
-    fn scan(&mut self, request: ScanRequest) -> Option<Event> {
+    /// Carries out an [`Effect::Scan`].
+    pub(crate) fn scan(&mut self, request: ScanRequest, may_yield: bool) -> Option<Event> {
         let scan = request.scan;
         let results = self.results.clone();
-        let queued = self.reads.submit(Box::new(move |engine| {
+        let pool = if may_yield { &self.yielding_scans } else { &self.reads };
+        let queued = pool.submit(Box::new(move |engine| {
             let event = request.run(engine);
             report(&results, vec![event]);
         }));
@@ -402,8 +410,10 @@ impl EffectExecutor {
     /// Finishes what was queued and syncs everything.
     pub(crate) fn finish(self) {
         // The data directory stays claimed until the last write.
-        let Self { engine, commit, reads, large_reads, syncs, format: _format, .. } = self;
-        drop((reads, large_reads, syncs));
+        let Self {
+            engine, commit, reads, large_reads, yielding_scans, syncs, format: _format, ..
+        } = self;
+        drop((reads, large_reads, yielding_scans, syncs));
         drop(commit);
         match engine.write(&[], dynamo_storage::Durability::Synced) {
             Ok(()) => tracing::info!("the database is synced"),
@@ -412,13 +422,14 @@ impl EffectExecutor {
     }
 }
 
-struct ScanRequest {
-    scan: ScanId,
-    column: Column,
-    from: Bytes,
-    to: Option<Bytes>,
-    rows_max: u32,
-    bytes_max: u32,
+/// The fields of an [`Effect::Scan`].
+pub(crate) struct ScanRequest {
+    pub(crate) scan: ScanId,
+    pub(crate) column: Column,
+    pub(crate) from: Bytes,
+    pub(crate) to: Option<Bytes>,
+    pub(crate) rows_max: u32,
+    pub(crate) bytes_max: u32,
 }
 
 fn admitted(row: Bytes, memory: Option<ReadMemory>) -> LoadedRow {

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use dynamo_messages::{Reply, Request};
+use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
+use dynamo_service::input::ReplyTo;
 use dynamo_types::id_map::IdMap;
-use tokio::sync::oneshot;
 
 use crate::native::Call;
 
 /// A client that waits for a reply.
 #[derive(Debug)]
 pub(crate) enum Waiter {
-    /// A task of this process, which serves an HTTP request.
-    Task(oneshot::Sender<Reply>),
+    /// A task of this process, which serves HTTP or Redis clients.
+    Task(ReplyTo),
     /// A native client.
     Native(Call),
 }

@@ -9,6 +9,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::audit::Audit;
+use crate::mailbox::Mailbox;
 use crate::memory::Memory;
 use crate::metrics::RequestMetrics;
 pub use crate::metrics::status::NodeStatus;
@@ -22,7 +23,7 @@ pub enum Input {
         /// What the client asks for.
         request: Request,
         /// Receives the reply. The client may have gone by then.
-        answer: oneshot::Sender<Reply>,
+        answer: ReplyTo,
     },
     /// A query of the node's state.
     Status {
@@ -39,6 +40,47 @@ pub enum Input {
         /// When to end at the latest, by the process's monotonic clock.
         by: Instant,
     },
+}
+
+/// The results of one task's requests, each with the number that the task has given it.
+pub type Replies = Mailbox<(usize, Result<Reply, AskError>)>;
+
+/// Where the reply to one request goes. If this is dropped unused, the request counts as
+/// [abandoned](AskError::Abandoned).
+#[derive(Debug)]
+pub struct ReplyTo(Option<Receiver>);
+
+#[derive(Debug)]
+enum Receiver {
+    Task(oneshot::Sender<Result<Reply, AskError>>),
+    Mailbox(Replies, usize),
+}
+
+/// Nobody waits for a reply any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClientGone;
+
+impl ReplyTo {
+    /// Answers the request.
+    pub fn send(mut self, reply: Reply) -> Result<(), ClientGone> {
+        self.end(Ok(reply))
+    }
+
+    fn end(&mut self, result: Result<Reply, AskError>) -> Result<(), ClientGone> {
+        match self.0.take().ok_or(ClientGone)? {
+            Receiver::Task(task) => task.send(result).map_err(|_| ClientGone),
+            Receiver::Mailbox(replies, number) => {
+                replies.push((number, result));
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Drop for ReplyTo {
+    fn drop(&mut self) {
+        let _sent = self.end(Err(AskError::Abandoned));
+    }
 }
 
 /// Why the node did not answer a request.
@@ -137,10 +179,28 @@ impl NodeHandle {
     /// # Errors
     /// The node did not take the request, or ended before it answered.
     pub async fn ask(&self, request: Request) -> Result<Reply, AskError> {
-        self.check_original()?;
-        let (answer, answered) = oneshot::channel();
-        self.submit(Input::Request { request, answer })?;
-        match answered.await.map_err(|_| AskError::Abandoned)? {
+        let (task, answered) = oneshot::channel();
+        self.send_request(request, Receiver::Task(task));
+        self.explain(answered.await.map_err(|_| AskError::Abandoned)?)
+    }
+
+    /// Like [`ask`](Self::ask), for a task with many requests. Exactly one result arrives under this number. Pass
+    /// it to [`explain`](Self::explain).
+    pub fn ask_for(&self, request: Request, replies: &Replies, number: usize) {
+        self.send_request(request, Receiver::Mailbox(replies.clone(), number));
+    }
+
+    fn send_request(&self, request: Request, receiver: Receiver) {
+        let mut answer = ReplyTo(Some(receiver));
+        match self.check_original().and_then(|()| self.place()) {
+            Ok(place) => place.send(Input::Request { request, answer }),
+            Err(error) => answer.end(Err(error)).expect("the task has only just asked"),
+        }
+    }
+
+    /// Replaces the refusal of a node that is not busy by its real reason.
+    pub fn explain(&self, result: Result<Reply, AskError>) -> Result<Reply, AskError> {
+        match result? {
             Reply::Failed(Failure::Overloaded { .. })
                 if let Some(reason) = self.standing.refusal() =>
             {
@@ -175,14 +235,14 @@ impl NodeHandle {
     /// The node did not take the question, or ended before it answered.
     pub async fn status(&self) -> Result<NodeStatus, AskError> {
         let (answer, answered) = oneshot::channel();
-        self.submit(Input::Status { answer })?;
+        self.place()?.send(Input::Status { answer });
         answered.await.map_err(|_| AskError::Abandoned)
     }
 
     /// Asks for the state of the whole cluster.
     pub async fn overview(&self) -> Result<Arc<Overview>, AskError> {
         let (answer, answered) = oneshot::channel();
-        self.submit(Input::Overview { answer })?;
+        self.place()?.send(Input::Overview { answer });
         answered.await.map_err(|_| AskError::Abandoned)?.ok_or(AskError::Overloaded)
     }
 
@@ -194,10 +254,10 @@ impl NodeHandle {
         }
     }
 
-    fn submit(&self, input: Input) -> Result<(), AskError> {
-        self.inputs.try_send(input).map_err(|refused| match refused {
-            mpsc::error::TrySendError::Full(_) => AskError::Overloaded,
-            mpsc::error::TrySendError::Closed(_) => AskError::Stopping,
+    fn place(&self) -> Result<mpsc::Permit<'_, Input>, AskError> {
+        self.inputs.try_reserve().map_err(|refused| match refused {
+            mpsc::error::TrySendError::Full(()) => AskError::Overloaded,
+            mpsc::error::TrySendError::Closed(()) => AskError::Stopping,
         })
     }
 }

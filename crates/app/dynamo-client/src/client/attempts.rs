@@ -190,6 +190,9 @@ impl Client {
         asked: &[NodeId],
         deadline: Instant,
     ) -> Option<Arc<NodeLink>> {
+        if let Some(link) = self.choose(options, preferred, asked) {
+            return Some(link);
+        }
         loop {
             let connected = self.inner.connections.connected.notified();
             tokio::pin!(connected);

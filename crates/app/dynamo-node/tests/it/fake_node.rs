@@ -14,7 +14,7 @@ use dynamo_node::metrics::NodeSources;
 use dynamo_node::settings::Settings;
 use dynamo_types::{ActorId, NodeId, Replication, WallTime};
 use dynamo_versioning::Dot;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 /// A running server; dropping it stops it.
 pub(crate) struct FakeNode {
@@ -88,7 +88,7 @@ impl FakeNode {
                 started.send((address, state, stop)).unwrap();
                 let mut answers = answers;
                 tokio::spawn(async move {
-                    let mut unanswered: Vec<oneshot::Sender<Reply>> = Vec::new();
+                    let mut unanswered = Vec::new();
                     while let Some(input) = inputs.recv().await {
                         match input {
                             Input::Request { request, answer } => match answers(request) {

@@ -206,7 +206,7 @@ impl Shared {
     }
 }
 
-fn scattered(turn: u64, records: u64) -> u64 {
+pub(super) fn scattered(turn: u64, records: u64) -> u64 {
     turn * STRIDE % records
 }
 

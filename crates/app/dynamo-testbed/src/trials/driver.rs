@@ -6,10 +6,11 @@ use bytes::Bytes;
 use dynamo_bench::http::HttpTarget;
 use dynamo_bench::target::{get_kind, put_kind};
 use dynamo_bench::workload::key_of;
-use dynamo_client::{Bucket, Client, DeleteError};
+use dynamo_client::{Bucket, Client, DeleteError, Key};
 
+use super::callers::scattered;
 use super::grpc::Grpc;
-use super::light_http::{self, LightHttp};
+use super::light_http::{LightHttp, PIPELINE};
 use super::resp::Resp;
 use super::swaps::{HOT_RECORD, Link, Swaps};
 
@@ -37,6 +38,11 @@ pub(super) enum Driver {
     Etcd(Grpc),
     /// Only for puts and gets.
     Redis(Resp, RedisPut),
+    /// Only for puts and gets, each of which stands for a pipeline on several of the records.
+    Pipelined {
+        resp: Resp,
+        records: u64,
+    },
     /// Only for puts, each of which is one attempt at a compare-and-set.
     Swaps {
         swaps: Swaps,
@@ -61,7 +67,11 @@ impl Driver {
                 Link::Native(client.clone(), Bucket::parse(":bench").expect("a valid name"))
             }
             Self::Etcd(grpc) => Link::Etcd(grpc.clone()),
-            Self::Http(..) | Self::LightHttp(..) | Self::Redis(..) | Self::Swaps { .. } => {
+            Self::Http(..)
+            | Self::LightHttp(..)
+            | Self::Redis(..)
+            | Self::Pipelined { .. }
+            | Self::Swaps { .. } => {
                 return None;
             }
         }))
@@ -69,7 +79,7 @@ impl Driver {
 
     /// The operations that one action stands for.
     pub(super) fn operations(&self) -> u64 {
-        if matches!(self, Self::LightHttp(..)) { light_http::PIPELINE } else { 1 }
+        if matches!(self, Self::LightHttp(..) | Self::Pipelined { .. }) { PIPELINE } else { 1 }
     }
 
     /// Performs an action. `turn` chooses the server if the protocol does not. A get takes only the
@@ -107,9 +117,12 @@ impl Driver {
             Self::LightHttp(..) => unreachable!("the light client only gets"),
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
             Self::Etcd(grpc) => grpc.put(turn, key.as_bytes(), &value).await,
+            Self::Pipelined { resp, records } => {
+                resp.set(pipeline_keys(record, *records), &value).await.map_err(|it| it.to_string())
+            }
             Self::Redis(resp, put) => {
                 let sent = match put {
-                    RedisPut::Set => resp.set(key.as_bytes(), &value).await,
+                    RedisPut::Set => resp.set([key], &value).await,
                     RedisPut::SetOnTwoDisks => resp.set_on_two_disks(key.as_bytes(), &value).await,
                     RedisPut::Mixed => resp.mixed(turn, record).await,
                 };
@@ -125,7 +138,7 @@ impl Driver {
                 let deleted = client.delete(bucket, &key).send().await;
                 deleted.map(drop).map_err(|error| delete_kind(&error).to_owned())
             }
-            Self::Http(..) | Self::LightHttp(..) | Self::Redis(..) => {
+            Self::Http(..) | Self::LightHttp(..) | Self::Redis(..) | Self::Pipelined { .. } => {
                 unreachable!("only a fill deletes, and it uses the native protocol")
             }
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
@@ -148,9 +161,17 @@ impl Driver {
             }
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
             Self::Etcd(grpc) => grpc.get(turn, key.as_bytes()).await,
-            Self::Redis(resp, _) => resp.get(key.as_bytes()).await.map_err(|it| it.to_string()),
+            Self::Redis(resp, _) => resp.get([key]).await.map_err(|it| it.to_string()),
+            Self::Pipelined { resp, records } => {
+                resp.get(pipeline_keys(record, *records)).await.map_err(|it| it.to_string())
+            }
         }
     }
+}
+
+/// The keys of one pipeline. They are different if there are enough records.
+fn pipeline_keys(record: u64, records: u64) -> impl Iterator<Item = Key> {
+    (0..PIPELINE).map(move |place| key_of((record + scattered(place, records)) % records))
 }
 
 fn check(found: Option<usize>, expected: Option<usize>) -> Result<(), String> {

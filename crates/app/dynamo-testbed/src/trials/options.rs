@@ -169,6 +169,10 @@ pub(super) enum Row {
     /// Valkey gets `WAITAOF 1 1` after each `SET`. Dynamo's `SET` waits for two disks by itself.
     RedisSafeSet,
     RedisGet,
+    /// Each caller sends 16 `SET`s at once.
+    PipelinedSet,
+    /// The same with `GET`s.
+    PipelinedGet,
     /// Counters, locks, hashes, sets and sorted sets.
     RedisMixed,
 }
@@ -189,6 +193,8 @@ impl Row {
             Self::RedisSet => "SET",
             Self::RedisSafeSet => "SET, on two disks",
             Self::RedisGet => "GET",
+            Self::PipelinedSet => "SET, pipelined",
+            Self::PipelinedGet => "GET, pipelined",
             Self::RedisMixed => "mixed commands",
         }
     }
@@ -203,7 +209,10 @@ impl Row {
     }
 
     fn is_get(self) -> bool {
-        matches!(self, Self::Get | Self::HttpGet | Self::HalfGet | Self::RedisGet)
+        matches!(
+            self,
+            Self::Get | Self::HttpGet | Self::HalfGet | Self::RedisGet | Self::PipelinedGet
+        )
     }
 
     pub(super) fn action(self) -> Action {
@@ -212,6 +221,11 @@ impl Row {
 
     pub(super) fn is_redis(self) -> bool {
         matches!(self, Self::RedisSet | Self::RedisSafeSet | Self::RedisGet | Self::RedisMixed)
+            || self.is_pipelined()
+    }
+
+    pub(super) fn is_pipelined(self) -> bool {
+        matches!(self, Self::PipelinedSet | Self::PipelinedGet)
     }
 
     /// The row that writes the records which this row needs.
@@ -247,6 +261,8 @@ impl Row {
             | Self::RedisSet
             | Self::RedisSafeSet
             | Self::RedisGet
+            | Self::PipelinedSet
+            | Self::PipelinedGet
             | Self::RedisMixed => None,
         }
     }

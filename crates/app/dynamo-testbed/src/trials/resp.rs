@@ -5,6 +5,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use dynamo_client::Key;
+
 use super::driver::TIMEOUT;
 use crate::redis::{self, Cmd, Connection, Value, command};
 
@@ -40,11 +42,16 @@ impl Resp {
         Self { address, idle: Arc::default() }
     }
 
-    pub(super) async fn set(&self, key: &[u8], value: &[u8]) -> io::Result<()> {
-        match self.call(&[command(("SET", key, value))]).await?[..] {
-            [Value::Okay] => Ok(()),
-            _ => Err(unexpected()),
-        }
+    /// Sets the keys in one pipeline.
+    pub(super) async fn set(
+        &self,
+        keys: impl IntoIterator<Item = Key>,
+        value: &[u8],
+    ) -> io::Result<()> {
+        let sets: Vec<_> =
+            keys.into_iter().map(|key| command(("SET", &key.as_bytes()[..], value))).collect();
+        let replies = self.call(&sets).await?;
+        replies.iter().all(|reply| *reply == Value::Okay).then_some(()).ok_or_else(unexpected)
     }
 
     /// Sends `SET` and `WAITAOF` in one write, so the wait costs no further round trip.
@@ -60,13 +67,22 @@ impl Resp {
         }
     }
 
-    /// The length of the key's value, if it has one.
-    pub(super) async fn get(&self, key: &[u8]) -> io::Result<Option<usize>> {
-        match self.call(&[command(("GET", key))]).await?[..] {
-            [Value::BulkString(ref value)] => Ok(Some(value.len())),
-            [Value::Nil] => Ok(None),
+    /// Gets the keys in one pipeline. Returns the least length of a value, or `None` if one is missing.
+    pub(super) async fn get(
+        &self,
+        keys: impl IntoIterator<Item = Key>,
+    ) -> io::Result<Option<usize>> {
+        let gets: Vec<_> =
+            keys.into_iter().map(|key| command(("GET", &key.as_bytes()[..]))).collect();
+        let length = |reply: &Value| match reply {
+            Value::BulkString(value) => Ok(Some(value.len())),
+            Value::Nil => Ok(None),
             _ => Err(unexpected()),
-        }
+        };
+        self.call(&gets)
+            .await?
+            .iter()
+            .try_fold(Some(usize::MAX), |least, reply| Ok(least.min(length(reply)?)))
     }
 
     /// Sends one of the commands of counters, locks, hashes, sets and sorted sets.

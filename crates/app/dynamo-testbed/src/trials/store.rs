@@ -242,6 +242,9 @@ impl Store {
             }
             Row::HttpPut | Row::HttpGet => Ok(Driver::Http(self.http(), bucket())),
             Row::RedisSet | Row::RedisGet => self.connect_redis(RedisPut::Set),
+            Row::PipelinedSet | Row::PipelinedGet => {
+                Ok(Driver::Pipelined { resp: self.resp()?, records: options.records })
+            }
             Row::RedisSafeSet => self.connect_redis(RedisPut::SetOnTwoDisks),
             Row::RedisMixed => self.connect_redis(RedisPut::Mixed),
             _ => Ok(native.clone()),
@@ -249,8 +252,11 @@ impl Store {
     }
 
     fn connect_redis(&self, put: RedisPut) -> Result<Driver> {
-        let tools = self.redis.as_ref().context("the store serves no Redis clients")?;
-        Ok(Driver::Redis(Resp::new(tools.address), put))
+        Ok(Driver::Redis(self.resp()?, put))
+    }
+
+    fn resp(&self) -> Result<Resp> {
+        Ok(Resp::new(self.redis.as_ref().context("the store serves no Redis clients")?.address))
     }
 
     /// Connects to Dynamo's HTTPS interface, for gets only.

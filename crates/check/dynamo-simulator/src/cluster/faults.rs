@@ -311,6 +311,8 @@ impl Cluster {
     }
 
     pub(super) fn add_counters(&mut self, machine: &Node) {
+        self.markers.hit_times(Marker::EqualRows, machine.counters().gets_from_equal_rows);
+        self.markers.hit_times(Marker::EntryAnswer, machine.counters().updates_with_entry_answer);
         self.markers.hit_times(Marker::Outbid, machine.counters().ledger_ballots_outbid);
         self.markers.hit_times(Marker::HomeReadOthers, machine.counters().ledger_quorum_reads);
         for (name, count) in machine.counters().each() {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::Member;
-use dynamo_messages::PeerMessage;
+use dynamo_messages::{Envelope, PeerMessage};
 use dynamo_protocol::{Column, Effect, Event, LoadedRow, Node, StoreId, StoreResult, StoreWrite};
 use dynamo_types::{Durability, NodeId, Now};
 
@@ -77,6 +77,17 @@ pub(crate) struct Lockstep {
     late_syncs: Vec<(HostIndex, u64, StoreId)>,
     /// Results of scans that wait, likewise.
     pages: Vec<(HostIndex, u64, Event)>,
+}
+
+/// Sends each part of a batch by itself, so that a script can hold or lose it.
+pub(super) fn without_batch(effect: Effect) -> Vec<Effect> {
+    let Effect::Send { to, lane, envelope: Envelope { hlc, message: PeerMessage::Batch(batch) } } =
+        effect
+    else {
+        return vec![effect];
+    };
+    let send = |message| Effect::Send { to, lane, envelope: Envelope { hlc, message } };
+    batch.into_parts().into_iter().map(send).collect()
 }
 
 impl Cluster {

@@ -13,6 +13,7 @@ use dynamo_types::{NodeId, ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
 use super::admission::Gate;
+use super::lockstep::without_batch;
 use super::{Answer, Cluster, Happening, PendingScan};
 use crate::disk::{Committed, Crash};
 use crate::markers::Marker;
@@ -129,6 +130,9 @@ impl Cluster {
                 }),
             }
         }
+        if self.options.lockstep {
+            *effects = effects.drain(..).flat_map(without_batch).collect();
+        }
         for effect in effects.drain(..) {
             if let Some(effect) = self.intercept(host, effect) {
                 self.do_effect(host, effect, at_once);
@@ -201,24 +205,18 @@ impl Cluster {
     }
 
     fn send(&mut self, host: HostIndex, to: NodeId, lane: Lane, envelope: Envelope) {
-        if let PeerMessage::Write(write) = &envelope.message
-            && let Some(key) = self.key_of_name(&write.name)
-        {
-            let partition = self.keys[usize::from(key.0)].2;
-            for piece in &write.pieces {
-                self.observer.see(self.now, (partition, key), piece, host);
+        let Some(to) = self.index_of(to) else {
+            self.report_anomaly(format!("{host} sends to {to}, which is not a member"));
+            return;
+        };
+        self.check_sent_format(host, to, &envelope);
+        let mut carried: Vec<WriteId> = Vec::new();
+        for message in envelope.message.parts() {
+            self.observe_message(host, to, message);
+            if let PeerMessage::Write(write) = message {
+                let siblings = write.pieces.iter().flat_map(Record::siblings);
+                carried.extend(siblings.filter_map(|sibling| WriteId::of_request(sibling.request)));
             }
-        }
-        if let PeerMessage::Write(write) = &envelope.message {
-            write.pieces.iter().for_each(|piece| self.observe_linearizable(&write.name, piece));
-        }
-        if envelope.message.forwarded().is_some()
-            && let Some(Forwarded { request: Request::Mutate(mutation), .. }) =
-                Forwarded::of(envelope.message.clone())
-            && let Some(write) = WriteId::of_request(mutation.request)
-            && let Some(coordinator) = self.index_of(to)
-        {
-            self.observer.asked(self.now, write, coordinator);
         }
         let envelope = if self.options.check_encoding {
             self.markers.hit(Marker::Encoded);
@@ -226,25 +224,32 @@ impl Cluster {
         } else {
             envelope
         };
-        let Some(to) = self.index_of(to) else {
-            self.report_anomaly(format!("{host} sends to {to}, which is not a member"));
-            return;
-        };
-        self.check_sent_format(host, to, &envelope);
-        self.mark_patches(&envelope.message);
-        self.observe_changing(host, to, &envelope.message);
-        let route = (host, to, lane);
-        let carried: Vec<WriteId> = match &envelope.message {
-            PeerMessage::Write(write) => {
-                let siblings = write.pieces.iter().flat_map(Record::siblings);
-                siblings.filter_map(|sibling| WriteId::of_request(sibling.request)).collect()
-            }
-            _ => Vec::new(),
-        };
-        let envelope = Box::new(envelope);
+        let (route, envelope) = ((host, to, lane), Box::new(envelope));
         if self.network.send(self.now, route, envelope, &mut self.queue, &mut self.markers) {
             self.evidence.doubled.extend(carried);
         }
+    }
+
+    /// Observes a message that is no batch.
+    fn observe_message(&mut self, host: HostIndex, to: HostIndex, message: &PeerMessage) {
+        if let PeerMessage::Write(write) = message {
+            if let Some(key) = self.key_of_name(&write.name) {
+                let partition = self.keys[usize::from(key.0)].2;
+                for piece in &write.pieces {
+                    self.observer.see(self.now, (partition, key), piece, host);
+                }
+            }
+            write.pieces.iter().for_each(|piece| self.observe_linearizable(&write.name, piece));
+        }
+        if message.forwarded().is_some()
+            && let Some(Forwarded { request: Request::Mutate(mutation), .. }) =
+                Forwarded::of(message.clone())
+            && let Some(write) = WriteId::of_request(mutation.request)
+        {
+            self.observer.asked(self.now, write, to);
+        }
+        self.mark_patches(message);
+        self.observe_changing(host, to, message);
     }
 
     pub(super) fn reply(&mut self, host: HostIndex, client: ClientId, reply: Reply) {
@@ -502,10 +507,12 @@ impl Cluster {
 /// acknowledgements of writes.
 fn is_dangerous(effects: &[Effect]) -> bool {
     let stores = effects.iter().any(|effect| matches!(effect, Effect::Store { .. }));
+    let is_about_write = |message: &PeerMessage| {
+        use PeerMessage::{Patch, Vote, Voted, Write, WriteReply};
+        matches!(message, Write(_) | WriteReply(_) | Patch { .. } | Vote(_) | Voted(_))
+    };
     let sends = effects.iter().any(|effect| {
-        matches!(effect, Effect::Send { envelope, .. }
-            if matches!(envelope.message, PeerMessage::Write(_) | PeerMessage::WriteReply(_)
-                | PeerMessage::Patch { .. } | PeerMessage::Vote(_) | PeerMessage::Voted(_)))
+        matches!(effect, Effect::Send { envelope, .. } if envelope.message.parts().iter().any(is_about_write))
     });
     stores || sends
 }

@@ -36,12 +36,13 @@ mod revocations;
 mod sampling;
 mod scrub;
 mod settled_point;
+mod short_gets;
 mod sites;
 mod slow_disks;
 mod steering;
 mod stores;
 mod twins;
-mod updates;
+pub(crate) mod updates;
 mod version_skew;
 mod zones;
 

@@ -8,6 +8,7 @@ use dynamo_types::planted::{Finder, PlantedBug, plant};
 use crate::collected::history_2_a_tombstone_stays_while_what_it_replaced_is_on_its_way;
 use crate::lockstep::linearizable::{rivals::*, takeovers::*, transfers::*};
 use crate::lockstep::old_settings::seed_5618_two_empty_disks_acknowledge_no_put_with_the_default_quorum;
+use crate::lockstep::updates::entry_answers::history_140_a_late_set_does_not_run_on_an_old_answer;
 
 /// A history that returns what it found if a promise is broken.
 type History = fn() -> Result<(), String>;
@@ -21,6 +22,7 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (IgnoresHigherBallot, a_deposed_home_does_not_create_a_key_again),
     (PublishesUndecided, an_adopted_entry_is_decided_again_before_it_counts),
     (OneSetSuffices, a_round_during_a_transfer_needs_a_majority_of_both_sets),
+    (EntryAnswerNeverAges, history_140_a_late_set_does_not_run_on_an_old_answer),
     (StartAnswersAlone, || {
         catch_unwind(seed_5618_two_empty_disks_acknowledge_no_put_with_the_default_quorum)
             .map_err(|_| "see the panic above".to_owned())

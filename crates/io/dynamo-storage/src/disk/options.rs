@@ -4,7 +4,6 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Once;
-use std::thread;
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
@@ -23,10 +22,6 @@ pub(super) const BLOB_BYTES_MIN: u64 = 4 << 10;
 /// more. But a long compaction that frees space must not keep level 0 waiting.
 const BACKGROUND_JOBS: i32 = 3;
 const COMPACTION_THREADS: i32 = 2;
-
-/// How much nicer than the process compactions run. That gives them a seventh of a busy core. The
-/// lowest priority would give them a seventieth, and writes would stall.
-const COMPACTION_NICENESS: i32 = 8;
 
 /// A flush follows this many deleted ranges, also while an opening replays the log. Overlapping
 /// ranges cost time and memory by the square of their number: 500 take about 20 MiB.
@@ -214,21 +209,13 @@ static COMPACTION_POOL: Once = Once::new();
 
 /// Starts the threads for compaction at a lower priority: on a busy machine, the slowest 1 % of writes
 /// would otherwise wait for them. Flushes keep the priority of requests, which soon wait for them.
-///
-/// RocksDB offers only the lowest priority. But on Linux each thread has its own, and inherits it from
-/// the thread that starts it.
+/// RocksDB itself offers only the lowest priority.
 fn start_compaction_threads() {
-    let start = || -> io::Result<()> {
-        if cfg!(target_os = "linux") {
-            rustix::process::nice(COMPACTION_NICENESS)?;
-        }
+    let started = crate::priority::at_low_priority(|| {
         let mut env = Env::new().map_err(io::Error::other)?;
         env.set_low_priority_background_threads(COMPACTION_THREADS);
         Ok(())
-    };
-    let started = thread::Builder::new()
-        .spawn(start)
-        .and_then(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+    });
     if let Err(error) = started {
         tracing::warn!(%error, "compactions run at the priority of requests");
     }

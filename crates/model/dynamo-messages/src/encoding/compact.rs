@@ -96,7 +96,7 @@ impl Sink for Vec<u8> {
 
     fn record(&mut self, record: &Record) {
         self.count(record.encoded_len());
-        self.raw(&record.encode());
+        record.encode_into(self);
     }
 
     fn dots(&mut self, dots: &DotSet) {
@@ -277,9 +277,23 @@ impl<'a> Reader<'a> {
 
     /// Reads a record. Its values are slices of the frame.
     pub(super) fn record(&mut self) -> Read<Record> {
-        let length = self.count(usize::MAX)?;
-        let bytes = self.take(length)?;
-        Record::decode(&self.field.slice(bytes)).map_err(|why| self.refuse(why))
+        Record::decode(&self.bytes(usize::MAX)?).map_err(|why| self.refuse(why))
+    }
+
+    /// Reads a length of at most `max`, and that many bytes as a slice of the frame.
+    pub(super) fn bytes(&mut self, max: usize) -> Read<Bytes> {
+        let length = self.count(max)?;
+        self.take(length).map(|bytes| self.field.slice(bytes))
+    }
+
+    /// Like [`bytes`](Self::bytes), for bytes that must not keep the frame in memory.
+    pub(super) fn copied_bytes(&mut self, max: usize) -> Read<Bytes> {
+        let length = self.count(max)?;
+        self.take(length).map(Bytes::copy_from_slice)
+    }
+
+    pub(super) fn field(&self) -> Field<'a> {
+        self.field
     }
 
     /// Takes all remaining bytes, as a slice of the frame.

@@ -8,7 +8,7 @@ use dynamo_versioning::Hlc;
 use super::error::DecodeError;
 use super::extras::{decode_reply, decode_request};
 use super::layouts::{FIRST_REPLY, FORWARD_REPLY};
-use super::repair;
+use super::{batch, repair};
 use crate::client::{Reply, Request};
 use crate::peer::{Envelope, OperationId, PeerMessage};
 
@@ -61,6 +61,7 @@ pub fn decode_peer(frame: Bytes) -> Result<Envelope, DecodeError> {
             let operation = OperationId(u64::from_le_bytes(operation));
             PeerMessage::ForwardReply { operation, reply: decode_reply(kind, body, &frame)? }
         }
+        batch::KIND => PeerMessage::Batch(batch::decode(body, &frame)?),
         _ if repair::is_repair(kind) => PeerMessage::Repair(repair::decode(kind, body, &frame)?),
         _ => PeerMessage::decode(kind, body, &frame)?,
     };

@@ -18,7 +18,9 @@ use dynamo_types::{
     Instant, Key, NodeId, ObjectName, PartitionId, Position, Profile, Reconciliation, RegisterTag,
     Replication, RequestId, WallTime,
 };
-use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, VersionsDigest};
+use dynamo_versioning::{
+    BodyDigest, Content, Dot, DotSet, EncodedRecord, Hlc, Record, VersionsDigest,
+};
 use rkyv::Archived;
 
 use super::archive::{self, Unpack};
@@ -27,11 +29,12 @@ use super::codec::{Bounded, Codec, Field, First, List, Read, Text};
 use super::error::{DecodeError, FieldError};
 use super::extras::{encode_reply, encode_request};
 use super::frame::{Head, Message};
-use super::repair;
 use super::tables::{codec, messages, read_fields, structures, tuples};
 use super::values::{KeyDigest, OptionalTag};
 use super::variants::OptionalHint;
+use super::{batch, repair};
 use crate::attempts::Cancellation;
+use crate::batch::{CachedReply, EntryAnswer};
 use crate::client::*;
 use crate::comparison::{FINGERPRINTS_MAX, Fingerprint};
 use crate::linearizable::{Vote, Voted};
@@ -46,7 +49,8 @@ pub(super) const FORWARD_REPLY: u8 = 6;
 /// The lowest kind of a reply to a client.
 pub(super) const FIRST_REPLY: u8 = 128;
 
-// Between nodes: the kinds below 64, and those from 192. Anti-entropy has the kinds 24 to 29.
+// Between nodes: the kinds below 64, and those from 192. Anti-entropy has the kinds 24 to 29,
+// and a batch 206.
 messages! {
     PeerMessage {
         1 "write" => Write(write: ReplicaWrite),
@@ -188,7 +192,17 @@ messages! {
             twins: List<KnownRequest, SIBLINGS_MAX>,
         },
         205 "forward waits" => ForwardWaits { operation: OperationId },
+        207 "cached reply" => CachedReply(reply: CachedReply),
+        208 "forward with answer" => ForwardWithAnswer {
+            operation: OperationId,
+            remaining_ms: u32,
+            update: Update,
+            extras: RequestExtras,
+            settings: Option<Bounded<BUCKET_ENTRY_BYTES_MAX>>,
+            answer: EntryAnswer,
+        },
     } else |head| {
+        Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),
     }
@@ -220,6 +234,8 @@ structures! {
         settings_version: u64,
         queue: u32,
     }
+    CachedReply { operation: OperationId, record: EncodedRecord, settings_version: u64, queue: u32 }
+    EntryAnswer { register: RegisterTag, record: EncodedRecord, read_after: Instant }
     Vote { operation: OperationId, name: ObjectName, register: RegisterTag, ledger: Record }
     Voted { operation: OperationId, outcome: WriteOutcome, is_complete: bool, report: Bytes }
     Cancellation {

@@ -116,15 +116,19 @@ impl Codec for WriteOutcome {
     #[inline]
     fn read(outcome: &Archived<Self::Flat>, field: Field<'_>) -> Read<Self> {
         let (&number, &synced) = outcome.unpack();
-        match number {
-            1 => Ok(Self::Stored { synced }),
-            2 => Ok(Self::DiskFull),
-            3 => Ok(Self::Failed),
-            4 => Ok(Self::Overloaded),
-            5 => Ok(Self::HintsFull),
-            6 => Ok(Self::Stale),
-            other => Err(field.refuse_number(other)),
-        }
+        write_outcome_of(number, synced, field)
+    }
+}
+
+pub(super) fn write_outcome_of(number: u8, synced: bool, field: Field<'_>) -> Read<WriteOutcome> {
+    match number {
+        1 => Ok(WriteOutcome::Stored { synced }),
+        2 => Ok(WriteOutcome::DiskFull),
+        3 => Ok(WriteOutcome::Failed),
+        4 => Ok(WriteOutcome::Overloaded),
+        5 => Ok(WriteOutcome::HintsFull),
+        6 => Ok(WriteOutcome::Stale),
+        other => Err(field.refuse_number(other)),
     }
 }
 

@@ -275,11 +275,11 @@ fn place() -> impl Strategy<Value = Option<(Position, Key)>> {
     option::of((any::<u128>().prop_map(Position), key()))
 }
 
-fn record() -> impl Strategy<Value = Record> {
+pub(crate) fn record() -> impl Strategy<Value = Record> {
     any_encodable_record()
 }
 
-fn write_outcome() -> impl Strategy<Value = WriteOutcome> {
+pub(crate) fn write_outcome() -> impl Strategy<Value = WriteOutcome> {
     prop_oneof![
         any::<bool>().prop_map(|synced| WriteOutcome::Stored { synced }),
         Just(WriteOutcome::DiskFull),

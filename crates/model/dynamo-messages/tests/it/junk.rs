@@ -55,6 +55,9 @@ fn junk_in_front_of_an_archive_changes_nothing() {
         if matches!(message, PeerMessage::ForwardReply { .. }) {
             continue; // the operation follows the head at a fixed place
         }
+        if matches!(message, PeerMessage::Batch(_)) {
+            continue; // it is no archive
+        }
         let envelope = Envelope { hlc: Hlc(1), message };
         let frame = encode_peer(&envelope);
         let mut stuffed = frame[..9].to_vec();

@@ -207,6 +207,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(clock_messages::samples());
     messages.extend(crate::comparison_messages::samples());
     messages.extend(crate::attempt_messages::samples());
+    messages.extend(crate::batch_messages::samples());
     messages.push((
         "forward_with_settings",
         PeerMessage::ForwardWithSettings {

@@ -96,7 +96,8 @@ impl Record {
             + twins_len(&self.twins)
     }
 
-    pub(crate) fn encode_into(&self, out: &mut Vec<u8>) {
+    /// Appends the [canonical bytes](Record::encode) to a buffer.
+    pub fn encode_into(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
         self.context.encode(out);
         out.extend_from_slice(&self.hlc_max.0.to_be_bytes());
@@ -160,6 +161,28 @@ impl Record {
             more => Err(DecodeRecordError::Trailing(more)),
         }
     }
+}
+
+/// Where the length of the value begins, if the record's only version is a value without a mark, a claim or a
+/// twin. Nothing follows such a value.
+pub(crate) fn lone_value_start(bytes: &[u8]) -> Option<usize> {
+    let mut cursor = Cursor::new(bytes);
+    cursor.byte().ok().filter(|version| *version == VERSION)?;
+    decode_set(&mut cursor).ok()?;
+    let [.., count, parts] = cursor.array::<{ 8 + 2 }>().ok()?;
+    if (count, parts) != (1, 0) {
+        return None;
+    }
+    decode_dot(&mut cursor).ok()?;
+    let expiry_bytes = match cursor.array::<{ 8 + 1 }>().ok()? {
+        [.., 0] => 0,
+        [.., EXPIRES] => 8,
+        _ => return None,
+    };
+    cursor.take(expiry_bytes + 16 + 16).ok()?;
+    let content_type_bytes = usize::try_from(cursor.varint().ok()?).ok()?;
+    cursor.take(content_type_bytes).ok()?;
+    Some(bytes.len() - cursor.rest().len())
 }
 
 fn decode_set(cursor: &mut Cursor<'_>) -> Result<DotSet, DecodeRecordError> {

@@ -8,8 +8,8 @@ use dynamo_versioning::testing::{
     any_dot, any_dot_set, any_encodable_record, any_record, any_records,
 };
 use dynamo_versioning::{
-    Dot, DotClock, DotSet, Hlc, HybridClock, OwnWrite, Record, StoredRecord, receive_delayed,
-    settled_history,
+    Dot, DotClock, DotSet, EncodedRecord, Hlc, HybridClock, OwnWrite, Record, StoredRecord,
+    receive_delayed, settled_history,
 };
 use proptest::collection::vec as vec_of;
 use proptest::prelude::*;
@@ -251,6 +251,37 @@ proptest! {
         let row = StoredRecord { record, own };
         let bytes = row.encode();
         prop_assert_eq!(StoredRecord::decode(&bytes).unwrap(), row);
+    }
+
+    #[test]
+    fn an_encoded_record_loses_values_as_a_decoded_one_does(record in any_encodable_record(), bytes_max in 0..200usize) {
+        for record in record.pieces().chain([record.clone()]) {
+            let own = Some(OwnWrite { actor: ActorId(1), counter: 300 });
+            let whole = EncodedRecord::of_row(StoredRecord { record: record.clone(), own }.encode()).unwrap();
+            prop_assert_eq!(whole.decode(), Ok(record.clone()));
+            if let Some(lacking) = whole.clone().without_value() {
+                prop_assert!(lacking.agrees_with(&whole) && whole.agrees_with(&lacking));
+                prop_assert_eq!(lacking.decode(), Ok(record.without_values()));
+                prop_assert_eq!(EncodedRecord::lacking_value(lacking.as_bytes().clone()), Some(lacking));
+            }
+            if let Some(limited) = whole.with_values_up_to(bytes_max) {
+                let value_bytes = limited.decode().unwrap().value_bytes();
+                prop_assert!(value_bytes <= bytes_max);
+                prop_assert_eq!(limited.lacks_value(), value_bytes < record.value_bytes());
+                prop_assert_eq!(limited.lacks_value(), record.value_bytes() > bytes_max);
+            }
+        }
+    }
+
+    #[test]
+    fn encoded_records_agree_only_if_their_versions_are_equal(left in any_record(), right in any_record()) {
+        for (left, right) in left.pieces().flat_map(|left| right.pieces().map(move |right| (left.clone(), right))) {
+            let [one, other] = [&left, &right].map(|record| EncodedRecord::whole(record.encode()));
+            prop_assert_eq!(one.agrees_with(&other), left == right);
+            if let Some(lacking) = one.without_value() {
+                prop_assert_eq!(lacking.agrees_with(&other), left.without_values() == right.without_values());
+            }
+        }
     }
 
     #[test]

@@ -29,6 +29,22 @@ pub(super) const FAR_VALUES_DELAY: Duration = Duration::from_millis(50);
 /// long value takes several round trips, and the further away it is, the less it helps to fetch it.
 const FAR_VALUES_ROUND_TRIPS: u32 = 10;
 
+/// The `value_bytes_max` of a question with which a [`Get`] begins. `place` counts the replicas before the asked
+/// one, and `needed` and `values` are those of the plan.
+#[must_use]
+pub fn first_value_limit(place: usize, needed: u8, values: bool, is_far: bool) -> u32 {
+    value_limit(values, place == 0 || place >= needed.into() && !is_far, is_far)
+}
+
+fn value_limit(needs_values: bool, everything: bool, is_far: bool) -> u32 {
+    match (needs_values, everything, is_far) {
+        (true, true, _) => u32::MAX,
+        (true, false, false) => NEAR_INLINE_VALUE_BYTES,
+        // Without a second round, read repair can send only the values that have arrived.
+        (true, false, true) | (false, ..) => INLINE_VALUE_BYTES,
+    }
+}
+
 /// The nodes that send long values only if no other node does.
 #[derive(Debug)]
 pub(super) struct FarNodes {
@@ -66,18 +82,10 @@ impl Get {
 
     /// Notes that a node is asked, and returns the length above which it may leave values out.
     pub(super) fn ask_for_values(&mut self, node: NodeId, everything: bool) -> u32 {
-        if !self.plan.values {
-            // No second round follows, and read repair can send only the values that have arrived.
-            return INLINE_VALUE_BYTES;
-        }
-        if !everything {
-            let is_far = self.far.nodes.contains(&node);
-            return if is_far { INLINE_VALUE_BYTES } else { NEAR_INLINE_VALUE_BYTES };
-        }
-        if self.far.spared_until.is_some() {
+        if self.plan.values && everything && self.far.spared_until.is_some() {
             self.far.asked_for_values.push(node);
         }
-        u32::MAX
+        value_limit(self.plan.values, everything, self.far.nodes.contains(&node))
     }
 
     /// Asks again those nodes that have left out a value which no other answer carries.

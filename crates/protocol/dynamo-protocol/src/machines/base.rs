@@ -3,6 +3,7 @@
 
 mod budget;
 mod operations;
+mod outbox;
 pub(crate) mod replies;
 mod send_windows;
 
@@ -13,7 +14,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_membership::PeerHealth;
-use dynamo_messages::{Envelope, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
+use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Instant, NodeId, Now, PartitionId, Position, RegisterTag, RequestId};
@@ -27,6 +28,7 @@ use crate::registers::Registers;
 use crate::replica::Replica;
 use budget::BackgroundBudget;
 use operations::Operations;
+use outbox::Outbox;
 use send_windows::SendWindows;
 
 pub(crate) use budget::{RECONFIGURATION_UNITS, ROWS_PER_UNIT, SESSION_UNITS, units_of_record};
@@ -49,7 +51,7 @@ pub(crate) struct Base {
     pub(crate) context_key: ContextKey,
     /// Whether this process has yet to try its peers (protocol rule 11). Only `start` changes it.
     pub(crate) is_starting: bool,
-    effects: VecDeque<Effect>,
+    outbox: Outbox,
     send_windows: SendWindows,
     budget: BackgroundBudget,
     next_operation: u64,
@@ -103,7 +105,7 @@ impl Base {
             operations: Operations::default(),
             context_key: ContextKey::derive(&config.cluster_secret),
             is_starting: true,
-            effects: VecDeque::new(),
+            outbox: Outbox::new(config.formats.in_use),
             send_windows: SendWindows::default(),
             budget: BackgroundBudget::new(config.background, now.monotonic),
             next_operation,
@@ -137,6 +139,15 @@ impl Base {
         let own = usize::from(ranked.first() == Some(&self.here));
         self.health.rank_in_place(&mut ranked[own..], self.now.monotonic);
         ranked
+    }
+
+    /// Sorts a node as [`ranked`](Self::ranked) does: less is better. `None` if it cannot be reached.
+    pub(crate) fn rank_of(&self, node: NodeId) -> Option<(bool, u64)> {
+        if node == self.here {
+            return Some((false, 0));
+        }
+        let rank = || (!self.is_healthy(node), self.health.score(node, self.now.monotonic));
+        self.health.is_connected(node).then(rank)
     }
 
     pub(crate) fn deadline(&self, options: &Options) -> Result<Instant, Failure> {
@@ -179,20 +190,29 @@ impl Base {
 
     /// Queues an effect for the shell.
     pub(crate) fn emit(&mut self, effect: Effect) {
-        self.effects.push_back(effect);
+        self.outbox.emit(effect);
     }
 
     pub(crate) fn has_effects(&self) -> bool {
-        !self.effects.is_empty()
+        self.outbox.has_effects()
+    }
+
+    /// Whether neither an effect nor a message waits for the shell.
+    pub(crate) fn is_outbox_empty(&self) -> bool {
+        self.outbox.is_empty()
+    }
+
+    /// Turns the messages that wait for the end of the turn into effects.
+    pub(crate) fn close_batches(&mut self) {
+        self.outbox.close_batches(self.replica.clock.last());
     }
 
     pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
+        self.outbox.poll()
     }
 
     pub(crate) fn send(&mut self, to: NodeId, lane: Lane, message: PeerMessage) {
-        let envelope = Envelope { hlc: self.replica.clock.last(), message };
-        self.effects.push_back(Effect::Send { to, lane, envelope });
+        self.outbox.send((to, lane), self.replica.clock.last(), message);
     }
 
     /// Asks the shell for a page of rows: hints for the handoff, and objects for all other owners.
@@ -219,8 +239,12 @@ impl Base {
     ) -> ScanId {
         let scan = self.replica.loads.next_scan();
         self.scans.insert(scan, owner);
-        self.effects.push_back(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
+        self.emit(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
         scan
+    }
+
+    pub(crate) fn scan_owner(&self, scan: ScanId) -> Option<&ScanOwner> {
+        self.scans.get(&scan)
     }
 
     /// The owner of a scan that has ended; `None` if no such scan is under way.

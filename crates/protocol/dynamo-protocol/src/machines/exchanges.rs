@@ -1,5 +1,7 @@
 //! Anti-entropy with the other members (Paper §4.7): carries out what its state machine asks for.
 
+mod kept_leaves;
+
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -24,6 +26,7 @@ use crate::machines::reports::{Reports, ReportsState};
 use crate::registers::Registers;
 use crate::replica::{IncomingWrite, Job, LoadOwner, Place, ReplyTo};
 use crate::rows;
+use kept_leaves::{KeptLeaves, LeafRecords, Revision};
 
 /// Rows that one scan of a leaf may read. A large leaf takes several scans.
 const SCAN_ROWS_MAX: u32 = 4096;
@@ -44,6 +47,7 @@ pub(crate) struct ExchangesState {
     machine: AntiEntropy,
     scans: BTreeMap<ScanId, LeafScan>,
     loads: BTreeMap<LoadId, (ReadId, ObjectName, Work)>,
+    kept: KeptLeaves,
     waiting: BTreeMap<Work, Waiting>,
     /// The share of the budget that anti-entropy was last told.
     share: u8,
@@ -69,6 +73,8 @@ struct LeafScan {
     read: ReadId,
     to: Option<Bytes>,
     items: Vec<LeafItem>,
+    /// Only for a transfer, and while the leaf fits one scan.
+    records: Option<LeafRecords>,
 }
 
 /// Reads and stores of one kind of work that the background budget holds back.
@@ -91,6 +97,7 @@ impl ExchangesState {
             machine: AntiEntropy::new(config, seed),
             scans: BTreeMap::new(),
             loads: BTreeMap::new(),
+            kept: KeptLeaves::default(),
             waiting: BTreeMap::new(),
             share: 100,
             wake_at: None,
@@ -188,6 +195,7 @@ impl Exchanges<'_> {
     pub(crate) fn repair_timeout(&mut self) {
         let now = self.base.now.monotonic;
         if self.state.machine.poll_timeout().is_some_and(|at| at <= now) {
+            self.state.kept.expire(now);
             self.state.machine.handle_timeout(now, &self.base.replica.copies);
             self.continue_repairs();
         }
@@ -232,6 +240,22 @@ impl Exchanges<'_> {
 
     /// Carries out the effects of anti-entropy. Reads and stores wait until the budget has room.
     fn drive_repairs(&mut self) {
+        self.take_effects();
+        for work in [Work::Transfer, Work::Exchange] {
+            while self.base.has_background_room(work)
+                && let Some(effect) = self.state.next_needed(work)
+            {
+                if let Some(event) = self.kept_result(work, &effect) {
+                    self.tell_repairs(event);
+                    self.take_effects();
+                } else {
+                    self.read_or_store(work, effect);
+                }
+            }
+        }
+    }
+
+    fn take_effects(&mut self) {
         while let Some(effect) = self.state.machine.poll_effect() {
             match effect {
                 AntiEntropyEffect::Send { to, message } => {
@@ -256,6 +280,7 @@ impl Exchanges<'_> {
                     from_incomplete,
                     losses,
                 } => {
+                    self.state.kept.forget(partition);
                     self.base.replica.exchanged(partition, with, &clock, from_incomplete, losses);
                 }
                 AntiEntropyEffect::Met { partition, with, incomplete, known } => {
@@ -270,13 +295,24 @@ impl Exchanges<'_> {
                 }
             }
         }
-        for work in [Work::Transfer, Work::Exchange] {
-            while self.base.has_background_room(work)
-                && let Some(effect) = self.state.next_needed(work)
-            {
-                self.read_or_store(work, effect);
-            }
+    }
+
+    fn revision_of(&self, partition: PartitionId) -> Revision {
+        (partition, self.base.replica.copies.revision_of(partition))
+    }
+
+    /// The result of a read, if a recent scan still has it.
+    fn kept_result(&mut self, work: Work, effect: &AntiEntropyEffect) -> Option<AntiEntropyEvent> {
+        if let AntiEntropyEffect::ReadLeaf { read, partition, leaf } = *effect {
+            let items = self.state.kept.leaf(self.revision_of(partition), leaf)?;
+            self.base.spend(work, 1);
+            return Some(AntiEntropyEvent::LeafRead { read, items });
         }
+        let AntiEntropyEffect::ReadRecord { read, partition, name } = effect else { return None };
+        let record = self.state.kept.take_record(self.revision_of(*partition), name)?;
+        self.base.spend(work, units_of_record(record.encoded_len()));
+        self.base.replica.copies.note_if_collectable(name, &record);
+        Some(AntiEntropyEvent::RecordRead { read: *read, record: Some(record) })
     }
 
     /// Skips the slow start while two members are being refilled. Their common partitions may be
@@ -306,7 +342,7 @@ impl Exchanges<'_> {
         match effect {
             AntiEntropyEffect::ReadLeaf { read, partition, leaf } => {
                 self.base.spend(work, self.units_of_leaf(partition, leaf));
-                self.read_leaf(read, partition, leaf);
+                self.read_leaf(read, partition, leaf, work);
             }
             AntiEntropyEffect::ReadRecord { read, name, .. } => {
                 self.base.spend(work, 1);
@@ -351,13 +387,15 @@ impl Exchanges<'_> {
         u32::try_from(1 + share / ROWS_PER_UNIT).unwrap_or(u32::MAX)
     }
 
-    fn read_leaf(&mut self, read: ReadId, partition: PartitionId, leaf: NodePath) {
+    fn read_leaf(&mut self, read: ReadId, partition: PartitionId, leaf: NodePath, work: Work) {
         let count = self.registers.count();
         let positions = leaf.positions(count, partition);
         let from = Bytes::copy_from_slice(&positions.start().0.to_be_bytes());
         let end = positions.end().0.checked_add(1);
         let to = end.map(|position| Bytes::copy_from_slice(&position.to_be_bytes()));
-        self.scan_leaf(from, LeafScan { read, to, items: Vec::new() });
+        let records =
+            (work == Work::Transfer).then(|| LeafRecords::new(self.revision_of(partition), leaf));
+        self.scan_leaf(from, LeafScan { read, to, items: Vec::new(), records });
     }
 
     fn scan_leaf(&mut self, from: Bytes, leaf: LeafScan) {
@@ -374,6 +412,8 @@ impl Exchanges<'_> {
             self.base.counters.loads_failed += 1;
             return self.repair_event(AntiEntropyEvent::LeafUnreadable { read });
         }
+        let mut records =
+            leaf.records.take().filter(|it| end && it.revision == self.revision_of(it.revision.0));
         for row in rows {
             let Some((position, name)) = rows::parse_object_key(&row.key) else {
                 self.base.counters.rows_damaged += 1;
@@ -384,6 +424,10 @@ impl Exchanges<'_> {
                     if let Some(digest) =
                         self.base.replica.copies.digest_of(&row.key, &stored.record)
                     {
+                        if let Some(records) = &mut records {
+                            let bytes = row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
+                            records.add(name.clone(), stored.record, bytes);
+                        }
                         leaf.items.push(LeafItem { position, name, digest });
                     }
                 }
@@ -394,6 +438,9 @@ impl Exchanges<'_> {
         }
         if end {
             let items = leaf.items;
+            if let Some(records) = records {
+                self.state.kept.keep(self.base.now.monotonic, records, &items);
+            }
             self.repair_event(AntiEntropyEvent::LeafRead { read, items });
         } else if let Some(last) = rows.last() {
             self.scan_leaf(rows::behind(&last.key), leaf);

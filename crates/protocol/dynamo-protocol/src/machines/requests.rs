@@ -3,10 +3,10 @@
 //!
 //! | request | modules, in the order in which it passes them |
 //! |---|---|
-//! | get | `gets` |
+//! | get | `read_batches`, and then `short_gets` or `gets` |
 //! | put, delete | `writes`, `slow_disks`, `forwarding`, `minting`, `replication` |
-//! | renewal | `writes`, `slow_disks`, `forwarding`, `gets`, `renewals`, `minting`, `replication` |
-//! | update of a typed value | `writes`, `forwarding`, `gets`, `updates`, `minting`, `replication` |
+//! | renewal | `writes`, `slow_disks`, `forwarding`, a get, `renewals`, `minting`, `replication` |
+//! | update of a typed value | `writes`, `forwarding`, a get or `entry_answers`, `updates`, `minting`, `replication` |
 //! | change of a bucket's settings | `settings` |
 //!
 //! A write is a [`KeyRequest`] until its coordinator is chosen, an [`intent::WriteIntent`] until its
@@ -19,6 +19,7 @@
 //! Puts and gets form one machine because they call each other: a delete without a context begins a
 //! get, which mints the delete.
 
+mod entry_answers;
 mod forwarding;
 mod gets;
 mod intent;
@@ -26,12 +27,14 @@ mod merges;
 mod minting;
 mod operations;
 mod patches;
+mod read_batches;
 mod reads;
 mod relaxed_quorum;
 mod renewals;
 mod replication;
 mod rivals;
 mod settings;
+mod short_gets;
 mod slow_disks;
 mod takeovers;
 mod terms;
@@ -61,13 +64,18 @@ use crate::registers::Registers;
 use gets::{GetPurpose, Query};
 use merges::Merges;
 use operations::Operation;
+use read_batches::NewGet;
 use settings::{GATED_MAX, Gated};
+use short_gets::ShortGets;
 use slow_disks::SlowDisks;
 
 #[derive(Debug)]
 pub(crate) struct RequestsState {
     /// Bounded by `NodeConfig::requests_max`, and by the deadlines of those that outlive their reply.
     operations: Table<Operation>,
+    /// The gets that begin at the end of the turn. They are bounded like the operations.
+    new_gets: VecDeque<NewGet>,
+    short_gets: ShortGets,
     /// Answers that carry a newer version of a bucket's settings than this node knows.
     gated: VecDeque<Gated>,
     /// Results that `Node` has yet to pass to `homes`, which bounds its reads.
@@ -96,6 +104,8 @@ impl RequestsState {
     pub(crate) fn new() -> Self {
         Self {
             operations: Table::new(Owner::Requests),
+            new_gets: VecDeque::new(),
+            short_gets: ShortGets::default(),
             gated: VecDeque::new(),
             keys_found: VecDeque::new(),
             merges: Merges::default(),
@@ -111,7 +121,17 @@ impl RequestsState {
         self.keys_found.pop_front()
     }
 
+    /// The gets under way that [`Base::operations`] does not list.
+    pub(crate) fn unlisted_gets(&self) -> usize {
+        self.new_gets.len() + self.short_gets.len()
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.short_gets.poll_timeout()
+    }
+
     pub(crate) fn check_invariants(&self) {
+        self.short_gets.check_invariants();
         assert!(self.gated.len() <= GATED_MAX, "gated answers are bounded");
     }
 }
@@ -132,7 +152,7 @@ impl Requests<'_> {
             }
         };
         let KeyRequest { name, position, options, scope, .. } = request;
-        self.begin_get(purpose, Query { name, position, options, scope, deadline }, 0);
+        self.queue_get(purpose, Query { name, position, options, scope, deadline }, 0);
     }
 
     fn preference(&mut self) -> Preference<'_> {

@@ -6,6 +6,7 @@
 
 mod doubt;
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -36,6 +37,8 @@ const STORE_EVERY: Duration = Duration::from_secs(10);
 const OUTDATED: WallTime = WallTime(0);
 /// The format that introduced questions for clocks.
 const KNOWN_FROM: Format = Format(2);
+/// Monotonic clocks differ in speed by less than one part in so many. NTP slews by half as much at most.
+const DRIFT_PARTS: u32 = 1000;
 /// The lane for clocks. Behind hints or exchanges, an answer would take too long to count.
 const LANE: Lane = Lane::Foreground(0);
 
@@ -46,6 +49,8 @@ pub(crate) struct TimeState {
     ask_clocks_at: Instant,
     /// The time in the last [`TimeRow`], if the disk may have that row.
     stored_time: Option<WallTime>,
+    /// For each connected member: a monotonic time that it had reached, and this node's, when its last question arrived.
+    monotonic: BTreeMap<NodeId, (Instant, Instant)>,
 }
 
 pub(crate) struct Time<'a> {
@@ -74,7 +79,20 @@ impl TimeState {
             clocks: ClusterClock::new(here, now, last_write(recovered).max(stored_time)),
             ask_clocks_at: now.monotonic,
             stored_time,
+            monotonic: BTreeMap::new(),
         }
+    }
+
+    /// A time that a member's monotonic clock has reached by now, if the member has asked lately on its present link.
+    pub(crate) fn time_reached_at(&self, member: NodeId, now: Instant) -> Option<Instant> {
+        let (theirs, own) = self.monotonic.get(&member)?;
+        let passed = now.saturating_since(*own);
+        (passed < 2 * ASK_EVERY).then(|| *theirs + passed.saturating_sub(passed / DRIFT_PARTS))
+    }
+
+    /// The member's next link may lead to another process.
+    pub(crate) fn forget_monotonic_clock(&mut self, member: NodeId) {
+        self.monotonic.remove(&member);
     }
 
     pub(crate) fn cluster_time(&self) -> ClusterTime {
@@ -155,6 +173,9 @@ impl Time<'_> {
     pub(crate) fn ask_clock_received(&mut self, from: NodeId, asked_at: Instant, wall: WallTime) {
         let now = self.base.now.monotonic;
         self.state.clocks.heard(now, from, wall, None);
+        // A question that has waited on its way says less than the one before.
+        let reached = self.state.time_reached_at(from, now).map_or(asked_at, |at| at.max(asked_at));
+        self.state.monotonic.insert(from, (reached, now));
         let wall = self.state.clocks.own(now);
         self.base.send(from, LANE, PeerMessage::Clock { asked_at, wall });
     }

@@ -26,6 +26,7 @@ impl Node {
         }
         self.base.health.connected(node, self.base.now.monotonic);
         self.start().peer_connected(node);
+        self.time.forget_monotonic_clock(node);
         // Ask for the clock first: the expiry of new versions depends on the cluster's time.
         self.time().ask_clock(node);
         self.revocations().send_fingerprint(node);
@@ -54,7 +55,9 @@ impl Node {
         self.exchanges().repair_event(AntiEntropyEvent::PeerLost { node });
         self.settling().link_changed(node);
         self.reports().reports_lost(node);
+        self.time.forget_monotonic_clock(node);
         self.requests().drop_gated(node);
+        self.requests().promote_short_gets();
         for id in self.base.operations.timed() {
             match self.base.operations.owner(id) {
                 Some(Owner::Homes) => self.homes().operation_lost_peer(id, node),
@@ -199,7 +202,7 @@ impl Node {
         if !self.transfers().run_round() {
             return;
         }
-        let has_operations = self.base.operations.waiting() > 0;
+        let has_operations = self.base.operations.waiting() + self.requests.unlisted_gets() > 0;
         if let Some(members) = self.transfers().advance_own_status(has_operations) {
             self.decide_members(members);
         }

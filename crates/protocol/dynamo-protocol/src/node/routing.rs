@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use dynamo_membership::GossipEvent;
 use dynamo_messages::{
-    ATTEMPTS_FROM, Attempt, Envelope, Failure, Forwarded, Invalid, Needs, OperationId,
-    PATCHES_FROM, PeerMessage, Reply, Request, RequestExtras, WriteOutcome,
+    ATTEMPTS_FROM, Attempt, BATCHES_FROM, Envelope, Failure, Forwarded, Invalid, Needs,
+    OperationId, PATCHES_FROM, PeerMessage, Reply, Request, RequestExtras, WriteOutcome,
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
@@ -21,6 +21,7 @@ use crate::machines::base::{Base, Owner, Page, ScanOwner, invalid};
 use crate::machines::checks::KeyRequest;
 use crate::machines::holder::{OwnAnswer, OwnReply};
 use crate::machines::listings::ListPurpose;
+use crate::machines::membership::{Screened, UNCONFIRMED};
 use crate::machines::transfers::{Commit, TransferFacts};
 use crate::replica::{CheckOrigin, LoadOwner, MetaTag, ReplicaEffect, ReplyTo, Waiter};
 
@@ -184,7 +185,8 @@ impl Node {
         forwarded: Forwarded,
         sent: Hlc,
     ) -> Result<(), Failure> {
-        let Forwarded { remaining_ms, request, extras, is_in_doubt, settings, .. } = forwarded;
+        let Forwarded { remaining_ms, request, extras, is_in_doubt, settings, answer, .. } =
+            forwarded;
         if let Some((row, name)) = settings.zip(request.object()) {
             self.requests().forwarded_settings_received(from, &name.bucket, row)?;
         }
@@ -199,6 +201,7 @@ impl Node {
         }
         let mut request = self.checks().check_key_request(request, extras)?;
         request.forwarded_at = (self.membership.format() >= ATTEMPTS_FROM).then_some(sent);
+        request.entry_answer = answer;
         if is_in_doubt {
             // Below format 5, no message says more about the first attempt.
             request.attempt.get_or_insert(Attempt::InDoubt { age_ms: 0 });
@@ -240,6 +243,35 @@ impl Node {
         Ok(())
     }
 
+    /// Takes a message from the shell. The parts of a batch count like messages of their own.
+    pub(super) fn envelope_arrived(&mut self, from: NodeId, Envelope { hlc, message }: Envelope) {
+        let PeerMessage::Batch(batch) = message else {
+            return self.screen(from, Envelope { hlc, message });
+        };
+        for message in batch.into_parts() {
+            self.screen(from, Envelope { hlc, message });
+            self.settle();
+        }
+    }
+
+    fn screen(&mut self, from: NodeId, mut envelope: Envelope) {
+        // A node that has missed the rise of the format would withhold the new form of an answer that it can use.
+        if self.membership.format() < BATCHES_FROM
+            && let PeerMessage::CachedReply(reply) = &envelope.message
+        {
+            envelope.message = PeerMessage::ReadReply(reply.decode());
+        }
+        match self.membership().screen(from, envelope) {
+            Screened::Passed(envelope) => self.envelope_received(from, envelope),
+            Screened::Withheld => {}
+            Screened::Refused(operation) => {
+                self.base.request_began();
+                self.base
+                    .answer(Origin::Peer { node: from, operation }, Reply::Failed(UNCONFIRMED));
+            }
+        }
+    }
+
     pub(super) fn envelope_received(&mut self, from: NodeId, envelope: Envelope) {
         if !self.membership.is_removed(from) && !self.membership.holds_testimony_of(from) {
             self.base.replica.clock.observe(envelope.hlc);
@@ -260,6 +292,8 @@ impl Node {
             self.format_heard(format);
         }
         match message {
+            PeerMessage::Batch(_) => unreachable!("`envelope_arrived` has taken it apart"),
+            PeerMessage::CachedReply(reply) => self.requests().cached_reply_received(from, reply),
             PeerMessage::Write(write) => self.holder().replica_write_received(from, write),
             PeerMessage::WriteReply(reply) => {
                 self.base.piece_answered(from, reply.operation);
@@ -296,6 +330,7 @@ impl Node {
             | PeerMessage::ForwardWithSettings { .. }
             | PeerMessage::ForwardUpdate { .. }
             | PeerMessage::ForwardUpdateWithSettings { .. }
+            | PeerMessage::ForwardWithAnswer { .. }
             | PeerMessage::ForwardToHome { .. } => {
                 let forwarded = Forwarded::of(message).expect("each of these forwards a request");
                 let origin = Origin::Peer { node: from, operation: forwarded.operation };
@@ -511,7 +546,7 @@ impl Node {
     /// Wakes a request that has waited in the schedule, or begins a merge. Returns false if there was neither.
     pub(super) fn continue_deferred_work(&mut self) -> bool {
         match self.base.replica.schedule.next(self.base.now.monotonic) {
-            Some(Waiter::Slot(key)) => self.base.replica.wake_slot(key),
+            Some(Waiter::Slot(key)) => self.base.replica.wake_slot(&key),
             Some(Waiter::Operation(id)) => {
                 match self.base.operations.owner(id) {
                     Some(Owner::Homes) => self.homes().resume_batch(id),
@@ -706,7 +741,8 @@ impl Node {
             MetaTag::Register(id, number) => self.transfers().register_stored(id, number, stored),
             MetaTag::TargetLayout(number) => self.transfers().target_layout_stored(number, stored),
             MetaTag::CopyDeleted(id, revision) => {
-                self.transfers().orphans_deleted(id, revision, stored)
+                self.upkeep().postpone_purge();
+                self.transfers().orphans_deleted(id, revision, stored);
             }
             // This node does not confirm settings that its disk refused. If too few members
             // confirm, the request reports an unknown outcome at its deadline.

@@ -204,9 +204,9 @@ impl Node {
     /// Whether nothing is under way: no request, no store.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.base.operations.waiting() == 0
+        self.base.operations.waiting() + self.requests.unlisted_gets() == 0
             && !self.start.holds_requests()
-            && !self.base.has_effects()
+            && self.base.is_outbox_empty()
             && self.base.replica.is_idle()
     }
 
@@ -252,6 +252,13 @@ impl Node {
     #[must_use]
     pub fn loads_for_background(&self, load: LoadId) -> bool {
         self.base.replica.loads_for_background(load)
+    }
+
+    /// Whether a scan may yield the processors to requests. The scrub may not: after a start, reads wait for it.
+    #[must_use]
+    pub fn scan_may_yield(&self, scan: crate::ScanId) -> bool {
+        use crate::machines::base::ScanOwner::{Exchanges, Index, Transfers};
+        matches!(self.base.scan_owner(scan), Some(Exchanges | Transfers | Index(_)))
     }
 
     /// Whether a store has no writes, and only asks to sync the stores that have ended. Other stores

@@ -21,7 +21,7 @@ use dynamo_messages::VersionName;
 use dynamo_messages::patches::lone_value;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ObjectName, PartitionId, Position};
-use dynamo_versioning::StoredRecord;
+use dynamo_versioning::{EncodedRecord, StoredRecord};
 use smallvec::SmallVec;
 
 use super::keyed_queue::{HashKey, KeyedQueue};
@@ -136,6 +136,15 @@ impl Replica {
         }
         self.effects.push_back(ReplicaEffect::Cached { load, row, value });
         true
+    }
+
+    /// The record in an object's cached row, unless that is only a head.
+    pub(crate) fn cached_record(
+        &mut self,
+        position: Position,
+        name: &ObjectName,
+    ) -> Option<EncodedRecord> {
+        EncodedRecord::of_row(self.cache.get(position, name).filter(|row| !row.is_head)?.bytes)
     }
 
     /// Offers the cache a row that a load has found for a client's get.

@@ -211,6 +211,11 @@ impl Copies {
         orphaned.into_iter().chain(lost_votes)
     }
 
+    /// A number that grows whenever a store of the partition's records starts or ends.
+    pub(crate) fn revision_of(&self, id: PartitionId) -> u64 {
+        self.partitions.get(id).map_or(0, |partition| partition.revision)
+    }
+
     /// Notes that these stores of records have ended. A store that was applied has replaced its
     /// row, so that row is no longer corrupt.
     pub(super) fn records_at_rest(&mut self, slots: &[SlotKey], applied: bool) {

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | a row is written or deleted | in the batch in which its record appears or disappears |
 //! | the *build* adds a row for every record | when the format rises, and after damage |
-//! | the *purge* deletes the rows of partitions that left this node | after a copy is deleted |
+//! | the *purge* deletes the rows of partitions that left this node | some seconds after the last copy is deleted |
 //! | the *check* looks up some records in the index | with each page of the scrub |
 //!
 //! `machines::upkeep` reads the pages of the build and the purge, one at a time.

@@ -22,7 +22,7 @@ impl HashKey {
         Self(SipHasher13::new_with_key(&derived.0.to_le_bytes()))
     }
 
-    fn hash(self, key: &impl Hash) -> u64 {
+    pub(super) fn hash(self, key: &impl Hash) -> u64 {
         let mut hasher = self.0;
         key.hash(&mut hasher);
         hasher.finish()

@@ -28,9 +28,10 @@
 //! | `distrust_rows` | writes its next record whole |
 
 mod lifecycle;
+mod table;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 use dynamo_types::{NodeId, ObjectName, Position};
@@ -38,11 +39,13 @@ use dynamo_versioning::{DotSet, Record, StoredRecord};
 
 use super::Job;
 use super::cache::{CachedRow, decode_own_row};
+use super::keyed_queue::HashKey;
 use super::loads::{LoadOwner, Loads};
 use super::schedule::Schedule;
 use super::turns::Awaiting;
 use crate::effect::{Column, LoadId};
 use crate::rows::{self, Hint};
+use table::SlotTable;
 
 /// Jobs that may wait at one key. All waiting jobs share one sync, so this many take only a few
 /// syncs. If more are waiting, the key is hopelessly overloaded.
@@ -129,7 +132,7 @@ impl SlotKey {
 ///   `bytes_max`.
 #[derive(Debug)]
 pub(super) struct Slots {
-    open: BTreeMap<SlotKey, Slot>,
+    open: SlotTable,
     bytes: usize,
     bytes_max: usize,
     /// For the planted bug that merges outside the slot.
@@ -138,6 +141,7 @@ pub(super) struct Slots {
 
 #[derive(Debug)]
 struct Slot {
+    key: SlotKey,
     state: State,
     /// Jobs that wait for their turn, at most `JOBS_PER_SLOT_MAX`.
     queue: VecDeque<Job>,
@@ -168,23 +172,27 @@ struct Storing {
 }
 
 impl Slots {
-    pub(super) fn new(bytes_max: usize) -> Self {
-        Self { open: BTreeMap::new(), bytes: 0, bytes_max, last_variant: 0 }
+    pub(super) fn new(bytes_max: usize, hash_key: HashKey) -> Self {
+        Self { open: SlotTable::new(hash_key), bytes: 0, bytes_max, last_variant: 0 }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.open.is_empty()
+        self.open.len() == 0
+    }
+
+    pub(super) fn is_open_at(&self, position: Position) -> bool {
+        self.open.has_position(position)
     }
 
     pub(super) fn has_hints(&self) -> bool {
-        self.open.keys().any(|key| key.place != Place::Own)
+        !self.open.filter(|slot| slot.key.place != Place::Own).is_empty()
     }
 
     /// The slots whose stores have not ended, each with the record that its store replaces.
     pub(super) fn being_stored(&self) -> impl Iterator<Item = (&SlotKey, &Record)> {
-        self.open.iter().filter_map(|(key, slot)| match &slot.state {
+        self.open.filter(|_| true).into_iter().filter_map(|slot| match &slot.state {
             State::Loading(_) | State::Scheduled => None,
-            State::Storing(storing) => Some((key, &storing.before.stored.record)),
+            State::Storing(storing) => Some((&slot.key, &storing.before.stored.record)),
         })
     }
 
@@ -210,7 +218,7 @@ impl Slots {
     /// Asserts the invariants, given how many slots the stores know of.
     pub(super) fn check_invariants(&self, loads: &Loads, in_stores: usize, schedule: &Schedule) {
         let (mut loading, mut scheduled, mut bytes) = (0, 0, 0);
-        for (key, slot) in &self.open {
+        for slot @ Slot { key, .. } in self.open.filter(|_| true) {
             assert!(slot.queue.len() <= JOBS_PER_SLOT_MAX, "a slot's queue is bounded");
             bytes += slot.queue.iter().map(Job::held_bytes).sum::<usize>();
             match &slot.state {

@@ -61,7 +61,7 @@ impl Replica {
         for tag in ended.meta {
             self.effects.push_back(ReplicaEffect::MetaStored { tag, stored: true });
         }
-        for key in ended.slots {
+        for key in &ended.slots {
             self.slot_stored(now, key, outcome, counters);
         }
         if self.stores.needs_checkpoint() {
@@ -96,7 +96,7 @@ impl Replica {
         for tag in ended.meta {
             self.effects.push_back(ReplicaEffect::MetaStored { tag, stored: false });
         }
-        for key in ended.slots {
+        for key in &ended.slots {
             self.slot_stored(now, key, outcome, counters);
         }
     }

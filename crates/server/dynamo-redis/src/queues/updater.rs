@@ -1,9 +1,10 @@
-//! Sends a batch of jobs to the node as one update, and gives each job its result.
+//! Gives each job of an update its result.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dynamo_datatypes::{BATCH_BYTES_MAX, CommandError, Outcome};
-use dynamo_messages::{Reply, Request, Update, Updated};
+use dynamo_messages::{Reply, Updated};
 use dynamo_service::Door;
 use dynamo_service::problem::ProblemKind;
 use dynamo_types::{Bucket, Instant, ObjectName};
@@ -11,7 +12,15 @@ use dynamo_types::{Bucket, Instant, ObjectName};
 use super::job::{Job, not_applied, with_overtaken};
 use crate::error::Error;
 use crate::metrics::Metrics;
-use crate::store::{PAUSE_MIN, Store};
+use crate::store::Store;
+
+/// The jobs that an update leaves without their result.
+pub(super) enum Delivery {
+    /// They lead the next update.
+    Unfinished(Vec<Job>),
+    /// The same after a pause, because the node has no time for scripts.
+    AwaitsInterpreter(Vec<Job>),
+}
 
 #[derive(Debug)]
 pub(super) struct Updater {
@@ -25,15 +34,15 @@ impl Updater {
         Self { store, door, metrics }
     }
 
-    pub(super) async fn send(&self, name: &ObjectName, batch: &[Job]) -> Result<Updated, Error> {
+    pub(super) fn count_update(&self, batch: &[Job]) {
+        self.metrics.count_update(batch.iter().map(|job| job.commands.len()).sum());
+    }
+
+    /// Checks that a reply has one outcome for each command.
+    pub(super) fn outcomes_of(&self, batch: &[Job], reply: Reply) -> Result<Updated, Error> {
         let commands = || batch.iter().flat_map(|job| &job.commands);
-        let (id, count) = (self.store.request_id(), commands().count());
-        let update =
-            || Request::Update(Update::new(name.clone(), commands().cloned().collect(), id));
-        self.metrics.count_update(count);
-        let writes = batch.iter().any(|job| !job.is_read());
-        match self.store.ask(writes, update).await? {
-            Reply::Updated(updated) if updated.outcomes.len() == count => {
+        match reply.into_parts().0 {
+            Reply::Updated(updated) if updated.outcomes.len() == commands().count() => {
                 self.metrics.count_lookups(commands().zip(&updated.outcomes));
                 Ok(updated)
             }
@@ -42,32 +51,32 @@ impl Updater {
     }
 
     /// Answers the jobs that have ended, and returns those whose commands the node has postponed.
-    pub(super) async fn deliver(
+    pub(super) fn deliver(
         &self,
         name: &ObjectName,
         batch: Vec<Job>,
         updated: Updated,
-        began: Instant,
-    ) -> Vec<Job> {
+        took: Duration,
+    ) -> Delivery {
         if updated.is_repeat {
-            return self.deliver_repeat(batch, updated.outcomes);
+            return Delivery::Unfinished(self.deliver_repeat(batch, updated.outcomes));
         }
         if let Some(limit) = exceeded_limit(&name.bucket, &updated) {
             // The batcher has halved its batches, so the job that exceeds the limit ends up alone.
-            return match <[Job; 1]>::try_from(batch) {
+            return Delivery::Unfinished(match <[Job; 1]>::try_from(batch) {
                 Ok([job]) => {
                     let detail = format!("none of the commands was applied, because {limit}");
                     job.fail(Error::problem(ProblemKind::ValueTooLarge, detail));
                     Vec::new()
                 }
                 Err(batch) => batch,
-            };
+            });
         }
         let has_run_nothing = updated.outcomes.first().is_some_and(is_postponed);
         if has_run_nothing && batch.iter().any(|job| job.has_script) {
-            return self.wait_for_interpreter(batch).await;
+            return Delivery::AwaitsInterpreter(batch);
         }
-        let took = (batch.len() == 1).then(|| self.store.clock.monotonic().saturating_since(began));
+        let took = (batch.len() == 1).then_some(took);
         // The first outcome always counts, so every update makes progress.
         let has_run = |(index, outcome): &(usize, Outcome)| *index == 0 || !is_postponed(outcome);
         let mut outcomes = updated.outcomes.into_iter().enumerate().take_while(has_run).fuse();
@@ -90,7 +99,7 @@ impl Updater {
                 unfinished.push(job);
             }
         }
-        unfinished
+        Delivery::Unfinished(unfinished)
     }
 
     /// Answers the jobs of an update that an earlier attempt has run, and returns the reads that lack
@@ -144,16 +153,6 @@ impl Updater {
             }
         }
         reads
-    }
-
-    /// Pauses, because the node has no time for scripts. Returns the jobs that may still wait.
-    async fn wait_for_interpreter(&self, batch: Vec<Job>) -> Vec<Job> {
-        tokio::time::sleep(PAUSE_MIN).await;
-        let now = self.store.clock.monotonic();
-        let gives_up = |job: &Job| job.has_script && job.is_overdue(now, self.store.patience);
-        let (overdue, waiting): (Vec<Job>, _) = batch.into_iter().partition(gives_up);
-        overdue.into_iter().for_each(|job| job.fail(Error::no_time_for_scripts()));
-        waiting
     }
 }
 

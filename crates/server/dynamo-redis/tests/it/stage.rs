@@ -11,11 +11,11 @@ use dynamo_datatypes::{Command, Kind, Outcome, Summary};
 use dynamo_messages::{Failure, Reply, Request, Update, Updated};
 use dynamo_redis::RedisServer;
 use dynamo_service::clock::Clock;
-use dynamo_service::input::{Input, NodeHandle};
+use dynamo_service::input::{Input, NodeHandle, ReplyTo};
 use dynamo_types::{ObjectName, Replication};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 /// Fails the test if something takes longer than any machine needs.
@@ -39,7 +39,7 @@ pub(crate) struct Node {
 /// A request that waits for its reply.
 pub(crate) struct Asked {
     pub(crate) request: Request,
-    answer: oneshot::Sender<Reply>,
+    answer: ReplyTo,
 }
 
 pub(crate) struct Client(pub(crate) BufReader<TcpStream>);

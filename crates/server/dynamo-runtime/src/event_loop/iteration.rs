@@ -5,7 +5,8 @@
 //! iteration, so that all stores of an iteration form one batch and share one sync.
 //!
 //! A nearly full disk is the exception. It accepts deletes and refuses puts, but a batch is atomic:
-//! its one journal row describes all its records. So each event then gets a batch of its own.
+//! its one journal row describes all its records. So each event, and each message that shares a
+//! frame, then gets a batch of its own.
 
 mod transport;
 
@@ -21,7 +22,7 @@ use dynamo_service::memory::discard;
 use dynamo_types::{Instant, Now};
 
 use super::{Sources, status};
-use crate::effect_executor::{EffectExecutor, Purpose};
+use crate::effect_executor::{EffectExecutor, Purpose, ScanRequest};
 use crate::native;
 use crate::survey::{Shell, Survey, Viewer};
 use crate::waiters::Waiter;
@@ -69,8 +70,11 @@ impl<'a> Iteration<'a> {
     }
 
     fn handle(&mut self, event: Event) {
-        self.node.handle(self.now, event);
-        if self.batch_per_event {
+        if !self.batch_per_event {
+            return self.node.handle(self.now, event);
+        }
+        for event in event.into_parts() {
+            self.node.handle(self.now, event);
             self.execute_effects();
         }
     }
@@ -262,6 +266,12 @@ impl<'a> Iteration<'a> {
                     }
                     Effect::Load { load, column, key } if node.loads_for_background(load) => {
                         executor.load(load, column, key, Purpose::Background)
+                    }
+                    Effect::Scan { scan, column, from, to, rows_max, bytes_max }
+                        if node.scan_may_yield(scan) =>
+                    {
+                        executor
+                            .scan(ScanRequest { scan, column, from, to, rows_max, bytes_max }, true)
                     }
                     Effect::Store { store, .. } if node.is_late_sync(store) => {
                         executor.sync_late(store)

@@ -1,6 +1,7 @@
 //! Updates of typed values (protocol rule 10).
 
 mod collections;
+pub(crate) mod entry_answers;
 mod hidden_shares;
 mod long_work;
 mod scripts;

@@ -3,7 +3,7 @@
 //! [`Operations`] is shared, so that `Node` can route an answer or a timeout by the operation's id. The
 //! content of an operation stays with its machine, in a [`Table`].
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use dynamo_messages::OperationId;
@@ -27,8 +27,17 @@ pub(crate) enum Owner {
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
     entries: IdMap<OperationId, (Owner, Option<Instant>)>,
-    timers: BTreeSet<(Instant, OperationId)>,
+    timers: BTreeMap<Instant, Timer>,
     /// The number of operations in all tables.
+    waiting: usize,
+}
+
+/// The operations that wake at one moment. Those that begin in one turn mostly do.
+#[derive(Debug, Default)]
+struct Timer {
+    /// Some of them may have ended, or have another timer by now.
+    ids: VecDeque<OperationId>,
+    /// How many still wait for this moment; never 0.
     waiting: usize,
 }
 
@@ -45,7 +54,7 @@ impl Operations {
     /// Forgets an operation and its timer. Later answers to it have no owner.
     pub(crate) fn end(&mut self, id: OperationId) {
         if let Some((_, Some(wakes_at))) = self.entries.remove(&id) {
-            self.timers.remove(&(wakes_at, id));
+            self.leave_timer(wakes_at);
         }
     }
 
@@ -56,40 +65,63 @@ impl Operations {
 
     /// The ids of all operations with a timer, ascending.
     pub(crate) fn timed(&self) -> Vec<OperationId> {
-        let mut ids: Vec<_> = self.timers.iter().map(|(_, id)| *id).collect();
+        let all = self.timers.iter().flat_map(|(at, timer)| timer.ids.iter().map(|id| (*at, *id)));
+        let mut ids: Vec<_> = all
+            .filter(|(at, id)| wakes_at(&self.entries, *id) == Some(*at))
+            .map(|(_, id)| id)
+            .collect();
         ids.sort_unstable();
+        ids.dedup();
         ids
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.timers.first().map(|(at, _)| *at)
+        self.timers.first_key_value().map(|(at, _)| *at)
     }
 
     /// The next operation whose timer has expired. Its owner must end it, or move the timer.
-    pub(crate) fn due(&self, now: Instant) -> Option<OperationId> {
-        self.timers.first().filter(|(at, _)| *at <= now).map(|(_, id)| *id)
+    pub(crate) fn due(&mut self, now: Instant) -> Option<OperationId> {
+        let (at, timer) = self.timers.range_mut(..=now).next()?;
+        while timer.ids.pop_front_if(|id| wakes_at(&self.entries, *id) != Some(*at)).is_some() {}
+        timer.ids.front().copied()
     }
 
     fn set_timer(&mut self, id: OperationId, owner: Owner, at: Instant) {
         match self.entries.get_mut(&id) {
             Some((_, Some(wakes_at))) if *wakes_at == at => return,
             Some((_, Some(wakes_at))) => {
-                _ = self.timers.remove(&(core::mem::replace(wakes_at, at), id));
+                let before = core::mem::replace(wakes_at, at);
+                self.leave_timer(before);
             }
             Some((_, None)) | None => self.entries.insert(id, (owner, Some(at))),
         }
-        self.timers.insert((at, id));
+        let timer = self.timers.entry(at).or_default();
+        timer.ids.push_back(id);
+        timer.waiting += 1;
+    }
+
+    fn leave_timer(&mut self, at: Instant) {
+        let timer = self.timers.get_mut(&at).expect("an operation waits for it");
+        timer.waiting -= 1;
+        if timer.waiting == 0 {
+            self.timers.remove(&at);
+        }
     }
 
     /// `pieces` is the number of pieces of hints and of orphaned data that wait for their answers.
     pub(crate) fn check_invariants(&self, pieces: usize) {
         assert_eq!(self.entries.len(), self.waiting + pieces, "every operation has ended or waits");
-        assert_eq!(self.timers.len(), self.waiting, "every operation in a table has one timer");
-        for (at, id) in &self.timers {
-            let wakes_at = self.entries.get(id).and_then(|(_, wakes_at)| *wakes_at);
-            assert_eq!(wakes_at, Some(*at), "the timer of operation {id:?}");
-        }
+        assert_eq!(self.timed().len(), self.waiting, "every operation in a table has one timer");
+        let counted: usize = self.timers.values().map(|timer| timer.waiting).sum();
+        assert_eq!(counted, self.waiting, "the timers count their operations");
     }
+}
+
+fn wakes_at(
+    entries: &IdMap<OperationId, (Owner, Option<Instant>)>,
+    id: OperationId,
+) -> Option<Instant> {
+    entries.get(&id)?.1
 }
 
 /// One machine's operations, between two of their events.

@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_datatypes::Command;
 use dynamo_messages::{
-    ATTEMPTS_FROM, Attempt, Forwarded, Mutation, OperationId, Options, PeerMessage, Precondition,
-    Request, RequestExtras, Update,
+    ATTEMPTS_FROM, Attempt, EntryAnswer, Forwarded, Mutation, OperationId, Options, PeerMessage,
+    Precondition, Request, RequestExtras, Update,
 };
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId};
@@ -39,6 +39,8 @@ pub(crate) struct KeyRequest {
     pub(crate) attempt: Option<Attempt>,
     /// When another node has forwarded it, by that node's hybrid clock. Known from format 5.
     pub(crate) forwarded_at: Option<Hlc>,
+    /// What the forwarding node would answer to the get of an update.
+    pub(crate) entry_answer: Option<EntryAnswer>,
 }
 
 #[derive(Debug, Clone)]
@@ -82,6 +84,7 @@ impl KeyRequest {
             is_retry: false,
             attempt: None,
             forwarded_at: None,
+            entry_answer: None,
         }
     }
 
@@ -169,7 +172,7 @@ impl KeyRequest {
         let mut forwarded = Forwarded::new(operation, remaining_ms, request, extras);
         forwarded.is_in_doubt =
             matches!(self.attempt, Some(Attempt::InDoubt { .. } | Attempt::TakesOver { .. }));
-        forwarded.settings = settings;
+        (forwarded.settings, forwarded.answer) = (settings, self.entry_answer.clone());
         forwarded.into_message()
     }
 }

@@ -5,13 +5,15 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::{
-    AskCollected, Cancellation, KnownRequest, OperationId, PeerMessage, PiecePlace, ReadOutcome,
-    ReplicaRead, ReplicaReadReply, VersionName,
+    AskCollected, BATCHES_FROM, CachedReply, Cancellation, KnownRequest, OperationId, PeerMessage,
+    PiecePlace, ReadOutcome, ReplicaRead, ReplicaReadReply, VersionName,
 };
 use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{BucketKind, Bytes, Format, Instant, NodeId, PartitionId, Position};
-use dynamo_versioning::Record;
+use dynamo_types::{
+    BucketKind, Bytes, Format, Instant, NodeId, ObjectName, PartitionId, Position, RequestId,
+};
+use dynamo_versioning::{EncodedRecord, Record};
 use smallvec::smallvec;
 
 use super::{Asker, Holder, PEER_READS_MAX};
@@ -131,6 +133,12 @@ impl Holder<'_> {
                 replica.withdraw(position, &question.name, request);
             }
         }
+        if !is_cancelled
+            && base.is_none()
+            && let Some(reply) = self.cached_reply(position, &question)
+        {
+            return self.base.send(from, lane_of(position), PeerMessage::CachedReply(reply));
+        }
         let deadline = self.base.deadline_in(question.remaining_ms);
         let mut pending = self.pending_read(Asker::Peer(from), position, question, deadline);
         pending.base = base;
@@ -141,6 +149,49 @@ impl Holder<'_> {
         } else {
             self.load(pending);
         }
+    }
+
+    /// The answer to a peer's get, unless it needs more than the bytes of a cached row.
+    fn cached_reply(&mut self, position: Position, question: &ReplicaRead) -> Option<CachedReply> {
+        let tag = self.registers.tag(self.registers.partition_of(position));
+        if question.register != Some(tag) || self.membership.format() < BATCHES_FROM {
+            return None;
+        }
+        let record = self.cached_record(position, &question.name, question.known)?;
+        let record = record.with_values_up_to(question.value_bytes_max as usize)?;
+        let mut reply = CachedReply::new(question.operation, record);
+        reply.settings_version = self.buckets.get(&question.name.bucket).version;
+        reply.queue = self.queue();
+        Some(reply)
+    }
+
+    /// The cached record, if that is all that this node would answer to a get: it is a complete replica, and knows
+    /// nothing of the request that the get names.
+    pub(crate) fn cached_record(
+        &mut self,
+        position: Position,
+        name: &ObjectName,
+        request: Option<RequestId>,
+    ) -> Option<EncodedRecord> {
+        let (partition, replica) = (self.registers.partition_of(position), &self.base.replica);
+        let is_known = |request| {
+            replica.known_request(position, request).is_some()
+                || replica.is_in_doubt(position, request)
+        };
+        if !self.is_read_from(partition)
+            || !self.is_complete_for(partition)
+            || request.is_some_and(is_known)
+        {
+            return None;
+        }
+        let record = self.base.replica.cached_record(position, name)?;
+        self.base.counters.record_cache_hits += 1;
+        Some(record)
+    }
+
+    /// How many reads wait for this node's disk.
+    fn queue(&self) -> u32 {
+        u32::try_from(self.state.reads.len()).unwrap_or(u32::MAX)
     }
 
     /// Promises to answer no get of an update's silent coordinator. Returns false if this replica may have
@@ -323,7 +374,7 @@ impl Holder<'_> {
             outcomes = smallvec![ReadOutcome::Unsure];
         }
         let settings_version = self.buckets.get(&read.question.name.bucket).version;
-        let queue = u32::try_from(self.state.reads.len()).unwrap_or(u32::MAX);
+        let queue = self.queue();
         if let (Asker::Peer(node), [ReadOutcome::Stale]) = (read.asker, outcomes.as_slice()) {
             self.base.send(node, lane, self.registers.announcement(read.partition));
         }

@@ -61,7 +61,7 @@ impl Requests<'_> {
                     forward.request.attempt = forward.next_attempt(node, self.base.now.monotonic);
                     if node == self.base.here {
                         self.note_sending(&mut forward);
-                        here = Some(forward.request.clone());
+                        here = Some(KeyRequest { entry_answer: None, ..forward.request.clone() });
                     } else {
                         self.send_attempt(id, &mut forward, node);
                     }

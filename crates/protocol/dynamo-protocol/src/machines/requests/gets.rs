@@ -1,19 +1,17 @@
-//! Coordinates gets: asks replicas, answers the client, and repairs the replicas that are stale.
+//! The general path of a get: asks replicas, answers the client, and repairs the replicas that are stale.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use dynamo_coordination::get::{
-    DegradedGet, Get, GetEffect, GetEvent, GetPlan, INLINE_VALUE_BYTES,
-};
+use dynamo_coordination::get::{GetEffect, GetEvent, INLINE_VALUE_BYTES};
 use dynamo_datatypes::Command;
 use dynamo_messages::{
     AskCollected, Failure, KnownRequest, ObjectReply, OperationId, Options, PeerMessage,
     ReadOutcome, ReplicaRead, ReplicaReadReply, Reply, SiblingReply,
 };
-use dynamo_types::small_map::SmallMap;
 use dynamo_types::{
-    Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RequestId,
+    Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RegisterTag,
+    RequestId,
 };
 use dynamo_versioning::{ClientContext, Dot, Record, Sibling, View};
 use smallvec::smallvec;
@@ -21,18 +19,14 @@ use smallvec::smallvec;
 use super::Requests;
 use super::intent::WriteIntent;
 use super::operations::{GetOperation, Operation};
+use super::read_batches::GetTerms;
 use super::replication::STALE_MAX;
 use super::settings::GatedReply;
 use crate::machines::base::lane_of;
-use crate::machines::base::replies::{Origin, enough, sibling_reply};
+use crate::machines::base::replies::{Origin, sibling_reply};
 use crate::machines::holder::{OwnAnswer, pieces};
 use crate::machines::homes::{KeyFound, KeyRead};
-use crate::machines::sampling::GetStart;
 use crate::replica::{CheckOrigin, CheckVerdict, IncomingWrite, Job, Place, ReplyTo};
-
-/// With at most this many operations under way, the node counts as nearly idle. A get then asks all
-/// replicas at once: the capacity is free, and a slow replica delays nobody.
-const NEARLY_IDLE: usize = 1;
 
 /// What a get is for.
 #[derive(Debug)]
@@ -50,14 +44,14 @@ pub(super) enum GetPurpose {
 
 impl GetPurpose {
     /// The write that builds on the value that the get finds, if any.
-    fn dependent_write(&self) -> Option<&WriteIntent> {
+    pub(super) fn dependent_write(&self) -> Option<&WriteIntent> {
         match self {
             Self::Write(intent) => intent.write.builds_on_value().then_some(intent),
             Self::Answer(_) | Self::Commands(..) | Self::Batch(_) => None,
         }
     }
 
-    fn needs_values(&self) -> bool {
+    pub(super) fn needs_values(&self) -> bool {
         match self {
             Self::Answer(_) | Self::Commands(..) | Self::Batch(_) => true,
             Self::Write(intent) => intent.write.builds_on_value(),
@@ -66,7 +60,7 @@ impl GetPurpose {
 
     /// The request whose earlier attempts the replicas shall report. A coordinator that was paused
     /// would otherwise repeat what its successor has done.
-    fn request(&self) -> Option<RequestId> {
+    pub(super) fn request(&self) -> Option<RequestId> {
         match self {
             Self::Batch(read) => read.retried,
             Self::Write(intent) => intent.write.must_run_once().then_some(intent.request),
@@ -104,10 +98,51 @@ impl GetOperation {
         }
     }
 
+    fn result(&self, fastest: NodeId) -> GetResult {
+        GetResult {
+            fastest,
+            is_local: self.is_local,
+            has_degraded: self.machine.has_degraded(),
+            has_replica_answer: self.machine.has_replica_answer(),
+            known: self.known,
+            witnessed_under: self.has_witness.then_some(self.register),
+        }
+    }
+}
+
+/// On which answers a get's record rests.
+#[derive(Debug)]
+pub(super) struct GetResult {
+    /// The node that has answered first.
+    fastest: NodeId,
+    pub(super) is_local: bool,
+    /// Whether there were fewer than r answers.
+    pub(super) has_degraded: bool,
+    /// Whether a complete replica has answered, and not only fallbacks.
+    pub(super) has_replica_answer: bool,
+    /// For a write: an earlier attempt, if a replica knows one.
+    pub(super) known: Option<KnownRequest>,
+    /// The configuration under which another replica has served the get, so that no update can be cancelled.
+    pub(super) witnessed_under: Option<RegisterTag>,
+}
+
+impl GetResult {
+    /// Enough complete replicas have the same record, and know no earlier attempt.
+    pub(super) fn of_agreement(terms: &GetTerms, fastest: NodeId, has_witness: bool) -> Self {
+        Self {
+            fastest,
+            is_local: terms.is_local,
+            has_degraded: false,
+            has_replica_answer: true,
+            known: None,
+            witnessed_under: has_witness.then_some(terms.register),
+        }
+    }
+
     pub(super) fn quorum_met(&self) -> QuorumMet {
         if self.is_local {
             QuorumMet::Local
-        } else if self.machine.has_degraded() {
+        } else if self.has_degraded {
             QuorumMet::Degraded
         } else {
             QuorumMet::Regular
@@ -127,94 +162,42 @@ impl Requests<'_> {
             scope: None,
             deadline: self.base.now.monotonic + self.base.config.timing.request_timeout,
         };
-        self.begin_get(GetPurpose::Batch(read), query, 0);
-    }
-
-    /// Asks the replicas. `resent` counts the get's earlier attempts under other configurations.
-    pub(super) fn begin_get(&mut self, purpose: GetPurpose, query: Query, resent: u8) {
-        let Query { ref name, position, options, scope, mut deadline } = query;
-        let mut needed = match self.buckets.quorum(&name.bucket, &options) {
-            Ok(quorum) => quorum.r(),
-            Err(failure) => return self.get_failed(purpose, failure),
-        };
-        let (partition, mut replicas) = self.preference().reachable_replicas(position);
-        let relaxed = self.relaxed_quorum(name, &options, scope);
-        let stand_in_delay = self.base.config.timing.stand_in_delay;
-        let (mut fallbacks, mut degraded) = (Vec::new(), None);
-        let values = purpose.needs_values();
-        if let Some(local) = &relaxed.local {
-            replicas.retain(|node| local.replicas().contains(node));
-            (needed, deadline) = (local.needed(), self.within(deadline, stand_in_delay));
-        } else if !options.strict {
-            // At most N fallbacks: no more of them can be among the first N healthy nodes.
-            let n = usize::from(self.registers.replication().get());
-            fallbacks = self.preference().healthy_fallbacks(partition, n);
-            // A hint may lack most of what a delete must cover (history 25).
-            degraded =
-                relaxed.may_degrade.then(|| DegradedGet::new(self.degrade_at(deadline), !values));
-            if relaxed.may_degrade && purpose.dependent_write().is_some() {
-                // Additions go on without any answer, and their put needs time too.
-                degraded = degraded.map(DegradedGet::ignoring_overload);
-                let degrade_at = self.degrade_at(deadline);
-                deadline = degrade_at + deadline.saturating_since(degrade_at) / 4;
-            }
-        }
-        let reachable = replicas.len() + fallbacks.len();
-        if let Err(failure) = enough(reachable, relaxed.fewest_nodes().unwrap_or(needed)) {
-            return self.get_failed(purpose, failure);
-        }
-        self.base.counters.gets_coordinated += 1;
-        self.state.hedges.read_started();
-        let idle = self.base.operations.waiting() <= NEARLY_IDLE;
-        let at_once = if idle { u8::try_from(replicas.len()).unwrap_or(needed) } else { needed };
-        let nodes = replicas.iter().chain(&fallbacks).copied();
-        let far = nodes.filter(|node| self.base.is_far(*node)).collect();
-        let plan = GetPlan {
-            replicas,
-            fallbacks,
-            needed,
-            at_once,
-            hedge_delay: self.state.read_latency.p95().max(self.base.config.timing.hedge_delay_min),
-            stand_in_at: self.base.now.monotonic + stand_in_delay,
-            deadline,
-            repair_wait: self.base.config.timing.read_repair_wait,
-            values,
-        };
-        let id = self.base.new_operation();
-        let start = GetStart {
-            name,
-            position,
-            asked: &plan.replicas[..plan.replicas.len().min(at_once.into())],
-            is_for_write: matches!(purpose, GetPurpose::Write(_)),
-            is_node_idle: idle,
-            hedge_delay: plan.hedge_delay,
-        };
-        if !name.bucket.is_linearizable() {
-            self.sampling().get_began(id, &start);
-        }
-        let get = Box::new(GetOperation {
-            machine: Get::degrading(plan, far, degraded, self.base.now.monotonic),
-            purpose: Some(purpose),
-            query,
-            is_local: relaxed.local.is_some(),
-            known: None,
-            has_witness: false,
-            twins: Vec::new(),
-            asked: SmallMap::default(),
-            asked_since: Vec::new(),
-            register: self.registers.tag(partition),
-            resent,
-        });
-        self.drive_get(id, get);
+        self.queue_get(GetPurpose::Batch(read), query, 0);
     }
 
     /// Begins a get again with the bucket's r, in place of its local quorum.
     pub(super) fn widen_get(&mut self, purpose: GetPurpose, get: &GetOperation) {
         let query = Query { scope: Some(QuorumScope::Any), ..get.query.clone() };
-        self.begin_get(purpose, query, get.resent);
+        self.queue_get(purpose, query, get.resent);
     }
 
-    fn get_failed(&mut self, purpose: GetPurpose, failure: Failure) {
+    pub(super) fn get_answered(
+        &mut self,
+        purpose: GetPurpose,
+        query: &Query,
+        record: Record,
+        result: &GetResult,
+    ) {
+        match purpose {
+            GetPurpose::Answer(origin) => {
+                let reply = self.object_reply(&query.name, &record, result.fastest);
+                self.succeed(origin, reply, result.quorum_met());
+            }
+            GetPurpose::Commands(origin, commands) => {
+                self.answer_commands(origin, commands, record, (query, result.quorum_met()));
+            }
+            GetPurpose::Write(intent) => self.mint_after_get(*intent, record, result),
+            GetPurpose::Batch(read) => {
+                self.state.keys_found.push_back(KeyFound {
+                    read,
+                    record: Ok(record),
+                    known: result.known,
+                });
+            }
+        }
+    }
+
+    pub(super) fn get_failed(&mut self, purpose: GetPurpose, failure: Failure) {
         self.base.counters.gets_failed += 1;
         match purpose {
             GetPurpose::Answer(origin) | GetPurpose::Commands(origin, _) => {
@@ -234,9 +217,6 @@ impl Requests<'_> {
     /// Carries out a get's effects, and keeps the get while it has something to wait for.
     pub(super) fn drive_get(&mut self, id: OperationId, mut get: Box<GetOperation>) {
         while let Some(effect) = get.machine.poll_effect() {
-            if let GetEffect::Answer { record, .. } = &effect {
-                self.sampling().get_answered(id, record);
-            }
             match effect {
                 GetEffect::Ask { node, value_bytes_max } => {
                     self.ask_for_get(id, &mut get, node, value_bytes_max);
@@ -250,21 +230,12 @@ impl Requests<'_> {
                         self.base.counters.hedges_refused += 1;
                     }
                 }
-                GetEffect::Answer { record, fastest } => match get.purpose.take() {
-                    Some(GetPurpose::Answer(origin)) => {
-                        let reply = self.object_reply(&get.query.name, &record, fastest);
-                        self.succeed(origin, reply, get.quorum_met());
+                GetEffect::Answer { record, fastest } => {
+                    self.sampling().get_answered(id, &record);
+                    if let Some(purpose) = get.purpose.take() {
+                        self.get_answered(purpose, &get.query, record, &get.result(fastest));
                     }
-                    Some(GetPurpose::Commands(origin, commands)) => {
-                        self.answer_commands(origin, commands, record, &get);
-                    }
-                    Some(GetPurpose::Write(intent)) => self.mint_after_get(*intent, record, &get),
-                    Some(GetPurpose::Batch(read)) => {
-                        let found = KeyFound { read, record: Ok(record), known: get.known };
-                        self.state.keys_found.push_back(found);
-                    }
-                    None => {}
-                },
+                }
                 GetEffect::Failed { reached, needed } => match get.purpose.take() {
                     Some(GetPurpose::Write(intent)) if get.known.is_some() => {
                         self.check_known(*intent, get.known);
@@ -298,15 +269,25 @@ impl Requests<'_> {
             get.asked.insert(node, self.base.now.monotonic);
             self.base.health.request_sent(node, self.base.now.monotonic);
         }
-        let question = ReplicaRead {
-            operation: id,
-            name: get.query.name.clone(),
-            register: Some(get.register),
-            value_bytes_max,
-            known: get.purpose.as_ref().and_then(GetPurpose::request),
-            remaining_ms: self.base.remaining_ms(get.query.deadline),
-        };
+        let question =
+            self.question(id, (get.purpose.as_ref(), &get.query, get.register), value_bytes_max);
         self.send_question(get, node, question);
+    }
+
+    pub(super) fn question(
+        &self,
+        operation: OperationId,
+        (purpose, query, register): (Option<&GetPurpose>, &Query, RegisterTag),
+        value_bytes_max: u32,
+    ) -> ReplicaRead {
+        ReplicaRead {
+            operation,
+            name: query.name.clone(),
+            register: Some(register),
+            value_bytes_max,
+            known: purpose.and_then(GetPurpose::request),
+            remaining_ms: self.base.remaining_ms(query.deadline),
+        }
     }
 
     /// Sends a collection check to a replica, which may be this node: it asks which of these
@@ -401,6 +382,7 @@ impl Requests<'_> {
 
     pub(crate) fn read_reply_received(&mut self, from: NodeId, reply: ReplicaReadReply) {
         let operation = reply.operation;
+        self.promote_short_get(operation);
         self.sampling().read_answered(operation, from, &reply.outcome);
         let Some(bucket) = self.bucket_of(operation) else { return };
         if reply.settings_version > self.buckets.get(bucket).version {
@@ -430,7 +412,7 @@ impl Requests<'_> {
             && let Some(purpose) = get.purpose.take()
         {
             self.end(id);
-            return self.begin_get(purpose, get.query, get.resent + 1);
+            return self.queue_get(purpose, get.query, get.resent + 1);
         }
         let now = self.base.now.monotonic;
         get.machine.handle(now, GetEvent::Answered { from, outcome: ReadOutcome::Stale });
@@ -448,12 +430,52 @@ impl Requests<'_> {
         }
     }
 
+    /// Passes an answer to a get's state machine.
+    pub(super) fn count_answer(
+        &mut self,
+        get: &mut GetOperation,
+        from: NodeId,
+        mut outcome: ReadOutcome,
+    ) {
+        let partition = self.registers.partition_of(get.query.position);
+        get.has_witness |= outcome != ReadOutcome::Overloaded
+            && from != self.base.here
+            && get.register == self.registers.tag(partition)
+            && self.registers.read_set(partition).contains(from);
+        get.note_twins(&outcome);
+        // Measure the first piece only: the others arrive with it.
+        if let Some(asked_at) = get.asked.remove(&from) {
+            let inline = INLINE_VALUE_BYTES as usize;
+            let is_long = matches!(&outcome, ReadOutcome::Piece { record, .. } if record.value_bytes() > inline);
+            self.note_read_latency(from, asked_at, is_long);
+        }
+        self.fill_answer(get, from, &mut outcome);
+        get.machine.handle(self.base.now.monotonic, GetEvent::Answered { from, outcome });
+    }
+
+    pub(super) fn note_read_latency(
+        &mut self,
+        from: NodeId,
+        asked_at: Instant,
+        has_long_value: bool,
+    ) {
+        let now = self.base.now.monotonic;
+        let latency = now.saturating_since(asked_at);
+        if has_long_value {
+            self.base.health.long_value_received(from, now, latency);
+        } else {
+            self.base.health.request_answered(from, now, latency);
+        }
+        self.state.read_latency.record(latency);
+        self.base.read_took(latency);
+    }
+
     /// A replica, which may be this node, answered a read.
     fn read_answered(
         &mut self,
         id: OperationId,
         from: NodeId,
-        mut outcome: ReadOutcome,
+        outcome: ReadOutcome,
         known: Option<KnownRequest>,
     ) {
         let now = self.base.now.monotonic;
@@ -465,27 +487,7 @@ impl Requests<'_> {
                 if get.purpose.as_ref().is_some_and(|purpose| purpose.request().is_some()) {
                     get.known = get.known.or(known);
                 }
-                let partition = self.registers.partition_of(get.query.position);
-                get.has_witness |= outcome != ReadOutcome::Overloaded
-                    && from != self.base.here
-                    && get.register == self.registers.tag(partition)
-                    && self.registers.read_set(partition).contains(from);
-                get.note_twins(&outcome);
-                // Measure the first piece only: the others arrive with it.
-                if let Some(asked) = get.asked.remove(&from) {
-                    let latency = now.saturating_since(asked);
-                    let inline = INLINE_VALUE_BYTES as usize;
-                    if matches!(&outcome, ReadOutcome::Piece { record, .. } if record.value_bytes() > inline)
-                    {
-                        self.base.health.long_value_received(from, now, latency);
-                    } else {
-                        self.base.health.request_answered(from, now, latency);
-                    }
-                    self.state.read_latency.record(latency);
-                    self.base.read_took(latency);
-                }
-                self.fill_answer(&mut get, from, &mut outcome);
-                get.machine.handle(now, GetEvent::Answered { from, outcome });
+                self.count_answer(&mut get, from, outcome);
                 self.drive_get(id, get);
             }
             Some(Operation::RetryCheck(mut check)) => {

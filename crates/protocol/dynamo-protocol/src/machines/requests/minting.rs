@@ -16,9 +16,9 @@ use dynamo_types::{Durability, Expiry, NodeId, QuorumScope, Reconciliation};
 use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
 use super::Requests;
-use super::gets::GetPurpose;
+use super::gets::{GetPurpose, GetResult};
 use super::intent::{Write, WriteIntent};
-use super::operations::{GetOperation, Minting, Operation, RetryCheck};
+use super::operations::{Minting, Operation, RetryCheck};
 use super::rivals::Rivals;
 use super::terms::Terms;
 use crate::machines::base::invalid;
@@ -131,7 +131,7 @@ impl Requests<'_> {
             commands.read_begins(self.base.now.monotonic);
         }
         let query = intent.query();
-        self.begin_get(GetPurpose::Write(Box::new(intent)), query, 0);
+        self.queue_get(GetPurpose::Write(Box::new(intent)), query, 0);
     }
 
     /// The write's get has found this record.
@@ -139,7 +139,7 @@ impl Requests<'_> {
         &mut self,
         mut intent: WriteIntent,
         record: Record,
-        get: &GetOperation,
+        get: &GetResult,
     ) {
         let (request, digest) = (intent.request, intent.digest);
         let listed = record.twins_of(request, digest).next();
@@ -148,12 +148,12 @@ impl Requests<'_> {
             return self.check_known(intent, known);
         }
         if let Rivals::MayCancel(register) = intent.rivals {
-            if !get.has_witness || get.register != register {
+            if get.witnessed_under != Some(register) {
                 return self.refuse(&intent, Failure::NotEnoughReplicas { reached: 1, needed: 2 });
             }
             intent.rivals = Rivals::None;
         }
-        intent.has_read_degraded = get.machine.has_degraded();
+        intent.has_read_degraded = get.has_degraded;
         if !get.is_local {
             // The get may have missed a local write, which `local` would promise to have seen.
             intent.scope = Some(QuorumScope::Any);

@@ -10,7 +10,8 @@ use dynamo_types::{Instant, ObjectName, Position, QuorumMet, WallTime};
 use dynamo_versioning::{DotSet, Record};
 
 use super::Requests;
-use super::operations::{GetOperation, Operation};
+use super::gets::Query;
+use super::operations::Operation;
 use crate::machines::base::Base;
 use crate::machines::base::replies::{OVERLOADED, Origin, unreadable};
 use crate::replica::{Overflow, Reading, may_merge};
@@ -39,18 +40,18 @@ impl Requests<'_> {
         origin: Origin,
         commands: Vec<Command>,
         record: Record,
-        get: &GetOperation,
+        (query, met): (&Query, QuorumMet),
     ) {
-        let (now, deadline) = (self.base.now.monotonic, get.query.deadline);
+        let (now, deadline) = (self.base.now.monotonic, query.deadline);
         let time = self.time.cluster_time();
         let read = Read {
             origin,
-            position: get.query.position,
-            name: get.query.name.clone(),
+            position: query.position,
+            name: query.name.clone(),
             commands,
             record,
             now: time.likely,
-            met: get.quorum_met(),
+            met,
             until: now + deadline.saturating_since(now) / 2,
             deadline,
         };

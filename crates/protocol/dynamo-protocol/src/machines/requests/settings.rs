@@ -275,6 +275,7 @@ impl Requests<'_> {
     /// the answers that waited. `seen` is the version that this node has just learned of. The table
     /// lacks it if it is that of a forgotten removal.
     fn settings_changed(&mut self, bucket: &Bucket, seen: u64) {
+        self.promote_short_gets();
         for id in self.base.operations.timed() {
             if self.bucket_of(id) == Some(bucket) {
                 self.evaluate_quorum_again(id);

@@ -10,13 +10,14 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_datatypes::{Command, CommandError, Outcome, Recap};
-use dynamo_messages::{Failure, OperationId, Reply, Updated};
+use dynamo_messages::{EntryAnswer, Failure, OperationId, Reply, Updated};
 use dynamo_types::{Instant, NodeId, QuorumMet, WallTime};
 use dynamo_versioning::{Record, Sibling};
 
 use super::Requests;
+use super::gets::GetResult;
 use super::intent::WriteIntent;
-use super::operations::{GetOperation, Operation};
+use super::operations::Operation;
 use super::rivals::Rivals;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::{Origin, recalled};
@@ -33,6 +34,8 @@ pub(super) struct Commands {
     atomic: bool,
     /// Whether the client or a node has made an earlier attempt.
     is_retry: bool,
+    /// What the forwarding node would answer to the get, until that begins.
+    pub(super) entry_answer: Option<EntryAnswer>,
     /// When the get began, unless it is a repeated one.
     first_read_began: Option<Instant>,
     /// From when the get is too old for the commands to run on it.
@@ -52,6 +55,7 @@ impl Commands {
             list: list.into(),
             atomic,
             is_retry,
+            entry_answer: None,
             first_read_began: None,
             stale_at: None,
             read: Record::new(),
@@ -75,9 +79,9 @@ impl Commands {
         self.first_read_began = self.stale_at.is_none().then_some(now);
     }
 
-    pub(super) fn read_ended(&mut self, record: Record, get: &GetOperation) {
+    pub(super) fn read_ended(&mut self, record: Record, get: &GetResult) {
         self.read = record;
-        self.has_read_replica = get.machine.has_replica_answer();
+        self.has_read_replica = get.has_replica_answer;
         self.read_met = get.quorum_met();
     }
 

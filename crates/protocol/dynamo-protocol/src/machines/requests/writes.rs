@@ -55,6 +55,11 @@ impl Requests<'_> {
         }
         let answers = relaxed.local.as_ref().map_or(r, |local| local.needed());
         let cancellable = self.cancellable_under(&request, answers);
+        if let Some((register, &home)) =
+            cancellable.zip(candidates.first()).filter(|_| answers == 2)
+        {
+            request.entry_answer = self.entry_answer(&request, home, register);
+        }
         self.forward(origin, request, (candidates, cancellable), needed, deadline);
     }
 
@@ -143,7 +148,9 @@ impl Requests<'_> {
             Action::Update { commands, atomic } => {
                 self.base.counters.updates_coordinated += 1;
                 self.base.counters.update_commands += commands.len() as u64;
-                Write::Update(Commands::new(commands, atomic, is_retry))
+                let mut commands = Commands::new(commands, atomic, is_retry);
+                commands.entry_answer = request.entry_answer;
+                Write::Update(commands)
             }
         };
         let mut looks_back = (is_retry || sending.is_overdue) && write.must_run_once();

@@ -58,19 +58,16 @@ struct PutOfKey {
 }
 
 impl Sampling<'_> {
-    pub(crate) fn get_began(&mut self, get: OperationId, start: &GetStart<'_>) {
+    /// Counts a get. Returns its weight if it shall be [watched](Self::watch_get).
+    pub(crate) fn count_get(&mut self, bucket: &Bucket, is_for_write: bool) -> Option<u32> {
         let (now, buckets) = (self.base.now.monotonic, self.state.buckets.len());
-        let Some(measured) = self.measured(&start.name.bucket) else { return };
-        measured.current.gets += u64::from(!start.is_for_write);
-        measured.current.gets_for_writes += u64::from(start.is_for_write);
-        if let Some(weight) = measured.gets.pick(now, buckets)
-            && self.state.gets.len() < WATCHED_MAX
-        {
-            self.watch_get(get, start, weight);
-        }
+        let measured = self.measured(bucket)?;
+        measured.current.gets += u64::from(!is_for_write);
+        measured.current.gets_for_writes += u64::from(is_for_write);
+        measured.gets.pick(now, buckets).filter(|_| self.state.gets.len() < WATCHED_MAX)
     }
 
-    fn watch_get(&mut self, get: OperationId, start: &GetStart<'_>, weight: u32) {
+    pub(crate) fn watch_get(&mut self, get: OperationId, start: &GetStart<'_>, weight: u32) {
         let GetStart { name, position, asked, is_for_write, is_node_idle, hedge_delay } = *start;
         let partition = self.registers.partition_of(position);
         let replicas = self.base.ranked(self.registers.read_set(partition).iter());

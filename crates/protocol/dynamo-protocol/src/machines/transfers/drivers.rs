@@ -128,6 +128,10 @@ impl Transfers<'_> {
     pub(super) fn begin_transfers(&mut self) {
         let allowed = self.base.share_of(DRIVERS_MAX).max(DRIVERS_MIN);
         let mut room = allowed.saturating_sub(self.transfers_under_way());
+        // Reconfigurations that begin together share the turns and syncs of their votes.
+        if 2 * room < allowed {
+            return;
+        }
         for id in self.registers.count().partitions() {
             if room == 0 {
                 return;
@@ -197,7 +201,7 @@ impl Transfers<'_> {
         let ended = self.state.drivers.get(&id).is_some_and(Driver::is_done);
         if ended && self.state.drivers.remove(&id).is_some() {
             self.base.counters.moves_ended += 1;
-            // Another one may begin at once.
+            // Others may begin at once.
             self.state.resume_at = Some(self.base.now.monotonic);
         }
     }

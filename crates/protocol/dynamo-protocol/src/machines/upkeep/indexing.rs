@@ -10,8 +10,17 @@ use crate::replica::{IndexPage, PAGE_BYTES, PAGE_ROWS};
 
 /// The pause after a step that the disk could not read or store. A full disk stays full for a while.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// The purge reads the whole index, so it waits until no copy has been deleted for this long. One pass then
+/// serves all transfers of a change.
+const PURGE_AFTER: Duration = Duration::from_secs(5);
 
 impl Upkeep<'_> {
+    pub(crate) fn postpone_purge(&mut self) {
+        if self.base.replica.is_indexed() {
+            self.state.index_at = self.base.now.monotonic + PURGE_AFTER;
+        }
+    }
+
     /// Begins the next step, if there is one and the budget has room.
     pub(super) fn index_if_due(&mut self) {
         if self.base.replica.has_index_work()

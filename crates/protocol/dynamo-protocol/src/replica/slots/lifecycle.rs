@@ -28,18 +28,18 @@ impl Slots {
     /// The disk may not hold what was stored at these positions. A tail would not mend such a row, so
     /// the slots that are storing a large collection there write it whole next time.
     pub(in crate::replica) fn distrust_rows(&mut self, positions: &RangeInclusive<Position>) {
-        for (key, slot) in &mut self.open {
-            let State::Storing(storing) = &mut slot.state else { continue };
+        self.open.change_all(|Slot { key, state, .. }| {
+            let State::Storing(storing) = state else { return };
             let Storing { before, after, row_to_cache, .. } = &mut **storing;
             if key.place != Place::Own || !positions.contains(&key.position) {
-                continue;
+                return;
             }
             for row in [before, after] {
                 if lone_patchable(&key.name.bucket, &row.stored.record).is_some() {
                     (row.corrupt, *row_to_cache) = (true, None);
                 }
             }
-        }
+        });
     }
 }
 
@@ -85,18 +85,22 @@ impl Replica {
             return slot.queue.push_back(job);
         }
         slots.bytes += bytes;
-        self.begin_load(key, VecDeque::from([job]));
+        self.begin_load(Box::new(Slot {
+            key,
+            state: State::Scheduled,
+            queue: VecDeque::from([job]),
+        }));
     }
 
     /// Continues a slot that has waited in the schedule.
-    pub(crate) fn wake_slot(&mut self, key: SlotKey) {
-        let Some(Slot { state: State::Scheduled, queue }) = self.slots.open.remove(&key) else {
-            unreachable!("a slot waits until it is woken");
-        };
-        self.begin_load(key, queue);
+    pub(crate) fn wake_slot(&mut self, key: &SlotKey) {
+        let slot =
+            self.slots.open.remove(key).filter(|slot| matches!(slot.state, State::Scheduled));
+        self.begin_load(slot.expect("a slot waits until it is woken"));
     }
 
-    fn begin_load(&mut self, key: SlotKey, queue: VecDeque<Job>) {
+    fn begin_load(&mut self, mut slot: Box<Slot>) {
+        let Slot { key, queue, .. } = &*slot;
         let load = self.loads.begin(LoadOwner::Slot(key.clone()));
         let may_be_cached = key.place == Place::Own
             && queue.front().is_some_and(Job::serves_client)
@@ -105,7 +109,8 @@ impl Replica {
             let (column, key) = key.row();
             self.effects.push_back(ReplicaEffect::Load { load, column, key });
         }
-        self.slots.open.insert(key, Slot { state: State::Loading(load), queue });
+        slot.state = State::Loading(load);
+        self.slots.open.insert(slot);
     }
 
     /// Refuses the waiting puts of a request. Another node has asked whether this replica knows the
@@ -113,10 +118,8 @@ impl Replica {
     /// later (history 9).
     pub(crate) fn withdraw(&mut self, position: Position, name: &ObjectName, request: RequestId) {
         let of_request = |job: &Job| matches!(job, Job::Put(put) if put.put.request == request);
-        let first = SlotKey::new(position, name.clone(), Place::Own);
         let mut withdrawn = Vec::new();
-        for (_, slot) in self.slots.open.range_mut(first..).take_while(|(key, _)| key.name == *name)
-        {
+        for slot in self.slots.open.at_mut(position).into_iter().filter(|it| it.key.name == *name) {
             let queue = core::mem::take(&mut slot.queue);
             let (taken, kept): (Vec<Job>, Vec<Job>) = queue.into_iter().partition(of_request);
             slot.queue = kept.into();
@@ -133,9 +136,9 @@ impl Replica {
         (row, value): (&LoadedRow, Option<Bytes>),
         counters: &mut Counters,
     ) {
-        let Some(Slot { state: State::Loading(_), queue }) = self.slots.open.remove(&key) else {
-            unreachable!("a slot waits for its load");
-        };
+        let slot =
+            self.slots.open.remove(&key).filter(|slot| matches!(slot.state, State::Loading(_)));
+        let slot = slot.expect("a slot waits for its load");
         let held = match row {
             LoadedRow::Absent => {
                 if key.place == Place::Own {
@@ -149,50 +152,50 @@ impl Replica {
             LoadedRow::Failed => {
                 counters.loads_failed += 1;
                 self.schedule.has_run(|| Waiter::Slot(key));
-                return self.refuse_waiting(queue);
+                return self.refuse_waiting(slot.queue);
             }
         };
         let mut held = held.unwrap_or_else(|| self.quarantine(&key, counters));
-        if key.place == Place::Own && queue.front().is_some_and(Job::serves_client) {
+        if key.place == Place::Own && slot.queue.front().is_some_and(Job::serves_client) {
             self.chains.learn((key.position, &key.name), &mut held.stored.record);
         }
-        self.run_turn(now, key, held, queue, counters);
+        self.run_turn(now, slot, held, counters);
     }
 
     /// Answers the jobs that waited for a slot's store, and runs those that came in the meantime.
     pub(in crate::replica) fn slot_stored(
         &mut self,
         now: Now,
-        key: SlotKey,
+        key: &SlotKey,
         outcome: WriteOutcome,
         counters: &mut Counters,
     ) {
-        let Some(Slot { state: State::Storing(storing), mut queue }) = self.slots.open.remove(&key)
-        else {
+        let mut slot = self.slots.open.remove(key).expect("a slot stays open until its store ends");
+        let State::Storing(storing) = core::mem::replace(&mut slot.state, State::Scheduled) else {
             unreachable!("a slot waits for its store");
         };
         let Storing { before, after, row_to_cache, awaiting, bytes } = *storing;
         let applied = matches!(outcome, WriteOutcome::Stored { .. });
         if key.place == Place::Own {
             if applied {
-                self.copies.scrub_sees_store(&key, &before.stored.record, &after.stored.record);
+                self.copies.scrub_sees_store(key, &before.stored.record, &after.stored.record);
                 self.divergence.stored(key.position, &after.stored.record);
                 if key.name.bucket.holds_ledgers() {
                     let partition = self.copies.partition_of(key.position);
                     self.copies.ledger_stored(partition, &after.stored.record, now.monotonic);
                 }
             } else {
-                self.copies.record_kept(&key, &before.stored.record);
+                self.copies.record_kept(key, &before.stored.record);
             }
-            self.update_cache(&key, row_to_cache.filter(|_| applied));
+            self.update_cache(key, row_to_cache.filter(|_| applied));
         }
         if !applied {
-            queue.iter_mut().for_each(Job::awaited_store_failed);
+            slot.queue.iter_mut().for_each(Job::awaited_store_failed);
         }
         self.slots.bytes -= bytes;
         self.stores.answer(awaiting, outcome, &mut self.effects);
-        if !queue.is_empty() {
-            self.run_turn(now, key, if applied { after } else { before }, queue, counters);
+        if !slot.queue.is_empty() {
+            self.run_turn(now, slot, if applied { after } else { before }, counters);
         }
     }
 
@@ -214,16 +217,16 @@ impl Replica {
     fn run_turn(
         &mut self,
         now: Now,
-        key: SlotKey,
+        mut slot: Box<Slot>,
         before: RowContent,
-        mut queue: VecDeque<Job>,
         counters: &mut Counters,
     ) {
+        let Slot { key, queue, state } = &mut *slot;
         if self.stores.is_stopped() {
             self.schedule.has_run(|| Waiter::Slot(key.clone()));
-            return self.close_stopped_slot(&key, &before, queue);
+            return self.close_stopped_slot(key, &before, core::mem::take(queue));
         }
-        let (after, mut result) = Turn::new(self, now, &key, counters).run(&before, &mut queue);
+        let (after, mut result) = Turn::new(self, now, key, counters).run(&before, queue);
         self.schedule.has_run(|| Waiter::Slot(key.clone()));
         self.stores.add_barriers(core::mem::take(&mut result.barriers));
         if result.lost {
@@ -232,8 +235,8 @@ impl Replica {
             self.lose_row(self.copies.partition_of(key.position), &key.name, counters);
         }
         if result.changed {
-            let state = State::Storing(self.begin_store(&key, before, after, result));
-            self.slots.open.insert(key, Slot { state, queue });
+            *state = State::Storing(self.begin_store(key, before, after, result));
+            self.slots.open.insert(slot);
         } else {
             self.slots.bytes -= result.bytes;
             self.stores.answer_unchanged(result.awaiting, result.durability, &mut self.effects);
@@ -242,7 +245,8 @@ impl Replica {
                 if !result.is_scheduled {
                     self.schedule.wait_for_dot(key.clone());
                 }
-                self.slots.open.insert(key, Slot { state: State::Scheduled, queue });
+                *state = State::Scheduled;
+                self.slots.open.insert(slot);
             }
         }
     }
