@@ -11,6 +11,7 @@ use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tracing::debug;
 
+use crate::Role;
 use crate::identity::Identity;
 use crate::lane::LANES;
 use crate::limits::Limits;
@@ -43,6 +44,11 @@ const INITIAL_RTT: Duration = Duration::from_millis(50);
 /// timeout, and long compared with one turn of an event loop.
 const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(5);
 
+/// A client ends its search for the MTU at steps of this size, after three probes instead of nine. quinn parses each
+/// byte of a probe as a frame, so the probes of a crowd would cost the node more than its handshakes. On Ethernet, a
+/// client then stays at 1,200 bytes.
+const CLIENT_MTU_STEP_BYTES: u16 = 700;
+
 /// The window in which every lane has its own, so that a stalled lane cannot block another one.
 pub(crate) fn full_window_bytes(limits: &Limits) -> u32 {
     let lanes = u32::try_from(LANES).expect("few lanes");
@@ -50,7 +56,7 @@ pub(crate) fn full_window_bytes(limits: &Limits) -> u32 {
 }
 
 /// The settings of every connection. Its link widens the receive window.
-pub(crate) fn transport(limits: &Limits) -> TransportConfig {
+pub(crate) fn transport(limits: &Limits, role: Role) -> TransportConfig {
     let lanes = u32::try_from(LANES).expect("few lanes");
     let idle = IdleTimeout::try_from(limits.idle_timeout).unwrap_or(VarInt::MAX.into());
     let mut congestion = CubicConfig::default();
@@ -58,6 +64,9 @@ pub(crate) fn transport(limits: &Limits) -> TransportConfig {
     let mut mtu_discovery = MtuDiscoveryConfig::default();
     let (initial_mtu, mtu_max) = limits.mtus();
     mtu_discovery.upper_bound(mtu_max);
+    if role != Role::Node && mtu_max - initial_mtu > 4 * CLIENT_MTU_STEP_BYTES {
+        mtu_discovery.minimum_change(CLIENT_MTU_STEP_BYTES);
+    }
 
     // Ask peers to acknowledge every tenth packet, or after 5 ms. By default they acknowledge every
     // second one. On a busy lane with 64 round trips in flight, a third of all packets were then

@@ -10,6 +10,7 @@ use dynamo_admission::{Refusal, Verdict};
 use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
 use dynamo_types::Instant;
+use dynamo_types::limits::LIST_LIMIT_MAX;
 
 use crate::waiters::wait_max;
 use crate::waitlist::Waitlist;
@@ -18,6 +19,9 @@ use crate::waitlist::Waitlist;
 const PER_ITERATION_MAX: usize = 2;
 /// More than the threads that read their pages can serve.
 const LISTINGS_MAX: usize = 16;
+/// A listing takes one further place for so many keys of its page. A page of a thousand takes the event loop about
+/// 10 ms, and a small get may wait for all that are in progress.
+const KEYS_PER_PLACE: u32 = 200;
 /// A slower listing probably waits for a silent replica, and keeps its place only for this time.
 const COUNTED_TIME: Duration = Duration::from_secs(1);
 /// In each queue. So many take two seconds, and up to 10 MiB. A listener's places would not suffice: each native
@@ -29,7 +33,7 @@ const WAITING_MAX: usize = 4096;
 pub(crate) struct WideRequests {
     listings: Queue,
     others: Queue,
-    /// The listings in progress, each with the time at which it loses its place.
+    /// The places of the listings in progress, each with the time at which it is lost.
     started_listings: Vec<(Instant, ClientId)>,
     wait_max: Duration,
     now: Instant,
@@ -75,8 +79,9 @@ impl WideRequests {
     pub(crate) fn poll(&mut self) -> Option<(ClientId, Verdict)> {
         self.others.poll(true, self.now).or_else(|| {
             let (client, verdict) = self.listings.poll(self.has_room_for_listing(), self.now)?;
-            if matches!(verdict, Verdict::Start(_)) {
-                self.started_listings.push((self.now + COUNTED_TIME, client));
+            if let Verdict::Start(request) = &verdict {
+                let place = (self.now + COUNTED_TIME, client);
+                self.started_listings.extend(std::iter::repeat_n(place, places_of(request)));
             }
             Some((client, verdict))
         })
@@ -98,6 +103,15 @@ impl WideRequests {
 
     fn has_room_for_listing(&self) -> bool {
         self.started_listings.len() < LISTINGS_MAX
+    }
+}
+
+fn places_of(listing: &Request) -> usize {
+    match listing.plain() {
+        Request::List { limit, .. } | Request::ListFrom { limit, .. } => {
+            1 + (*limit.min(&LIST_LIMIT_MAX) / KEYS_PER_PLACE) as usize
+        }
+        _ => 1,
     }
 }
 
@@ -144,6 +158,23 @@ mod tests {
         let options = Options { timeout_ms: Some(1000), ..Options::default() };
         wide.admit(ClientId(0), Request::BucketSizes { after: None, options });
         assert_eq!(iterate(&mut wide, 1), [(0, false)]);
+    }
+
+    #[test]
+    fn fewer_long_pages_than_short_ones_are_in_progress() {
+        for (limit, started) in [(100, LISTINGS_MAX), (1000, 3), (u32::MAX, 3)] {
+            let mut wide = WideRequests::new(Duration::from_secs(5));
+            let (bucket, options) = (dynamo_types::Bucket::redis(0), Options::default());
+            let listing = Request::ListFrom {
+                bucket,
+                after: None,
+                prefix: bytes::Bytes::new(),
+                limit,
+                options,
+            };
+            (0..20).for_each(|id| drop(wide.admit(ClientId(id), listing.clone())));
+            assert_eq!((0..20).flat_map(|_| iterate(&mut wide, 0)).count(), started);
+        }
     }
 
     #[test]

@@ -513,7 +513,7 @@ mod tests {
             ("--profile dev", (true, 3, 4, 4)),
             ("--beside etcd", (true, 3, 4, 6)),
             ("--beside etcd --rows cas,hot-cas", (true, 3, 4, 2)),
-            ("--beside release", (true, 3, 4, 11)),
+            ("--beside release", (true, 3, 4, 13)),
             ("--beside valkey", (true, 3, 4, 3)),
             ("--count --beside release", (true, 3, 4, 6)),
             ("--beside https --duration 3s", (true, 3, 3, 2)),

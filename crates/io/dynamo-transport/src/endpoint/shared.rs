@@ -82,7 +82,7 @@ impl Shared {
             });
         }
         let own = identity.peer().clone();
-        let transport = Arc::new(tuning::transport(&limits));
+        let transport = Arc::new(tuning::transport(&limits, own.role));
         let configs = Configs::new(&identity, &trust, &transport)
             .map_err(|source| BindError::Tls { peer: own.clone(), source: source.into() })?;
         let at_socket = |source| BindError::Socket { address: listen, source };

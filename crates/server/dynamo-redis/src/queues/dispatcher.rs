@@ -21,6 +21,10 @@ use super::updater::{self, Delivery, Updater};
 use crate::error::Error;
 use crate::store::{Attempts, PAUSE_MIN, Store};
 
+/// So many new queues begin their updates before the node may run. It takes as many in a turn, and refuses
+/// requests once eight times as many wait.
+const OPENED_AT_ONCE: usize = 256;
+
 /// What connections send to the dispatcher.
 #[derive(Debug)]
 pub(super) enum Submitted {
@@ -69,7 +73,7 @@ impl Dispatcher {
 
     /// Serves until [`Submitted::End`] has come and all queues are empty.
     pub(super) async fn run(mut self, submitted: Mailbox<Submitted>) {
-        let (mut steps, mut replies, mut opened) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut steps, mut replies, mut opened) = (Vec::new(), Vec::new(), VecDeque::new());
         let (clock, mut has_ended) = (self.store.clock, false);
         let mut timer = pin!(tokio::time::sleep_until(clock.sleep_target(Instant::ZERO)));
         while !(has_ended && self.queues.is_empty()) {
@@ -81,7 +85,8 @@ impl Dispatcher {
                 let has_steps = submitted.poll_take(cx, &mut steps).is_ready();
                 let has_replies = self.replies.poll_take(cx, &mut replies).is_ready();
                 let is_due = pause.is_some() && timer.as_mut().poll(cx).is_ready();
-                if has_steps || has_replies || is_due { Poll::Ready(()) } else { Poll::Pending }
+                let has_work = has_steps || has_replies || is_due || !opened.is_empty();
+                if has_work { Poll::Ready(()) } else { Poll::Pending }
             })
             .await;
             // All steps are queued before any update begins, so that those of one key share it.
@@ -92,7 +97,8 @@ impl Dispatcher {
                 }
             }
             let now = clock.monotonic();
-            opened.drain(..).for_each(|number| self.begin_update(number, now));
+            let count = opened.len().min(OPENED_AT_ONCE);
+            opened.drain(..count).for_each(|number| self.begin_update(number, now));
             replies.drain(..).for_each(|(number, result)| self.attempt_ended(number, result, now));
             while let Some(&(until, number)) = self.pauses.first()
                 && until <= now
@@ -102,6 +108,9 @@ impl Dispatcher {
             }
             // Other threads may keep both mailboxes full, and a refusal arrives there at once.
             tokio::task::consume_budget().await;
+            if !opened.is_empty() {
+                tokio::task::yield_now().await;
+            }
         }
     }
 

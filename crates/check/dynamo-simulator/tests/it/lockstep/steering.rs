@@ -83,7 +83,7 @@ fn other_zones_fill_a_joining_node_if_its_own_cannot() {
     for is_linked in [false, true] {
         let (mut script, _) = with_a_spare();
         if is_linked {
-            script.faults().held_loads.insert(node(2));
+            script.faults().held_pages.insert(node(2));
         } else {
             script.cut(node(2), node(5), true);
         }
