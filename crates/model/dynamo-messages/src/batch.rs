@@ -19,6 +19,8 @@ const PART_BYTES_MAX: usize = 12 << 10;
 const PART_OVERHEAD_BYTES: usize = 56;
 /// The same for a record.
 const RECORD_OVERHEAD_BYTES: usize = 3;
+/// Most batches of a busy node have fewer parts.
+const PARTS_GUESS: usize = 16;
 pub(crate) const PARTS_MAX: usize = BATCH_BYTES_MAX / PART_OVERHEAD_BYTES;
 
 /// Reads, short writes and their answers for one node. The receiver handles them in order, as if each had come
@@ -62,6 +64,25 @@ impl Batch {
 }
 
 impl PeerMessage {
+    /// Whether this message can be a part of a batch.
+    #[must_use]
+    pub fn fits_batch(&self) -> bool {
+        bytes_as_part(self).is_some()
+    }
+
+    /// Adds a message to this batch, or makes a batch of the two. Returns it if they cannot share a frame.
+    #[expect(clippy::result_large_err, reason = "a box would cost an allocation for each message")]
+    pub fn join(&mut self, next: Self) -> Result<(), Self> {
+        if let Self::Batch(batch) = self {
+            return batch.push(next);
+        }
+        let Some(bytes) = bytes_as_part(self).zip(bytes_as_part(&next)) else { return Err(next) };
+        let mut parts = Vec::with_capacity(PARTS_GUESS);
+        parts.extend([core::mem::replace(self, Self::Batch(Batch::default())), next]);
+        *self = Self::Batch(Batch { parts, bytes: bytes.0 + bytes.1 });
+        Ok(())
+    }
+
     /// The parts of a batch, or else this message alone.
     #[must_use]
     pub fn parts(&self) -> &[Self] {

@@ -111,9 +111,20 @@ proptest! {
 }
 
 #[test]
+fn joined_messages_equal_a_batch_of_them() {
+    let parts = [1, 2, 3].map(|operation| read(operation, samples::name(), None));
+    let (mut batch, mut joined) = (Batch::default(), parts[0].clone());
+    parts.iter().for_each(|part| batch.push(part.clone()).unwrap());
+    parts[1..].iter().for_each(|part| joined.join(part.clone()).unwrap());
+    assert_eq!(joined, PeerMessage::Batch(batch));
+}
+
+#[test]
 fn a_batch_takes_no_batch_and_no_long_record() {
     let long = cached_reply(EncodedRecord::whole(vec![0; 12 << 10].into()));
     for message in [PeerMessage::Batch(Batch::default()), long] {
+        assert!(!message.fits_batch());
+        assert_eq!(read(1, samples::name(), None).join(message.clone()), Err(message.clone()));
         assert_eq!(Batch::default().push(message.clone()), Err(message));
     }
 }

@@ -3,7 +3,7 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use dynamo_messages::{BATCHES_FROM, Batch, Envelope, PeerMessage};
+use dynamo_messages::{BATCHES_FROM, Envelope, PeerMessage};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Hlc;
 
@@ -13,8 +13,8 @@ use crate::effect::{Effect, Lane};
 #[derive(Debug)]
 pub(super) struct Outbox {
     effects: VecDeque<Effect>,
-    /// The batches that take further messages. None is empty.
-    open: BTreeMap<(NodeId, Lane), Batch>,
+    /// What further messages may join: a batch, or a message that is alone so far.
+    open: BTreeMap<(NodeId, Lane), PeerMessage>,
     format: Format,
 }
 
@@ -31,24 +31,22 @@ impl Outbox {
     }
 
     pub(super) fn send(&mut self, route: (NodeId, Lane), hlc: Hlc, mut message: PeerMessage) {
-        if let Some(batch) = self.open.get_mut(&route) {
-            let Err(refused) = batch.push(message) else { return };
+        if let Some(open) = self.open.get_mut(&route) {
+            let Err(refused) = open.join(message) else { return };
             message = refused;
-            self.open.remove(&route).into_iter().for_each(|batch| self.close(route, hlc, batch));
+            let closed = self.open.remove(&route);
+            closed.into_iter().for_each(|message| self.queue(route, Envelope { hlc, message }));
         }
-        if self.format >= BATCHES_FROM {
-            let mut batch = Batch::default();
-            let Err(refused) = batch.push(message) else {
-                return drop(self.open.insert(route, batch));
-            };
-            message = refused;
+        if self.format >= BATCHES_FROM && message.fits_batch() {
+            self.open.insert(route, message);
+        } else {
+            self.queue(route, Envelope { hlc, message });
         }
-        self.queue(route, Envelope { hlc, message });
     }
 
     pub(super) fn close_batches(&mut self, hlc: Hlc) {
-        while let Some((route, batch)) = self.open.pop_first() {
-            self.close(route, hlc, batch);
+        while let Some((route, message)) = self.open.pop_first() {
+            self.queue(route, Envelope { hlc, message });
         }
     }
 
@@ -63,10 +61,6 @@ impl Outbox {
 
     pub(super) fn poll(&mut self) -> Option<Effect> {
         self.effects.pop_front()
-    }
-
-    fn close(&mut self, route: (NodeId, Lane), hlc: Hlc, batch: Batch) {
-        self.queue(route, Envelope { hlc, message: PeerMessage::Batch(batch) });
     }
 
     fn queue(&mut self, (to, lane): (NodeId, Lane), envelope: Envelope) {
