@@ -1,6 +1,7 @@
 //! What each kind of request reads or writes. Admission knows nothing else about requests.
 
-use dynamo_messages::{Mutation, Options, Request, Update};
+use dynamo_datatypes::{self as datatypes, Command, Outcome};
+use dynamo_messages::{Mutation, Options, Reply, Request, Update};
 use dynamo_types::ObjectName;
 use dynamo_versioning::Content;
 
@@ -77,5 +78,31 @@ impl<'a> Access<'a> {
     /// For a request that admission has kept.
     pub(crate) fn of_kept(request: &'a mut Request, keys: &LargeKeys) -> Self {
         Self::of(request, keys).expect("admission keeps only gets and puts")
+    }
+}
+
+/// The size of the object that a read has found, if its reply shows that.
+pub(crate) fn object_bytes(request: &Request, reply: &Reply) -> Option<usize> {
+    match (request.plain(), reply.plain()) {
+        (_, Reply::Object(object)) => {
+            Some(object.siblings.iter().map(|sibling| sibling.value.len()).sum())
+        }
+        (Request::Update(update), Reply::Updated(updated)) => {
+            update.commands.iter().zip(&updated.outcomes).filter_map(bytes_shown).max()
+        }
+        _ => None,
+    }
+}
+
+/// Every request for a string handles all of it, so a short result does not make it small. A collection counts as
+/// large only while its results are: commands on single members work on the cached value, and send patches.
+fn bytes_shown(result: (&Command, &Outcome)) -> Option<usize> {
+    match result {
+        (Command::Length { kind: datatypes::Kind::String }, Outcome::Integer(length)) => {
+            usize::try_from(*length).ok()
+        }
+        (_, Outcome::Summary(Some(summary))) if summary.kind == datatypes::Kind::String => None,
+        (Command::GetRange { .. } | Command::Digest, _) => None,
+        (_, outcome) => Some(outcome.size()),
     }
 }

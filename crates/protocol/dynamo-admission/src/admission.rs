@@ -2,14 +2,13 @@
 
 use core::time::Duration;
 
-use dynamo_datatypes::Outcome;
 use dynamo_messages::{Failure, PeerMessage, Reply, Request};
 use dynamo_protocol::{ClientId, Node};
 use dynamo_types::id_map::IdMap;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Instant, Now};
 
-use crate::access::{Access, Kind};
+use crate::access::{Access, Kind, object_bytes};
 use crate::large_keys::LargeKeys;
 use crate::limits::Limits;
 use crate::queue::{Exit, Queue, Room};
@@ -219,7 +218,7 @@ impl Admission {
         if lacks_replicas && refused_reads != get.refused_reads {
             return self.retry(now, client, get);
         }
-        if let Some(bytes) = object_bytes(&reply) {
+        if let Some(bytes) = object_bytes(&get.request, &reply) {
             let name = Access::of_kept(&mut get.request, &self.keys).name;
             self.keys.note_size(name, bytes);
         }
@@ -309,17 +308,6 @@ impl Admission {
         self.large_gets.push(client, get.request.clone(), kind, get.arrived, timeout);
         self.gets.insert(client, Get { is_second_attempt: true, ..get });
         None
-    }
-}
-
-/// The size of the object that a get has read, as far as its reply shows it.
-fn object_bytes(reply: &Reply) -> Option<usize> {
-    match reply.plain() {
-        Reply::Object(object) => {
-            Some(object.siblings.iter().map(|sibling| sibling.value.len()).sum())
-        }
-        Reply::Updated(updated) => updated.outcomes.iter().map(Outcome::size).max(),
-        _ => None,
     }
 }
 

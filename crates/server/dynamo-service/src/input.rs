@@ -17,6 +17,7 @@ use dynamo_overview::Overview;
 
 /// An input of the event loop.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every input is a request")]
 pub enum Input {
     /// A client's request.
     Request {

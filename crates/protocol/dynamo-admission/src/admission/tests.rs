@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use dynamo_datatypes::Command;
+use dynamo_datatypes::{Command, Outcome, Summary};
 use dynamo_messages::{Mutation, ObjectReply, Options, RequestExtras, Update};
 use dynamo_protocol::{Genesis, GenesisMember, MemoryDisk, NodeConfig, Zone};
 use dynamo_types::{
@@ -181,6 +181,26 @@ fn gets_take_turns_while_their_key_is_known_to_be_large() {
         shell.finish(700, client, absent());
     }
     assert!(shell.admission.is_idle());
+}
+
+#[test]
+fn a_short_result_does_not_make_a_long_string_count_as_small() {
+    let kind = dynamo_datatypes::Kind::String;
+    let summary = Summary { kind, expires_at: None, expires_in: None };
+    for (command, outcome, known) in [
+        (Command::Length { kind }, Outcome::Integer(HALF.try_into().unwrap()), HALF),
+        (Command::Describe, Outcome::Summary(Some(summary)), HALF),
+        (Command::GetRange { start: 0, end: 0 }, Outcome::Value(Some("v".into())), HALF),
+        (Command::Length { kind }, Outcome::Integer(1), 0),
+        (Command::Describe, Outcome::Summary(None), 0),
+        (Command::Get, Outcome::Value(Some("v".into())), 0),
+    ] {
+        let mut shell = Shell::new();
+        shell.admission.keys.note_write(&name(), HALF);
+        shell.admit(0, Request::Update(Update::new(name(), vec![command.clone()], RequestId(1))));
+        shell.finish(1, 0, Reply::Updated(dynamo_messages::Updated::new(vec![outcome], None)));
+        assert_eq!(shell.admission.keys.size_of(&name()), known, "after {command:?}");
+    }
 }
 
 #[test]

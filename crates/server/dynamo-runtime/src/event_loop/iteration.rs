@@ -33,8 +33,9 @@ const INPUTS_PER_SOURCE_MAX: usize = 256;
 
 /// The state machine takes a few microseconds for each row of a scan.
 const SCANNED_ROWS_MAX: usize = 2048;
-/// It copies each large collection that is loaded into its cache, which takes up to a millisecond for a MiB.
-const LOADED_BYTES_MAX: usize = 8 << 20;
+/// A loaded or received value is checked and copied a few times, which takes up to three milliseconds for a MiB. A
+/// get waits for several iterations of two nodes.
+const BYTES_PER_SOURCE_MAX: usize = 2 << 20;
 
 /// The state machine hears of delays of at least this length. A full iteration takes less, and the
 /// state machine's timeouts are longer.
@@ -49,6 +50,10 @@ pub(super) struct Iteration<'a> {
     stop_at: &'a mut Option<Instant>,
     now: Now,
     batch_per_event: bool,
+    /// What the iteration has taken from its sources so far.
+    scanned_rows: usize,
+    result_bytes: usize,
+    frame_bytes: usize,
 }
 
 impl<'a> Iteration<'a> {
@@ -62,7 +67,18 @@ impl<'a> Iteration<'a> {
         let now = clock.now();
         executor.begin_iteration(now.monotonic);
         let batch_per_event = executor.is_disk_nearly_full();
-        Self { node, executor, survey, clock, stop_at, now, batch_per_event }
+        Self {
+            node,
+            executor,
+            survey,
+            clock,
+            stop_at,
+            now,
+            batch_per_event,
+            scanned_rows: 0,
+            result_bytes: 0,
+            frame_bytes: 0,
+        }
     }
 
     pub(super) fn began(&self) -> Instant {
@@ -92,24 +108,21 @@ impl<'a> Iteration<'a> {
     }
 
     pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources) {
-        let (mut scanned_rows, mut loaded_bytes) = (0, 0);
         for _ in 0..INPUTS_PER_SOURCE_MAX {
-            let Ok(events) = sources.results.try_recv() else { break };
-            match &events[..] {
-                [Event::Scanned { rows, .. }] => scanned_rows += rows.len(),
-                [Event::Loaded { row: LoadedRow::Found(row), .. }] => loaded_bytes += row.len(),
-                _ => {}
-            }
-            self.handle_results(events);
-            if scanned_rows >= SCANNED_ROWS_MAX || loaded_bytes >= LOADED_BYTES_MAX {
+            if self.scanned_rows >= SCANNED_ROWS_MAX || self.result_bytes >= BYTES_PER_SOURCE_MAX {
                 break;
             }
+            let Ok(events) = sources.results.try_recv() else { break };
+            self.handle_results(events);
         }
         if let Ok(work) = sources.finished.try_recv() {
             self.finish_long_work(work);
         }
         self.review_disk();
         for _ in 0..INPUTS_PER_SOURCE_MAX {
+            if self.frame_bytes >= BYTES_PER_SOURCE_MAX {
+                break;
+            }
             let Some(event) = sources.events.try_next() else { break };
             self.handle_transport(event);
         }
@@ -122,6 +135,13 @@ impl<'a> Iteration<'a> {
     pub(super) fn handle_results(&mut self, events: Vec<Event>) {
         self.executor.note_results(&events);
         for event in events {
+            match &event {
+                Event::Scanned { rows, .. } => self.scanned_rows += rows.len(),
+                Event::Loaded { row: LoadedRow::Found(row), .. } => self.result_bytes += row.len(),
+                // Only a long reply is decoded on another thread.
+                Event::Received { .. } => self.result_bytes += BYTES_PER_SOURCE_MAX,
+                _ => {}
+            }
             // A message that was decoded on another thread must not follow the end of its link.
             if matches!(&event, Event::Received { from, .. } if !self.executor.links.reaches(*from))
             {

@@ -3,13 +3,14 @@
 //! [`Operations`] is shared, so that `Node` can route an answer or a timeout by the operation's id. The
 //! content of an operation stays with its machine, in a [`Table`].
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use dynamo_messages::OperationId;
 use dynamo_repair::hinted_handoff::DeliveryId;
 use dynamo_types::Instant;
 use dynamo_types::id_map::IdMap;
+use smallvec::SmallVec;
 
 /// The machine that waits for the answers to an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +37,9 @@ pub(crate) struct Operations {
 #[derive(Debug, Default)]
 struct Timer {
     /// Some of them may have ended, or have another timer by now.
-    ids: VecDeque<OperationId>,
+    ids: SmallVec<[OperationId; 2]>,
+    /// The ids before this place no longer wait here.
+    first: usize,
     /// How many still wait for this moment; never 0.
     waiting: usize,
 }
@@ -82,8 +85,9 @@ impl Operations {
     /// The next operation whose timer has expired. Its owner must end it, or move the timer.
     pub(crate) fn due(&mut self, now: Instant) -> Option<OperationId> {
         let (at, timer) = self.timers.range_mut(..=now).next()?;
-        while timer.ids.pop_front_if(|id| wakes_at(&self.entries, *id) != Some(*at)).is_some() {}
-        timer.ids.front().copied()
+        let waits = |id: &OperationId| wakes_at(&self.entries, *id) == Some(*at);
+        timer.first += timer.ids[timer.first..].iter().position(waits)?;
+        Some(timer.ids[timer.first])
     }
 
     fn set_timer(&mut self, id: OperationId, owner: Owner, at: Instant) {
@@ -96,7 +100,7 @@ impl Operations {
             Some((_, None)) | None => self.entries.insert(id, (owner, Some(at))),
         }
         let timer = self.timers.entry(at).or_default();
-        timer.ids.push_back(id);
+        timer.ids.push(id);
         timer.waiting += 1;
     }
 

@@ -85,11 +85,7 @@ impl Replica {
             return slot.queue.push_back(job);
         }
         slots.bytes += bytes;
-        self.begin_load(Box::new(Slot {
-            key,
-            state: State::Scheduled,
-            queue: VecDeque::from([job]),
-        }));
+        self.begin_load(Slot { key, state: State::Scheduled, queue: VecDeque::from([job]) });
     }
 
     /// Continues a slot that has waited in the schedule.
@@ -99,8 +95,8 @@ impl Replica {
         self.begin_load(slot.expect("a slot waits until it is woken"));
     }
 
-    fn begin_load(&mut self, mut slot: Box<Slot>) {
-        let Slot { key, queue, .. } = &*slot;
+    fn begin_load(&mut self, mut slot: Slot) {
+        let Slot { key, queue, .. } = &slot;
         let load = self.loads.begin(LoadOwner::Slot(key.clone()));
         let may_be_cached = key.place == Place::Own
             && queue.front().is_some_and(Job::serves_client)
@@ -214,14 +210,8 @@ impl Replica {
 
     /// Applies the waiting jobs to the record that the disk holds. If they change it, the slot is
     /// open again until that is stored.
-    fn run_turn(
-        &mut self,
-        now: Now,
-        mut slot: Box<Slot>,
-        before: RowContent,
-        counters: &mut Counters,
-    ) {
-        let Slot { key, queue, state } = &mut *slot;
+    fn run_turn(&mut self, now: Now, mut slot: Slot, before: RowContent, counters: &mut Counters) {
+        let Slot { key, queue, state } = &mut slot;
         if self.stores.is_stopped() {
             self.schedule.has_run(|| Waiter::Slot(key.clone()));
             return self.close_stopped_slot(key, &before, core::mem::take(queue));

@@ -1,6 +1,5 @@
 //! The open slots, found by their position. No method shows the order of the hashes.
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_types::Position;
@@ -9,10 +8,9 @@ use hashbrown::HashTable;
 use super::{Slot, SlotKey};
 use crate::replica::keyed_queue::HashKey;
 
-/// A slot is boxed, because it leaves the table for each of its turns.
 #[derive(Debug)]
 pub(super) struct SlotTable {
-    slots: HashTable<(u64, Box<Slot>)>,
+    slots: HashTable<(u64, Slot)>,
     hash_key: HashKey,
 }
 
@@ -26,13 +24,11 @@ impl SlotTable {
     }
 
     pub(super) fn get(&self, key: &SlotKey) -> Option<&Slot> {
-        self.slots.find(self.hash(key.position), |(_, it)| it.key == *key).map(|(_, slot)| &**slot)
+        self.slots.find(self.hash(key.position), |(_, it)| it.key == *key).map(|(_, slot)| slot)
     }
 
     pub(super) fn get_mut(&mut self, key: &SlotKey) -> Option<&mut Slot> {
-        self.slots
-            .find_mut(self.hash(key.position), |(_, it)| it.key == *key)
-            .map(|(_, slot)| &mut **slot)
+        self.slots.find_mut(self.hash(key.position), |(_, it)| it.key == *key).map(|(_, slot)| slot)
     }
 
     pub(super) fn has_position(&self, position: Position) -> bool {
@@ -40,12 +36,12 @@ impl SlotTable {
     }
 
     /// Adds a slot that is not in the table.
-    pub(super) fn insert(&mut self, slot: Box<Slot>) {
+    pub(super) fn insert(&mut self, slot: Slot) {
         let hash = self.hash(slot.key.position);
         self.slots.insert_unique(hash, (hash, slot), |(hash, _)| *hash);
     }
 
-    pub(super) fn remove(&mut self, key: &SlotKey) -> Option<Box<Slot>> {
+    pub(super) fn remove(&mut self, key: &SlotKey) -> Option<Slot> {
         let entry =
             self.slots.find_entry(self.hash(key.position), |(_, it)| it.key == *key).ok()?;
         let ((_, slot), _) = entry.remove();
@@ -54,7 +50,7 @@ impl SlotTable {
 
     /// The slots at a position, ordered by their keys.
     pub(super) fn at_mut(&mut self, position: Position) -> Vec<&mut Slot> {
-        let found = self.slots.iter_hash_mut(self.hash(position)).map(|(_, slot)| &mut **slot);
+        let found = self.slots.iter_hash_mut(self.hash(position)).map(|(_, slot)| slot);
         let mut slots: Vec<_> = found.filter(|slot| slot.key.position == position).collect();
         slots.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         slots
@@ -63,7 +59,7 @@ impl SlotTable {
     /// The slots that match, ordered by their keys.
     pub(super) fn filter(&self, matches: impl Fn(&Slot) -> bool) -> Vec<&Slot> {
         let mut slots: Vec<_> =
-            self.slots.iter().map(|(_, slot)| &**slot).filter(|it| matches(it)).collect();
+            self.slots.iter().map(|(_, slot)| slot).filter(|it| matches(it)).collect();
         slots.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         slots
     }

@@ -93,6 +93,7 @@ impl Iteration<'_> {
     }
 
     fn handle_peer_frame(&mut self, from: NodeId, frame: Bytes) {
+        self.frame_bytes += frame.len();
         if self.executor.decode_long_reply(from, &frame) {
             return;
         }
