@@ -27,12 +27,12 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 /// The allocations and the frames of one request, summed over three nodes. After a gain, lower the
 /// figure to the one that the test prints. `cargo xtask bench --count` shows more.
 const BUDGETS: [(&str, f64, f64); 6] = [
-    ("native put", 130.0, 5.0),
-    ("native get", 59.0, 5.0),
-    ("HTTP put", 138.0, 4.0),
-    ("HTTP get", 58.0, 4.0),
-    ("SET", 219.0, 10.0),
-    ("GET", 63.0, 4.0),
+    ("native put", 129.0, 5.0),
+    ("native get", 46.0, 5.0),
+    ("HTTP put", 136.0, 4.0),
+    ("HTTP get", 45.0, 4.0),
+    ("SET", 176.0, 6.0),
+    ("GET", 47.0, 4.0),
 ];
 const GROWTH_MAX: f64 = 1.1;
 
