@@ -102,7 +102,8 @@ fn bytes_shown(result: (&Command, &Outcome)) -> Option<usize> {
             usize::try_from(*length).ok()
         }
         (_, Outcome::Summary(Some(summary))) if summary.kind == datatypes::Kind::String => None,
-        (Command::GetRange { .. } | Command::Digest, _) => None,
+        (Command::GetRange { .. } | Command::Digest, _)
+        | (_, Outcome::Failed(_) | Outcome::Skipped) => None,
         (_, outcome) => Some(outcome.size()),
     }
 }

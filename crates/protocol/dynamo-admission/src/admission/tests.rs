@@ -191,6 +191,7 @@ fn a_short_result_does_not_make_a_long_string_count_as_small() {
         (Command::Length { kind }, Outcome::Integer(HALF.try_into().unwrap()), HALF),
         (Command::Describe, Outcome::Summary(Some(summary)), HALF),
         (Command::GetRange { start: 0, end: 0 }, Outcome::Value(Some("v".into())), HALF),
+        (Command::Fields, Outcome::Failed(dynamo_datatypes::CommandError::WrongKind), HALF),
         (Command::Length { kind }, Outcome::Integer(1), 0),
         (Command::Describe, Outcome::Summary(None), 0),
         (Command::Get, Outcome::Value(Some("v".into())), 0),

@@ -5,6 +5,7 @@
 //! wall clock, except the failure detector, which needs a new number for each start.
 
 mod doubt;
+mod monotonic;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,6 +25,7 @@ use crate::registers::Registers;
 use crate::replica::MetaTag;
 use crate::rows;
 use crate::rows::{JournalRow, TimeRow};
+use monotonic::MonotonicClock;
 
 pub(crate) use doubt::{DOUBT_IGNORED_MAX, clock_doubt, lengthened};
 
@@ -37,8 +39,6 @@ const STORE_EVERY: Duration = Duration::from_secs(10);
 const OUTDATED: WallTime = WallTime(0);
 /// The format that introduced questions for clocks.
 const KNOWN_FROM: Format = Format(2);
-/// Monotonic clocks differ in speed by less than one part in so many. NTP slews by half as much at most.
-const DRIFT_PARTS: u32 = 1000;
 /// The lane for clocks. Behind hints or exchanges, an answer would take too long to count.
 const LANE: Lane = Lane::Foreground(0);
 
@@ -49,8 +49,8 @@ pub(crate) struct TimeState {
     ask_clocks_at: Instant,
     /// The time in the last [`TimeRow`], if the disk may have that row.
     stored_time: Option<WallTime>,
-    /// For each connected member: a monotonic time that it had reached, and this node's, when its last question arrived.
-    monotonic: BTreeMap<NodeId, (Instant, Instant)>,
+    /// The monotonic clock of each connected member.
+    monotonic: BTreeMap<NodeId, MonotonicClock>,
 }
 
 pub(crate) struct Time<'a> {
@@ -85,9 +85,7 @@ impl TimeState {
 
     /// A time that a member's monotonic clock has reached by now, if the member has asked lately on its present link.
     pub(crate) fn time_reached_at(&self, member: NodeId, now: Instant) -> Option<Instant> {
-        let (theirs, own) = self.monotonic.get(&member)?;
-        let passed = now.saturating_since(*own);
-        (passed < 2 * ASK_EVERY).then(|| *theirs + passed.saturating_sub(passed / DRIFT_PARTS))
+        self.monotonic.get(&member)?.reached(now)
     }
 
     /// The member's next link may lead to another process.
@@ -173,9 +171,7 @@ impl Time<'_> {
     pub(crate) fn ask_clock_received(&mut self, from: NodeId, asked_at: Instant, wall: WallTime) {
         let now = self.base.now.monotonic;
         self.state.clocks.heard(now, from, wall, None);
-        // A question that has waited on its way says less than the one before.
-        let reached = self.state.time_reached_at(from, now).map_or(asked_at, |at| at.max(asked_at));
-        self.state.monotonic.insert(from, (reached, now));
+        self.state.monotonic.entry(from).or_default().heard(asked_at, now);
         let wall = self.state.clocks.own(now);
         self.base.send(from, LANE, PeerMessage::Clock { asked_at, wall });
     }
