@@ -76,11 +76,12 @@ impl PeerMessage {
         if let Self::Batch(batch) = self {
             return batch.push(next);
         }
-        let Some(bytes) = bytes_as_part(self).zip(bytes_as_part(&next)) else { return Err(next) };
-        let mut parts = Vec::with_capacity(PARTS_GUESS);
-        parts.extend([core::mem::replace(self, Self::Batch(Batch::default())), next]);
-        *self = Self::Batch(Batch { parts, bytes: bytes.0 + bytes.1 });
-        Ok(())
+        if !self.fits_batch() || !next.fits_batch() {
+            return Err(next);
+        }
+        let first = core::mem::replace(self, Self::Batch(Batch::with_capacity(PARTS_GUESS)));
+        // Any two parts fit.
+        self.join(first).and_then(|()| self.join(next))
     }
 
     /// The parts of a batch, or else this message alone.

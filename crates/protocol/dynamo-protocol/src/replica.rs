@@ -51,7 +51,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_messages::{KnownRequest, OperationId, WriteOutcome};
 use dynamo_types::{
-    ActorId, Durability, Instant, NodeId, Now, PartitionId, Position, RegisterTag, RequestId,
+    ActorId, Durability, Format, Instant, NodeId, Now, PartitionId, Position, RegisterTag,
+    RequestId,
 };
 use dynamo_versioning::{Applied, Dot, HybridClock, Record};
 
@@ -229,6 +230,8 @@ pub(crate) struct Replica {
     pub(crate) loads: Loads,
     cache: RowCache,
     pub(crate) chains: Chains,
+    /// The format that stored rows may have.
+    format: Format,
     pub(crate) schedule: Schedule,
     index: Index,
     retries: Retries,
@@ -267,6 +270,7 @@ impl Replica {
             copies: Copies::new(config, standings, actor),
             loads: Loads::default(),
             cache: RowCache::new(hash_key),
+            format: config.formats.in_use,
             chains: Chains::new(hash_key, config.formats.in_use),
             schedule: Schedule::default(),
             index: Index::recover(config.formats.in_use, recovered),

@@ -68,6 +68,10 @@ impl Cluster {
             first = false;
             for event in events.drain(..) {
                 self.trace.note_event(now, host, &event);
+                if let Event::Connected { node, .. } = event {
+                    // A shell that has polled these messages has sent them on the former link.
+                    effects.retain(|it| !matches!(it, Effect::Send { to, .. } if *to == node));
+                }
                 let state = &mut self.hosts[host.index()];
                 let clock = state.now(now);
                 let Some(machine) = state.machine.as_mut() else { return };

@@ -9,6 +9,12 @@ use dynamo_simulator::run::run_seed;
 use dynamo_simulator::theme::Theme;
 use dynamo_types::Format;
 
+/// Runs a seed with the options that it draws today.
+fn holds_as_drawn(seed: u64) {
+    let report = run_seed(SeedOptions::of_seed(seed, Duration::from_secs(60)), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// Runs a seed for a simulated minute, as a batch does. Its old programs are those of format 1,
 /// and it has no caches, no SLAs, no admission and no linearizable buckets: these seeds found
 /// their bugs that way.
@@ -38,8 +44,7 @@ fn seed_5618_a_node_with_an_empty_disk_learns_the_settings_before_it_serves() {
 /// its name.
 #[test]
 fn seed_1537_a_put_meets_a_cached_row_that_the_index_has_skipped() {
-    let report = run_seed(SeedOptions::of_seed(1537, Duration::from_secs(60)), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    holds_as_drawn(1537);
 }
 
 /// After a power cut of all nodes, the home of a typed value knows only a time that is seconds
@@ -251,20 +256,39 @@ fn seed_6365_the_audit_waits_for_a_node_that_sees_its_clients_off() {
 /// that has followed the first.
 #[test]
 fn seed_3211_a_doubled_refusal_lets_no_update_run_twice() {
-    let report = run_seed(SeedOptions::of_seed(3211, Duration::from_secs(60)), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    holds_as_drawn(3211);
 }
 
 /// A late first attempt and its delete meet in one hint, so only its list tells the replica of that twin.
 #[test]
 fn seed_1813_a_twin_that_only_a_fallback_has_stored_is_deleted() {
-    let report = run_seed(SeedOptions::of_seed(1813, Duration::from_secs(60)), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    holds_as_drawn(1813);
 }
 
 /// A replica collects both versions of a delete, restarts, and gets one of them back (history 139).
 #[test]
 fn seed_3832_a_collected_twin_that_returns_is_not_outlived() {
-    let report = run_seed(SeedOptions::of_seed(3832, Duration::from_secs(60)), false);
+    holds_as_drawn(3832);
+}
+
+/// A paused node stores a first attempt after the replicas have dropped the list of the second (history 141).
+#[test]
+fn seed_7337_a_twin_that_outlasts_its_list_is_outlived() {
+    holds_as_drawn(7337);
+}
+
+/// A client's attempt in doubt waits for admission while another client deletes its twin (history 142).
+#[test]
+fn seed_8280_a_delayed_attempt_in_doubt_leaves_the_delete_of_its_twin() {
+    holds_as_drawn(8280);
+}
+
+/// Within one turn, a node queues a message of format 5, and its peer returns with an older program.
+#[test]
+fn seed_5766_a_message_for_a_former_link_does_not_reach_an_older_program() {
+    holds_as_drawn(5766);
+    let mut options = SeedOptions::of_seed(5766, Duration::from_secs(60));
+    options.drain_each_event = false;
+    let report = run_seed(options, false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }

@@ -17,7 +17,7 @@ use dynamo_membership::PeerHealth;
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Instant, NodeId, Now, PartitionId, Position, RegisterTag, RequestId};
+use dynamo_types::{Format, Instant, NodeId, Now, PartitionId, Position, RegisterTag, RequestId};
 use dynamo_versioning::ContextKey;
 
 use crate::config::NodeConfig;
@@ -200,6 +200,11 @@ impl Base {
     /// Whether neither an effect nor a message waits for the shell.
     pub(crate) fn is_outbox_empty(&self) -> bool {
         self.outbox.is_empty()
+    }
+
+    /// The shell sends on the link that it has when it polls, and that may lead to an older program.
+    pub(crate) fn link_replaced(&mut self, node: NodeId, agreed: Format) {
+        self.outbox.link_replaced(node, agreed);
     }
 
     /// Turns the messages that wait for the end of the turn into effects.

@@ -142,6 +142,7 @@ impl Replica {
     /// The node uses this format from now on.
     pub(crate) fn format_raised(&mut self, format: Format) {
         self.index.is_kept = format >= rows::INDEX_FROM;
+        self.format = format;
         self.chains.format_raised(format);
     }
 

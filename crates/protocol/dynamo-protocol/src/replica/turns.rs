@@ -27,7 +27,7 @@ use alloc::vec::Vec;
 use dynamo_datatypes::Interpreter;
 use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, NodeId, Now, PartitionId, WallTime};
+use dynamo_types::{Durability, Format, NodeId, Now, PartitionId, WallTime};
 use dynamo_versioning::{DotSet, HybridClock, Record};
 use smallvec::SmallVec;
 
@@ -53,6 +53,7 @@ pub(super) struct Turn<'a> {
     now: Now,
     key: &'a SlotKey,
     partition: PartitionId,
+    format: Format,
     result: TurnResult,
     /// Jobs that begin the next turn, after this one's store has ended.
     postponed: Vec<Job>,
@@ -120,12 +121,14 @@ impl<'a> Turn<'a> {
             traces,
             interpreter,
             effects,
+            format,
             ..
         } = replica;
         Self {
             now,
             key,
             partition: copies.partition_of(key.position),
+            format: *format,
             result: TurnResult {
                 changed: false,
                 lost: false,

@@ -3,7 +3,7 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use dynamo_messages::{BATCHES_FROM, Envelope, PeerMessage};
+use dynamo_messages::{BATCHES_FROM, Envelope, Needs, PeerMessage};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Hlc;
 
@@ -42,6 +42,16 @@ impl Outbox {
         } else {
             self.queue(route, Envelope { hlc, message });
         }
+    }
+
+    /// Drops the messages that an earlier link to this node could carry, and the new one cannot.
+    pub(super) fn link_replaced(&mut self, node: NodeId, agreed: Format) {
+        self.effects.retain(|effect| match effect {
+            Effect::Send { to, envelope, .. } if *to == node => {
+                !matches!(envelope.message.needs(), Needs::Link(format) if format > agreed)
+            }
+            _ => true,
+        });
     }
 
     pub(super) fn close_batches(&mut self, hlc: Hlc) {

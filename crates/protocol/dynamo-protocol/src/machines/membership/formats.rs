@@ -67,6 +67,7 @@ impl MembershipState {
 impl Membership<'_> {
     /// There is a link to a node, whose ends agreed on a format.
     pub(crate) fn format_agreed(&mut self, node: NodeId, agreed: Format) {
+        self.base.link_replaced(node, agreed);
         self.state.formats.connected(node, agreed);
         self.tell_format(node);
     }

@@ -65,8 +65,9 @@ impl Requests<'_> {
             Some(Attempt::InDoubt { age_ms }) => {
                 let (sent, age) =
                     (forwarded_at.map_or_else(now, Hlc::wall), u64::from(age_ms) * 1000);
-                let before = |micros| Hlc::at(WallTime(sent.0.saturating_sub(micros)));
-                (before(age), Some(before(age / 2)))
+                // The age leaves out the time since the client sent this attempt, so it gives no
+                // bound for the first one (history 142).
+                (Hlc::ZERO, Some(Hlc::at(WallTime(sent.0.saturating_sub(age / 2)))))
             }
             _ => (forwarded_at.filter(|_| !request.is_retry).unwrap_or(Hlc::ZERO), forwarded_at),
         };

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use dynamo_messages::KnownRequest;
-use dynamo_types::{RequestId, WallTime};
+use dynamo_messages::{ATTEMPTS_FROM, KnownRequest};
+use dynamo_types::{BucketKind, RequestId, WallTime};
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Record, Sibling, apply_renewal};
 
 use super::Turn;
@@ -31,6 +31,20 @@ impl Turn<'_> {
         }
         self.result.changed |= has_changed;
         has_changed
+    }
+
+    /// Lists the arrived versions whose write this replica remembers with another dot. A first attempt
+    /// is not marked, and may arrive after the record has dropped the list of the second (history 141).
+    pub(super) fn connect_twins(&mut self, record: &mut Record, arrived: &Record) {
+        if self.format < ATTEMPTS_FROM || self.key.name.bucket.kind() != BucketKind::Plain {
+            return;
+        }
+        for write in arrived.writes() {
+            let twin = self.remembered(write.request, write.digest);
+            if let Some(twin) = twin.filter(|twin| *twin != write.dot) {
+                self.result.changed |= record.add_twin(write.dot, twin);
+            }
+        }
     }
 
     /// Drops the lists of twins that have served. Returns whether there were any.

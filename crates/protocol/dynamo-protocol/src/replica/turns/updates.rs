@@ -77,7 +77,7 @@ impl Turn<'_> {
         // Another get would send a `SET` or `DEL` to the end of the worker's queue, again and again. Its
         // timestamp loses against every later write, so it may run unless it would replace one.
         let may_run_late = update.has_waited
-            && job.format >= ATTEMPTS_FROM
+            && self.format >= ATTEMPTS_FROM
             && Command::only_overwrite(&update.commands);
         if update.needs_new_get || is_stale && !may_run_late {
             return Err(PutRefusal::Stale);
@@ -157,7 +157,7 @@ impl Turn<'_> {
             if update.may_miss_value {
                 doubt_first_delete(&update.commands, &mut outcomes);
             }
-            if job.format >= ATTEMPTS_FROM {
+            if self.format >= ATTEMPTS_FROM {
                 job.put.digest = with_recap(job.put.digest, Recap::of(&update.commands, &outcomes));
             }
         }

@@ -123,7 +123,7 @@ impl Turn<'_> {
                 // A delete may replace this version before any replica has seen it (history 136). Where
                 // the last write wins, the delete's timestamp beats the twin.
                 let may_end_in_hint = place != Place::Own
-                    && job.format >= ATTEMPTS_FROM
+                    && self.format >= ATTEMPTS_FROM
                     && renews.is_none()
                     && !covers_all_held
                     && self.key.name.bucket.kind() == BucketKind::Plain
@@ -142,7 +142,7 @@ impl Turn<'_> {
                 self.result.changed = true;
                 let hint = place != Place::Own;
                 held.acknowledging |= hint;
-                if hint && job.format >= Hint::MINTED_FROM {
+                if hint && self.format >= Hint::MINTED_FROM {
                     held.minted.insert(dot);
                 }
                 let entry = JournalEntry { hint, partition, dot, position, request, digest };
@@ -259,6 +259,9 @@ impl Turn<'_> {
                 }
                 let known = KnownRequest { request, digest, dot };
                 self.retries.remember(now.monotonic, position, known);
+            }
+            if received.changed {
+                self.connect_twins(&mut held.stored.record, piece);
             }
         }
         self.review_twins(held);
