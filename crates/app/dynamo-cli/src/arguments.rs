@@ -13,7 +13,9 @@ use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use dynamo_bench::BenchArguments;
-use dynamo_client::{Bucket, Degraded, Durability, Key, Profile, QuorumScope, Reconciliation};
+use dynamo_client::{
+    Bucket, Degraded, Durability, Key, Profile, QuorumScope, Reconciliation, Replication,
+};
 
 pub use crate::backup::folder::Location;
 pub use crate::s3::S3Url;
@@ -472,6 +474,9 @@ pub struct ChangeArguments {
     /// Sets a node's failure zone.
     #[arg(long, value_name = "NODE=ZONE", value_parser = pair)]
     pub zone: Vec<(String, String)>,
+    /// Changes N, the number of copies of each key. The r and w of buckets keep their meaning.
+    #[arg(long, value_name = "N", value_parser = replication)]
+    pub replication: Option<Replication>,
 }
 
 /// `dynamo cluster wait`.
@@ -518,6 +523,9 @@ pub struct ForceArguments {
     /// Leave it out if the nodes run again, but most replicas of a partition lost their disks.
     #[arg(long, value_name = "NODE", num_args = 1..)]
     pub given_up: Vec<String>,
+    /// Also changes N, the number of copies of each key, for example if fewer than N nodes remain.
+    #[arg(long, value_name = "N", value_parser = replication)]
+    pub replication: Option<Replication>,
     /// Proceeds without asking.
     #[arg(long, short = 'y')]
     pub yes: bool,
@@ -559,6 +567,11 @@ fn one_of<T: Clone + Send + Sync + 'static, const N: usize>(
 ) -> impl TypedValueParser<Value = T> {
     PossibleValuesParser::new(names)
         .map(move |name| from_name(&name).expect("only these names are let through"))
+}
+
+fn replication(text: &str) -> Result<Replication, String> {
+    let n = text.parse().ok().and_then(|n| Replication::new(n).ok());
+    n.ok_or_else(|| format!("give a number from 1 to {}", Replication::MAX))
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {

@@ -15,6 +15,7 @@ mod list;
 mod names;
 mod object;
 mod reading;
+mod resizing;
 mod restore;
 mod revocations;
 mod transfers;

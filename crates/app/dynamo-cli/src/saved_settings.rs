@@ -62,7 +62,10 @@ impl SavedSettings {
     fn fit(self, n: Replication) -> Fitted {
         let Self { settings: saved, policy, replication } = self;
         let (r, w) = match replication {
-            Some(from) => translate(saved, from, n),
+            Some(from) => {
+                let BucketSettings { r, w, .. } = saved.translated(from, n);
+                (r, w)
+            }
             None => (saved.r.min(n.get()), saved.w.min(n.get())),
         };
         let usual = BucketSettings::of_profile(saved.profile, n);
@@ -86,30 +89,6 @@ impl SavedSettings {
 impl Fitted {
     pub(crate) fn is_in_force(&self, bucket: &BucketDetails) -> bool {
         (self.settings, self.policy) == (bucket.settings, bucket.policy)
-    }
-}
-
-/// The r and w for `to` replicas that mean what those of `saved` mean for `from` replicas.
-fn translate(saved: BucketSettings, from: Replication, to: Replication) -> (u8, u8) {
-    let [old, new] = [from, to].map(|n| BucketSettings::of_profile(saved.profile, n));
-    // With few replicas a number has several meanings: 1 of 1 is one, a majority and all. The
-    // profile's default is the most likely one.
-    let count = |count: u8, old_default: u8, new_default: u8| match count {
-        _ if count == old_default => new_default,
-        1 => 1,
-        _ if count == from.get() => to.get(),
-        _ if count == from.majority() => to.majority(),
-        _ => (count * to.get()).div_ceil(from.get()),
-    };
-    let (r, w) = (count(saved.r, old.r, new.r), count(saved.w, old.w, new.w));
-    // If every read met every write, it still must. The larger quorum grows, because the smaller
-    // one was chosen for speed.
-    if saved.r + saved.w <= from.get() || r + w > to.get() {
-        (r, w)
-    } else if r > w {
-        (to.get() + 1 - w, w)
-    } else {
-        (r, to.get() + 1 - r)
     }
 }
 

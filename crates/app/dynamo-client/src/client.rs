@@ -12,7 +12,7 @@ use dynamo_messages::{
     Request, RingView, TransfersView, TypedVersion,
 };
 use dynamo_transport::{Endpoint, EndpointConfig, HelloConfig, Limits};
-use dynamo_types::{Bucket, Format, Key, NodeId, ObjectName};
+use dynamo_types::{Bucket, Format, Key, NodeId, ObjectName, Replication};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
@@ -297,8 +297,22 @@ impl Client {
         &self,
         changes: Vec<ClusterChange>,
     ) -> Result<PlannedChange, DescribeError> {
+        self.plan_resize(changes, None).await
+    }
+
+    /// Like [`plan_change`](Self::plan_change), and with `replication` the plan also changes N. That needs
+    /// format 5. Pass the same number to [`commit_resize`](Self::commit_resize).
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn plan_resize(
+        &self,
+        changes: Vec<ClusterChange>,
+        replication: Option<Replication>,
+    ) -> Result<PlannedChange, DescribeError> {
         check_changes(&changes)?;
-        let request = |_| Request::PlanChange { changes: changes.clone() };
+        let request =
+            |_| Request::PlanChange { changes: changes.clone() }.for_replication(replication);
         match self.call(CallOptions::default(), request).await? {
             (planned_by, Reply::Plan(view)) => Ok(PlannedChange { changes, view, planned_by }),
             _ => Err(DescribeError::Unexpected),
@@ -312,9 +326,21 @@ impl Client {
     /// # Errors
     /// See [`ChangeError`].
     pub async fn commit_change(&self, planned: &PlannedChange) -> Result<PlanView, ChangeError> {
+        self.commit_resize(planned, None).await
+    }
+
+    /// Like [`commit_change`](Self::commit_change), for a plan of [`plan_resize`](Self::plan_resize).
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
+    pub async fn commit_resize(
+        &self,
+        planned: &PlannedChange,
+        replication: Option<Replication>,
+    ) -> Result<PlanView, ChangeError> {
         let PlannedChange { changes, view, planned_by } = planned;
         let request = Request::CommitChange { changes: changes.clone(), plan: view.plan };
-        match self.change(request, Some(*planned_by)).await? {
+        match self.change(request.for_replication(replication), Some(*planned_by)).await? {
             Reply::Plan(view) => Ok(view),
             _ => Err(unexpected().into()),
         }
@@ -342,7 +368,21 @@ impl Client {
         given_up: Vec<String>,
         commit: bool,
     ) -> Result<PlanView, ChangeError> {
-        match self.change(Request::ForceMoves { given_up, commit }, None).await? {
+        self.force_resize(given_up, None, commit).await
+    }
+
+    /// Like [`force_moves`](Self::force_moves), and with `replication` also changes N.
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
+    pub async fn force_resize(
+        &self,
+        given_up: Vec<String>,
+        replication: Option<Replication>,
+        commit: bool,
+    ) -> Result<PlanView, ChangeError> {
+        let request = Request::ForceMoves { given_up, commit }.for_replication(replication);
+        match self.change(request, None).await? {
             Reply::Plan(view) => Ok(view),
             _ => Err(unexpected().into()),
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_messages::{
     ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM,
-    Reply, Request, decode_client, encode_client,
+    RESIZING_FROM, Reply, Request, decode_client, encode_client,
 };
 use dynamo_transport::{
     DisconnectReason, Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError,
@@ -163,10 +163,11 @@ impl NodeLink {
         let (request, mut extras) = request.into_parts();
         // An older node takes the attempt for the application's own retry.
         extras.attempt = None;
-        if self.format >= LINEARIZABLE_FROM {
+        let (subject, needed) = if extras.replication.is_some() {
+            ("changing N", RESIZING_FROM)
+        } else if self.format >= LINEARIZABLE_FROM {
             return Ok(request.with(extras));
-        }
-        let (subject, needed) = if request.linearizable_bucket().is_some() {
+        } else if request.linearizable_bucket().is_some() {
             ("a linearizable bucket", LINEARIZABLE_FROM)
         } else if extras.condition.is_some() {
             ("a condition", LINEARIZABLE_FROM)

@@ -116,8 +116,9 @@ async fn serve_until_stopped(
     let mut seed = [0; 8];
     getrandom::fill(&mut seed).map_err(RunError::Randomness)?;
     let config = node_config(&checked, &settings, format.in_use());
-    let (replication, limits) = (config.layout.replication(), config.limits);
+    let limits = config.limits;
     let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
+    let replication = machine.replication();
     machine.set_settling_period(settings.settling_period);
     machine.cache_records(database::record_cache_bytes(&settings));
     machine.patch_collections(dynamo_runtime::collection_settings(&settings));

@@ -27,7 +27,7 @@ pub use change::{
 pub use explanation::{
     Explanation, HintView, ReplicaState, ReplicaView, SiblingView, TypedVersion,
 };
-pub use extras::{EXTRAS_FROM, ReplyExtras, RequestExtras};
+pub use extras::{EXTRAS_FROM, RESIZING_FROM, ReplyExtras, RequestExtras};
 pub use update::{COMMANDS_MAX, ListedKey, SCRIPTS_FROM, TYPES_FROM, Update, Updated};
 
 /// The format that introduced renewals and the settled point.

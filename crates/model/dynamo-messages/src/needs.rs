@@ -6,7 +6,8 @@ use dynamo_versioning::{Content, Record};
 use crate::attempts::ATTEMPTS_FROM;
 use crate::batch::BATCHES_FROM;
 use crate::client::{
-    EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, Request, SCRIPTS_FROM, TYPES_FROM,
+    EXTRAS_FROM, RENEWALS_FROM, RESIZING_FROM, Reply, ReplyExtras, Request, SCRIPTS_FROM,
+    TYPES_FROM,
 };
 use crate::comparison::COMPARISONS_FROM;
 use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
@@ -54,6 +55,20 @@ impl PeerMessage {
         }
     }
 
+    /// Whether the message has a bucket's row for another N than that of the genesis. A row's first byte is
+    /// the format that introduced its layout.
+    fn brings_resized_settings(&self) -> bool {
+        let is_resized =
+            |row: &[u8]| row.first().map(|it| Format((*it).into())) == Some(RESIZING_FROM);
+        match self {
+            Self::Buckets { entries, .. } => entries.iter().any(|(_, row)| is_resized(row)),
+            Self::ForwardWithSettings { settings, .. }
+            | Self::ForwardUpdateWithSettings { settings, .. }
+            | Self::ForwardToHome { settings: Some(settings), .. } => is_resized(settings),
+            _ => false,
+        }
+    }
+
     /// The nodes that must know the format of this message before a node may send it.
     #[must_use]
     pub fn needs(&self) -> Needs {
@@ -68,6 +83,9 @@ impl PeerMessage {
         }
         if self.brings_patchable() {
             return Needs::Cluster(PATCHES_FROM);
+        }
+        if self.brings_resized_settings() {
+            return Needs::Cluster(RESIZING_FROM);
         }
         if self.has_renewals() {
             return Needs::Cluster(RENEWALS_FROM);

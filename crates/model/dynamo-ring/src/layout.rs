@@ -130,16 +130,30 @@ impl Layout {
     /// equal layouts, on every platform.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(b"dynamo layout 1");
-        hasher.update(&self.partition_count.get().to_be_bytes());
-        hasher.update(&[self.replication.get()]);
-        hasher.update(&self.version.to_be_bytes());
-        for node in self.sets.iter().flatten() {
-            hasher.update(&node.0.to_be_bytes());
-        }
-        *hasher.finalize().as_bytes()
+        digest_of(self.partition_count, &[self.replication.get()], self.version, &self.sets)
     }
+
+    pub(crate) fn sets(&self) -> &[ReplicaSet] {
+        &self.sets
+    }
+}
+
+/// `sizes` has one N for all sets, or one for each.
+pub(crate) fn digest_of(
+    count: PartitionCount,
+    sizes: &[u8],
+    version: u64,
+    sets: &[ReplicaSet],
+) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(b"dynamo layout 1");
+    hasher.update(&count.get().to_be_bytes());
+    hasher.update(sizes);
+    hasher.update(&version.to_be_bytes());
+    for node in sets.iter().flatten() {
+        hasher.update(&node.0.to_be_bytes());
+    }
+    *hasher.finalize().as_bytes()
 }
 
 #[cfg(test)]

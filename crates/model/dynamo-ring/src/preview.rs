@@ -81,22 +81,27 @@ impl Preview {
         after: &[RingMember],
         can_send: impl Fn(NodeId) -> bool,
     ) -> Self {
+        Self::of_sets(old.sets(), plan, before, after, can_send)
+    }
+
+    pub(crate) fn of_sets(
+        old: &[ReplicaSet],
+        plan: &Plan,
+        before: &[RingMember],
+        after: &[RingMember],
+        can_send: impl Fn(NodeId) -> bool,
+    ) -> Self {
         let new = &plan.layout;
-        assert_eq!(
-            old.partition_count(),
-            new.partition_count(),
-            "a plan keeps the size of its ring"
-        );
+        assert_eq!(old.len(), new.sets().len(), "a plan keeps the size of its ring");
         let mut nodes: BTreeMap<NodeId, NodeChange> = BTreeMap::new();
-        for node in old.iter().flat_map(|(_, set)| set) {
+        for node in old.iter().flatten() {
             nodes.entry(node).or_default().before += 1;
         }
         for node in new.iter().flat_map(|(_, set)| set) {
             nodes.entry(node).or_default().after += 1;
         }
         let mut transfers = Vec::new();
-        for (partition, set) in new.iter() {
-            let holders = old.replica_set(partition);
+        for ((partition, set), holders) in new.iter().zip(old) {
             for target in set.without(*holders) {
                 let able = holders.iter().filter(|node| can_send(*node));
                 let source = able.min_by_key(|node| (nodes[node].sent, *node));
@@ -108,13 +113,15 @@ impl Preview {
             }
         }
         Self {
-            partitions_changed: count(plan.changed(old)),
+            partitions_changed: count(
+                old.iter().zip(new.sets()).filter(|(a, b)| !a.same_members(b)),
+            ),
             transfers,
             lower_bound: plan.lower_bound,
             copies: count(new.iter().flat_map(|(_, set)| set)),
             nodes,
             zone_safe_before: zone_safe(old, before),
-            zone_safe_after: zone_safe(new, after),
+            zone_safe_after: zone_safe(new.sets(), after),
         }
     }
 
@@ -140,14 +147,14 @@ impl Preview {
 
 /// Partitions that have every replica in a zone of its own. A partition with a replica outside
 /// `members` does not count.
-fn zone_safe(layout: &Layout, members: &[RingMember]) -> u32 {
+fn zone_safe(sets: &[ReplicaSet], members: &[RingMember]) -> u32 {
     let zones: BTreeMap<NodeId, &Zone> = members.iter().map(|m| (m.node, &m.zone)).collect();
     let is_safe = |set: &ReplicaSet| {
         let mut zones: Vec<Option<&&Zone>> = set.iter().map(|node| zones.get(&node)).collect();
         zones.sort();
         zones.iter().all(Option::is_some) && zones.windows(2).all(|pair| pair[0] != pair[1])
     };
-    count(layout.iter().filter(|(_, set)| is_safe(set)))
+    count(sets.iter().filter(|set| is_safe(set)))
 }
 
 fn count<T>(all: impl Iterator<Item = T>) -> u32 {

@@ -4,7 +4,8 @@
 //!
 //! 1. `shares`, `targets`: how many copies each node should hold. That is its share by weight,
 //!    limited to one copy of each partition, and to its zone's part of each set.
-//! 2. `table`: the old sets without former members, and without copies that break the zone rule.
+//! 2. `table`: the old sets, cut or padded to N places, without former members and without copies
+//!    that break the zone rule.
 //! 3. `transfer`: nodes below their target fill the vacancies, and then take copies directly from
 //!    nodes above their target.
 //! 4. `augment`: where no direct transfer is allowed, the cheapest chain of transfers.
@@ -47,6 +48,7 @@ mod shares;
 mod table;
 mod targets;
 mod transfer;
+mod trim;
 mod zones;
 
 use lower_bound::Change;
@@ -89,7 +91,7 @@ pub enum RebalanceError {
     /// Two members with one id.
     #[error("node {0} is listed twice")]
     DuplicateNode(NodeId),
-    /// N and Q are fixed at genesis.
+    /// Q never changes, and [`MixedLayout`](crate::MixedLayout) plans a change of N.
     #[error("the old layout has a different number of replicas or partitions")]
     OtherShape,
 }
@@ -122,25 +124,39 @@ pub fn rebalance(
     replication: Replication,
     partition_count: PartitionCount,
 ) -> Result<Plan, RebalanceError> {
-    let members = checked(members, replication)?;
     if old.is_some_and(|o| o.replication() != replication || o.partition_count() != partition_count)
     {
-        return Err(RebalanceError::OtherShape);
+        return checked(members, replication).and(Err(RebalanceError::OtherShape));
     }
+    solve(old.map(|old| (old.sets(), old.version())), members, replication, partition_count)
+}
+
+/// `old` has a set of any size for each partition, and their version.
+pub(crate) fn solve(
+    old: Option<(&[ReplicaSet], u64)>,
+    members: &[RingMember],
+    replication: Replication,
+    partition_count: PartitionCount,
+) -> Result<Plan, RebalanceError> {
+    let members = checked(members, replication)?;
     let zones = Zones::of(&members, replication);
-    let mut table = Table::new(old, &members, &zones, replication, partition_count);
+    let old_sets = old.map(|(sets, _)| sets);
+    let mut table = Table::new(old_sets, &members, &zones, replication, partition_count);
+    let keeps_size = |sets: &[ReplicaSet]| sets.iter().all(|set| set.replication() == replication);
+    let vacancies = table.surplus(table.vacant());
     let shares = shares::ideal_shares(&members, &zones, table.row_count(), table.place_count());
     table.set_targets(targets::targets(&members, &zones, &table, &shares));
-    if table.vacate_crowded_zones() {
+    if table.vacate_crowded_zones() || table.is_trimmed() {
         augment::settle_free(&mut table);
     }
     transfer::fill_vacancies(&mut table);
     transfer::give_surplus(&mut table);
     augment::settle(&mut table);
-    let lower_bound = match old {
-        // Every copy is new.
-        None => table.moved(),
-        Some(old) => improve(&mut table, &Change::new(old, &members, &zones, &shares), &shares),
+    let lower_bound = match old_sets {
+        Some(old) if keeps_size(old) => {
+            improve(&mut table, &Change::new(old, &members, &zones, &shares), &shares)
+        }
+        Some(_) | None => vacancies,
     };
     let rows = order::order(&table);
     let moved = table.moved();
@@ -157,8 +173,7 @@ pub fn rebalance(
         .collect();
     let version = match old {
         None => 1,
-        Some(old) if old.iter().map(|(_, set)| set).eq(&sets) => old.version(),
-        Some(old) => old.version() + 1,
+        Some((old, version)) => version + u64::from(old != sets),
     };
     let targets = members.iter().map(|m| m.node).zip(table.targets().iter().copied()).collect();
     let layout = Layout::new(partition_count, replication, sets, version)

@@ -65,6 +65,13 @@ impl ReplicaSet {
         usize::from(self.len)
     }
 
+    /// The set's size as N.
+    #[must_use]
+    pub fn replication(&self) -> Replication {
+        let size = u8::try_from(self.len()).ok().and_then(|size| Replication::new(size).ok());
+        size.expect("a replica set has 1 to 7 members")
+    }
+
     /// The preferred coordinator.
     #[must_use]
     pub fn first(&self) -> NodeId {

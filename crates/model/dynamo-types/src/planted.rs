@@ -239,6 +239,12 @@ planted_bugs! {
     HeadTravelsAsValue = "head_travels_as_value" by Simulator,
     /// A whole row leaves the tails of the row that it replaces.
     RewriteLeavesTails = "rewrite_leaves_tails" by Simulator,
+    /// While N changes, the smaller w counts for both replica sets.
+    SmallerQuorumForBothSets = "smaller_quorum_for_both_sets" by Simulator,
+    /// r and w keep their numbers when N changes.
+    QuorumsKeepTheirNumbers = "quorums_keep_their_numbers" by Simulator,
+    /// A replica set shrinks although the members that stay have copied nothing.
+    ShrinksWithoutCopying = "shrinks_without_copying" by Simulator,
 }
 
 #[cfg(planted_bugs)]

@@ -2,8 +2,8 @@
 
 use thiserror::Error;
 
-/// N: how many replicas every object has, 1 to 7. It belongs to the cluster and is fixed at
-/// genesis.
+/// N: how many replicas every object has, 1 to 7. It belongs to the cluster, and only a plan
+/// changes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Replication(u8);
 

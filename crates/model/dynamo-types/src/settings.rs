@@ -131,4 +131,36 @@ impl BucketSettings {
         };
         Self { profile, reconciliation, r, w, durability: Durability::Synced, expiry: None }
     }
+
+    /// The settings whose r and w mean for `to` replicas what these mean for `from` replicas. One, a
+    /// majority and all keep their meaning, and quorums that overlap still do.
+    ///
+    /// r and w must be from 1 to `from`.
+    #[must_use]
+    pub fn translated(self, from: Replication, to: Replication) -> Self {
+        if from == to {
+            return self;
+        }
+        let [old, new] = [from, to].map(|n| Self::of_profile(self.profile, n));
+        // With few replicas a number has several meanings: 1 of 1 is one, a majority and all. The
+        // profile's default is the most likely one.
+        let count = |count: u8, old_default: u8, new_default: u8| match count {
+            _ if count == old_default => new_default,
+            1 => 1,
+            _ if count == from.get() => to.get(),
+            _ if count == from.majority() => to.majority(),
+            _ => (count * to.get()).div_ceil(from.get()),
+        };
+        let (r, w) = (count(self.r, old.r, new.r), count(self.w, old.w, new.w));
+        // If every read met every write, it still must. The larger quorum grows, because the smaller
+        // one was chosen for speed.
+        let (r, w) = if self.r + self.w <= from.get() || r + w > to.get() {
+            (r, w)
+        } else if r > w {
+            (to.get() + 1 - w, w)
+        } else {
+            (r, to.get() + 1 - r)
+        };
+        Self { r, w, ..self }
+    }
 }

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use dynamo_messages::listing::BUCKET_SIZES_MAX;
 use dynamo_messages::{BucketSize, CensusReply};
-use dynamo_types::{Bucket, PartitionCount};
+use dynamo_types::{Bucket, PartitionCount, PartitionId};
 
 /// The sum of the answers so far.
 #[derive(Debug)]
@@ -56,6 +56,14 @@ impl Census {
     #[must_use]
     pub fn fewest_copies(&self) -> u8 {
         self.copies.iter().copied().min().unwrap_or(0)
+    }
+
+    /// The answers and the r of the partition that is furthest from its r, if any partition lacks answers.
+    #[must_use]
+    pub fn shortfall(&self, r: impl Fn(PartitionId) -> u8) -> Option<(u8, u8)> {
+        let all =
+            (0..=u16::MAX).zip(&self.copies).map(|(id, copies)| (*copies, r(PartitionId(id))));
+        all.filter(|(copies, r)| copies < r).max_by_key(|(copies, r)| r - copies)
     }
 
     /// The sizes by name, and the bucket after which the next page begins.

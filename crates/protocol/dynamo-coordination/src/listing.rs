@@ -108,6 +108,7 @@ pub struct List {
 #[derive(Debug)]
 struct PartitionScan {
     partition: PartitionId,
+    needed: u8,
     /// The replicas that answer for the partition, and how far each has scanned it.
     sources: Vec<(NodeId, Option<Position>)>,
     /// The other replicas, best first.
@@ -124,17 +125,24 @@ struct NodeWork {
 impl List {
     /// Starts a listing: asks r replicas of each partition.
     #[must_use]
-    pub fn new(mut plan: ListPlan) -> Self {
+    pub fn new(plan: ListPlan) -> Self {
+        let needed = plan.needed;
+        Self::needing(plan, |_| needed)
+    }
+
+    /// Like [`new`](Self::new), with an r for each partition in place of the plan's.
+    #[must_use]
+    pub fn needing(mut plan: ListPlan, r: impl Fn(PartitionId) -> u8) -> Self {
         let mut nodes: BTreeMap<NodeId, NodeWork> = BTreeMap::new();
         let mut scans = VecDeque::new();
         for (partition, replicas) in core::mem::take(&mut plan.partitions) {
-            let mut spares = VecDeque::from(replicas);
-            let chosen = spares.drain(..spares.len().min(plan.needed.into()));
+            let (mut spares, needed) = (VecDeque::from(replicas), r(partition));
+            let chosen = spares.drain(..spares.len().min(needed.into()));
             let sources: Vec<_> = chosen.map(|node| (node, None)).collect();
             for (node, _) in &sources {
                 nodes.entry(*node).or_default().unasked.insert(partition);
             }
-            scans.push_back(PartitionScan { partition, sources, spares });
+            scans.push_back(PartitionScan { partition, needed, sources, spares });
         }
         let mut list = Self {
             settled: plan.after,
@@ -249,7 +257,7 @@ impl List {
     fn advance(&mut self) {
         while !self.done {
             let Some(scan) = self.scans.front() else { return self.finish(None) };
-            if scan.sources.len() < self.plan.needed.into() {
+            if scan.sources.len() < scan.needed.into() {
                 return self.fail(|_| true);
             }
             let end = self.plan.count.last_position(scan.partition);
@@ -333,7 +341,7 @@ impl List {
     /// Reports the replicas of the first partition whose progress `counts`.
     fn fail(&mut self, counts: fn(&Option<Position>) -> bool) {
         self.done = true;
-        let needed = self.plan.needed;
+        let needed = self.scans.front().map_or(self.plan.needed, |scan| scan.needed);
         let sources = self.scans.iter().take(1).flat_map(|scan| &scan.sources);
         let reached = sources.filter(|(_, reached)| counts(reached)).count();
         let reached = u8::try_from(reached).unwrap_or(u8::MAX).min(needed.saturating_sub(1));

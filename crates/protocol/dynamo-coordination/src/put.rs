@@ -12,7 +12,7 @@
 //! member has the version, so a member's own copy and a hint for that member end as one copy.
 //! Counted as two, they would promise a disk that does not exist.
 //!
-//! During a transfer a partition has two replica sets, and a put needs w copies in each
+//! During a transfer a partition has two replica sets, and a put needs each set's w copies in it
 //! (protocol rule 8). A copy counts in every set that its member belongs to. In a small cluster,
 //! every possible fallback may already be in the other set. If no fallback is left for a member, a
 //! copy on a node that is only in the other set counts for that member: such a node hands its data
@@ -38,7 +38,7 @@ use alloc::vec::Vec;
 use dynamo_messages::WriteOutcome;
 use dynamo_ring::ReplicaSet;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, QuorumMet};
+use dynamo_types::{Instant, NodeId, QuorumMet, Replication};
 use smallvec::SmallVec;
 
 pub use local::LocalQuorum;
@@ -183,11 +183,29 @@ enum Degradation {
     Now,
 }
 
+/// The copies that count in one replica set, and its w.
+#[derive(Debug, Clone, Copy)]
+struct Tally {
+    reached: u8,
+    needed: u8,
+}
+
+impl Tally {
+    fn of(reached: usize, needed: u8) -> Self {
+        Self { reached: u8::try_from(reached).unwrap_or(u8::MAX), needed }
+    }
+
+    fn is_enough(self) -> bool {
+        self.reached >= self.needed
+    }
+}
+
 /// The state machine of one put.
 #[derive(Debug)]
 pub struct PutAcknowledgements {
     sets: Vec<ReplicaSet>,
-    needed: u8,
+    /// The w of each set.
+    needed: SmallVec<[u8; 2]>,
     strict: bool,
     stand_in_at: Option<Instant>,
     deadline: Instant,
@@ -218,8 +236,8 @@ impl PutAcknowledgements {
         let without_fallback: BTreeSet<NodeId> = plan.unplaced.into_iter().collect();
         let stood_in = hinted.map(|placement| placement.member).chain(without_fallback.clone());
         Self {
+            needed: plan.sets.iter().map(|_| plan.needed).collect(),
             sets: plan.sets,
-            needed: plan.needed,
             strict: plan.strict,
             stand_in_at: Some(plan.stand_in_at),
             deadline: plan.deadline,
@@ -236,6 +254,19 @@ impl PutAcknowledgements {
             deadline_passed: false,
             effects: VecDeque::new(),
         }
+    }
+
+    /// Gives each set the w for its size, in place of the plan's.
+    #[must_use]
+    pub fn needing(mut self, w: impl Fn(Replication) -> u8) -> Self {
+        self.needed = self.sets.iter().map(|set| w(set.replication())).collect();
+        self
+    }
+
+    /// Like [`PutEvent::Needed`], with a w for each size of a set.
+    pub fn need(&mut self, w: impl Fn(Replication) -> u8) {
+        self.needed = self.sets.iter().map(|set| w(set.replication())).collect();
+        self.settle();
     }
 
     /// With zones, copies count by zone; without, by member.
@@ -297,7 +328,7 @@ impl PutAcknowledgements {
                 self.wanted = self.wanted.saturating_sub(1);
                 self.without_fallback.insert(member);
             }
-            PutEvent::Needed(needed) => self.needed = needed,
+            PutEvent::Needed(needed) => self.needed.fill(needed),
         }
         self.settle();
     }
@@ -307,7 +338,7 @@ impl PutAcknowledgements {
         if self.stand_in_at.is_some_and(|at| now >= at) || now >= self.deadline {
             self.stand_in_at = None;
             // The wait for a local quorum ends first: if w copies exist, the hints are best-effort.
-            if self.local.is_some() && self.reached() >= self.needed {
+            if self.local.is_some() && self.reached().is_enough() {
                 self.settle();
             }
             self.stand_in_for_silent_holders();
@@ -321,7 +352,7 @@ impl PutAcknowledgements {
         }
         self.deadline_passed = true;
         if !self.decided {
-            let (reached, needed) = (self.reached(), self.needed);
+            let Tally { reached, needed } = self.reached();
             if planted(PlantedBug::TimeoutIsFailure) {
                 return self.decide(PutEffect::FalselyFailed { reached, needed });
             }
@@ -478,34 +509,45 @@ impl PutAcknowledgements {
         weakest
     }
 
-    /// The number of confirmed copies in the replica set that has the fewest.
-    fn reached(&self) -> u8 {
-        let mut copies = self.least_of_sets(&self.copies(false));
+    /// The confirmed copies of the weakest replica set.
+    fn reached(&self) -> Tally {
+        let mut tally = self.weakest_tally(&self.copies(false));
         if planted(PlantedBug::HintAndOwnCopyCountTwice) {
-            let states = self.states.iter();
-            copies = states.filter(|(_, state)| matches!(state, CopyState::Stored { .. })).count();
+            let stored =
+                self.states.iter().filter(|(_, it)| matches!(it, CopyState::Stored { .. }));
+            tally = Tally::of(stored.count(), tally.needed);
         }
-        u8::try_from(copies).unwrap_or(u8::MAX)
+        tally
     }
 
-    /// Counts `copies` in each replica set, and returns the smallest count.
-    fn least_of_sets(&self, copies: &[Copy]) -> usize {
-        if planted(PlantedBug::SetsCountTogether) {
-            return copies.len();
-        }
-        let in_set = |set: &ReplicaSet| {
+    /// Counts `copies` in each replica set, and returns the count that is furthest from its w.
+    fn weakest_tally(&self, copies: &[Copy]) -> Tally {
+        let in_set = |(set, needed): (&ReplicaSet, &u8)| {
+            if planted(PlantedBug::SetsCountTogether) {
+                return Tally::of(copies.len(), *needed);
+            }
             let counted = self.counted_in(set, copies);
-            match &self.zones {
+            let reached = match &self.zones {
                 Some(zones) => zones.zones_to_lose(counted.iter().map(|copy| copy.placement)),
                 None => counted.len(),
-            }
+            };
+            Tally::of(reached, *needed)
         };
-        self.sets.iter().map(in_set).min().unwrap_or(0)
+        let tallies = self.sets.iter().zip(&self.needed).map(in_set);
+        let weakest = tallies.min_by_key(|it| i16::from(it.reached) - i16::from(it.needed));
+        weakest.unwrap_or(Tally { reached: 0, needed: 1 })
     }
 
-    /// How many members have a copy or may still get one, in the set that has fewest.
-    fn possible_copies(&self) -> usize {
-        self.least_of_sets(&self.copies(true)) + if self.strict { 0 } else { self.wanted }
+    /// Whether each set has its w copies, or may still get them.
+    fn may_get_enough(&self) -> bool {
+        let Tally { reached, needed } = self.weakest_tally(&self.copies(true));
+        usize::from(reached) + if self.strict { 0 } else { self.wanted } >= usize::from(needed)
+    }
+
+    /// Whether each set has a copy. A degraded put needs that much.
+    fn has_copy_in_each_set(&self) -> bool {
+        let copies = self.copies(false);
+        self.sets.iter().all(|set| !self.counted_in(set, &copies).is_empty())
     }
 
     fn settle(&mut self) {
@@ -523,15 +565,19 @@ impl PutAcknowledgements {
                 return;
             }
         }
-        let (reached, needed) = (self.reached(), self.needed);
+        let Tally { reached, needed } = self.reached();
         if reached >= needed {
             return self.succeed(QuorumMet::Regular);
         }
         let is_waiting = self.wanted > 0 || self.waiting().next().is_some();
         match self.degradation {
-            Degradation::Now if reached > 0 => return self.succeed(QuorumMet::Degraded),
+            Degradation::Now if self.has_copy_in_each_set() => {
+                return self.succeed(QuorumMet::Degraded);
+            }
             Degradation::From(_) | Degradation::Now if is_waiting => return,
-            Degradation::From(_) if reached > 0 => return self.succeed(QuorumMet::Degraded),
+            Degradation::From(_) if self.has_copy_in_each_set() => {
+                return self.succeed(QuorumMet::Degraded);
+            }
             Degradation::Never | Degradation::From(_) | Degradation::Now => {}
         }
         if self.wanted > 0 || may_become_local {
@@ -549,7 +595,7 @@ impl PutAcknowledgements {
         } else if refusals.len() == self.states.len() {
             let disk_full = refusals.into_iter().any(|full| full);
             self.decide(PutEffect::Refused { disk_full });
-        } else if self.possible_copies() < usize::from(needed)
+        } else if !self.may_get_enough()
             // While all answers so far are refusals, the remaining holders may refuse too.
             && refusals.len() + waiting < self.states.len()
         {

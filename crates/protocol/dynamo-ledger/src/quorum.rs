@@ -56,10 +56,10 @@ impl Quorum {
         self.is_met_if_silent_answer(Answer::Complete)
     }
 
-    /// The answers that count, in the set that has the fewest.
+    /// The answers that count, in the set that is furthest from its majority.
     #[must_use]
     pub fn reached(&self) -> usize {
-        self.fewest(Answer::Refused)
+        self.weakest_set(Answer::Refused).0
     }
 
     /// Whether asking this replica again could add anything.
@@ -85,15 +85,19 @@ impl Quorum {
     }
 
     fn is_met_if_silent_answer(&self, silent: Answer) -> bool {
-        self.fewest(silent) > self.read_set.len() / 2
+        let (answers, needed) = self.weakest_set(silent);
+        answers >= needed
     }
 
-    /// All sets have N members, so the one with the fewest answers decides.
-    fn fewest(&self, silent: Answer) -> usize {
+    /// The answers and the majority of the set that is furthest from its majority.
+    fn weakest_set(&self, silent: Answer) -> (usize, usize) {
         let count = |set: &ReplicaSet, least| {
-            set.iter().filter(|node| self.answer(*node).unwrap_or(silent) >= least).count()
+            let answers = set.iter().filter(|node| self.answer(*node).unwrap_or(silent) >= least);
+            (answers.count(), usize::from(set.replication().majority()))
         };
         let stored = self.write_sets.iter().map(|set| count(set, Answer::Incomplete));
-        stored.fold(count(&self.read_set, Answer::Complete), usize::min)
+        let weaker =
+            |a: (usize, usize), b: (usize, usize)| if b.0 + a.1 < a.0 + b.1 { b } else { a };
+        stored.fold(count(&self.read_set, Answer::Complete), weaker)
     }
 }

@@ -1,7 +1,7 @@
 //! All that the cluster knows of one bucket: its settings and policy, or that they were removed.
 
 use bytes::Bytes;
-use dynamo_types::{BucketPolicy, Degraded, Format, QuorumScope, Sla};
+use dynamo_types::{BucketPolicy, Degraded, Format, QuorumScope, Replication, Sla};
 
 use crate::bucket_entry::{BucketEntry, DecodeBucketEntryError, LENGTH, PLAIN_LAYOUT};
 
@@ -19,10 +19,14 @@ pub struct BucketRow {
     /// Whether the row is a **removal**: it holds the defaults, and keeps older settings from
     /// returning.
     pub is_removal: bool,
+    /// The N to which r and w refer, if it is not that of the genesis.
+    pub replication: Option<Replication>,
 }
 
 /// The first byte of a row that has a byte of flags after its entry.
 const FLAGGED_LAYOUT: u8 = 3;
+/// The first byte of a row with its own N. That number follows, and then the row in an earlier layout.
+const RESIZED_LAYOUT: u8 = 5;
 const REMOVAL: u8 = 1;
 const LOCAL_QUORUM: u8 = 2;
 const SERVES_DEGRADED: u8 = 4;
@@ -31,7 +35,7 @@ const HAS_SLA: u8 = 8;
 
 impl From<BucketEntry> for BucketRow {
     fn from(entry: BucketEntry) -> Self {
-        Self { entry, policy: BucketPolicy::default(), is_removal: false }
+        Self { entry, policy: BucketPolicy::default(), is_removal: false, replication: None }
     }
 }
 
@@ -39,7 +43,11 @@ impl BucketRow {
     /// The format that introduced this row's bytes.
     #[must_use]
     pub fn format(&self) -> Format {
-        if self.flags() == 0 { Format::FIRST } else { Format(FLAGGED_LAYOUT.into()) }
+        match (self.replication, self.flags()) {
+            (Some(_), _) => Format(RESIZED_LAYOUT.into()),
+            (None, 0) => Format::FIRST,
+            (None, _) => Format(FLAGGED_LAYOUT.into()),
+        }
     }
 
     /// Whether merging prefers this row to the other one.
@@ -54,6 +62,10 @@ impl BucketRow {
     /// The canonical bytes: equal rows have equal ones, on disk and on the wire.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        if let Some(n) = self.replication {
+            let rest = Self { replication: None, ..*self }.encode();
+            return [&[RESIZED_LAYOUT, n.get()], &rest[..]].concat().into();
+        }
         let flags = self.flags();
         if flags == 0 {
             return self.entry.encode();
@@ -71,6 +83,13 @@ impl BucketRow {
     /// # Errors
     /// Refuses every sequence of bytes that [`encode`](Self::encode) does not write.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeBucketEntryError> {
+        let [RESIZED_LAYOUT, n, rest @ ..] = bytes else { return Self::decode_without_n(bytes) };
+        let n = Replication::new(*n)
+            .map_err(|_| DecodeBucketEntryError::Field { field: "n", value: *n })?;
+        Ok(Self { replication: Some(n), ..Self::decode_without_n(rest)? })
+    }
+
+    fn decode_without_n(bytes: &[u8]) -> Result<Self, DecodeBucketEntryError> {
         let [FLAGGED_LAYOUT, rest @ ..] = bytes else {
             return BucketEntry::decode(bytes).map(Self::from);
         };

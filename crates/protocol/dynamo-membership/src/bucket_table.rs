@@ -22,7 +22,8 @@ use crate::bucket_row::BucketRow;
 pub use removals::TooManyRemovals;
 pub use slas::TooManySlas;
 
-/// The settings of all buckets of a cluster with N replicas.
+/// The settings of all buckets of a cluster. Their r and w refer to the N of the genesis, unless a
+/// [row](BucketRow::replication) names another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketTable {
     n: Replication,
@@ -97,6 +98,18 @@ impl BucketTable {
         self.rows.get(bucket).copied().unwrap_or_else(|| self.defaults(0))
     }
 
+    /// The N to which a row's r and w refer.
+    #[must_use]
+    pub fn replication_of(&self, row: &BucketRow) -> Replication {
+        row.replication.unwrap_or(self.n)
+    }
+
+    /// A row's settings, with the r and w that they mean for `n` replicas.
+    #[must_use]
+    pub fn settings_for(&self, row: &BucketRow, n: Replication) -> BucketSettings {
+        row.entry.settings.translated(self.replication_of(row), n)
+    }
+
     /// Whether the bucket has settings of its own.
     #[must_use]
     pub fn contains(&self, bucket: &Bucket) -> bool {
@@ -150,15 +163,30 @@ impl BucketTable {
         settings: BucketSettings,
         policy: BucketPolicy,
     ) -> Result<BucketRow, BucketTableError> {
+        self.set_for(self.n, bucket, settings, policy)
+    }
+
+    /// Like [`set_with_policy`](Self::set_with_policy), with r and w for any N.
+    ///
+    /// # Errors
+    /// See [`set`](Self::set).
+    pub fn set_for(
+        &mut self,
+        n: Replication,
+        bucket: &Bucket,
+        settings: BucketSettings,
+        policy: BucketPolicy,
+    ) -> Result<BucketRow, BucketTableError> {
         let expiry = settings.expiry.map(|e| core::time::Duration::from_millis(expiry_ms(e)));
         let settings = BucketSettings { expiry, ..settings };
-        self.check(&settings)?;
+        check(n, &settings)?;
         if !self.contains(bucket) && self.len() >= Self::BUCKETS_MAX {
             return Err(BucketTableError::TooManyBuckets(self.len()));
         }
         // Another node may still hold a removal that this table has forgotten.
         let version = self.get(bucket).version.max(self.forgotten_up_to).saturating_add(1);
-        let row = BucketRow { policy, ..BucketEntry { settings, version }.into() };
+        let replication = (n != self.n).then_some(n);
+        let row = BucketRow { policy, replication, ..BucketEntry { settings, version }.into() };
         self.replace(bucket, Some(row));
         Ok(row)
     }
@@ -183,7 +211,7 @@ impl BucketTable {
         };
         let version_max = known.entry.version.saturating_add(VERSION_JUMP_MAX);
         let fits = (1..=version_max).contains(&row.entry.version)
-            && self.check(&row.entry.settings).is_ok();
+            && check(self.replication_of(&row), &row.entry.settings).is_ok();
         if !has_room || !fits || !row.supersedes(&known) {
             return false;
         }
@@ -241,14 +269,14 @@ impl BucketTable {
         self.digests.replace(number_of(bucket), digest(before), digest(row));
         self.fingerprint = fingerprint_of(&self.digests);
     }
+}
 
-    fn check(&self, settings: &BucketSettings) -> Result<(), BucketTableError> {
-        Quorum::new(self.n, settings.r, settings.w)?;
-        if settings.expiry.is_some_and(|expiry| expiry.is_zero()) {
-            return Err(BucketTableError::ZeroExpiry);
-        }
-        Ok(())
+fn check(n: Replication, settings: &BucketSettings) -> Result<(), BucketTableError> {
+    Quorum::new(n, settings.r, settings.w)?;
+    if settings.expiry.is_some_and(|expiry| expiry.is_zero()) {
+        return Err(BucketTableError::ZeroExpiry);
     }
+    Ok(())
 }
 
 #[cfg(test)]

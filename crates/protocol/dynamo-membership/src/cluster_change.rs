@@ -9,8 +9,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use dynamo_messages::{CHANGES_MAX, ClusterChange};
-use dynamo_ring::{Layout, Plan, RebalanceError, RingMember, Zone, rebalance};
-use dynamo_types::NodeId;
+use dynamo_ring::{Layout, MixedLayout, Plan, RebalanceError, RingMember, Zone};
+use dynamo_types::{NodeId, Replication};
 use thiserror::Error;
 
 use crate::members::{MemberDetails, MemberStatus, Members};
@@ -44,6 +44,12 @@ impl PlannedChange {
     /// would do the same.
     #[must_use]
     pub fn id(&self, settled: &Layout) -> u128 {
+        self.id_from(&settled.into())
+    }
+
+    /// Like [`id`](Self::id), for a plan of [`plan_resize`].
+    #[must_use]
+    pub fn id_from(&self, settled: &MixedLayout) -> u128 {
         let mut hasher = blake3::Hasher::new();
         hasher.update(b"dynamo plan 1");
         hasher.update(&settled.digest());
@@ -109,18 +115,31 @@ pub fn plan_change(
     changes: &[ClusterChange],
     author: NodeId,
 ) -> Result<PlannedChange, ChangeError> {
+    let ClusterState { members, settled, let_in } = state;
+    plan_resize((members, let_in), (&settled.into(), settled.replication()), changes, author)
+}
+
+/// Like [`plan_change`], from sets of any size to sets of `replication` members. The other arguments are the
+/// fields of [`ClusterState`].
+///
+/// # Errors
+/// Refuses changes that are not possible, and an N above the number of members that result.
+pub fn plan_resize(
+    (members, let_in): (&Members, &BTreeSet<NodeId>),
+    (settled, replication): (&MixedLayout, Replication),
+    changes: &[ClusterChange],
+    author: NodeId,
+) -> Result<PlannedChange, ChangeError> {
     if changes.len() > CHANGES_MAX {
         return Err(ChangeError::TooMany(changes.len()));
     }
-    let mut members = state.members.clone();
-    let mut let_in = state.let_in.clone();
+    let (mut members, mut let_in) = (members.clone(), let_in.clone());
     let before = counted_on(&members, &let_in);
     for change in changes {
         apply(&mut members, &mut let_in, change, author)?;
     }
     let after = counted_on(&members, &let_in);
-    let (replication, count) = (state.settled.replication(), state.settled.partition_count());
-    let plan = rebalance(Some(state.settled), &after, replication, count)?;
+    let plan = settled.rebalance(&after, replication)?;
     let holders: BTreeSet<NodeId> = plan.layout.iter().flat_map(|(_, set)| set.iter()).collect();
     for spare in after.iter().filter(|member| !holders.contains(&member.node)) {
         // The node gets no partition, so it has no data to fetch and becomes active at once.

@@ -52,7 +52,7 @@ pub use bucket_entry::{BucketEntry, DecodeBucketEntryError};
 pub use bucket_row::BucketRow;
 pub use bucket_table::{BucketTable, BucketTableError, TooManyRemovals, TooManySlas};
 pub use cluster_change::{
-    ChangeError, ClusterState, PlannedChange, counted_on, find_member, plan_change,
+    ChangeError, ClusterState, PlannedChange, counted_on, find_member, plan_change, plan_resize,
 };
 pub use cluster_clock::{ClockOffset, ClusterClock, ClusterTime};
 pub use format_upgrade::{FormatUpgrade, Formats};

@@ -32,6 +32,9 @@ const FORMAT: Checksummed = Checksummed { version: 2, purpose: "dynamo wanted la
 /// The greatest lamport of a stamp. Operators never make so many changes. Without this bound, one
 /// flipped high bit could use up the stamps.
 const LAMPORT_MAX: u64 = 1 << 48;
+/// A change of N advances the stamp by more than any node commits while it is away. Otherwise that node's
+/// change of a weight could win, and bring the former N back.
+const RESIZE_STEP: u64 = 1 << 24;
 
 /// The target layout: what operators want of all partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,6 +108,21 @@ impl WantedLayout {
         Self { stamp, cancelled, sets }
     }
 
+    /// Like [`after`](Self::after), for sets that change N. This layout also wins against the later plans of
+    /// nodes that have not heard of it.
+    #[must_use]
+    pub fn resizing(earlier: Option<&Self>, author: NodeId, sets: Vec<ReplicaSet>) -> Self {
+        let mut layout = Self::after(earlier, author, Some(sets));
+        layout.stamp.lamport = layout.stamp.lamport.saturating_add(RESIZE_STEP - 1);
+        layout
+    }
+
+    /// The size of the sets; `None` after a cancel.
+    #[must_use]
+    pub fn replication(&self) -> Option<Replication> {
+        self.sets.as_ref()?.first().map(ReplicaSet::replication)
+    }
+
     /// The replica set that a partition is to have; `None` if it stays where it is.
     #[must_use]
     pub fn set_of(&self, partition: PartitionId) -> Option<ReplicaSet> {
@@ -145,11 +163,25 @@ impl WantedLayout {
         count: PartitionCount,
         replication: Replication,
     ) -> Result<Self, DecodeWantedError> {
+        let layout = Self::decode_any_size(bytes, count)?;
+        match layout.replication().filter(|n| *n != replication) {
+            Some(n) => {
+                Err(DecodeWantedError::Shape { replication: n.get(), partitions: count.get() })
+            }
+            None => Ok(layout),
+        }
+    }
+
+    /// Like [`decode`](Self::decode), for a cluster whose N may have changed.
+    ///
+    /// # Errors
+    /// See [`decode`](Self::decode).
+    pub fn decode_any_size(bytes: &[u8], count: PartitionCount) -> Result<Self, DecodeWantedError> {
         FORMAT.decode(bytes, |reader| {
             let (stamp, cancelled) = (read_stamp(reader)?, read_stamp(reader)?);
             let sets = match reader.byte()? {
                 0 => None,
-                1 => Some(read_sets(reader, count, replication)?),
+                1 => Some(read_sets(reader, count)?),
                 other => return Err(DecodeWantedError::Kind(other)),
             };
             Ok(Self { stamp, cancelled, sets })
@@ -207,12 +239,11 @@ fn put_sets(out: &mut Vec<u8>, sets: &[ReplicaSet]) {
 fn read_sets(
     reader: &mut Reader<'_>,
     count: PartitionCount,
-    replication: Replication,
 ) -> Result<Vec<ReplicaSet>, DecodeWantedError> {
     use DecodeWantedError as Error;
     let n = reader.byte()?;
     let partitions = reader.u32()?;
-    if n != replication.get() || partitions != count.get() {
+    if Replication::new(n).is_err() || partitions != count.get() {
         return Err(Error::Shape { replication: n, partitions });
     }
     let nodes = reader.u16()?;

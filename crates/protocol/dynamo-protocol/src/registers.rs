@@ -10,10 +10,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_messages::PeerMessage;
+use dynamo_messages::{PeerMessage, RESIZING_FROM};
 use dynamo_register::requests::{holds_leftovers, read_set, write_sets};
 use dynamo_register::{Acceptor, AcceptorState, Memory, Register, Stage};
-use dynamo_ring::{Layout, ReplicaSet};
+use dynamo_ring::{MixedLayout, ReplicaSet};
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::{
     NodeId, ObjectName, PartitionCount, PartitionId, Position, RegisterTag, Replication,
@@ -39,12 +39,36 @@ impl Entry {
     }
 }
 
+/// How many current and next replica sets have each size, from 1 on.
+#[derive(Debug, Default)]
+struct Sizes([u32; Replication::MAX as usize]);
+
+impl Sizes {
+    fn add(&mut self, register: &Register, by: i32) {
+        for set in sets_of(register) {
+            let count = &mut self.0[set.len() - 1];
+            *count = count.wrapping_add_signed(by);
+        }
+    }
+
+    /// The sizes that occur, in ascending order.
+    fn present(&self) -> impl Iterator<Item = Replication> {
+        let present = (1..).zip(self.0).filter(|(_, sets)| *sets > 0);
+        present.filter_map(|(size, _)| Replication::new(size).ok())
+    }
+}
+
+/// The current replica set, and the next one if there is one.
+pub(crate) fn sets_of(register: &Register) -> impl Iterator<Item = ReplicaSet> {
+    [register.current].into_iter().chain(register.movement.map(|movement| movement.next))
+}
+
 /// The configurations of all partitions.
 #[derive(Debug)]
 pub(crate) struct Registers {
     here: NodeId,
     count: PartitionCount,
-    replication: Replication,
+    sizes: Sizes,
     /// One for each partition, of about 400 bytes.
     entries: Vec<Entry>,
     /// This node's promises and votes. A partition that still has its genesis configuration needs
@@ -66,18 +90,23 @@ impl Registers {
         let mut registers = Self {
             here: config.node,
             count: layout.partition_count(),
-            replication: layout.replication(),
+            sizes: Sizes::default(),
             entries,
             acceptors: BTreeMap::new(),
             groups: GroupDigests::EMPTY,
         };
         for (index, entry) in registers.entries.iter().enumerate() {
             registers.groups.replace(index, 0, entry.digest);
+            registers.sizes.add(&entry.register, 1);
         }
         for (key, value) in &recovered.meta {
             let Some(id) = rows::parse_register_key(key) else { continue };
             let state = value.as_ref().and_then(|value| AcceptorState::decode(value).ok());
-            registers.recover_row(id, state, counters);
+            let is_sound = |state: &AcceptorState| {
+                config.formats.in_use >= RESIZING_FROM
+                    || sets_of(&state.register).all(|set| set.replication() == layout.replication())
+            };
+            registers.recover_row(id, state.filter(is_sound), counters);
         }
         if recovered.incomplete {
             // The disk may hold an older state, or nothing, so this node no longer knows its
@@ -100,10 +129,7 @@ impl Registers {
             counters.meta_rows_damaged += 1;
             return;
         }
-        let sound = |state: &AcceptorState| {
-            state.register.current.len() == usize::from(self.replication.get())
-        };
-        let acceptor = match state.filter(sound) {
+        let acceptor = match state {
             Some(state) => Acceptor::new(self.here, state),
             None => {
                 counters.meta_rows_damaged += 1;
@@ -133,9 +159,20 @@ impl Registers {
         self.entry(id).tag
     }
 
-    /// N, the number of replicas of each partition.
-    pub(crate) fn replication(&self) -> Replication {
-        self.replication
+    /// The **shown N**: the size of the smallest current or next replica set, so that it holds for every key.
+    /// Quorums follow the size of each set instead.
+    pub(crate) fn shown_replication(&self) -> Replication {
+        self.sizes.present().next().expect("every partition has a set")
+    }
+
+    /// Whether all current and next replica sets have one size.
+    pub(crate) fn is_uniform(&self) -> bool {
+        self.sizes.present().count() == 1
+    }
+
+    /// The size of the replica set that answers gets.
+    pub(crate) fn read_size(&self, id: PartitionId) -> Replication {
+        self.read_set(id).replication()
     }
 
     /// Q, the number of partitions.
@@ -202,10 +239,8 @@ impl Registers {
     }
 
     /// The partition table, with the last decided replica set of each partition.
-    pub(crate) fn settled(&self) -> Layout {
-        let sets = self.entries.iter().map(|entry| entry.register.settled_set()).collect();
-        Layout::new(self.count, self.replication, sets, self.version())
-            .expect("a set of N for each partition")
+    pub(crate) fn settled(&self) -> MixedLayout {
+        MixedLayout::from_fn(self.count, self.version(), |id| self.register(id).settled_set())
     }
 
     /// A number that grows whenever a partition is fenced, decided or committed, or begins an
@@ -248,7 +283,8 @@ impl Registers {
             tag: Some(self.tag(id)),
             epoch: Some(register.epoch),
             others,
-            majority_with: (register.majority() - 1).min(members.len()),
+            majority_with: usize::from(self.read_size(id).majority() - 1).min(members.len()),
+            awaits_shrinking: register.is_shrinking() && !register.is_decided(),
             members,
             leavers,
             knows_all_holders: at_rest && removed.is_empty(),
@@ -308,6 +344,8 @@ impl Registers {
         }
         let new = Entry::of(register);
         self.groups.replace(id.0.into(), entry.digest, new.digest);
+        self.sizes.add(&entry.register, -1);
+        self.sizes.add(&register, 1);
         Some(core::mem::replace(entry, new).register)
     }
 
@@ -325,7 +363,6 @@ impl Registers {
     /// Whether a configuration is possible in this cluster.
     pub(crate) fn is_plausible(&self, id: PartitionId, register: &Register) -> bool {
         self.count.contains(id)
-            && register.current.len() == usize::from(self.replication.get())
             && register.epoch.number.saturating_sub(self.register(id).epoch.number)
                 <= EPOCH_JUMP_MAX
     }

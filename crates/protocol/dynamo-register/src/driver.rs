@@ -17,7 +17,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::acceptor::{Answer, Request, Vote};
 use crate::ballot::{Ballot, Epoch};
-use crate::register::{ProposeError, Register, Stage};
+use crate::register::{Move, ProposeError, Register, Stage, majority};
 
 /// What the operator wants of the partition in its present epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -67,7 +67,7 @@ pub struct Driver {
     barred: BTreeSet<NodeId>,
     /// Members of the current set that know the decision.
     recorded: BTreeSet<NodeId>,
-    /// Pairs of joining node and member of the current set; at most N * N.
+    /// Pairs of receiver and member of the current set; at most N * N.
     exchanged: BTreeSet<(NodeId, NodeId)>,
     /// Pairs of leaving node and member of the next set; at most N * N.
     compared: BTreeSet<(NodeId, NodeId)>,
@@ -179,12 +179,12 @@ impl Driver {
         self.advance();
     }
 
-    /// A joining node has copied all data of a member of the current set. The copying began after
-    /// the member had synced its promise of this ballot.
+    /// A [receiver](Register::receivers) has copied all data of a member of the current set, or is that
+    /// member. The copying began after the member had synced its promise of this ballot.
     pub fn exchanged(&mut self, ballot: Ballot, joiner: NodeId, source: NodeId) {
         let Some(proposal) = self.proposal else { return };
         let is_asked = proposal.ballot() == Some(ballot);
-        if is_asked && proposal.joiners().contains(&joiner) && proposal.current.contains(source) {
+        if is_asked && proposal.receivers().contains(&joiner) && proposal.current.contains(source) {
             self.exchanged.insert((joiner, source));
             self.advance();
         }
@@ -213,16 +213,16 @@ impl Driver {
         }
     }
 
-    /// The (joining node, current member) pairs whose exchange has not ended yet. Joining nodes
+    /// The (receiver, current member) pairs whose exchange has not ended yet. Receivers
     /// that already have the data of a majority are left out.
     #[must_use]
     pub fn missing_exchanges(&self) -> Vec<(NodeId, NodeId)> {
         let Some(proposal) = self.proposal else { return Vec::new() };
         let missing = |joiner: NodeId| {
             let all = proposal.current.iter().map(move |source| (joiner, source));
-            all.filter(|pair| !self.exchanged.contains(pair))
+            all.filter(|pair| pair.0 != pair.1 && !self.exchanged.contains(pair))
         };
-        let waiting = proposal.joiners().into_iter().filter(|joiner| !self.has_joined(*joiner));
+        let waiting = proposal.receivers().into_iter().filter(|joiner| !self.has_joined(*joiner));
         waiting.flat_map(missing).collect()
     }
 
@@ -281,7 +281,7 @@ impl Driver {
             known
         } else {
             let lamport = self.highest.map_or(0, |highest| highest.lamport).saturating_add(1);
-            self.known.propose(lamport, next)?
+            self.known.propose_any_size(lamport, next)?
         };
         self.proposal = Some(proposal);
         self.learn(&proposal, None);
@@ -343,12 +343,23 @@ impl Driver {
         self.send_all(everyone, Request::Learn(register));
     }
 
-    /// Whether a majority of the current set is fenced, and every joining node has the data of a
-    /// majority.
+    /// Whether a majority of the current set is fenced, and every receiver has the data of a majority.
     fn is_synced(&self) -> bool {
         let Some(proposal) = self.proposal else { return false };
         self.promised.len() >= proposal.majority()
-            && proposal.joiners().into_iter().all(|joiner| self.has_joined(joiner))
+            && proposal.receivers().into_iter().all(|joiner| self.has_joined(joiner))
+            && !self.lacks_next_majority(&proposal)
+    }
+
+    /// Whether the proposal changes the size, has no vote yet, and names a set whose majority is removed.
+    /// Its decision would stop a partition that still works.
+    fn lacks_next_majority(&self, proposal: &Register) -> bool {
+        proposal.movement.is_some_and(|Move { next, .. }| {
+            next.len() != proposal.current.len()
+                && self.known.evidence().is_none()
+                && next.iter().filter(|node| !self.given_up.contains(node)).count()
+                    < majority(&next)
+        })
     }
 
     fn has_joined(&self, joiner: NodeId) -> bool {

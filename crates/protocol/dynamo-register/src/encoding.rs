@@ -60,7 +60,7 @@ pub enum DecodeRegisterError {
     /// A lamport above the largest that is allowed.
     #[error("partition configuration has an impossible ballot number: {0}")]
     Lamport(u64),
-    /// The nodes do not form a replica set, or the two sets differ in size.
+    /// The nodes do not form a replica set.
     #[error("partition configuration has an impossible replica set")]
     Set,
     /// The ballot's digest does not match its proposal.
@@ -279,9 +279,6 @@ fn read_move(
     let ballot = read_ballot(reader)?;
     let adopts = read_optional_ballot(reader)?;
     let next = read_set(reader)?;
-    if next.len() != current.len() {
-        return Err(DecodeRegisterError::Set);
-    }
     if ballot.plan != PlanHash::of_move(epoch, current, &next, adopts) {
         return Err(DecodeRegisterError::Plan);
     }

@@ -2,7 +2,7 @@
 //!
 //! **Internal.** This crate is a part of `dynamo-protocol`: depend on that instead.
 //!
-//! Exactly N nodes hold a partition. To transfer it, the members of the *current* set decide the
+//! N nodes hold a partition. To transfer it, or to change N, the members of the *current* set decide the
 //! *next* set by majorities (protocol rule 8). That takes no leader and no agreement of the whole
 //! cluster, and a partition cannot end up with two sets. What a node knows of this is one small
 //! value, the [`Register`]. Registers are totally ordered, and a node's register only advances.

@@ -15,7 +15,8 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use dynamo_ring::ReplicaSet;
-use dynamo_types::{NodeId, RegisterTag, Replication};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{NodeId, RegisterTag};
 use thiserror::Error;
 
 use crate::ballot::{Ballot, Epoch, Force, LAMPORT_MAX, PlanHash};
@@ -214,7 +215,27 @@ impl Register {
         leavers.into_iter().flatten().collect()
     }
 
-    /// More than half of N.
+    /// Whether a reconfiguration is under way whose next set is smaller than the current one.
+    #[must_use]
+    pub fn is_shrinking(&self) -> bool {
+        self.movement.is_some_and(|movement| movement.next.len() < self.current.len())
+    }
+
+    /// The nodes that must copy a majority of the current set before any member votes: the joining ones,
+    /// and if the set shrinks, those that stay. Otherwise a write that only leaving nodes hold would be
+    /// missing from a majority of the next set (history 143).
+    #[must_use]
+    pub fn receivers(&self) -> Vec<NodeId> {
+        if planted(PlantedBug::ShrinksWithoutCopying) {
+            return self.joiners();
+        }
+        match self.movement {
+            Some(movement) if self.is_shrinking() => movement.next.iter().collect(),
+            Some(_) | None => self.joiners(),
+        }
+    }
+
+    /// More than half of the current set.
     #[must_use]
     pub fn majority(&self) -> usize {
         majority(&self.current)
@@ -227,6 +248,13 @@ impl Register {
     /// Refuses a set of another size, a proposal while a decided reconfiguration is not committed,
     /// and a lamport above [`LAMPORT_MAX`].
     pub fn propose(&self, lamport: u64, next: ReplicaSet) -> Result<Self, ProposeError> {
+        let proposal = self.propose_any_size(lamport, next)?;
+        proposal.movement.iter().try_for_each(|movement| proposal.check_size(&movement.next))?;
+        Ok(proposal)
+    }
+
+    /// Like [`propose`](Self::propose), but the next set may have another size.
+    pub fn propose_any_size(&self, lamport: u64, next: ReplicaSet) -> Result<Self, ProposeError> {
         let base = match self.stage() {
             None | Some(Stage::Fenced | Stage::Synced) => *self,
             Some(Stage::Decided) => return Err(ProposeError::Decided),
@@ -236,7 +264,6 @@ impl Register {
             Some((ballot, voted)) => (Some(ballot), voted),
             None => (None, next),
         };
-        base.check_size(&next)?;
         if lamport > LAMPORT_MAX {
             return Err(ProposeError::Exhausted);
         }
@@ -256,8 +283,19 @@ impl Register {
         set: ReplicaSet,
         given_up: &BTreeSet<NodeId>,
     ) -> Result<Forced, ProposeError> {
-        let highest = seen.iter().max().ok_or(ProposeError::Unseen)?;
-        highest.check_size(&set)?;
+        seen.iter().max().map_or(Ok(()), |highest| highest.check_size(&set))?;
+        Self::force_any_size(seen, set, given_up)
+    }
+
+    /// Like [`force`](Self::force), but the new set may have another size.
+    pub fn force_any_size(
+        seen: &[Self],
+        set: ReplicaSet,
+        given_up: &BTreeSet<NodeId>,
+    ) -> Result<Forced, ProposeError> {
+        if seen.is_empty() {
+            return Err(ProposeError::Unseen);
+        }
         if let Some(node) = set.iter().find(|node| given_up.contains(node)) {
             return Err(ProposeError::GivenUp(node));
         }
@@ -334,7 +372,5 @@ impl PartialOrd for Register {
 
 /// More than half of a set.
 pub(crate) fn majority(set: &ReplicaSet) -> usize {
-    let n = u8::try_from(set.len()).expect("at most 7");
-    let replication = Replication::new(n).expect("a replica set has 1 to 7 members");
-    usize::from(replication.majority())
+    usize::from(set.replication().majority())
 }

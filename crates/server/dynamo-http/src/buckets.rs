@@ -203,7 +203,9 @@ pub(crate) async fn get(
 ) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     Query::parse(uri.query())?.finish()?;
-    bucket_response(&state, state.ask(StoreRequest::GetBucket { bucket }).await?, None)
+    let facts = state.present_facts();
+    let request = StoreRequest::GetBucket { bucket }.for_replication(Some(facts.replication));
+    bucket_response(&facts, state.ask(request).await?, None)
 }
 
 /// Get what the nodes have measured of a bucket
@@ -241,7 +243,8 @@ pub(crate) async fn put(
     let bucket = target::bucket(request.uri().path(), "/v1/buckets/")?;
     Query::parse(request.uri().query())?.finish()?;
     let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
-    let (settings, mut policy, sla) = parse_settings(&bytes, &bucket, &state.facts)
+    let facts = state.present_facts();
+    let (settings, mut policy, sla) = parse_settings(&bytes, &bucket, &facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
     policy.sla = match sla {
         SlaChange::Keep => current_sla(&state, bucket.clone()).await?,
@@ -255,9 +258,9 @@ pub(crate) async fn put(
         };
     }
     let mut extras = RequestExtras::default();
-    extras.policy = Some(policy);
+    (extras.policy, extras.replication) = (Some(policy), Some(facts.replication));
     let change = StoreRequest::PutBucket { bucket, settings }.with(extras);
-    bucket_response(&state, state.ask(change).await?, warning)
+    bucket_response(&facts, state.ask(change).await?, warning)
 }
 
 async fn current_sla(state: &HttpState, bucket: Bucket) -> Result<Option<Sla>, Problem> {
@@ -301,14 +304,14 @@ fn parse_settings(
 }
 
 fn bucket_response(
-    state: &HttpState,
+    facts: &HttpFacts,
     reply: Reply,
     warning: Option<&'static str>,
 ) -> Result<Response<Body>, Problem> {
     let (reply, extras) = reply.into_parts();
     match reply {
         Reply::Bucket { bucket, settings, version } => {
-            let body = BucketBody::new(&state.facts, &bucket, &settings, extras.policy(0), version);
+            let body = BucketBody::new(facts, &bucket, &settings, extras.policy(0), version);
             Ok(json(&BucketBody { warning, ..body }))
         }
         other => Err(unexpected(other)),
@@ -334,13 +337,15 @@ pub(crate) async fn list(
         return contents::list_all(&state, scope, query).await;
     }
     query.finish()?;
-    let (reply, extras) = state.ask(StoreRequest::ListBuckets).await?.into_parts();
+    let facts = state.present_facts();
+    let request = StoreRequest::ListBuckets.for_replication(Some(facts.replication));
+    let (reply, extras) = state.ask(request).await?.into_parts();
     match reply {
         Reply::Buckets(buckets) => {
             let known = buckets.iter().enumerate().filter(|(_, b)| scope.contains(b.0.as_str()));
             let bodies = known.map(|(index, (bucket, settings, version))| {
                 let policy = extras.policy(index);
-                let bucket = BucketBody::new(&state.facts, bucket, settings, policy, *version);
+                let bucket = BucketBody::new(&facts, bucket, settings, policy, *version);
                 ListedBucketBody { bucket, size: None }
             });
             Ok(json(&BucketsBody { buckets: bodies.collect(), more: None, next: None }))

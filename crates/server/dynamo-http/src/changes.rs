@@ -7,6 +7,7 @@ use axum::extract::State;
 use bytes::Bytes;
 use dynamo_json::{CancelledBody, PlanBody, TransfersBody, fields};
 use dynamo_messages::{CHANGES_MAX, ClusterChange, Failure, Reply, Request as StoreRequest};
+use dynamo_types::{Bucket, BucketSettings, Replication};
 use http::{Request, Response, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -70,6 +71,10 @@ impl From<ChangeBody> for ClusterChange {
 struct PlanRequestBody {
     #[schema(max_items = 256)]
     changes: Vec<ChangeBody>,
+    /// The new number of copies of each key. Without it, N stays.
+    #[serde(default, deserialize_with = "fields::replication")]
+    #[schema(minimum = 1, maximum = 7)]
+    replication: Option<u8>,
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -81,6 +86,10 @@ struct CommitRequestBody {
     #[serde(deserialize_with = "fields::plan")]
     #[schema(pattern = "^[0-9a-fA-F]{32}$")]
     plan: String,
+    /// The new number of copies of each key. Without it, N stays.
+    #[serde(default, deserialize_with = "fields::replication")]
+    #[schema(minimum = 1, maximum = 7)]
+    replication: Option<u8>,
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -93,6 +102,10 @@ struct ForceRequestBody {
     /// If false, the node only answers with the plan and changes nothing.
     #[serde(default, deserialize_with = "fields::commit")]
     commit: bool,
+    /// The new number of copies of each key. Without it, N stays.
+    #[serde(default, deserialize_with = "fields::replication")]
+    #[schema(minimum = 1, maximum = 7)]
+    replication: Option<u8>,
 }
 
 /// A request to cancel has no fields.
@@ -116,9 +129,9 @@ pub(crate) async fn plan(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = receive(&state, request).await?;
-    let PlanRequestBody { changes } = parse(&bytes)?;
+    let PlanRequestBody { changes, replication } = parse(&bytes)?;
     let changes = convert(changes)?;
-    plan_response(state.ask(StoreRequest::PlanChange { changes }).await?)
+    ask_for_plan(&state, StoreRequest::PlanChange { changes }, replication).await
 }
 
 /// Commit a planned change
@@ -138,10 +151,10 @@ pub(crate) async fn commit(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = receive(&state, request).await?;
-    let CommitRequestBody { changes, plan } = parse(&bytes)?;
+    let CommitRequestBody { changes, plan, replication } = parse(&bytes)?;
     let changes = convert(changes)?;
     let plan = parse_plan(&plan)?;
-    plan_response(state.ask(StoreRequest::CommitChange { changes, plan }).await?)
+    ask_for_plan(&state, StoreRequest::CommitChange { changes, plan }, replication).await
 }
 
 /// Cancel the undecided transfers
@@ -182,11 +195,11 @@ pub(crate) async fn force(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = receive(&state, request).await?;
-    let ForceRequestBody { given_up, commit } = parse(&bytes)?;
+    let ForceRequestBody { given_up, commit, replication } = parse(&bytes)?;
     if given_up.len() > CHANGES_MAX {
         return Err(malformed(format!("`given_up` may name at most {CHANGES_MAX} nodes")));
     }
-    plan_response(state.ask(StoreRequest::ForceMoves { given_up, commit }).await?)
+    ask_for_plan(&state, StoreRequest::ForceMoves { given_up, commit }, replication).await
 }
 
 /// List the transfers in progress
@@ -210,13 +223,38 @@ async fn receive(state: &HttpState, request: Request<Body>) -> Result<Bytes, Pro
     body::receive(state, request, CHANGES_BYTES_MAX).await
 }
 
-fn plan_response(reply: Reply) -> Result<Response<Body>, Problem> {
-    match reply {
-        Reply::Plan(view) => Ok(json(&dynamo_json::plan(&view))),
+/// Asks for a plan or its commit. If it names an N, the answer also shows how r and w change.
+async fn ask_for_plan(
+    state: &HttpState,
+    request: StoreRequest,
+    replication: Option<u8>,
+) -> Result<Response<Body>, Problem> {
+    let to = replication.map(Replication::new).transpose();
+    let to = to.map_err(|error| malformed(format!("`replication` is wrong: {error}")))?;
+    let mut resize = None;
+    if let Some(to) = to {
+        let from = state.replication();
+        let (before, after) = (settings_for(state, from).await?, settings_for(state, to).await?);
+        resize = Some(dynamo_json::resize((from, &before), (to, &after)));
+    }
+    match state.ask(request.for_replication(to)).await? {
+        Reply::Plan(view) => Ok(json(&dynamo_json::plan(&view).with_resize(resize))),
         Reply::Failed(Failure::NotEnoughReplicas { .. }) => Err(Problem::new(
             ProblemKind::NotEnoughReplicas,
             "this node has no complete copy to plan from, and changed nothing; ask another member",
         )),
+        other => Err(unexpected(other)),
+    }
+}
+
+async fn settings_for(
+    state: &HttpState,
+    n: Replication,
+) -> Result<Vec<(Bucket, BucketSettings)>, Problem> {
+    match state.ask(StoreRequest::ListBuckets.for_replication(Some(n))).await?.into_parts().0 {
+        Reply::Buckets(all) => {
+            Ok(all.into_iter().map(|(name, settings, _)| (name, settings)).collect())
+        }
         other => Err(unexpected(other)),
     }
 }

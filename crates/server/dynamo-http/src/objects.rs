@@ -78,7 +78,7 @@ pub(crate) async fn get(
     let mut query = Query::parse(uri.query())?;
     let mut extras = RequestExtras::default();
     extras.quorum = query.scope();
-    let options = query.options(state.facts.replication)?;
+    let options = query.options(state.replication())?;
     query.finish()?;
     if name.bucket.is_typed() {
         return Box::pin(typed::get(&state, name, options, extras, &headers)).await;
@@ -315,7 +315,7 @@ impl MutationTarget {
         let mut query = Query::parse(uri.query())?;
         let mut extras = RequestExtras::default();
         (extras.expiry, extras.quorum) = (query.expiry()?, query.scope());
-        let options = query.options(state.facts.replication)?;
+        let options = query.options(state.replication())?;
         query.finish()?;
         extras.condition = conditions::of_write(headers)?;
         let contexts = contexts(headers)?;
@@ -453,7 +453,7 @@ pub(crate) async fn list(
     let limit = query.limit()?;
     let prefix = query.prefix()?;
     let after = query.after(Key::new)?;
-    let options = query.options(state.facts.replication)?;
+    let options = query.options(state.replication())?;
     query.finish()?;
     let asked = StoreRequest::List { bucket, after, prefix, limit, options };
     let body = match state.ask(asked).await? {

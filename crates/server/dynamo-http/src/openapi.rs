@@ -23,7 +23,7 @@ use utoipa::{ToSchema, openapi};
 use crate::problem::{Problem, ProblemBody, ProblemKind};
 use crate::router::json_response;
 use crate::routes::{self, Route};
-use crate::state::HttpState;
+use crate::state::{HttpFacts, HttpState};
 use crate::target::Query;
 
 /// The content type of all problems.
@@ -48,12 +48,14 @@ pub(crate) async fn description(
     uri: http::Uri,
 ) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
-    let json = || describe(&state).to_json().expect("a description is plain data").into();
-    let json = state.description.get_or_init(json).clone();
+    let facts = state.present_facts();
+    let json = || describe(&facts).to_json().expect("a description is plain data").into();
+    let json =
+        state.descriptions[usize::from(facts.replication.get() - 1)].get_or_init(json).clone();
     std::future::ready(Ok(json_response(json.into()))).await
 }
 
-fn describe(state: &HttpState) -> OpenApi {
+fn describe(facts: &HttpFacts) -> OpenApi {
     let mut api = OpenApi::new(Info::new("Dynamo", env!("CARGO_PKG_VERSION")), Paths::new());
     let about = "A leaderless, replicated key-value store. Any node accepts any request.";
     api.info.description = Some(about.to_owned());
@@ -61,7 +63,7 @@ fn describe(state: &HttpState) -> OpenApi {
         .schema_from::<ProblemBody<'_>>()
         .security_scheme(TOKEN, SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)));
     // Merging keeps the first schema of each name, so these replace their placeholders.
-    api.components = Some(components.schemas_from_iter(schemas::of_node(&state.facts)).build());
+    api.components = Some(components.schemas_from_iter(schemas::of_node(facts)).build());
     for Route { mut description, needs, .. } in routes::all() {
         for item in description.paths.paths.values_mut() {
             let writes = [&mut item.put, &mut item.post, &mut item.patch, &mut item.delete];

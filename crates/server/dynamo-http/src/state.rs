@@ -29,7 +29,7 @@ pub struct HttpFacts {
     pub node: NodeId,
     /// The members' names for people.
     pub names: MemberNames,
-    /// N, the number of replicas of each key.
+    /// N, the number of replicas of each key, until the node tells another.
     pub replication: Replication,
     /// Bounds on what clients may put.
     pub limits: Limits,
@@ -53,8 +53,8 @@ pub struct HttpState {
     pub(crate) metrics: HttpMetrics,
     pub(crate) sources: NodeSources,
     pub(crate) last_census: LastCensus,
-    /// The OpenAPI description, once a client has asked for it.
-    pub(crate) description: OnceLock<Bytes>,
+    /// The OpenAPI description for each N from 1 on, once a client has asked for it.
+    pub(crate) descriptions: [OnceLock<Bytes>; Replication::MAX as usize],
     /// Set by the first `/readyz` that found every member connected or judged down.
     pub(crate) was_ready: AtomicBool,
     /// Set by the first `/readyz` that found the node ready and caught up.
@@ -97,7 +97,7 @@ impl HttpState {
             metrics: HttpMetrics::default(),
             sources,
             last_census: LastCensus::default(),
-            description: OnceLock::new(),
+            descriptions: Default::default(),
             facts,
             settings: settings.clone(),
             was_ready: AtomicBool::new(false),
@@ -131,13 +131,23 @@ impl HttpState {
     /// Asks the node. If it stops before it answers, the outcome of a change is unknown.
     pub(crate) async fn ask(&self, request: Request) -> Result<Reply, Problem> {
         let only_plans = matches!(
-            request,
+            request.plain(),
             Request::PlanChange { .. } | Request::ForceMoves { commit: false, .. }
         );
         let needs = Operation::of(&request).needs;
         let mutates = !only_plans && matches!(needs, Permission::Write | Permission::Admin);
         audit::note(&request);
         self.node.ask(request).await.map_err(|error| Problem::of_ask(error, mutates))
+    }
+
+    /// The N to which the r and w of requests refer now.
+    pub(crate) fn replication(&self) -> Replication {
+        self.node.replication().unwrap_or(self.facts.replication)
+    }
+
+    /// The facts with the present N. A handler of settings keeps to one copy, since N may change meanwhile.
+    pub(crate) fn present_facts(&self) -> HttpFacts {
+        HttpFacts { replication: self.replication(), ..self.facts.clone() }
     }
 
     pub(crate) async fn status(&self) -> Result<NodeStatus, Problem> {

@@ -139,6 +139,7 @@ fields! {
     plan: "the id of a plan",
     given_up: "a list of the names or ids of nodes",
     commit: "true or false",
+    replication: "a whole number from 1 to 7",
     by: "a whole number of at most 64 bits",
     offset: "a whole number from 0",
     limit: "a whole number from 0",

@@ -5,6 +5,7 @@ use dynamo_types::NodeId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::resize::ResizeBody;
 use crate::values::ids;
 
 /// What a membership change transfers, before or after its commit.
@@ -27,6 +28,17 @@ pub struct PlanBody {
     out_of_reach: u32,
     nodes: Vec<PlannedNodeBody>,
     links: Vec<LinkBody>,
+    /// Present if the request names `replication`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replication: Option<ResizeBody>,
+}
+
+impl PlanBody {
+    /// The plan with its change of N, if it has one.
+    #[must_use]
+    pub fn with_resize(self, replication: Option<ResizeBody>) -> Self {
+        Self { replication, ..self }
+    }
 }
 
 /// The copies that a node holds before and after the change, and those that it receives and sends.
@@ -139,6 +151,7 @@ pub fn plan(plan: &PlanView) -> PlanBody {
         out_of_reach: plan.out_of_reach,
         nodes: plan.nodes.iter().map(node).collect(),
         links: plan.links.iter().map(link).collect(),
+        replication: None,
     }
 }
 

@@ -79,7 +79,9 @@ pub fn verified_until(explanation: &Explanation, now: WallTime) -> Option<String
 
 /// The fraction of all copies that a member holds.
 pub fn share(view: &ClusterView, member: &MemberView) -> f64 {
-    let copies = f64::from(view.partition_count) * f64::from(view.replication.get());
+    // While N changes, some partitions have more copies than the view shows.
+    let held: f64 = view.members.iter().map(|member| f64::from(member.replicas_held)).sum();
+    let copies = held.max(f64::from(view.partition_count) * f64::from(view.replication.get()));
     f64::from(member.replicas_held) / copies.max(1.0)
 }
 

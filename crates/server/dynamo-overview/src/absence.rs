@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use dynamo_membership::MemberStatus;
 
 use crate::advice::{Command, Remedy};
-use crate::facts::Member;
+use crate::facts::{Member, majority_of};
 use crate::findings::{Finding, Judge, Level};
 use crate::summary::{NodeSummary, Presence};
 use crate::words::{clause, count, list};
@@ -107,7 +107,7 @@ impl Judge<'_> {
         let lives = |id: &&_| dead.iter().all(|member| member.id != **id);
         let keeps_majorities = self.side().len() > self.admitted().count() / 2
             && (self.facts.replica_sets())
-                .all(|set| set.iter().filter(lives).count() >= self.facts.majority());
+                .all(|set| set.iter().filter(lives).count() >= majority_of(set));
         if keeps_majorities {
             let arguments = ["commit", "--replace", &format!("{}=NEW", node.name)];
             return Some(tools.advise(Remedy::Replace, "If it is gone for good", &arguments));

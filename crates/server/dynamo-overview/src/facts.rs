@@ -6,7 +6,8 @@ use std::fmt;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{RingView, TransferView};
 use dynamo_types::{
-    Bucket, BucketPolicy, BucketSettings, Degraded, Instant, NodeId, QuorumScope, Sla, WallTime,
+    Bucket, BucketPolicy, BucketSettings, Degraded, Instant, NodeId, QuorumScope, Replication, Sla,
+    WallTime,
 };
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
@@ -23,6 +24,8 @@ pub struct Facts {
     /// Sorted by name, removed members included.
     pub members: Vec<Member>,
     pub ring: RingView,
+    /// Set while replica sets differ in size, or a plan wants another size.
+    pub resizing: Option<Resizing>,
     /// The names of the buckets that have settings, by what their requests need.
     pub buckets: BTreeMap<Needs, Vec<String>>,
     /// The buckets that have an SLA, by name.
@@ -35,6 +38,15 @@ pub struct Facts {
     pub tools: Tools,
     /// Whether any member has come back after it was away.
     pub saw_return: bool,
+}
+
+/// A change of N that has not ended.
+#[derive(Debug)]
+pub struct Resizing {
+    /// The whole set that serves the reads of each partition. The ring cuts them to the smallest.
+    pub sets: Vec<Vec<NodeId>>,
+    /// `None` after a cancel.
+    pub planned: Option<Replication>,
 }
 
 /// The least that lets the requests of a bucket succeed.
@@ -53,6 +65,10 @@ impl Needs {
             if policy.degraded == Degraded::Serve { (1, 1) } else { (settings.r, settings.w) };
         Self { r, w, is_local: policy.quorum == QuorumScope::Local }
     }
+}
+
+pub(crate) fn majority_of(set: &[NodeId]) -> usize {
+    set.len() / 2 + 1
 }
 
 pub(crate) fn is_linearizable(bucket: &str) -> bool {
@@ -105,7 +121,20 @@ impl Facts {
 
     /// The replica set of each partition, in order.
     pub fn replica_sets(&self) -> impl ExactSizeIterator<Item = &[NodeId]> {
-        self.ring.replicas.chunks(usize::from(self.ring.replication.get()))
+        let cut = self.ring.replicas.chunks(usize::from(self.ring.replication.get()));
+        cut.enumerate().map(|(id, cut)| self.resizing.as_ref().map_or(cut, |it| &it.sets[id][..]))
+    }
+
+    /// What this many copies in a set are worth in one of the ring's N: all, a majority, or less.
+    pub(crate) fn in_ring_size(&self, copies: usize, set: &[NodeId]) -> usize {
+        let n = usize::from(self.ring.replication.get());
+        if copies >= set.len() {
+            n
+        } else if copies >= majority_of(set) {
+            (copies * n / set.len()).max(self.majority())
+        } else {
+            copies.min(self.majority() - 1)
+        }
     }
 
     /// Whether a linearizable bucket has settings, or a member that answered has had a request for one.
@@ -114,7 +143,7 @@ impl Facts {
             || self.buckets.values().flatten().any(|name| is_linearizable(name))
     }
 
-    /// A majority of a partition's replicas.
+    /// A majority of the ring's N.
     pub(crate) fn majority(&self) -> usize {
         usize::from(self.ring.replication.majority())
     }
@@ -124,7 +153,7 @@ impl Facts {
         match member.status {
             MemberStatus::Active | MemberStatus::Leaving => true,
             MemberStatus::Joining => {
-                self.ring.replicas.contains(&member.id)
+                self.replica_sets().any(|set| set.contains(&member.id))
                     || self.transfers.iter().any(|transfer| transfer.next.contains(&member.id))
             }
             MemberStatus::Removed => false,

@@ -92,6 +92,8 @@ impl Judge<'_> {
             certificates::expiring(self.facts),
             self.sla_missed_in_hour(),
             self.members_run_out(),
+            self.copies_uneven(),
+            self.one_copy(),
         ];
         let findings: Vec<Finding> = findings.into_iter().flatten().collect();
         let mut commands = findings.iter().flat_map(|finding| &finding.commands);
@@ -118,7 +120,7 @@ impl Judge<'_> {
                 1 => "The only node is up".into(),
                 all => format!("All {all} nodes are up"),
             },
-            detail: format!("{copies}. {}", self.who_may_stop()),
+            detail: format!("{copies}. {}{}", self.change_of_copies(), self.who_may_stop()),
             since: None,
             commands: self.next_step().into_iter().collect(),
         }

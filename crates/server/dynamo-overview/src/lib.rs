@@ -23,6 +23,7 @@ pub mod facts;
 pub mod figures;
 pub mod findings;
 pub mod reach;
+mod replication;
 mod serving;
 pub mod sites;
 pub mod slas;

@@ -8,7 +8,7 @@ use dynamo_types::NodeId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::facts::{Facts, Member, Needs};
+use crate::facts::{Facts, Member, Needs, majority_of};
 use crate::figures::Figures;
 
 /// Names of buckets that one [`Quorum`] lists. A cluster may have thousands.
@@ -90,7 +90,8 @@ impl<'a> Reach<'a> {
                 && member.figures.as_ref().is_none_or(|f| stores_puts(f) && has_room(f))
         };
         let is_wholly_incomplete = |(member, figures): &(&Member, &Figures)| {
-            let held = || facts.ring.replicas.iter().filter(|id| **id == member.id).count() as u64;
+            let held =
+                || facts.replica_sets().filter(|set| set.contains(&member.id)).count() as u64;
             figures.incomplete_copies.is_none() && figures.incomplete_partitions.count >= held()
         };
         let begun = facts.transfers.iter().filter(|transfer| transfer.stage != "planned");
@@ -146,7 +147,8 @@ impl<'a> Reach<'a> {
         set: &[NodeId],
         without: Option<NodeId>,
     ) -> usize {
-        self.replicas(set, without).filter(|member| self.counts_in_reads(member, partition)).count()
+        let counted = self.replicas(set, without).filter(|it| self.counts_in_reads(it, partition));
+        self.facts.in_ring_size(counted.count(), set)
     }
 
     /// The copies that a put can store, on replicas and on the fallbacks that stand in for others.
@@ -161,11 +163,11 @@ impl<'a> Reach<'a> {
         let fallbacks = fallbacks.filter(|m| !set.contains(&m.id) && Some(m.id) != without);
         let holders = replicas.chain(fallbacks);
         if !self.facts.counts_copies_by_zone {
-            return holders.take(set.len()).count();
+            return self.facts.in_ring_size(holders.take(set.len()).count(), set);
         }
         // All copies end on replicas, so no more zones count than the replicas are in.
         let members = self.facts.members.iter().filter(|member| set.contains(&member.id));
-        count_zones(holders, count_zones(members, set.len()))
+        self.facts.in_ring_size(count_zones(holders, count_zones(members, set.len())), set)
     }
 
     /// Whether enough replicas can vote on a write of a linearizable bucket. Fallbacks never vote, and
@@ -178,10 +180,10 @@ impl<'a> Reach<'a> {
     ) -> bool {
         let voters =
             |set| self.replicas(set, without).filter(|m| self.counts_in_writes(m, partition));
-        let (majority, mut sets) =
-            (self.facts.majority(), self.moving.get(&partition).into_iter().flatten());
-        voters(set).filter(|member| self.counts_in_reads(member, partition)).count() >= majority
-            && sets.all(|set| voters(set).count() >= majority)
+        let mut sets = self.moving.get(&partition).into_iter().flatten();
+        voters(set).filter(|member| self.counts_in_reads(member, partition)).count()
+            >= majority_of(set)
+            && sets.all(|set| voters(set).count() >= majority_of(set))
     }
 
     fn replicas(

@@ -1,6 +1,7 @@
 //! The findings about requests that cannot succeed, and their causes.
 
 use crate::advice::{Command, Remedy};
+use crate::facts::majority_of;
 use crate::findings::{Finding, Judge, Level};
 use crate::reach::Quorum;
 use crate::words::{clause, count, list, percent};
@@ -123,7 +124,7 @@ impl Judge<'_> {
                 set.contains(&member.id) && figures.forgotten_promises.contains(*partition)
             });
             // One of two replicas learns all that it forgot from the other.
-            set.len() != 2 && set.len() - forgot.count() < self.facts.majority()
+            set.len() != 2 && set.len() - forgot.count() < majority_of(set)
         });
         let partitions = lacking.count() as u64;
         let names = forgetful.iter().map(|(member, _)| member.name.as_str());

@@ -37,6 +37,7 @@ pub fn cluster(nodes: u64, partitions: u64) -> Facts {
             replication: Replication::new(3).expect("3 is a valid N"),
             replicas,
         },
+        resizing: None,
         buckets: BTreeMap::new(),
         slas: BTreeMap::new(),
         counts_copies_by_zone: false,

@@ -76,7 +76,8 @@ impl Circles {
         if let Some(zones) = nodes::zones(overview, CIRCLES_MAX) {
             return Self::of_groups("a zone", zones);
         }
-        let labels = (1..=overview.summary.ring.replication).map(|n| (format!("copy {n}"), false));
+        let largest = overview.facts.replica_sets().map(<[_]>::len).max().unwrap_or(0);
+        let labels = (1..=largest).map(|n| (format!("copy {n}"), false));
         Self { meaning: "one copy of all keys", labels: labels.collect(), by_node: None }
     }
 
@@ -236,8 +237,9 @@ fn caption(overview: &Overview, meaning: &str) -> String {
         if overview.facts.transfers.is_empty() { "" } else { " Pale marks are on their way." };
     format!(
         "Each circle is {meaning}. Each mark {share} of {} partitions. Each key belongs to one \
-         partition, on {}.{pale}",
+         partition, on {}{}.{pale}",
         number(ring.partitions),
+        if overview.facts.resizing.is_some() { "at least " } else { "" },
         count(ring.replication as u64, "node")
     )
 }

@@ -25,7 +25,9 @@ const REQUEST_BYTES_MAX: usize = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
-    pub(crate) replication: Replication,
+    node: NodeHandle,
+    /// N, until the node tells another.
+    first_replication: Replication,
     pub(crate) tokens: AccessTable,
     pub(crate) door: Arc<Door>,
     pub(crate) store: Arc<Store>,
@@ -50,13 +52,15 @@ impl Shared {
         first_id: u128,
     ) -> Self {
         let door = Arc::new(Door::new(&node, Protocol::Redis, clock, settings.bytes_in_flight_max));
-        let store = Arc::new(Store::new(node, clock, settings.timing.request_timeout, first_id));
+        let store =
+            Arc::new(Store::new(node.clone(), clock, settings.timing.request_timeout, first_id));
         let places = Quota::new(settings.redis.requests_max);
         let metrics = Arc::new(Metrics::new(places.clone()));
         door.metrics().add_listener(metrics.clone());
         Self {
             settings: settings.clone(),
-            replication,
+            node,
+            first_replication: replication,
             tokens,
             queues: Queues::new(Arc::clone(&store), Arc::clone(&door), Arc::clone(&metrics)),
             key_counts: KeyCounts::new(Arc::clone(&store)),
@@ -67,6 +71,10 @@ impl Shared {
             scripts: LoadedScripts::default(),
             metrics,
         }
+    }
+
+    pub(crate) fn replication(&self) -> Replication {
+        self.node.replication().unwrap_or(self.first_replication)
     }
 
     /// The largest request, and the largest transaction.

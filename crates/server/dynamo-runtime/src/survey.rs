@@ -17,7 +17,7 @@ use dynamo_membership::{Liveness, MemberStatus};
 use dynamo_messages::{PeerMessage, Reply};
 use dynamo_overview::Overview;
 use dynamo_overview::advice::Tools;
-use dynamo_overview::facts::{Facts, Member, Needs, Time};
+use dynamo_overview::facts::{Facts, Member, Needs, Resizing, Time};
 use dynamo_overview::figures::{DIVERGENT_KEYS_MAX, Figures, Traffic, UNBOUNDED};
 use dynamo_overview::words::natural_order;
 use dynamo_protocol::Node;
@@ -264,15 +264,21 @@ impl Survey {
         members.sort_by(|a, b| natural_order(&a.name).cmp(&natural_order(&b.name)));
         let mut buckets: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for (bucket, row) in node.buckets().rows().filter(|(_, row)| !row.is_removal) {
-            let needs = Needs::of(&row.entry.settings, row.policy);
+            let needs =
+                Needs::of(&node.buckets().settings_for(row, node.replication()), row.policy);
             buckets.entry(needs).or_default().push(bucket.to_string());
         }
+        let resizing = node.is_resizing().then(|| Resizing {
+            sets: node.read_sets().map(|set| set.iter().collect()).collect(),
+            planned: node.planned_replication(),
+        });
         Facts {
             time,
             asked_at,
             own: self.own,
             members,
             ring: node.ring_view(),
+            resizing,
             buckets,
             slas: node.buckets().slas().map(|(bucket, sla)| (bucket.to_string(), sla)).collect(),
             counts_copies_by_zone: node.counts_copies_by_zone(),

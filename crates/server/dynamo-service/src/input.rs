@@ -1,10 +1,10 @@
 //! The inputs of the event loop, and the handle that sends them.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use dynamo_messages::{Failure, Reply, Request};
-use dynamo_types::Instant;
+use dynamo_types::{Instant, Replication};
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
@@ -118,6 +118,8 @@ pub enum AskError {
 pub struct Standing {
     is_starting: Arc<AtomicBool>,
     is_removed: Arc<AtomicBool>,
+    /// The shown N, or 0 until the event loop has told it.
+    replication: Arc<AtomicU8>,
 }
 
 impl Standing {
@@ -130,6 +132,11 @@ impl Standing {
     /// A node starts again after it has stood still.
     pub fn set_starting(&self, is_starting: bool) {
         self.is_starting.store(is_starting, Ordering::Relaxed);
+    }
+
+    /// Tells the listeners the N to which requests refer.
+    pub fn set_replication(&self, n: Replication) {
+        self.replication.store(n.get(), Ordering::Relaxed);
     }
 
     /// A removal is final.
@@ -209,6 +216,12 @@ impl NodeHandle {
             }
             reply => Ok(reply),
         }
+    }
+
+    /// The N to which requests refer now. `None` if no event loop has told it.
+    #[must_use]
+    pub fn replication(&self) -> Option<Replication> {
+        Replication::new(self.standing.replication.load(Ordering::Relaxed)).ok()
     }
 
     /// The flags that all clones of this handle share.

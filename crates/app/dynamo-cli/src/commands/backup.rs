@@ -157,11 +157,13 @@ impl Backup<'_> {
         }
         for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
             let details = self.details(bucket).await?;
+            super::resizing::check_unchanged(self.client, self.replication).await?;
             let own = (details.version > 0)
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
             self.send(Step::Bucket(bucket.clone(), own)).await?;
             self.save_objects(&details, None).await?;
         }
+        super::resizing::check_unchanged(self.client, self.replication).await?;
         self.send(Step::Finish(revocations::current(self.client, self.patience).await?)).await
     }
 

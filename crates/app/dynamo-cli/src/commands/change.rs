@@ -5,10 +5,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use dynamo_client::{ChangeError, Client, ClusterChange, ClusterView, MemberView, PlanView};
+use dynamo_client::{
+    ChangeError, Client, ClusterChange, ClusterView, MemberView, PlanView, Replication,
+};
+use dynamo_json::ResizeBody;
 use indicatif::HumanBytes;
 
 use super::names::{called, find, is_removed};
+use super::resizing;
 use crate::arguments::{
     ChangeArguments, ClusterCommand, CommitArguments, ForceArguments, JsonArguments, PlanArguments,
 };
@@ -35,12 +39,13 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> anyhow::Res
 async fn plan(client: &Client, arguments: PlanArguments) -> anyhow::Result<ExitCode> {
     let PlanArguments { change, json } = arguments;
     let view = informed_view(client, &change).await?;
-    let plan = client.plan_change(changes(&change, &view)?).await?.view;
+    let plan = client.plan_resize(changes(&change, &view)?, change.replication).await?.view;
+    let resize = resizing::describe(client, &view, change.replication).await?;
     if json {
-        output::json(&dynamo_json::plan(&plan))?;
+        output::json(&dynamo_json::plan(&plan).with_resize(resize))?;
         return Ok(ExitCode::SUCCESS);
     }
-    show(&plan, &view)?;
+    show(&plan, &view, resize.as_ref())?;
     output::line(&format!(
         "nothing is done yet; do it with: dynamo cluster commit{} --plan {:032x}",
         options_text(&change),
@@ -52,10 +57,11 @@ async fn plan(client: &Client, arguments: PlanArguments) -> anyhow::Result<ExitC
 async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<ExitCode> {
     let CommitArguments { change, plan: wanted, yes, json } = arguments;
     let view = informed_view(client, &change).await?;
-    let planned = client.plan_change(changes(&change, &view)?).await?;
+    let planned = client.plan_resize(changes(&change, &view)?, change.replication).await?;
+    let resize = resizing::describe(client, &view, change.replication).await?;
     let plan = &planned.view;
     if let Some(wanted) = wanted.filter(|wanted| *wanted != plan.plan) {
-        if planned.changes.is_empty() {
+        if planned.changes.is_empty() && change.replication.is_none() {
             bail!(
                 "nothing was changed: this command names no changes; repeat those of plan \
                  {wanted:032x}, such as --join NODE, or plan again if it had none"
@@ -68,14 +74,16 @@ async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<E
         );
     }
     if wanted.is_none() && !yes {
-        show(plan, &view)?;
+        show(plan, &view, resize.as_ref())?;
         confirm("commit this?").await?;
+    } else if !json {
+        resize.iter().try_for_each(resizing::show)?;
     }
     if !yes {
         confirm_reachable(&change.remove, &view).await?;
     }
-    let done = client.commit_change(&planned).await;
-    committed(&with_advice(done)?, &view, json)
+    let done = client.commit_resize(&planned, change.replication).await;
+    committed(&with_advice(done)?, &view, resize, json)
 }
 
 async fn cancel(client: &Client, arguments: &JsonArguments) -> anyhow::Result<ExitCode> {
@@ -91,11 +99,12 @@ async fn cancel(client: &Client, arguments: &JsonArguments) -> anyhow::Result<Ex
 }
 
 async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<ExitCode> {
-    let ForceArguments { given_up, yes, json } = arguments;
+    let ForceArguments { given_up, replication, yes, json } = arguments;
     let view = client.cluster().await?;
+    let resize = resizing::describe(client, &view, replication).await?;
     if !yes {
-        let plan = force_when_started(client, &given_up, false).await?;
-        show(&plan, &view)?;
+        let plan = force_when_started(client, (&given_up, replication), false).await?;
+        show(&plan, &view, resize.as_ref())?;
         if given_up.is_empty() {
             confirm("force the stuck partitions, without giving up a node?").await?;
         } else {
@@ -107,19 +116,24 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
         }
         confirm_reachable(&given_up, &view).await?;
     }
-    committed(&force_when_started(client, &given_up, true).await?, &view, json)
+    committed(
+        &force_when_started(client, (&given_up, replication), true).await?,
+        &view,
+        resize,
+        json,
+    )
 }
 
 /// Repeats a force while the node refuses it because other members are starting.
 async fn force_when_started(
     client: &Client,
-    given_up: &[String],
+    (given_up, replication): (&[String], Option<Replication>),
     commit: bool,
 ) -> anyhow::Result<PlanView> {
     let began = clock::now();
     let mut advice = Some("waiting for members that have only just connected");
     loop {
-        match client.force_moves(given_up.to_vec(), commit).await {
+        match client.force_resize(given_up.to_vec(), replication, commit).await {
             Err(ChangeError::Overloaded { retry_after }) if clock::now() - began < START_MAX => {
                 advice.take().into_iter().for_each(output::note);
                 tokio::time::sleep(retry_after.min(START_MAX)).await;
@@ -144,9 +158,14 @@ fn with_advice<T>(done: Result<T, ChangeError>) -> anyhow::Result<T> {
     }
 }
 
-fn committed(plan: &PlanView, view: &ClusterView, as_json: bool) -> anyhow::Result<ExitCode> {
+fn committed(
+    plan: &PlanView,
+    view: &ClusterView,
+    resize: Option<ResizeBody>,
+    as_json: bool,
+) -> anyhow::Result<ExitCode> {
     if as_json {
-        output::json(&dynamo_json::plan(plan))?;
+        output::json(&dynamo_json::plan(plan).with_resize(resize))?;
         return Ok(ExitCode::SUCCESS);
     }
     output::line(&format!(
@@ -220,7 +239,7 @@ async fn informed_view(client: &Client, change: &ChangeArguments) -> anyhow::Res
 
 /// Converts the options to the changes that the nodes understand.
 fn changes(arguments: &ChangeArguments, view: &ClusterView) -> anyhow::Result<Vec<ClusterChange>> {
-    let ChangeArguments { join, leave, remove, replace, weight, zone } = arguments;
+    let ChangeArguments { join, leave, remove, replace, weight, zone, replication: _ } = arguments;
     let mut changes = Vec::new();
     for (old, new) in replace {
         changes.push(departure(old, view)?);
@@ -265,7 +284,7 @@ fn departure(old: &str, view: &ClusterView) -> anyhow::Result<ClusterChange> {
 
 /// The options for the same changes, for the user to type again.
 fn options_text(arguments: &ChangeArguments) -> String {
-    let ChangeArguments { join, leave, remove, replace, weight, zone } = arguments;
+    let ChangeArguments { join, leave, remove, replace, weight, zone, replication } = arguments;
     let mut text = String::new();
     let mut add = |option: &str, value: &str| {
         text.push_str(&format!(" --{option} {}", dynamo_text::shell_word(value)));
@@ -276,10 +295,11 @@ fn options_text(arguments: &ChangeArguments) -> String {
     replace.iter().for_each(|(old, new)| add("replace", &format!("{old}={new}")));
     weight.iter().for_each(|(node, weight)| add("weight", &format!("{node}={weight}")));
     zone.iter().for_each(|(node, zone)| add("zone", &format!("{node}={zone}")));
+    replication.iter().for_each(|n| add("replication", &n.get().to_string()));
     text
 }
 
-fn show(plan: &PlanView, view: &ClusterView) -> anyhow::Result<()> {
+fn show(plan: &PlanView, view: &ClusterView, resize: Option<&ResizeBody>) -> anyhow::Result<()> {
     let partitions = view.partition_count;
     let time = humantime::format_duration(Duration::from_secs(plan.seconds.into()));
     output::line(&format!("plan {:032x}", plan.plan))?;
@@ -297,6 +317,7 @@ fn show(plan: &PlanView, view: &ClusterView) -> anyhow::Result<()> {
         plan.zone_safe_after, plan.zone_safe_before
     ))?;
     output::line(&format!("  out of reach        {} partitions", plan.out_of_reach))?;
+    resize.into_iter().try_for_each(resizing::show)?;
     let row = |node: &dynamo_client::PlannedNodeView| {
         vec![
             node.name.clone(),

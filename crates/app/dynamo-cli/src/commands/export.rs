@@ -75,9 +75,10 @@ async fn write_all(
     let patience = read.timeout.unwrap_or(SHORT_PATIENCE);
     // A listing follows no policy of the bucket, so it need not wait for the settings.
     let first_page = NextPage::of(listing(client, bucket, None, read.r), patience);
+    let n = client.cluster().await?.replication;
     let BucketDetails { settings, policy, version, .. } = client.bucket_details(bucket).await?;
     if arguments.settings {
-        let saved = SavedSettings::new(settings, policy, client.cluster().await?.replication);
+        let saved = SavedSettings::new(settings, policy, n);
         print(serde_json::to_string(&saved)?)?;
     } else if version > 0 {
         output::note(&format!("{bucket} has settings of its own; --settings exports them too"));
@@ -106,6 +107,7 @@ async fn write_all(
     }
     out.flush()?;
     progress.finish();
+    super::resizing::check_unchanged(client, n).await?;
     output::note(&format!("{}, {:.0}/s", counted(progress.done(), "object"), progress.rate()));
     if with_own_expiry > 0 {
         output::note(&format!(

@@ -47,6 +47,7 @@ pub(super) async fn import(
     let ImportArguments { source, blind, concurrency } = arguments;
     let (bucket, source) = Source::open(source).await?;
     let (name, unit) = (source.name().to_owned(), source.unit());
+    let n = client.cluster().await?.replication;
     let BucketSettings { r, w, expiry, .. } = client.bucket(&bucket).await?.settings;
     let mut import = Import {
         expiry,
@@ -74,6 +75,7 @@ pub(super) async fn import(
     progress.finish();
     let written = counted(progress.done() - unchanged - expired, "object");
     read.with_context(|| format!("the import stopped after writing {written}"))?;
+    super::resizing::check_unchanged(client, n).await?;
     if progress.done() + skipped + failed == 0 {
         output::note(&format!("warning: {name} holds no objects"));
     }

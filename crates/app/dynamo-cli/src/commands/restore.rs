@@ -68,7 +68,10 @@ pub(super) async fn restore(
     let buckets = std::mem::take(&mut report.buckets);
     let reading = tokio::task::spawn_blocking(move || read(&*folder, buckets, &steps));
     let mut restore = Restore::new(client, arguments, cluster.replication, objects);
-    let restored = restore.run(waiting).await;
+    let mut restored = restore.run(waiting).await;
+    if restored.is_ok() {
+        restored = super::resizing::check_unchanged(client, cluster.replication).await;
+    }
     let Restore { progress, counts, .. } = restore;
     progress.finish();
     restored

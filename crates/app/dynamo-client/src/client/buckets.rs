@@ -1,7 +1,7 @@
 //! The settings and policies of buckets.
 
 use dynamo_messages::{Reply, Request, RequestExtras};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, RequestId};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Replication, RequestId};
 
 use super::{CallOptions, Client};
 use crate::error::{DescribeError, SettingsError};
@@ -53,7 +53,19 @@ impl Client {
     pub async fn all_bucket_details_with_linearizable(
         &self,
     ) -> Result<Vec<BucketDetails>, DescribeError> {
-        let reply = self.describe(Request::ListBuckets, None).await?;
+        self.all_bucket_details_for(None).await
+    }
+
+    /// Like [`all_bucket_details_with_linearizable`](Self::all_bucket_details_with_linearizable). With
+    /// `replication`, r and w are those that the buckets would have under that N.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn all_bucket_details_for(
+        &self,
+        replication: Option<Replication>,
+    ) -> Result<Vec<BucketDetails>, DescribeError> {
+        let reply = self.describe(Request::ListBuckets.for_replication(replication), None).await?;
         let (Reply::Buckets(buckets), extras) = reply.into_parts() else {
             return Err(DescribeError::Unexpected);
         };

@@ -314,7 +314,12 @@ impl Stage {
     }
 
     async fn put(&self, name: &ObjectName, value: Bytes) -> Result<()> {
-        let (put, until) = (Change::new(name, Some(value)), now() + PATIENCE);
+        self.change(name, Some(value)).await
+    }
+
+    /// Puts a value, or deletes the key.
+    async fn change(&self, name: &ObjectName, value: Option<Bytes>) -> Result<()> {
+        let (put, until) = (Change::new(name, value), now() + PATIENCE);
         loop {
             match self.http.change(self.http_address(), &put).await {
                 Ok(Answer::Stored(..)) => return Ok(()),
@@ -354,7 +359,9 @@ impl Stage {
         (self.generation, self.deleted_at) = (self.generation + 1, None);
         self.cluster.kill(self.cluster.numbers())?;
         self.launch(self.cluster.numbers()).await?;
-        self.put(&super::probe::name(), "small".into()).await
+        // A write shows that the nodes serve. Another one of the probe's key would give that key siblings.
+        let name = ObjectName { key: Key::new("started")?, ..super::probe::name() };
+        self.change(&name, None).await
     }
 
     pub(super) fn native_config(&self) -> Result<EndpointConfig> {

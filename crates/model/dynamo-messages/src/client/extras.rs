@@ -6,7 +6,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope};
+use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope, Replication};
 use dynamo_versioning::Dot;
 
 use super::{Reply, Request, TypedVersion};
@@ -15,6 +15,10 @@ use crate::linearizable::Precondition;
 
 /// The format that introduced extras, and the removal of a bucket's settings.
 pub const EXTRAS_FROM: Format = Format(3);
+
+/// The format that introduced replica sets, target layouts and bucket settings of another N than that of
+/// the genesis.
+pub const RESIZING_FROM: Format = Format(5);
 
 /// Further options of a request. A node refuses an option that does not apply to the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -33,13 +37,16 @@ pub struct RequestExtras {
     /// For a put, delete or update that its sender repeats on its own. Only links of format 5 or later
     /// carry it.
     pub attempt: Option<Attempt>,
+    /// For a plan, its commit or a force: the new N. For a request that sets or reads bucket settings: the N
+    /// to which r and w refer, instead of the one that the node shows. Only links of format 5 or later carry it.
+    pub replication: Option<Replication>,
 }
 
 impl RequestExtras {
     /// Whether the extras ask only for what a cluster below [`EXTRAS_FROM`] does anyway.
     #[must_use]
     pub fn suit_older_formats(&self) -> bool {
-        let Self { expiry, quorum, policy, condition, attempt: _ } = *self;
+        let Self { expiry, quorum, policy, condition, attempt: _, replication: _ } = *self;
         expiry.is_none()
             && condition.is_none()
             && quorum.unwrap_or_default() == QuorumScope::default()
@@ -133,3 +140,12 @@ macro_rules! extensible {
 
 extensible!(Request, request, RequestExtras);
 extensible!(Reply, reply, ReplyExtras);
+
+impl Request {
+    /// This request with [`RequestExtras::replication`] in place of its own.
+    #[must_use]
+    pub fn for_replication(self, replication: Option<Replication>) -> Self {
+        let (request, extras) = self.into_parts();
+        request.with(RequestExtras { replication, ..extras })
+    }
+}

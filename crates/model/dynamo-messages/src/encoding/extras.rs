@@ -7,8 +7,8 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_datatypes::Kind;
 use dynamo_types::{
-    ActorId, BucketPolicy, Degraded, Expiry, NodeId, QuorumMet, QuorumScope, RegisterTag, Sla,
-    WallTime,
+    ActorId, BucketPolicy, Degraded, Expiry, NodeId, QuorumMet, QuorumScope, RegisterTag,
+    Replication, Sla, WallTime,
 };
 use dynamo_versioning::{Dot, Hlc};
 use rkyv::Archived;
@@ -28,7 +28,7 @@ structures! {
         expiry: Option<Expiry>,
         quorum: Option<QuorumScope>,
         policy: Option<BucketPolicy>,
-    } [condition] [attempt]
+    } [condition] [attempt] [replication]
     ReplyExtras {
         quorum: QuorumMet,
         policies: List<BucketPolicy, BUCKETS_MAX>,
@@ -152,26 +152,22 @@ impl Codec for Box<Request> {
     }
 }
 
-/// Defines the encoder of a wrapped message, and the decoder of wrapped and plain ones. Extras that
-/// use the `$newer` field travel under a second kind, with that field after the released ones. Those that
-/// use the `$newest` field travel under a third kind, with both.
+/// Defines the encoder of a wrapped message, and the decoder of wrapped and plain ones. Each field that was
+/// added to the released extras has a kind of its own, and the newest comes first. That kind carries the field
+/// and all that were added before it, as the tuple `$added`.
 macro_rules! wrapper {
     (
         $kind:literal $name:literal, $type:ident.$field:ident, $extras:ident,
-        $newer_kind:literal with $newer:ident: $codec:ident,
-        $($newest_kind:literal with $newest:ident: $newest_codec:ident,)?
+        $($newer_kind:literal with $newest:ident $(and $earlier:ident)*, $added:tt: $codec:ty;)*
         by $encode:ident, $decode:ident
     ) => {
         pub(super) fn $encode(head: Head, message: &$type, extras: &$extras) -> Bytes {
             let released = $extras::write(extras);
-            let archive = match extras {
-                $($extras { $newest: Some(newest), $newer, .. } => {
-                    let added = (Option::<$codec>::write($newer), $newest_codec::write(newest));
-                    archive::write(Head::new(0), $newest_kind, &(released, added))
-                })?
-                $extras { $newer: Some(newer), .. } => {
-                    archive::write(Head::new(0), $newer_kind, &(released, $codec::write(newer)))
-                }
+            let archive = match *extras {
+                $($extras { $newest: Some($newest), $($earlier,)* .. } => {
+                    let added = <$codec as Codec>::write(&$added);
+                    archive::write(Head::new(0), $newer_kind, &(released, added))
+                })*
                 _ => archive::write(Head::new(0), $kind, &released),
             };
             message.plain().encode(head.extended(archive[0], archive.slice(HEAD_BYTES..)))
@@ -179,25 +175,19 @@ macro_rules! wrapper {
 
         #[inline]
         pub(super) fn $decode(wrapper: u8, body: &[u8], frame: &Bytes) -> Read<$type> {
-            if !matches!(wrapper, $kind | $newer_kind $(| $newest_kind)?) {
+            if !matches!(wrapper, $kind $(| $newer_kind)*) {
                 return $type::decode(wrapper, body, frame);
             }
             let truncated = DecodeError::Truncated { length: frame.len() };
             let (extras, kind, body) = split(body).ok_or(truncated)?;
             let field = Field::body($name, frame);
             let extras = match wrapper {
-                $($newest_kind => {
-                    type All = ($extras, (Option<$codec>, $newest_codec));
+                $($newer_kind => {
+                    type All = ($extras, $codec);
                     let all = archive::read::<<All as Codec>::Flat>($name, extras)?;
-                    let (released, ($newer, newest)) = All::read(all, field)?;
-                    $extras { $newer, $newest: Some(newest), ..released }
-                })?
-                $newer_kind => {
-                    type Both = ($extras, $codec);
-                    let both = archive::read::<<Both as Codec>::Flat>($name, extras)?;
-                    let (released, newer) = Both::read(both, field)?;
-                    $extras { $newer: Some(newer), ..released }
-                }
+                    let (released, $added) = All::read(all, field)?;
+                    $extras { $newest: Some($newest), $($earlier,)* ..released }
+                })*
                 _ => {
                     let released = archive::read::<<$extras as Codec>::Flat>($name, extras)?;
                     $extras::read(released, field)?
@@ -211,13 +201,15 @@ macro_rules! wrapper {
 
 wrapper! {
     90 "extended request", Request.request, RequestExtras,
-    97 with condition: Precondition,
-    98 with attempt: Attempt,
+    99 with replication and condition and attempt,
+        (condition, (attempt, replication)): (Option<Precondition>, (Option<Attempt>, Replication));
+    98 with attempt and condition, (condition, attempt): (Option<Precondition>, Attempt);
+    97 with condition, condition: Precondition;
     by encode_request, decode_request
 }
 wrapper! {
     150 "extended reply", Reply.reply, ReplyExtras,
-    155 with version: Dot,
+    155 with version, version: Dot;
     by encode_reply, decode_reply
 }
 

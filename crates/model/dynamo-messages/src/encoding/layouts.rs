@@ -312,7 +312,7 @@ tuples! {
     Checkpoints(checkpoints: List<CheckpointName, { KnownBy::CHECKPOINTS_MAX }>)
 }
 
-// From a client. The wrappers for extras have the kinds 90, 97 and 98.
+// From a client. The wrappers for extras have the kinds 90 and 97 to 99.
 messages! {
     Request {
         64 "get" => Get { name: ObjectName, options: Options },

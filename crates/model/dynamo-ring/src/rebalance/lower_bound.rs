@@ -31,8 +31,8 @@ use core::cmp::Reverse;
 
 use super::shares::Share;
 use super::zones::Zones;
-use crate::layout::Layout;
 use crate::member::RingMember;
+use crate::replica_set::ReplicaSet;
 
 /// Prices settle within a few rounds, or never if the plan is not optimal; then the other sets of
 /// prices decide. Chains of more exchanges than this were never seen to matter.
@@ -51,7 +51,7 @@ pub(super) struct Change<'a> {
 
 impl<'a> Change<'a> {
     pub(super) fn new(
-        old: &Layout,
+        old: &[ReplicaSet],
         members: &'a [RingMember],
         zones: &'a Zones,
         shares: &'a [Share],
@@ -59,9 +59,9 @@ impl<'a> Change<'a> {
         let number_of = |node| members.binary_search_by_key(&node, |m| m.node).ok();
         let before = old
             .iter()
-            .map(|(_, set)| set.iter().filter_map(number_of).map(super::table::number).collect())
+            .map(|set| set.iter().filter_map(number_of).map(super::table::number).collect())
             .collect();
-        Self { zones, shares, width: usize::from(old.replication().get()), before }
+        Self { zones, shares, width: old[0].len(), before }
     }
 
     /// No fair layout moves fewer copies than this. `plan` has the numbers of the members of each

@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 
 use dynamo_types::{NodeId, PartitionCount, PartitionId, Replication};
 
+use super::trim::trimmed;
 use super::zones::Zones;
-use crate::layout::Layout;
 use crate::member::RingMember;
+use crate::replica_set::ReplicaSet;
 use crate::scatter::scatter;
 
 /// One row of N places for each partition. A place holds the number of a member. A vacant place
@@ -22,6 +23,8 @@ pub(super) struct Table<'a> {
     places: Vec<u16>,
     /// The old rows. Places of former members are vacant.
     before: Vec<u16>,
+    /// The places in each old row: N, or more if a set was larger.
+    width_before: usize,
     targets: Vec<u32>,
     /// The rows that each member is in, and last those with a vacancy.
     rows_of: Vec<BTreeSet<u16>>,
@@ -32,7 +35,7 @@ pub(super) struct Table<'a> {
 
 impl<'a> Table<'a> {
     pub(super) fn new(
-        old: Option<&Layout>,
+        old: Option<&[ReplicaSet]>,
         members: &'a [RingMember],
         zones: &'a Zones,
         replication: Replication,
@@ -42,20 +45,20 @@ impl<'a> Table<'a> {
         let vacant = number(members.len());
         let numbers: BTreeMap<NodeId, u16> =
             members.iter().enumerate().map(|(i, m)| (m.node, number(i))).collect();
-        let before: Vec<u16> = match old {
-            None => vec![vacant; width * partition_count.get() as usize],
-            Some(old) => old
-                .iter()
-                .flat_map(|(_, set)| set)
-                .map(|node| numbers.get(&node).copied().unwrap_or(vacant))
-                .collect(),
-        };
+        let width_before = old.into_iter().flatten().map(ReplicaSet::len).fold(width, usize::max);
+        let mut before = vec![vacant; width_before * partition_count.get() as usize];
+        for (row, set) in before.chunks_mut(width_before).zip(old.into_iter().flatten()) {
+            for (place, node) in row.iter_mut().zip(set) {
+                *place = numbers.get(&node).copied().unwrap_or(vacant);
+            }
+        }
         let mut table = Self {
             members,
             zones,
             width,
-            places: before.clone(),
+            places: trimmed(&before, (width_before, width), members, zones),
             before,
+            width_before,
             targets: vec![0; members.len()],
             rows_of: vec![BTreeSet::new(); members.len() + 1],
             together: vec![0; members.len() * members.len()],
@@ -125,7 +128,12 @@ impl<'a> Table<'a> {
     }
 
     pub(super) fn row_before(&self, row: usize) -> &[u16] {
-        &self.before[row * self.width..][..self.width]
+        &self.before[row * self.width_before..][..self.width_before]
+    }
+
+    /// Whether some old row had more than N places.
+    pub(super) fn is_trimmed(&self) -> bool {
+        self.width_before > self.width
     }
 
     /// The rows that a member, or vacancy, is in.

@@ -5,6 +5,7 @@
 //! nodes exchange what differs.
 
 mod known;
+mod quorums;
 mod removals;
 
 use alloc::string::ToString;
@@ -14,11 +15,8 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
 use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
-use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply, ReplyExtras};
-use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{
-    Bucket, BucketPolicy, BucketSettings, Format, NodeId, Quorum, Replication, WallTime,
-};
+use dynamo_messages::{Failure, Invalid, OperationId, PeerMessage, Reply, ReplyExtras};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Format, NodeId, Replication, WallTime};
 use dynamo_versioning::Sibling;
 
 use crate::config::Recovered;
@@ -29,13 +27,14 @@ use crate::rows;
 use known::Known;
 use removals::KnownRemovals;
 
+pub(crate) use quorums::Quorums;
+
 /// Settings in one message: far below a frame.
 const ENTRIES_PER_MESSAGE: usize = 512;
 
 #[derive(Debug)]
 pub(crate) struct BucketsState {
     table: BucketTable,
-    replication: Replication,
     /// Whether the disk may lack some of these settings.
     is_unstored: bool,
     known: Known,
@@ -48,10 +47,9 @@ pub(crate) struct Buckets<'a> {
 }
 
 impl BucketsState {
-    pub(crate) fn new(replication: Replication) -> Self {
+    pub(crate) fn new(of_genesis: Replication) -> Self {
         Self {
-            table: BucketTable::new(replication),
-            replication,
+            table: BucketTable::new(of_genesis),
             is_unstored: false,
             known: Known::Never,
             known_removals: KnownRemovals::default(),
@@ -62,7 +60,8 @@ impl BucketsState {
         &self.table
     }
 
-    /// A bucket's settings with their version: the defaults, if nobody has set any.
+    /// A bucket's settings with their version: the defaults, if nobody has set any. Their r and w may be
+    /// those of a former N, so requests use [`quorums`](Self::quorums).
     pub(crate) fn get(&self, bucket: &Bucket) -> BucketEntry {
         self.table.get(bucket)
     }
@@ -120,24 +119,22 @@ impl BucketsState {
         }
     }
 
-    /// r and w of a request: the request's own values, else the bucket's.
-    pub(crate) fn quorum(&self, bucket: &Bucket, options: &Options) -> Result<Quorum, Failure> {
-        let BucketEntry { mut settings, version, .. } = self.get(bucket);
-        if planted(PlantedBug::RaisedQuorumIgnored) {
-            settings.w = (settings.w - u8::from(version > 1)).max(1);
-        }
-        let (r, w) = (options.r.unwrap_or(settings.r), options.w.unwrap_or(settings.w));
-        Quorum::new(self.replication, r, w)
-            .map_err(|error| invalid(Invalid::Option, error.to_string()))
+    /// Describes a bucket to a client, with r and w for `n` replicas.
+    pub(crate) fn bucket_reply(&self, bucket: &Bucket, n: Replication) -> Reply {
+        self.reply_of(bucket.clone(), &self.table.row(bucket), n)
     }
 
-    pub(crate) fn bucket_reply(&self, bucket: &Bucket) -> Reply {
-        reply_of(bucket.clone(), &self.table.row(bucket))
+    /// Removed settings look as if they had never been set.
+    pub(crate) fn reply_of(&self, bucket: Bucket, row: &BucketRow, n: Replication) -> Reply {
+        let version = if row.is_removal { 0 } else { row.entry.version };
+        let extras = ReplyExtras::of_policies([policy_of(&bucket, row)]);
+        Reply::Bucket { bucket, settings: self.table.settings_for(row, n), version }.with(extras)
     }
 
-    pub(crate) fn buckets_reply(&self) -> Reply {
+    pub(crate) fn buckets_reply(&self, n: Replication) -> Reply {
         let all = || self.table.rows().filter(|(_, row)| !row.is_removal);
-        let buckets = all().map(|(b, row)| (b.clone(), row.entry.settings, row.entry.version));
+        let buckets =
+            all().map(|(b, row)| (b.clone(), self.table.settings_for(row, n), row.entry.version));
         let policies = ReplyExtras::of_policies(all().map(|(_, row)| row.policy));
         Reply::Buckets(buckets.collect()).with(policies)
     }
@@ -180,7 +177,7 @@ impl Buckets<'_> {
     pub(crate) fn set(
         &mut self,
         bucket: &Bucket,
-        settings: BucketSettings,
+        (settings, n): (BucketSettings, Replication),
         policy: Option<BucketPolicy>,
     ) -> Result<BucketRow, Failure> {
         let policy = policy.unwrap_or(self.state.policy(bucket));
@@ -188,7 +185,7 @@ impl Buckets<'_> {
             let room = self.state.table.check_room_for_sla(bucket);
             room.map_err(|error| invalid(Invalid::Settings, error.to_string()))?;
         }
-        let set = self.state.table.set_with_policy(bucket, settings, policy);
+        let set = self.state.table.set_for(n, bucket, settings, policy);
         set.map_err(|error| invalid(Invalid::Settings, error.to_string()))
     }
 
@@ -323,13 +320,6 @@ impl Buckets<'_> {
             self.base.send(from, Lane::Background, PeerMessage::AskBucketGroups { groups });
         }
     }
-}
-
-/// Describes a bucket to a client. Removed settings look as if they had never been set.
-pub(crate) fn reply_of(bucket: Bucket, row: &BucketRow) -> Reply {
-    let version = if row.is_removal { 0 } else { row.entry.version };
-    let extras = ReplyExtras::of_policies([policy_of(&bucket, row)]);
-    Reply::Bucket { bucket, settings: row.entry.settings, version }.with(extras)
 }
 
 fn send_rows<'a>(

@@ -190,15 +190,17 @@ impl Homes<'_> {
         Holder { state, base, membership, registers, buckets }
     }
 
-    fn majority(&self) -> u8 {
-        self.registers.replication().majority()
+    /// The number that failures name. Each set has a majority of its own.
+    fn shown_majority(&self) -> u8 {
+        self.registers.shown_replication().majority()
     }
 
     /// Refuses unless this node has links to a majority of each replica set. It need not be a replica:
     /// any node can lead safely, so a former home finishes the requests that it has.
     fn check_may_lead(&self, partition: PartitionId) -> Result<(), Failure> {
         self.registers.write_sets(partition).iter().try_for_each(|set| {
-            enough(set.iter().filter(|node| self.base.is_reachable(*node)).count(), self.majority())
+            let reachable = set.iter().filter(|node| self.base.is_reachable(*node));
+            enough(reachable.count(), set.replication().majority())
         })
     }
 
@@ -211,7 +213,10 @@ impl Homes<'_> {
     ) -> Result<(), Failure> {
         let Some(zones) = self.placement.zones() else { return Ok(()) };
         self.registers.write_sets(partition).iter().try_for_each(|set| {
-            enough(zones.count(set.iter().filter(|node| counts(*node))), self.majority())
+            enough(
+                zones.count(set.iter().filter(|node| counts(*node))),
+                set.replication().majority(),
+            )
         })
     }
 
@@ -230,7 +235,7 @@ impl Homes<'_> {
             let may_exist = request.is_retry
                 && matches!(origin, Origin::Client(_))
                 && !matches!(failure, Failure::Overloaded { .. });
-            failure = self.base.write_refused(origin, may_exist, self.majority(), failure);
+            failure = self.base.write_refused(origin, may_exist, self.shown_majority(), failure);
         } else {
             self.base.counters.gets_failed += 1;
         }

@@ -48,10 +48,10 @@ impl PlacementState {
         recovered: &Recovered,
         counters: &mut Counters,
     ) -> Self {
-        let (count, n) = (config.layout.partition_count(), config.layout.replication());
+        let count = config.layout.partition_count();
         let row = recovered.meta.iter().find(|(key, _)| *key == rows::wanted_layout_key());
         let target = row.and_then(|(_, value)| {
-            let read = value.as_ref().and_then(|v| WantedLayout::decode(v, count, n).ok());
+            let read = value.as_ref().and_then(|v| WantedLayout::decode_any_size(v, count).ok());
             // The other members send the layout again.
             counters.meta_rows_damaged += u64::from(read.is_none());
             read

@@ -196,7 +196,7 @@ impl Reports<'_> {
             } else {
                 // A lone replica has witnesses only during its transfers. So its disk learns no
                 // generation, and cannot tell an old witness from a later one.
-                if self.registers.replication().get() > 1 {
+                if self.registers.shown_replication().get() > 1 {
                     self.base.replica.check_disk(id, &checkpoints, &mut self.base.counters);
                 }
                 self.base.counters.messages_refused += 1;

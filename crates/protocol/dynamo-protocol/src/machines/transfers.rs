@@ -13,6 +13,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `plans`, `target_layout` | what operators ask for, and how it reaches all members |
+//! | `resizing` | which N a plan has, and when N may change |
 //! | `drivers`, `progress` | the reconfigurations that this node drives, and the data that they wait for |
 //! | `configurations` | this node's promises and votes, and what follows from a new configuration |
 //! | `forgetful` | the other members that have forgotten their promises |
@@ -28,6 +29,7 @@ mod orphans;
 mod own_status;
 mod plans;
 mod progress;
+mod resizing;
 mod target_layout;
 mod view;
 

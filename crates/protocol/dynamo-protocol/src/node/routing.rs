@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 use dynamo_membership::GossipEvent;
 use dynamo_messages::{
     ATTEMPTS_FROM, Attempt, BATCHES_FROM, Envelope, Failure, Forwarded, Invalid, Needs,
-    OperationId, PATCHES_FROM, PeerMessage, Reply, Request, RequestExtras, WriteOutcome,
+    OperationId, PATCHES_FROM, PeerMessage, RESIZING_FROM, Reply, Request, RequestExtras,
+    WriteOutcome,
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
@@ -99,6 +100,8 @@ impl Node {
         extras: RequestExtras,
     ) -> Result<Option<Reply>, Failure> {
         let extras = self.checks().check_options(&request, extras)?;
+        let (named, shown) = (extras.replication, self.registers.shown_replication());
+        let n = named.unwrap_or(shown);
         match request {
             Request::Get { .. }
             | Request::Mutate(_)
@@ -127,14 +130,21 @@ impl Node {
                 self.listings().explain_requested(client, name, timeout_ms)?;
             }
             Request::PutBucket { bucket, settings } => {
-                self.requests().put_bucket_requested(client, bucket, settings, extras.policy);
+                self.requests().put_bucket_requested(
+                    client,
+                    bucket,
+                    (settings, n),
+                    extras.policy,
+                )?;
             }
             Request::RemoveBucket { bucket } => {
-                self.requests().remove_bucket_requested(client, bucket)
+                self.requests().remove_bucket_requested(client, bucket, n)
             }
             Request::Extended { .. } => unreachable!("`into_parts` removes every wrapper"),
-            Request::GetBucket { bucket } => return Ok(Some(self.buckets.bucket_reply(&bucket))),
-            Request::ListBuckets => return Ok(Some(self.buckets.buckets_reply())),
+            Request::GetBucket { bucket } => {
+                return Ok(Some(self.buckets.bucket_reply(&bucket, n)));
+            }
+            Request::ListBuckets => return Ok(Some(self.buckets.buckets_reply(n))),
             Request::Revoke { key, holder } => {
                 self.revocations().revoke_requested(client, key, holder)?;
             }
@@ -149,13 +159,15 @@ impl Node {
             Request::Measurements { .. } => {
                 return Err(invalid(Invalid::Unsupported, "this node surveys no members".into()));
             }
-            Request::PlanChange { changes } => return self.planner()?.plan(&changes).map(Some),
+            Request::PlanChange { changes } => {
+                return self.planner()?.plan(&changes, named).map(Some);
+            }
             Request::CommitChange { changes, plan } => {
-                self.commit(client, self.planner()?.checked_plan(&changes, plan)?)?;
+                self.commit(client, self.planner()?.checked_plan(&changes, named, plan)?)?;
             }
             Request::CancelMoves => self.commit(client, self.planner()?.cancel())?,
             Request::ForceMoves { given_up, commit } => {
-                let forced = self.planner()?.forced_plan(&given_up, commit)?;
+                let forced = self.planner()?.forced_plan(&given_up, named, commit)?;
                 if !commit {
                     return Ok(Some(forced.reply));
                 }
@@ -290,6 +302,11 @@ impl Node {
         }
         if let Needs::Cluster(format) = message.needs() {
             self.format_heard(format);
+        }
+        if self.membership.format() < RESIZING_FROM
+            && self.transfer_facts().shows_other_size(&message)
+        {
+            self.format_heard(RESIZING_FROM);
         }
         match message {
             PeerMessage::Batch(_) => unreachable!("`envelope_arrived` has taken it apart"),

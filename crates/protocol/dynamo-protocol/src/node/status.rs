@@ -10,7 +10,7 @@ use dynamo_messages::{ClusterView, MemberView, RingView, TransfersView};
 use dynamo_register::Register;
 use dynamo_repair::anti_entropy::AntiEntropyCounters;
 use dynamo_ring::ReplicaSet;
-use dynamo_types::{Bucket, Format, NodeId, ObjectName, PartitionId, WallTime};
+use dynamo_types::{Bucket, Format, NodeId, ObjectName, PartitionId, Replication, WallTime};
 use dynamo_versioning::DotSet;
 
 use super::{Node, TradeOffs};
@@ -162,30 +162,52 @@ impl Node {
             zone: String::from(member.details.zone.as_str()),
             address: member.details.address.clone(),
             http_address: member.details.http_address.clone(),
-            replicas_held: u32::try_from(layout.partitions_of(node).count()).unwrap_or(u32::MAX),
+            replicas_held: u32::try_from(layout.copies_of(node)).unwrap_or(u32::MAX),
         });
         let members = members.collect();
         ClusterView {
             cluster: self.base.config.cluster,
             answered_by: self.base.here,
-            replication: layout.replication(),
-            partition_count: layout.partition_count().get(),
+            replication: self.replication(),
+            partition_count: self.registers.count().get(),
             members,
         }
     }
 
-    /// The replicas that serve reads of each partition.
+    /// The N that holds for every key: the size of the smallest replica set that a partition has or is
+    /// getting. The r and w of requests refer to it.
+    #[must_use]
+    pub fn replication(&self) -> Replication {
+        self.registers.shown_replication()
+    }
+
+    /// The N of the plan in force, if any. The replica sets may not have reached it yet.
+    #[must_use]
+    pub fn planned_replication(&self) -> Option<Replication> {
+        self.placement.target()?.replication()
+    }
+
+    /// Whether replica sets differ in size, or the plan in force wants another size.
+    #[must_use]
+    pub fn is_resizing(&self) -> bool {
+        !self.registers.is_uniform()
+            || self.planned_replication().is_some_and(|n| n != self.replication())
+    }
+
+    /// The whole replica set that serves the reads of each partition, in order.
+    pub fn read_sets(&self) -> impl Iterator<Item = ReplicaSet> {
+        self.registers.count().partitions().map(|id| self.registers.read_set(id))
+    }
+
+    /// The replicas that serve reads of each partition. While N changes, each set is cut to
+    /// [the smallest](Self::replication).
     #[must_use]
     pub fn ring_view(&self) -> RingView {
-        let mut replicas = Vec::new();
-        for id in self.registers.count().partitions() {
-            replicas.extend(&self.registers.read_set(id));
+        let (replication, mut replicas) = (self.replication(), Vec::new());
+        for set in self.read_sets() {
+            replicas.extend(set.iter().take(replication.get().into()));
         }
-        RingView {
-            version: self.registers.version(),
-            replication: self.registers.replication(),
-            replicas,
-        }
+        RingView { version: self.registers.version(), replication, replicas }
     }
 
     /// The transfers in progress, as this node knows them.

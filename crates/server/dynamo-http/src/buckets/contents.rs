@@ -58,27 +58,28 @@ pub(super) async fn list_all(
     mut query: Query,
 ) -> Result<Response<Body>, Problem> {
     let after = query.after(Bucket::parse)?;
-    let options = query.options(state.facts.replication)?;
+    let options = query.options(state.replication())?;
     query.finish()?;
     let (sizes, next) = sizes_within(state, scope, after.clone(), options).await?;
-    let (reply, extras) = state.ask(Request::ListBuckets).await?.into_parts();
+    let facts = state.present_facts();
+    let request = Request::ListBuckets.for_replication(Some(facts.replication));
+    let (reply, extras) = state.ask(request).await?.into_parts();
     let Reply::Buckets(with_settings) = reply else { return Err(unexpected(reply)) };
 
-    let defaults = BucketSettings::of_profile(Profile::default(), state.facts.replication);
+    let defaults = BucketSettings::of_profile(Profile::default(), facts.replication);
     let mut buckets = BTreeMap::new();
     for (index, (bucket, settings, version)) in with_settings.iter().enumerate() {
         let is_on_page =
             Some(bucket) > after.as_ref() && next.as_ref().is_none_or(|last| bucket <= last);
         if is_on_page && scope.contains(bucket.as_str()) {
-            let body =
-                BucketBody::new(&state.facts, bucket, settings, extras.policy(index), *version);
+            let body = BucketBody::new(&facts, bucket, settings, extras.policy(index), *version);
             buckets.insert(bucket, ListedBucketBody { bucket: body, size: Some(SizeBody::EMPTY) });
         }
     }
     for BucketSize { bucket, keys, bytes, is_exact } in &sizes {
         let plain = || ListedBucketBody {
             bucket: BucketBody::new(
-                &state.facts,
+                &facts,
                 bucket,
                 &defaults,
                 BucketPolicy::default_for(bucket),
@@ -109,7 +110,7 @@ pub(crate) async fn delete(
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     let mut query = Query::parse(uri.query())?;
     let after = query.after(Key::new)?;
-    let options = query.options(state.facts.replication)?;
+    let options = query.options(state.replication())?;
     query.finish()?;
     let reply = state.ask(Request::DeleteKeys { bucket: bucket.clone(), after, options }).await?;
     let Reply::KeysDeleted { deleted, next } = reply else { return Err(unexpected(reply)) };

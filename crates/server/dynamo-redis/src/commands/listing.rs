@@ -240,7 +240,7 @@ pub(super) fn delete_matching(session: &Session, bucket: Bucket, pattern: Bytes)
 async fn delete_all(shared: &Shared, buckets: &[Bucket]) -> Result<(), Error> {
     // By default every replica must answer, since a degraded write may have a single copy. Then one
     // stopped node would fail every flush, and a majority finds all that a get would find.
-    let majority = shared.replication.get() / 2 + 1;
+    let majority = shared.replication().majority();
     let options = Options { r: Some(majority), ..Options::default() };
     for bucket in buckets {
         let mut after: Option<Key> = None;

@@ -26,6 +26,7 @@ pub(super) struct Notices {
 impl Notices {
     pub(super) fn new(node: &Node, now: Instant, standing: Standing) -> Self {
         standing.set_starting(node.is_starting());
+        standing.set_replication(node.replication());
         let warns_unknown_at = now + UNKNOWN_WARNING_DELAY;
         Self { clock_warning: ClockWarning::new(), warns_unknown_at, standing }
     }
@@ -40,6 +41,7 @@ impl Notices {
             );
         }
         self.note_start(node);
+        self.standing.set_replication(node.replication());
         if node.members().get(own).is_some_and(|member| member.status == MemberStatus::Removed) {
             self.standing.note_removal();
         }

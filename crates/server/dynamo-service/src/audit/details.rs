@@ -11,16 +11,20 @@ pub fn details(request: &Request) -> Option<String> {
     if Operation::of(request).needs != Permission::Admin {
         return None;
     }
-    let policy = if let Request::Extended { extras, .. } = request { extras.policy } else { None };
+    let (policy, n) = match request {
+        Request::Extended { extras, .. } => (extras.policy, extras.replication),
+        _ => (None, None),
+    };
+    let new_n = n.map(|n| format!("; replication {}", n.get())).unwrap_or_default();
     Some(match request.plain() {
         Request::PutBucket { bucket, settings } => {
             format!("set bucket {bucket}: {}", settings_text(settings, policy))
         }
         Request::DeleteKeys { bucket, .. } => format!("delete keys of bucket {bucket}"),
         Request::RemoveBucket { bucket } => format!("remove the settings of bucket {bucket}"),
-        Request::PlanChange { changes } => format!("plan: {}", changes_text(changes)),
+        Request::PlanChange { changes } => format!("plan: {}{new_n}", changes_text(changes)),
         Request::CommitChange { changes, plan } => {
-            format!("commit plan {plan:032x}: {}", changes_text(changes))
+            format!("commit plan {plan:032x}: {}{new_n}", changes_text(changes))
         }
         Request::Revoke { key, holder } => {
             let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -29,7 +33,7 @@ pub fn details(request: &Request) -> Option<String> {
         Request::CancelMoves => "cancel transfers".to_owned(),
         Request::ForceMoves { given_up, commit } => {
             let step = if *commit { "force" } else { "plan to force" };
-            format!("{step}, giving up [{}]", given_up.join(", "))
+            format!("{step}, giving up [{}]{new_n}", given_up.join(", "))
         }
         // A new administrative request appears in full until it has words of its own.
         other => format!("{other:?}"),

@@ -62,8 +62,8 @@ impl Checks<'_> {
                 refuse_used(Invalid::Option, bucket, &[("`w`", options.w.is_some())])
             }
             Request::PutBucket { settings, .. } => {
-                let usual =
-                    BucketSettings::of_profile(Profile::default(), self.registers.replication());
+                let n = extras.replication.unwrap_or(self.registers.shown_replication());
+                let usual = BucketSettings::of_profile(Profile::default(), n);
                 let (policy, usual_policy) =
                     (extras.policy.unwrap_or_default(), BucketPolicy::default());
                 // A profile changes other settings too, which the operator has not named.
@@ -118,7 +118,18 @@ impl Checks<'_> {
             );
         let is_of_object = request.object().is_some();
         let is_of_settings = matches!(request, Request::PutBucket { .. });
+        let takes_n = is_of_settings
+            || matches!(
+                request,
+                Request::GetBucket { .. }
+                    | Request::ListBuckets
+                    | Request::RemoveBucket { .. }
+                    | Request::PlanChange { .. }
+                    | Request::CommitChange { .. }
+                    | Request::ForceMoves { .. }
+            );
         let options = [
+            ("`replication`", extras.replication.is_some(), takes_n, "a plan or bucket settings"),
             ("an expiry for one object", extras.expiry.is_some(), is_put, "a put"),
             ("a local quorum", extras.quorum.is_some(), is_of_object, "a get, put or delete"),
             ("a bucket policy", extras.policy.is_some(), is_of_settings, "a change of settings"),
@@ -135,7 +146,12 @@ impl Checks<'_> {
         }
         self.check_local_quorum(request, extras)?;
         // Older nodes cannot read even those extras that change nothing for them.
-        Ok(if self.membership.format() < EXTRAS_FROM { RequestExtras::default() } else { extras })
+        if self.membership.format() >= EXTRAS_FROM {
+            return Ok(extras);
+        }
+        let mut kept = RequestExtras::default();
+        kept.replication = extras.replication;
+        Ok(kept)
     }
 
     /// Refuses `quorum: local` where it contradicts the request or the node's settings.

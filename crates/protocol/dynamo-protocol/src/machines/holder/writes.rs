@@ -118,8 +118,8 @@ impl Holder<'_> {
         {
             return false;
         }
-        let settings = self.buckets.get(&write.name.bucket).settings;
-        let replicas = self.registers.read_set(partition);
+        let (table, replicas) = (self.buckets.table(), self.registers.read_set(partition));
+        let settings = table.settings_for(&table.row(&write.name.bucket), replicas.replication());
         let reachable = replicas.iter().filter(|node| self.base.is_reachable(*node));
         settings.durability == Durability::Buffered
             && reachable.count() > usize::from(settings.w)

@@ -245,7 +245,7 @@ impl Homes<'_> {
     }
 
     pub(super) fn queued_timed_out(&mut self, queued: &Queued) {
-        let needed = self.majority();
+        let needed = self.shown_majority();
         let stalled = self.home(self.registers.partition_of(queued.request.position)).stalled();
         let failure = stalled.map(|reached| Failure::NotEnoughReplicas { reached, needed });
         self.refuse_queued(queued, failure.unwrap_or(OVERLOADED));
@@ -264,7 +264,7 @@ impl Homes<'_> {
     }
 
     fn outcome_unknown(&self, reached: u8) -> Failure {
-        Failure::OutcomeUnknown { reached, needed: self.majority() }
+        Failure::OutcomeUnknown { reached, needed: self.shown_majority() }
     }
 
     pub(super) fn force_of(&self, partition: PartitionId) -> ForcedPlan {

@@ -302,7 +302,7 @@ impl Homes<'_> {
     ) -> Result<RequestResult, Failure> {
         self.base.counters.retries_recognised += 1;
         let own = record.sibling(known.dot);
-        let unknown = Failure::OutcomeUnknown { reached: 0, needed: self.majority() };
+        let unknown = Failure::OutcomeUnknown { reached: 0, needed: self.shown_majority() };
         Ok(match &request.action {
             Action::Update { commands, atomic } => {
                 let updated = recalled(recap, commands, *atomic, own, present.time.likely());

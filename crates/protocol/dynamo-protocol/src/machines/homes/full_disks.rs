@@ -53,7 +53,7 @@ impl Homes<'_> {
             && self.registers.write_sets(partition).iter().any(|set| {
                 let usable =
                     set.iter().filter(|node| self.base.is_reachable(*node) && !is_full(*node));
-                set.iter().any(is_full) && usable.count() < self.majority().into()
+                set.iter().any(is_full) && usable.count() < set.replication().majority().into()
             })
     }
 }

@@ -170,7 +170,7 @@ impl Homes<'_> {
         }
         // No other replica can bring a lone one the numbers that it lacks. Every later tombstone of the
         // series would cover them, and could never be collected.
-        let is_lone = self.majority() == 1 && self.registers.holders(partition) == [self.base.here];
+        let is_lone = self.registers.holders(partition) == [self.base.here];
         if is_lone && copies.is_complete(partition) && !self.has_all_published(partition) {
             self.home(partition).proposer().begin_series();
         }

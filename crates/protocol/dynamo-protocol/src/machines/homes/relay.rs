@@ -165,7 +165,7 @@ impl Homes<'_> {
 
     fn give_up_relay(&mut self, id: OperationId, relay: &Relay) {
         self.end_relay(id, relay);
-        let (reached, needed) = (relay.reached, self.majority());
+        let (reached, needed) = (relay.reached, self.shown_majority());
         let failure = if relay.asked.is_empty() || !relay.request.is_write() {
             Failure::NotEnoughReplicas { reached, needed }
         } else {

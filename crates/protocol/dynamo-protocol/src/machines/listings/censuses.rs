@@ -8,6 +8,7 @@ use dynamo_coordination::census::Census;
 use dynamo_messages::{CensusReply, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::{Bucket, BucketSettings, Instant, NodeId, Profile, Quorum};
 
+use super::lists::ListQuorum;
 use super::{Listings, Operation};
 use crate::effect::Lane;
 use crate::event::ClientId;
@@ -23,8 +24,7 @@ pub(super) struct CensusOperation {
     client: ClientId,
     census: Census,
     awaited: BTreeSet<NodeId>,
-    /// Answers needed for each partition (r).
-    needed: u8,
+    needed: ListQuorum,
     /// Whether a member runs a release that cannot answer.
     has_older_nodes: bool,
     pub(super) deadline: Instant,
@@ -37,11 +37,12 @@ impl Listings<'_> {
         after: Option<Bucket>,
         options: Options,
     ) -> Result<(), Failure> {
-        let n = self.registers.replication();
+        let n = self.registers.shown_replication();
         let defaults = BucketSettings::of_profile(Profile::default(), n);
         let quorum = Quorum::new(n, options.r.unwrap_or(defaults.r), defaults.w);
+        let r = quorum.map_err(|error| invalid(Invalid::Option, alloc::format!("{error}")))?.r();
         let needed =
-            quorum.map_err(|error| invalid(Invalid::Option, alloc::format!("{error}")))?.r();
+            ListQuorum::from_fn(|size| BucketSettings { r, ..defaults }.translated(n, size).r);
         let deadline = self.base.deadline(&options)?;
         let members = self.membership.current_members().map(|(node, _)| node);
         let healthy = members.filter(|node| self.base.is_healthy(*node));
@@ -74,7 +75,7 @@ impl Listings<'_> {
                 count.contains(*partition) && self.registers.read_set(*partition).contains(from)
             });
             census.census.add(reply);
-            if census.census.fewest_copies() >= census.needed {
+            if self.shortfall(&census).is_none() {
                 census.deadline = census.deadline.min(self.base.now.monotonic + PATIENCE);
             }
         }
@@ -100,14 +101,20 @@ impl Listings<'_> {
         }
     }
 
+    /// The answers and the r of a partition that lacks answers.
+    fn shortfall(&self, operation: &CensusOperation) -> Option<(u8, u8)> {
+        operation.census.shortfall(|id| operation.needed.of(self.registers.read_size(id)))
+    }
+
     /// Answers with what has arrived, if that covers every partition r times.
     pub(super) fn finish_census(&mut self, operation: CensusOperation) {
-        let CensusOperation { client, census, needed, has_older_nodes, deadline, .. } = operation;
-        let reached = census.fewest_copies();
-        let reply = if reached >= needed {
+        let shortfall = self.shortfall(&operation);
+        let CensusOperation { client, census, has_older_nodes, deadline, .. } = operation;
+        let Some((reached, needed)) = shortfall else {
             let (sizes, next) = census.page();
-            Reply::BucketSizes { sizes, next }
-        } else if has_older_nodes {
+            return self.base.reply(client, Reply::BucketSizes { sizes, next });
+        };
+        let reply = if has_older_nodes {
             let detail = "cannot find all buckets: some members run an older release; upgrade them";
             Reply::Failed(invalid(Invalid::Unsupported, detail.into()))
         } else if !self.base.replica.is_indexed() && self.base.remaining_ms(deadline) <= 1 {

@@ -19,7 +19,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::{ClientContext, Content, Record};
 
-use super::lists::{ListPurpose, Listing};
+use super::lists::{ListPurpose, ListQuorum, Listing};
 use super::{Listings, Operation};
 use crate::event::ClientId;
 
@@ -58,7 +58,7 @@ impl Listings<'_> {
         options: Options,
     ) -> Result<(), Failure> {
         let deadline = self.base.deadline(&options)?;
-        let quorum = self.buckets.quorum(&bucket, &options)?;
+        let quorums = self.buckets.quorums(self.registers, &bucket, &options).checked()?;
         if self.buckets.table().contains(&bucket) {
             // The caller removes the settings last, when a refusal would come too late.
             self.membership.require(EXTRAS_FROM, "deleting a bucket that has settings")?;
@@ -67,9 +67,12 @@ impl Listings<'_> {
         // A local or degraded put may have a single copy.
         let policy = self.buckets.policy(&bucket);
         let keeps_w = policy.quorum == QuorumScope::Any && policy.degraded == Degraded::Refuse;
-        let copies = if keeps_w { quorum.w() } else { 1 };
-        let overlapping = self.registers.replication().get() + 1 - copies;
-        let listed_by = options.r.unwrap_or_else(|| quorum.r().max(overlapping));
+        let listed_by = ListQuorum::from_fn(|size| {
+            let copies = if keeps_w { quorums.w(size) } else { 1 };
+            let overlapping = if options.r.is_some() { 1 } else { size.get() + 1 - copies };
+            quorums.r(size).max(overlapping)
+        });
+        let shown = self.registers.shown_replication();
         let now = self.base.now.monotonic;
         let halfway = now + deadline.saturating_since(now) / 2;
         let id = self.base.new_operation();
@@ -87,9 +90,11 @@ impl Listings<'_> {
         let deletion = Deletion {
             client,
             // The delete of a typed value reads it again, and must find what the listing has found.
-            options: Options { r: options.r.or(bucket.is_typed().then_some(listed_by)), ..options },
+            // Naming r also rules out local and degraded deletes: the bucket is about to lose its policy,
+            // and a get with the default r could miss them.
+            options: Options { r: Some(listed_by.of(shown)), ..options },
             bucket,
-            needed: quorum.w(),
+            needed: quorums.w(shown),
             waiting: VecDeque::new(),
             under_way: 0,
             deleted: 0,
@@ -150,9 +155,7 @@ impl Listings<'_> {
             deletion.last_begun = Some(last.key.clone());
         }
         let timeout_ms = Some(self.base.remaining_ms(deletion.deadline));
-        // Naming w rules out local and degraded deletes: the bucket is about to lose its policy, and
-        // a get with the default r could miss them.
-        let options = Options { w: Some(deletion.needed), timeout_ms, ..deletion.options };
+        let options = Options { timeout_ms, ..deletion.options };
         for ScannedKey { key, record } in keys {
             let name = ObjectName { bucket: deletion.bucket.clone(), key };
             let delete = self.delete_of(name, &record, options);

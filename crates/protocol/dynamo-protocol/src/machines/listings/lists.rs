@@ -13,7 +13,9 @@ use dynamo_messages::{
     PeerMessage, ReplicaScan, ReplicaScanReply, Reply, ScannedKey,
 };
 use dynamo_types::limits::LIST_LIMIT_MAX;
-use dynamo_types::{Bucket, Instant, Key, NodeId, PartitionId, Position, Reconciliation};
+use dynamo_types::{
+    Bucket, Instant, Key, NodeId, PartitionId, Position, Reconciliation, RegisterTag, Replication,
+};
 use dynamo_versioning::Content;
 
 use super::{Listings, Operation};
@@ -30,9 +32,24 @@ pub(super) struct Listing {
     pub(super) prefix: Bytes,
     pub(super) limit: u32,
     pub(super) reconciliation: Reconciliation,
-    /// Answers needed for each partition (r).
-    pub(super) needed: u8,
+    pub(super) needed: ListQuorum,
     pub(super) deadline: Instant,
+}
+
+/// The answers that a listing needs for a partition (r), by the size of its replica set.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ListQuorum([u8; Replication::MAX as usize]);
+
+impl ListQuorum {
+    pub(super) fn from_fn(r: impl Fn(Replication) -> u8) -> Self {
+        let size =
+            |place: usize| u8::try_from(place + 1).ok().and_then(|n| Replication::new(n).ok());
+        Self(core::array::from_fn(|place| size(place).map_or(0, &r)))
+    }
+
+    pub(super) fn of(self, size: Replication) -> u8 {
+        self.0[usize::from(size.get() - 1)]
+    }
 }
 
 /// What becomes of a page.
@@ -50,6 +67,8 @@ pub(crate) enum ListPurpose {
 pub(super) struct ListOperation {
     pub(super) machine: List,
     listing: Listing,
+    /// The configuration and the size of the set for which each partition's replicas and r were chosen.
+    chosen_under: Vec<(RegisterTag, Replication)>,
     questions: BTreeMap<OperationId, Question>,
 }
 
@@ -67,14 +86,16 @@ impl Listings<'_> {
             let detail = alloc::format!("limit is from 1 to {LIST_LIMIT_MAX}, not {limit}");
             return Err(invalid(Invalid::Option, detail));
         }
+        let deadline = self.base.deadline(&options)?;
+        let quorums = self.buckets.quorums(self.registers, &bucket, &options).checked()?;
         self.begin_list(Listing {
             purpose,
             after,
             prefix,
             limit,
             reconciliation: self.buckets.get(&bucket).settings.reconciliation,
-            deadline: self.base.deadline(&options)?,
-            needed: self.buckets.quorum(&bucket, &options)?.r(),
+            deadline,
+            needed: ListQuorum::from_fn(|size| quorums.r(size)),
             bucket,
         });
         Ok(())
@@ -92,20 +113,23 @@ impl Listings<'_> {
             replicas.sort_by_key(|node| ranks[node]);
             (partition, replicas)
         };
-        let machine = List::new(ListPlan {
+        let plan = ListPlan {
             bucket: listing.bucket.clone(),
             reconciliation: listing.reconciliation,
             after: listing.after,
             count,
             partitions: count.partitions().filter(|id| *id >= first).map(with_replicas).collect(),
             older_nodes: ranked.into_iter().filter(|node| !self.knows_listing(*node)).collect(),
-            needed: listing.needed,
+            needed: listing.needed.of(self.registers.shown_replication()),
             limit: listing.limit,
             wall: self.time.cluster_time().likely,
             deadline: listing.deadline,
-        });
+        };
+        let machine = List::needing(plan, |id| listing.needed.of(self.registers.read_size(id)));
+        let under = |id| (self.registers.tag(id), self.registers.read_size(id));
+        let chosen_under = count.partitions().map(under).collect();
         let id = self.base.new_operation();
-        let list = ListOperation { machine, listing, questions: BTreeMap::new() };
+        let list = ListOperation { machine, listing, chosen_under, questions: BTreeMap::new() };
         self.drive_list(id, Box::new(list));
     }
 
@@ -123,7 +147,7 @@ impl Listings<'_> {
                     let operation = self.base.new_operation();
                     let deadline = list.listing.deadline;
                     self.keep(operation, Operation::ListQuestion { list: id, deadline });
-                    self.ask_for_keys(operation, &list.listing, &question);
+                    self.ask_for_keys(operation, &list, &question);
                     list.questions.insert(operation, question);
                 }
                 Some(ListEffect::Page { keys, next }) => break Ok((keys, next)),
@@ -171,11 +195,16 @@ impl Listings<'_> {
         Reply::Listed { keys: keys.into_iter().map(listed).collect(), next }
     }
 
-    fn ask_for_keys(&mut self, operation: OperationId, listing: &Listing, question: &Question) {
-        let &Question { node, after, limit, .. } = question;
+    fn ask_for_keys(&mut self, operation: OperationId, list: &ListOperation, question: &Question) {
+        let (&Question { node, after, limit, .. }, listing) = (question, &list.listing);
         let (bucket, prefix) = (listing.bucket.clone(), listing.prefix.clone());
         let remaining_ms = self.base.remaining_ms(listing.deadline);
-        let tagged = question.partitions.iter().map(|id| (*id, self.registers.tag(*id)));
+        // The chosen replicas are no quorum of a set of another size, so they must refuse then.
+        let tagged =
+            question.partitions.iter().map(|&id| match list.chosen_under[usize::from(id.0)] {
+                (tag, size) if size != self.registers.read_size(id) => (id, tag),
+                _ => (id, self.registers.tag(id)),
+            });
         let partitions: Vec<_> = tagged.collect();
         match partitions[..] {
             [(partition, register)] if !self.knows_listing(node) => {

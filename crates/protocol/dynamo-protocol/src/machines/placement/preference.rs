@@ -147,7 +147,7 @@ impl Preference<'_> {
     /// zone, there are only as many as would count.
     pub(crate) fn available_holders(&mut self, position: Position, strict: bool) -> Vec<NodeId> {
         let (partition, mut holders) = self.reachable_replicas(position);
-        let n = usize::from(self.registers.replication().get());
+        let n = self.registers.read_set(partition).len();
         if !strict && holders.len() < n {
             holders.extend(self.stand_ins(partition));
         }
@@ -157,7 +157,7 @@ impl Preference<'_> {
         };
         // All copies end on replicas, so no more zones count than the replicas are in.
         let sets = self.registers.write_sets(partition);
-        let of_sets = sets.iter().map(|set| zones.count(set));
+        let of_sets = sets.iter().filter(|set| set.len() == n).map(|set| zones.count(set));
         let counted = of_sets.fold(zones.count(holders.iter().copied()), usize::min);
         zones.spread(holders.iter().copied(), counted)
     }
@@ -165,7 +165,7 @@ impl Preference<'_> {
     /// The number of [`available_holders`](Self::available_holders).
     pub(crate) fn count_holders(&mut self, position: Position, strict: bool) -> usize {
         let set = self.registers.read_set(self.registers.partition_of(position));
-        let n = usize::from(self.registers.replication().get());
+        let n = set.len();
         if planted(PlantedBug::LoneNodeRefusesPuts) {
             let is_alone = self.membership.connected(self.base).is_empty();
             return if is_alone { 0 } else { self.available_holders(position, strict).len() };
@@ -181,12 +181,11 @@ impl Preference<'_> {
     /// Nodes that may stand in for members of the read set, at most N: fallbacks first, then nodes
     /// that belong only to the other set of a reconfiguration.
     pub(crate) fn stand_ins(&mut self, partition: PartitionId) -> Vec<NodeId> {
-        let n = usize::from(self.registers.replication().get());
-        let mut nodes = self.healthy_fallbacks(partition, n);
         let set = self.registers.read_set(partition);
+        let mut nodes = self.healthy_fallbacks(partition, set.len());
         let holders = self.registers.holders(partition).into_iter();
         nodes.extend(holders.filter(|node| !set.contains(*node) && self.base.is_reachable(*node)));
-        nodes.truncate(n);
+        nodes.truncate(set.len());
         nodes
     }
 
@@ -268,7 +267,7 @@ impl Preference<'_> {
         member: NodeId,
         holders: &[NodeId],
     ) -> Option<NodeId> {
-        let n = usize::from(self.registers.replication().get());
+        let n = self.registers.read_set(partition).len();
         let mut free = self.healthy_fallbacks(partition, holders.len() + n);
         free.retain(|node| !holders.contains(node));
         let apart = self.state.zones.as_ref().and_then(|zones| {

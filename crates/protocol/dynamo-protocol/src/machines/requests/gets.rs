@@ -154,11 +154,11 @@ impl Requests<'_> {
     /// Reads a key from a majority of its replicas, for a home's next batch.
     pub(crate) fn read_for_home(&mut self, read: Box<KeyRead>) {
         self.base.counters.ledger_quorum_reads += 1;
-        let r = Some(self.registers.replication().majority());
+        // The r of a linearizable bucket is a majority, whatever the size of the set.
         let query = Query {
             name: read.name.clone(),
             position: read.position,
-            options: Options { r, strict: true, ..Options::default() },
+            options: Options { strict: true, ..Options::default() },
             scope: None,
             deadline: self.base.now.monotonic + self.base.config.timing.request_timeout,
         };

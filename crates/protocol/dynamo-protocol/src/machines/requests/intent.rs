@@ -97,7 +97,7 @@ pub(super) struct WriteIntent {
     /// Takes the place of the bucket's `quorum`.
     pub(super) scope: Option<QuorumScope>,
     pub(super) deadline: Instant,
-    /// Copies needed (w).
+    /// The w of the set that answers gets. During a change of N, the other set has its own.
     pub(super) needed: u8,
     /// Set when the version is made, or found.
     pub(super) terms: Terms,

@@ -35,7 +35,8 @@ impl Requests<'_> {
     /// large values only if the attempt is `known`.
     pub(super) fn check_known(&mut self, mut intent: WriteIntent, known: Option<KnownRequest>) {
         let (partition, members) = self.preference().reachable_replicas(intent.position);
-        let n = self.registers.replication();
+        let n = self.registers.read_size(partition);
+        self.refresh_quorum(&mut intent);
         // A sloppy quorum has at most N fallbacks. Ask them even if all members are reachable: a
         // member may have been down at the first attempt, or may have just died.
         let mut stand_ins = self.preference().stand_ins(partition);
@@ -263,12 +264,11 @@ impl Requests<'_> {
         self.base.replica.submit_at(position, &name, place, Job::Put(put));
     }
 
-    /// Looks up w again: the bucket's settings may have changed while replicas were asked
-    /// (history 28).
+    /// Looks up w again: the bucket's settings (history 28) or the size of the replica set may have
+    /// changed while replicas were asked.
     pub(super) fn refresh_quorum(&self, intent: &mut WriteIntent) {
-        if let Ok(quorum) = self.buckets.quorum(&intent.name.bucket, &intent.options) {
-            intent.needed = quorum.w();
-        }
+        intent.needed =
+            self.quorums(&intent.name, &intent.options).w(self.read_size(intent.position));
     }
 
     /// The slot found that this replica has already seen the put.

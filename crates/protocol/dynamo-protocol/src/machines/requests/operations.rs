@@ -9,7 +9,9 @@ use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_messages::{KnownRequest, OperationId, Options, VersionName};
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag};
+use dynamo_types::{
+    Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, Replication,
+};
 use dynamo_versioning::{Hlc, Record};
 
 use super::Requests;
@@ -58,6 +60,8 @@ pub(super) struct GetOperation {
     pub(super) asked_since: Vec<(NodeId, Option<VersionName>)>,
     /// The partition configuration that the get acts under.
     pub(super) register: RegisterTag,
+    /// The size of the replica set under that configuration.
+    pub(super) size: Replication,
     /// How often the get began or asked again because of another partition configuration.
     pub(super) resent: u8,
 }

@@ -11,7 +11,7 @@ use dynamo_coordination::get::{DegradedGet, Get, GetPlan};
 use dynamo_messages::Failure;
 use dynamo_ring::ReplicaSet;
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Instant, NodeId, RegisterTag};
+use dynamo_types::{Instant, NodeId, RegisterTag, Replication};
 use smallvec::SmallVec;
 
 use super::Requests;
@@ -50,6 +50,8 @@ pub(super) struct GetTerms {
     pub(super) is_local: bool,
     degraded: Option<DegradedGet>,
     pub(super) register: RegisterTag,
+    /// The size of the replica set under that configuration.
+    size: Replication,
     pub(super) began: Instant,
     pub(super) hedge_delay: Duration,
     /// Before the query's deadline, if another step may follow the get's failure.
@@ -112,7 +114,7 @@ impl Requests<'_> {
     }
 
     fn begin_get(&mut self, turn: &mut Turn, NewGet { mut purpose, query, resent }: NewGet) {
-        let terms = match self.terms_of_get(turn, &purpose, &query) {
+        let terms = match self.terms_of_get(turn, &purpose, &query, resent) {
             Ok(terms) => terms,
             Err(failure) => return self.get_failed(purpose, failure),
         };
@@ -154,11 +156,17 @@ impl Requests<'_> {
         turn: &mut Turn,
         purpose: &GetPurpose,
         query: &Query,
+        resent: u8,
     ) -> Result<GetTerms, Failure> {
         let Query { ref name, position, options, scope, mut deadline } = *query;
-        let mut needed = self.buckets.quorum(&name.bucket, &options)?.r();
         let partition = self.registers.partition_of(position);
-        let mut replicas = turn.ranked(self.base, self.registers.read_set(partition));
+        let (set, quorums) = (self.registers.read_set(partition), self.quorums(name, &options));
+        // A write has passed this check when it began.
+        if resent == 0 && !matches!(purpose, GetPurpose::Write(_)) {
+            quorums.checked()?;
+        }
+        let mut needed = quorums.r(set.replication());
+        let mut replicas = turn.ranked(self.base, set);
         let relaxed = self.relaxed_quorum(name, &options, scope);
         let uses_fallbacks = relaxed.local.is_none() && !options.strict;
         let (needs_values, mut degraded) = (purpose.needs_values(), None);
@@ -186,6 +194,7 @@ impl Requests<'_> {
             is_local: relaxed.local.is_some(),
             degraded,
             register: self.registers.tag(partition),
+            size: set.replication(),
             began: self.base.now.monotonic,
             hedge_delay: turn.hedge_delay,
             deadline,
@@ -199,8 +208,8 @@ impl Requests<'_> {
 
     /// At most N: no more fallbacks can be among the first N healthy nodes.
     fn fallbacks_of_get(&mut self, query: &Query, terms: &GetTerms) -> Vec<NodeId> {
-        let most = if terms.uses_fallbacks { self.registers.replication().get() } else { 0 };
         let partition = self.registers.partition_of(query.position);
+        let most = if terms.uses_fallbacks { terms.size.get() } else { 0 };
         self.preference().healthy_fallbacks(partition, most.into())
     }
 
@@ -237,6 +246,7 @@ impl Requests<'_> {
             asked: SmallMap::default(),
             asked_since: Vec::new(),
             register: terms.register,
+            size: terms.size,
             resent: 0,
         })
     }

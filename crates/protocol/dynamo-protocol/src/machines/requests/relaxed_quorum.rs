@@ -5,10 +5,13 @@ use core::time::Duration;
 
 use dynamo_coordination::put::LocalQuorum;
 use dynamo_messages::{Options, Reply, ReplyExtras, Updated};
-use dynamo_types::{Degraded, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
+use dynamo_types::{
+    Degraded, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, Replication,
+};
 
 use super::Requests;
 use crate::machines::base::replies::Origin;
+use crate::machines::buckets::Quorums;
 use crate::machines::checks::names_quorum;
 
 /// What a link carries in its first round trip. A put waits a quarter longer for each such part of
@@ -32,6 +35,15 @@ impl RelaxedQuorum {
 }
 
 impl Requests<'_> {
+    pub(super) fn quorums(&self, name: &ObjectName, options: &Options) -> Quorums {
+        self.buckets.quorums(self.registers, &name.bucket, options)
+    }
+
+    /// The size of the replica set that answers the gets of a key.
+    pub(super) fn read_size(&self, position: Position) -> Replication {
+        self.registers.read_size(self.registers.partition_of(position))
+    }
+
     /// How a request may relax its quorum. Its own `scope` takes the place of its bucket's `quorum`.
     pub(super) fn relaxed_quorum(
         &self,

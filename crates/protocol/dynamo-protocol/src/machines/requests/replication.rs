@@ -8,16 +8,16 @@ use dynamo_coordination::put::{
     Copy, Placement, PutAcknowledgements, PutEffect, PutEvent, PutPlan,
 };
 use dynamo_messages::{
-    Failure, HintFor, OperationId, ReplicaWrite, ReplicaWriteReply, Reply, WriteOutcome,
+    Failure, HintFor, OperationId, Options, ReplicaWrite, ReplicaWriteReply, Reply, WriteOutcome,
 };
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet};
+use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
 use dynamo_versioning::{Applied, ClientContext, Record};
 
 use super::Requests;
 use super::intent::{Write, WriteIntent};
 use super::operations::{Minting, Operation, PutOperation};
-use super::relaxed_quorum::RelaxedQuorum;
 use super::settings::GatedReply;
 use super::terms::Review;
 use crate::machines::base::replies::{OVERLOADED, Success, receipt};
@@ -72,9 +72,8 @@ impl Requests<'_> {
             deadline: intent.deadline,
             made_before: made_before || intent.earlier.may_exist(),
         };
-        let relaxed = self.relaxed_quorum(&intent.name, &intent.options, intent.scope);
         let mut put = Box::new(PutOperation {
-            machine: self.count_copies(plan, relaxed),
+            machine: self.count_copies(plan, (&intent.name, &intent.options, intent.scope)),
             success: Some(self.success(intent.write, &intent.name, context, &pieces)),
             origin: intent.origin,
             name: intent.name,
@@ -142,13 +141,24 @@ impl Requests<'_> {
         self.base.now.monotonic + self.wait_for_value(usual, bytes, deadline)
     }
 
-    fn count_copies(&self, mut plan: PutPlan, relaxed: RelaxedQuorum) -> PutAcknowledgements {
+    fn count_copies(
+        &self,
+        mut plan: PutPlan,
+        (name, options, scope): (&ObjectName, &Options, Option<QuorumScope>),
+    ) -> PutAcknowledgements {
+        let (quorums, relaxed) =
+            (self.quorums(name, options), self.relaxed_quorum(name, options, scope));
+        let mut only_size = None;
+        if planted(PlantedBug::SmallerQuorumForBothSets) {
+            only_size = Some(self.registers.shown_replication());
+        }
         let degrade_at = relaxed.may_degrade.then(|| self.degrade_at(plan.deadline));
         if relaxed.local.is_some() {
             // From this moment on w copies are enough too, and fallbacks need time to store them.
             plan.stand_in_at = self.within(plan.deadline, self.base.config.timing.stand_in_delay);
         }
         PutAcknowledgements::new(plan)
+            .needing(|size| quorums.w(only_size.unwrap_or(size)))
             .counting_by(self.placement.zones().cloned())
             .preferring(relaxed.local)
             .degrading_at(degrade_at)
@@ -353,9 +363,8 @@ impl Requests<'_> {
             deadline: put.deadline,
             made_before: true,
         };
-        let relaxed = self.relaxed_quorum(&put.name, &put.options, put.scope);
         let mut again = PutOperation {
-            machine: self.count_copies(plan, relaxed),
+            machine: self.count_copies(plan, (&put.name, &put.options, put.scope)),
             register,
             resent: put.resent + 1,
             durability,

@@ -80,10 +80,10 @@ impl Requests<'_> {
 
     /// Whether a strict write meets every get of the bucket, and can still do without one replica.
     pub(super) fn has_overlapping_quorums(&self, request: &KeyRequest) -> bool {
-        let KeyRequest { name, options, scope, .. } = request;
-        let n = self.registers.replication().get();
-        let quorum = self.buckets.quorum(&name.bucket, options);
-        quorum.is_ok_and(|quorum| quorum.w() < n && quorum.r() + quorum.w() > n)
+        let KeyRequest { name, position, options, scope, .. } = request;
+        let (quorums, n) = (self.quorums(name, options), self.read_size(*position));
+        quorums.w(n) < n.get()
+            && quorums.r(n) + quorums.w(n) > n.get()
             && self.relaxed_quorum(name, options, *scope).fewest_nodes().is_none()
     }
 }

@@ -15,12 +15,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_coordination::get::GetEvent;
-use dynamo_coordination::put::PutEvent;
 use dynamo_membership::BucketRow;
 use dynamo_messages::{
-    EXTRAS_FROM, Failure, OperationId, PeerMessage, ReplicaReadReply, ReplicaWriteReply,
+    EXTRAS_FROM, Failure, OperationId, PeerMessage, RESIZING_FROM, ReplicaReadReply,
+    ReplicaWriteReply,
 };
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId, Replication};
 
 use super::Requests;
 use super::gets::Query;
@@ -28,7 +28,7 @@ use super::operations::Operation;
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::replies::Origin;
-use crate::machines::buckets::{Buckets, reply_of};
+use crate::machines::buckets::Buckets;
 use crate::machines::membership::UNCONFIRMED;
 
 /// Answers that may wait for newer settings. Beyond that the oldest is dropped, as if it had been
@@ -61,6 +61,8 @@ pub(super) struct SetBucket {
     origin: Origin,
     bucket: Bucket,
     change: Change,
+    /// The N to which the r and w of the change and of its reply refer.
+    n: Replication,
     /// The row that the change has made.
     row: BucketRow,
     stored: BTreeSet<NodeId>,
@@ -93,25 +95,40 @@ impl Requests<'_> {
         &mut self,
         client: ClientId,
         bucket: Bucket,
-        settings: BucketSettings,
+        (settings, n): (BucketSettings, Replication),
         policy: Option<BucketPolicy>,
-    ) {
-        self.change_requested(client, bucket, Change::Set(settings, policy));
+    ) -> Result<(), Failure> {
+        if n != self.base.config.layout.replication() {
+            self.membership.require(RESIZING_FROM, "setting a bucket for another N")?;
+        }
+        self.change_requested(client, bucket, Change::Set(settings, policy), n);
+        Ok(())
     }
 
     /// Removes a bucket's settings, and answers with the defaults once a majority has stored that.
-    pub(crate) fn remove_bucket_requested(&mut self, client: ClientId, bucket: Bucket) {
+    pub(crate) fn remove_bucket_requested(
+        &mut self,
+        client: ClientId,
+        bucket: Bucket,
+        n: Replication,
+    ) {
         let origin = Origin::Client(client);
         match self.membership.require(EXTRAS_FROM, "removing a bucket's settings") {
-            Ok(()) => self.change_requested(client, bucket, Change::Remove),
+            Ok(()) => self.change_requested(client, bucket, Change::Remove, n),
             Err(failure) if self.buckets.table().contains(&bucket) => self.fail(origin, failure),
-            Err(_) => self.answer(origin, self.buckets.bucket_reply(&bucket)),
+            Err(_) => self.answer(origin, self.buckets.bucket_reply(&bucket, n)),
         }
     }
 
-    fn change_requested(&mut self, client: ClientId, bucket: Bucket, change: Change) {
+    fn change_requested(
+        &mut self,
+        client: ClientId,
+        bucket: Bucket,
+        change: Change,
+        n: Replication,
+    ) {
         let origin = Origin::Client(client);
-        let row = match self.apply(&bucket, change) {
+        let row = match self.apply(&bucket, change, n) {
             Ok(row) => row,
             Err(failure) => return self.fail(origin, failure),
         };
@@ -121,6 +138,7 @@ impl Requests<'_> {
             origin,
             bucket: bucket.clone(),
             change,
+            n,
             row,
             stored,
             redone: 0,
@@ -130,10 +148,15 @@ impl Requests<'_> {
     }
 
     /// Makes a change in this node's table.
-    fn apply(&mut self, bucket: &Bucket, change: Change) -> Result<BucketRow, Failure> {
+    fn apply(
+        &mut self,
+        bucket: &Bucket,
+        change: Change,
+        n: Replication,
+    ) -> Result<BucketRow, Failure> {
         let mut buckets = Buckets { state: self.buckets, base: self.base };
         match change {
-            Change::Set(settings, policy) => buckets.set(bucket, settings, policy),
+            Change::Set(settings, policy) => buckets.set(bucket, (settings, n), policy),
             Change::Remove => {
                 buckets.remove(bucket, &Vec::from_iter(self.membership.other_members()))
             }
@@ -191,7 +214,7 @@ impl Requests<'_> {
         for id in lost {
             let Some(set) = self.take_set_bucket(id) else { continue };
             self.end(id);
-            match self.apply(bucket, set.change) {
+            match self.apply(bucket, set.change, set.n) {
                 Ok(row) => {
                     let (stored, redone) = (BTreeSet::new(), set.redone + 1);
                     self.await_majority(SetBucket { row, stored, redone, ..*set });
@@ -223,7 +246,7 @@ impl Requests<'_> {
             return self.keep(id, Operation::SetBucket(set));
         }
         self.end(id);
-        self.answer(set.origin, reply_of(set.bucket, &set.row));
+        self.answer(set.origin, self.buckets.reply_of(set.bucket, &set.row, set.n));
     }
 
     /// The bucket of a get or a put. `None` for all other operations.
@@ -319,18 +342,18 @@ impl Requests<'_> {
                         self.end(id);
                         return self.widen_get(purpose, &get);
                     }
-                } else if let Ok(quorum) = self.buckets.quorum(&name.bucket, options) {
-                    get.machine.handle(now, GetEvent::Needed(quorum.r()));
+                } else {
+                    let needed = self.quorums(name, options).r(get.size);
+                    get.machine.handle(now, GetEvent::Needed(needed));
                 }
                 self.drive_get(id, get);
             }
             Some(Operation::Put(mut put)) => {
                 let relaxed = self.relaxed_quorum(&put.name, &put.options, put.scope);
                 put.machine.restrict(relaxed.local.is_some(), relaxed.may_degrade);
-                if let Ok(quorum) = self.buckets.quorum(&put.name.bucket, &put.options) {
-                    put.needed = quorum.w();
-                    put.machine.handle(PutEvent::Needed(put.needed));
-                }
+                let quorums = self.quorums(&put.name, &put.options);
+                put.needed = quorums.w(self.read_size(put.position));
+                put.machine.need(|size| quorums.w(size));
                 self.drive_put(id, put);
             }
             Some(Operation::Minting(mut minting)) => {

@@ -47,14 +47,14 @@ impl Requests<'_> {
             return false;
         }
         self.state.slow_disks.0.retain(|_, (_, until)| now.monotonic < *until);
-        let quorum = self.buckets.quorum(&name.bucket, options);
-        let (Ok(quorum), Ok(deadline)) = (quorum, self.base.deadline(options)) else {
+        let quorums = self.quorums(name, options).checked();
+        let (Ok(quorums), Ok(deadline)) = (quorums, self.base.deadline(options)) else {
             return false;
         };
         let patience = deadline.saturating_since(self.base.now.monotonic) / 2;
         let position = Position::of_object(name);
         let mut holders = self.preference().available_holders(position, options.strict);
-        let needed = usize::from(quorum.w());
+        let needed = usize::from(quorums.w(self.read_size(position)));
         if holders.len() < needed {
             return false;
         }

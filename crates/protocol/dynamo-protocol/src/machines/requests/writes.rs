@@ -19,6 +19,7 @@ use super::updates::Commands;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::{Origin, enough};
 use crate::machines::checks::{Action, Identity, KeyRequest};
+use crate::registers::sets_of;
 
 impl Requests<'_> {
     /// Coordinates a write, or forwards it to a better coordinator.
@@ -31,8 +32,9 @@ impl Requests<'_> {
         // A renewal comes without an id, and the messages that forward it need one.
         request.id.get_or_insert_with(|| self.base.new_request_id());
         let KeyRequest { ref name, position, ref options, scope, .. } = request;
-        let (r, needed) = match self.buckets.quorum(&name.bucket, options) {
-            Ok(quorum) => (quorum.r(), quorum.w()),
+        let size = self.read_size(position);
+        let (r, needed) = match self.quorums(name, options).checked() {
+            Ok(quorums) => (quorums.r(size), quorums.w(size)),
             Err(failure) => return self.fail(origin, failure),
         };
         let relaxed = self.relaxed_quorum(name, options, scope);
@@ -120,8 +122,12 @@ impl Requests<'_> {
         request: KeyRequest,
         deadline: Instant,
     ) {
-        match self.buckets.quorum(&request.name.bucket, &request.options) {
-            Ok(quorum) => self.coordinate(origin, request, quorum.w(), deadline),
+        // While N changes, the sender may show a greater one than this node.
+        let register = self.registers.register(self.registers.partition_of(request.position));
+        let size = self.read_size(request.position);
+        let largest = sets_of(register).map(|set| set.replication()).fold(size, Ord::max);
+        match self.quorums(&request.name, &request.options).checked_against(largest) {
+            Ok(quorums) => self.coordinate(origin, request, quorums.w(size), deadline),
             Err(failure) => self.fail(origin, failure),
         }
     }

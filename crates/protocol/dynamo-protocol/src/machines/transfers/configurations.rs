@@ -371,7 +371,7 @@ impl Transfers<'_> {
     }
 }
 
-fn shown_in(request: &Request) -> Register {
+pub(super) fn shown_in(request: &Request) -> Register {
     let (Request::Promise(shown) | Request::Accept(shown) | Request::Learn(shown)) = request;
     *shown
 }

@@ -46,12 +46,36 @@ impl TransferFacts<'_> {
             && !register.is_decided()
             && register.current.contains(self.base.here)
             && self.base.replica.copies.awaits_next_configuration(id);
-        match self.placement.goal(self.registers, id) {
+        match self.planned_goal(id) {
             _ if blocks_transfer => Goal::Cancel,
             Goal::Finish if register.movement.is_none() && self.needs_next_epoch(id) => {
                 Goal::Move(register.current)
             }
             goal => goal,
+        }
+    }
+
+    /// The goal of the target layout, unless it changes the size of the set while no majority of the next
+    /// set is healthy. Puts need both sets, so dead joining nodes would stop a set that works by itself.
+    fn planned_goal(&self, id: PartitionId) -> Goal {
+        let register = self.registers.register(id);
+        let undecided = register.movement.filter(|_| !register.is_decided());
+        let goal = self.placement.goal(self.registers, id);
+        let next = match goal {
+            Goal::Move(next) => Some(next),
+            Goal::Finish => undecided.map(|movement| movement.next),
+            Goal::Cancel => None,
+        };
+        let must_wait = next.is_some_and(|next| {
+            let is_up =
+                |node: &NodeId| self.base.is_healthy(*node) && !self.membership.is_removed(*node);
+            next.len() != register.settled_set().len()
+                && next.iter().filter(is_up).count() < next.replication().majority().into()
+        });
+        match (must_wait, undecided) {
+            (false, _) => goal,
+            (true, Some(_)) => Goal::Cancel,
+            (true, None) => Goal::Finish,
         }
     }
 

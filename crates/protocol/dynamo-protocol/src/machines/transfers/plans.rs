@@ -5,15 +5,15 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use dynamo_membership::{
-    ChangeError, ClusterState, MemberStatus, Members, PlannedChange, WantedLayout, counted_on,
-    find_member, plan_change,
+    ChangeError, MemberStatus, Members, PlannedChange, WantedLayout, counted_on, find_member,
+    plan_resize,
 };
 use dynamo_messages::{
     ClusterChange, Failure, Invalid, LinkView, PlanView, PlannedNodeView, Reply,
 };
 use dynamo_register::{Register, Request, Stage};
-use dynamo_ring::{Layout, Preview, ReplicaSet, RingMember, rebalance};
-use dynamo_types::{NodeId, PartitionId};
+use dynamo_ring::{Layout, MixedLayout, ReplicaSet, RingMember, rebalance};
+use dynamo_types::{NodeId, PartitionId, Replication};
 
 use super::{TransferFacts, Transfers};
 
@@ -45,18 +45,24 @@ impl Commit {
 }
 
 impl TransferFacts<'_> {
-    pub(crate) fn plan(&self, changes: &[ClusterChange]) -> Result<Reply, Failure> {
-        self.planned(changes).map(|(_, view)| Reply::Plan(view))
+    /// Without `n`, the plan keeps the cluster's N.
+    pub(crate) fn plan(
+        &self,
+        changes: &[ClusterChange],
+        n: Option<Replication>,
+    ) -> Result<Reply, Failure> {
+        self.planned(changes, n).map(|(_, view)| Reply::Plan(view))
     }
 
     /// Plans the changes again, and checks that this gives the plan that the operator has seen.
     pub(crate) fn checked_plan(
         &self,
         changes: &[ClusterChange],
+        n: Option<Replication>,
         plan: u128,
     ) -> Result<Commit, Failure> {
-        let (planned, mut view) = self.planned(changes)?;
-        if view.plan != plan && !self.repeats_joins(changes) {
+        let (planned, mut view) = self.planned(changes, n)?;
+        if view.plan != plan && !self.is_repeat(changes, n) {
             let detail = "the cluster has changed since this plan was made: plan again";
             return Err(invalid(Invalid::Change, detail.to_string()));
         }
@@ -64,16 +70,19 @@ impl TransferFacts<'_> {
         Ok(Commit::new(Some(planned.members), Some(&planned.plan.layout), Reply::Plan(view)))
     }
 
-    /// Whether the changes only let nodes join that were let in before. Their transfers change the plan's
-    /// id all the time, but the operator has accepted them already.
-    fn repeats_joins(&self, changes: &[ClusterChange]) -> bool {
+    /// Whether a plan only lets nodes join that were let in before, and names the N of the plan in force.
+    /// Their transfers change the plan's id all the time, but the operator has accepted them already.
+    fn is_repeat(&self, changes: &[ClusterChange], n: Option<Replication>) -> bool {
         let members = self.membership.members();
         let counted = counted_on(members, &self.placement.admitted(self.registers));
         let is_repeat = |change: &ClusterChange| {
             let ClusterChange::Join { node } = change else { return false };
             find_member(members, node).is_ok_and(|id| counted.iter().any(|it| it.node == id))
         };
-        !changes.is_empty() && changes.iter().all(is_repeat)
+        let planned = self.placement.target().and_then(WantedLayout::replication);
+        let repeats_n =
+            |n| !self.changes_replication(n) && (planned.is_some() || !changes.is_empty());
+        n.map_or(!changes.is_empty(), repeats_n) && changes.iter().all(is_repeat)
     }
 
     /// Withdraws the target layout, which cancels the reconfigurations that are not decided yet.
@@ -90,8 +99,14 @@ impl TransferFacts<'_> {
 
     /// Chooses new holders for partitions whose majority is gone for good (history 21) and for
     /// those that are stuck.
-    pub(crate) fn forced_plan(&self, given_up: &[String], commit: bool) -> Result<Commit, Failure> {
+    pub(crate) fn forced_plan(
+        &self,
+        given_up: &[String],
+        n: Option<Replication>,
+        commit: bool,
+    ) -> Result<Commit, Failure> {
         self.defer_to_holders()?;
+        let n = self.replication_of_plan(n)?;
         let gone = self.named(given_up)?;
         // A starting node may not have said yet that it has forgotten its promises. If it has, it would
         // abstain from the forced epoch, which for all it knows began before its loss.
@@ -110,8 +125,9 @@ impl TransferFacts<'_> {
         if gone.is_empty() {
             self.check_witnesses(&stuck)?;
         }
-        let (n, count) = (settled.replication(), settled.partition_count());
-        let plan = rebalance(Some(&settled), &after, n, count)
+        self.check_zones_for(n, &after)?;
+        let plan = settled
+            .rebalance(&after, n)
             .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
         let mut members = self.membership.members().clone();
         for node in &gone {
@@ -127,16 +143,16 @@ impl TransferFacts<'_> {
         Ok(Commit { stuck, given_up: gone, ..commit })
     }
 
-    fn planned(&self, changes: &[ClusterChange]) -> Result<(PlannedChange, PlanView), Failure> {
+    fn planned(
+        &self,
+        changes: &[ClusterChange],
+        n: Option<Replication>,
+    ) -> Result<(PlannedChange, PlanView), Failure> {
         self.defer_to_holders()?;
+        let n = self.replication_of_plan(n)?;
         let settled = self.registers.settled();
-        let admitted = self.placement.admitted(self.registers);
-        let state = ClusterState {
-            members: self.membership.members(),
-            settled: &settled,
-            let_in: &admitted,
-        };
-        let planned = plan_change(state, changes, self.base.here)
+        let members = (self.membership.members(), &self.placement.admitted(self.registers));
+        let planned = plan_resize(members, (&settled, n), changes, self.base.here)
             .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
         let gone = removed(&planned.members);
         let lost = self.without_majority(&gone);
@@ -148,7 +164,8 @@ impl TransferFacts<'_> {
             );
             return Err(invalid(Invalid::Change, detail));
         }
-        self.check_side(&gone)?;
+        self.check_side(&gone, n)?;
+        self.check_zones_for(n, &planned.after)?;
         let view = self.plan_view(&settled, &planned);
         Ok((planned, view))
     }
@@ -171,18 +188,20 @@ impl TransferFacts<'_> {
         Ok(())
     }
 
-    /// Refuses to remove members unless this node reaches a majority of them. Otherwise the two
-    /// sides of a network partition could remove each other.
-    fn check_side(&self, gone: &BTreeSet<NodeId>) -> Result<(), Failure> {
+    /// Refuses to remove members or to change N unless this node reaches a majority of the members.
+    /// Otherwise the two sides of a network partition could remove each other, or undo each other's N.
+    fn check_side(&self, gone: &BTreeSet<NodeId>, n: Replication) -> Result<(), Failure> {
         let members = self.placement.admitted_members(self.membership, self.registers);
         let reached = members.iter().filter(|node| self.base.is_reachable(**node)).count();
-        if members.is_disjoint(gone) || reached > members.len() / 2 {
+        let removes = !members.is_disjoint(gone);
+        if !removes && !self.changes_replication(n) || reached > members.len() / 2 {
             return Ok(());
         }
         let detail = alloc::format!(
-            "cannot remove a member: this node reaches {reached} of {} members, which is no \
+            "cannot {}: this node reaches {reached} of {} members, which is no \
              majority, so the others may be running behind a cut in the network; repair the \
              network, or give them up with force if their machines are gone for good",
+            if removes { "remove a member" } else { "change N" },
             members.len()
         );
         Err(invalid(Invalid::Change, detail))
@@ -194,11 +213,10 @@ impl TransferFacts<'_> {
         count.partitions().filter(|id| self.lacks_majority(*id, gone)).collect()
     }
 
-    fn plan_view(&self, settled: &Layout, planned: &PlannedChange) -> PlanView {
+    fn plan_view(&self, settled: &MixedLayout, planned: &PlannedChange) -> PlanView {
         let can_send =
             |node: NodeId| self.base.is_healthy(node) && !self.membership.is_removed(node);
-        let preview =
-            Preview::new(settled, &planned.plan, &planned.before, &planned.after, can_send);
+        let preview = settled.preview(&planned.plan, &planned.before, &planned.after, can_send);
         let bytes_of = |copies| self.base.replica.copies.bytes_of_copies(copies).unwrap_or(0);
         let name_of = |node: NodeId| {
             let member = planned.members.get(node);
@@ -225,7 +243,7 @@ impl TransferFacts<'_> {
         let most = nodes.iter().map(|node| node.received.max(node.sent)).max().unwrap_or(0);
         let moved = planned.plan.moved;
         PlanView {
-            plan: planned.id(settled),
+            plan: planned.id_from(settled),
             committed: false,
             partitions_changed: preview.partitions_changed,
             copies_moved: moved,
@@ -245,7 +263,8 @@ impl TransferFacts<'_> {
     fn lacks_majority(&self, id: PartitionId, gone: &BTreeSet<NodeId>) -> bool {
         let register = self.registers.register(id);
         let lacks = |set: ReplicaSet| {
-            set.iter().filter(|node| !gone.contains(node)).count() < register.majority()
+            set.iter().filter(|node| !gone.contains(node)).count()
+                < set.replication().majority().into()
         };
         // Between decision and commit, a majority of the old set still has to learn of the
         // decision.
@@ -290,11 +309,13 @@ impl TransferFacts<'_> {
 impl Transfers<'_> {
     /// Forces the stuck partitions of a commit, if it has any, and returns its target layout.
     pub(crate) fn begin_commit(&mut self, commit: &Commit) -> WantedLayout {
+        // Forcing may change the sizes of sets, by which a change of N is recognised.
+        let target_layout = self.next_target_layout(commit.sets.clone());
         for id in &commit.stuck {
             let sets = commit.sets.as_ref().expect("a forced plan has a layout");
             self.force(*id, sets[usize::from(id.0)], &commit.given_up);
         }
-        self.next_target_layout(commit.sets.clone())
+        target_layout
     }
 
     /// Names a partition's holders in a new epoch, above all that this node knows. If a member that
@@ -302,7 +323,7 @@ impl Transfers<'_> {
     /// to the winning ones.
     fn force(&mut self, id: PartitionId, set: ReplicaSet, gone: &BTreeSet<NodeId>) {
         let seen = [*self.registers.register(id)];
-        let Ok(forced) = Register::force(&seen, set, gone) else {
+        let Ok(forced) = Register::force_any_size(&seen, set, gone) else {
             self.base.counters.moves_refused += 1;
             return;
         };
@@ -333,7 +354,7 @@ impl Transfers<'_> {
         if lacks_members || first != Some(self.base.here) || !sets.iter().flatten().any(is_out) {
             return None;
         }
-        let (count, n) = (self.registers.count(), self.registers.replication());
+        let (count, n) = (self.registers.count(), sets[0].replication());
         let members = self.facts().remaining(&BTreeSet::new());
         let old = Layout::new(count, n, sets.clone(), 1).ok()?;
         // With too few members left, no plan is possible until operators add some.
@@ -343,7 +364,13 @@ impl Transfers<'_> {
     }
 
     fn next_target_layout(&self, sets: Option<Vec<ReplicaSet>>) -> WantedLayout {
-        WantedLayout::after(self.placement.target(), self.base.here, sets)
+        let (earlier, here) = (self.placement.target(), self.base.here);
+        match sets {
+            Some(sets) if self.facts().changes_replication(sets[0].replication()) => {
+                WantedLayout::resizing(earlier, here, sets)
+            }
+            sets => WantedLayout::after(earlier, here, sets),
+        }
     }
 }
 

@@ -31,8 +31,8 @@ impl TransferFacts<'_> {
         let register = self.registers.register(id);
         let Some(movement) = register.movement else { return Vec::new() };
         let of = match movement.stage {
-            Stage::Fenced | Stage::Synced if !register.current.contains(here) => {
-                register.current.iter().collect()
+            Stage::Fenced | Stage::Synced if register.receivers().contains(&here) => {
+                register.current.iter().filter(|node| *node != here).collect()
             }
             Stage::Committed if movement.next.contains(here) => register.leavers(),
             _ => Vec::new(),
@@ -87,8 +87,14 @@ impl Transfers<'_> {
     fn progress(&self, id: PartitionId) -> Option<(RegisterTag, Vec<NodeId>, Vec<NodeId>)> {
         let tag = self.registers.tag(id);
         let (under, of) = self.state.caught_up_with.get(&id)?;
-        let committed = self.registers.register(id).stage() == Some(Stage::Committed);
-        let of: Vec<NodeId> = of.iter().copied().collect();
+        let (register, here) = (self.registers.register(id), self.base.here);
+        let committed = register.stage() == Some(Stage::Committed);
+        // A member that stays in a shrinking set is one of its own sources, if its copy is complete.
+        let is_own_source = !committed
+            && register.current.contains(here)
+            && self.registers.remembers_promises(id)
+            && self.base.replica.copies.is_complete(id);
+        let of: Vec<NodeId> = of.iter().copied().chain(is_own_source.then_some(here)).collect();
         let (exchanged, compared) = if committed { (Vec::new(), of) } else { (of, Vec::new()) };
         (*under == tag).then_some((tag, exchanged, compared))
     }

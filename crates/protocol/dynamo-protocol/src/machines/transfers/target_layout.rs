@@ -90,8 +90,7 @@ impl Transfers<'_> {
         if bytes == self.placement.target_bytes().map_or(&[][..], |own| own) {
             return None;
         }
-        let (count, n) = (self.registers.count(), self.registers.replication());
-        let received = WantedLayout::decode(bytes, count, n).ok();
+        let received = WantedLayout::decode_any_size(bytes, self.registers.count()).ok();
         self.base.counters.messages_refused += u64::from(received.is_none());
         received.filter(|received| Some(received) > self.placement.target())
     }

@@ -58,6 +58,8 @@ pub(crate) struct Standing {
     pub(crate) members: Vec<NodeId>,
     /// How many of `members` make a majority of the replica set with this node.
     pub(crate) majority_with: usize,
+    /// Whether an undecided transfer makes the replica set smaller.
+    pub(crate) awaits_shrinking: bool,
     /// Leaving nodes, which only hand over their data.
     pub(crate) leavers: Vec<NodeId>,
     /// Whether no node outside `others` can hold data of the partition that counts. That is so if
@@ -328,15 +330,17 @@ impl Partition {
         matches!(self.standing.role, Role::Joiner { .. })
             || self.standing.others.len() > self.standing.members.len()
             || !self.standing.leavers.is_empty()
+            || self.standing.awaits_shrinking
     }
 
     /// Whether a transfer waits for an exchange with the node `with`. A joining node needs
-    /// complete copies, because an incomplete one cannot vouch for acknowledged writes. Between
-    /// members every exchange counts, because a leaving node only has to hand over what it has.
+    /// complete copies, because an incomplete one cannot vouch for acknowledged writes. So does a member
+    /// of a set that is to shrink. Otherwise every exchange between members counts, because a leaving
+    /// node only has to hand over what it has.
     fn counts_as_source(&self, with: NodeId, from_incomplete: bool) -> bool {
         match &self.standing.role {
             Role::Outside => false,
-            Role::Member => true,
+            Role::Member => !(self.standing.awaits_shrinking && from_incomplete),
             Role::Joiner { sources, .. } => sources.contains(&with) && !from_incomplete,
         }
     }

@@ -1,0 +1,61 @@
+//! What commands show and check when N changes.
+
+use anyhow::ensure;
+use dynamo_client::{Client, ClusterView, Replication};
+use dynamo_json::{ResizeBody, ResizedBucketBody};
+
+use crate::output;
+use crate::retries::{SHORT_PATIENCE, repeat};
+
+/// A plan shows so many buckets. Its JSON has all.
+const SHOWN_BUCKETS_MAX: usize = 20;
+
+/// How the buckets' r and w change, if a plan names an N.
+pub(super) async fn describe(
+    client: &Client,
+    view: &ClusterView,
+    to: Option<Replication>,
+) -> anyhow::Result<Option<ResizeBody>> {
+    let Some(to) = to else { return Ok(None) };
+    let settings_for = async |n| {
+        let all = client.all_bucket_details_for(Some(n)).await?.into_iter();
+        anyhow::Ok(Vec::from_iter(all.map(|details| (details.bucket, details.settings))))
+    };
+    let (before, after) = (settings_for(view.replication).await?, settings_for(to).await?);
+    Ok(Some(dynamo_json::resize((view.replication, &before), (to, &after))))
+}
+
+pub(super) fn show(&ResizeBody { from, to, ref buckets }: &ResizeBody) -> anyhow::Result<()> {
+    output::line(&format!("  copies of each key  {from} -> {to}"))?;
+    for ResizedBucketBody { bucket, before, after } in buckets.iter().take(SHOWN_BUCKETS_MAX) {
+        let name = bucket.as_deref().unwrap_or("default buckets");
+        output::line(&format!(
+            "  {name:<18}  r={} w={} -> r={} w={}",
+            before.r, before.w, after.r, after.w
+        ))?;
+    }
+    if buckets.len() > SHOWN_BUCKETS_MAX {
+        let more = buckets.len() - SHOWN_BUCKETS_MAX;
+        output::line(&format!("  and {more} more buckets, which --json shows"))?;
+    }
+    if to < from {
+        output::note(&format!("warning: requests that name an r or w above {to} will be refused"));
+    }
+    Ok(())
+}
+
+/// Fails unless N is still what it was when a command fixed its r and w.
+pub(super) async fn check_unchanged(
+    client: &Client,
+    began_with: Replication,
+) -> anyhow::Result<()> {
+    let now = repeat(SHORT_PATIENCE, || client.cluster()).await?.replication;
+    ensure!(
+        now == began_with,
+        "N has changed from {} to {} meanwhile, and with it the meaning of r and w; run the command \
+         again after `dynamo cluster wait`",
+        began_with.get(),
+        now.get()
+    );
+    Ok(())
+}
