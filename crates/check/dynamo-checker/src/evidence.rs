@@ -151,6 +151,21 @@ pub struct RemovedValue {
 /// The largest difference between correct clocks, including the error of reading them.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3);
 
+/// A run in which N has changed. A number r or w then says nothing without the size of the replica set that it
+/// has met, so requests count by what their clients meant.
+#[derive(Debug, Default)]
+pub struct Resized {
+    /// The writes that asked for at least a majority, and had the regular quorum, by their client and
+    /// their beginning.
+    pub majority_writes: BTreeSet<(u16, Instant)>,
+    /// The reads that asked for at least a majority, in the same way.
+    pub majority_reads: BTreeSet<(u16, Instant)>,
+    /// The size of the smallest replica set.
+    pub fewest_replicas: usize,
+    /// The size of the largest.
+    pub most_replicas: usize,
+}
+
 /// Everything that the checks may look at.
 #[derive(Debug, Default)]
 pub struct Evidence {
@@ -200,6 +215,8 @@ pub struct Evidence {
     /// Keys whose partition was transferred. Their reads are as fresh as promised only if r and w
     /// are majorities without hints (protocol rule 8, history 17).
     pub moved_keys: BTreeSet<KeyIndex>,
+    /// Set if N has changed during the run.
+    pub resized: Option<Resized>,
     /// The writes that had a local quorum, each with the zone of the node that its client asked.
     pub local_writes: BTreeMap<WriteId, String>,
     /// The same for reads, by their index in the history.
@@ -333,6 +350,8 @@ impl Evidence {
             Outcome::Acknowledged(receipt) => receipt.copies.saturating_sub(receipt.hints),
             Outcome::Pending | Outcome::Failed | Outcome::Unknown => write.w,
         };
+        // The key may have had other sizes than the last one, and a majority of the largest is one of all.
+        let majority = self.resized.as_ref().map_or(majority, |it| it.most_replicas / 2 + 1);
         let (r, w) = (usize::from(r), usize::from(write.w.min(own)));
         self.moved_keys.contains(&write.key) && (r < majority || w < majority)
     }
@@ -352,11 +371,21 @@ impl Evidence {
     pub fn must_reflect(&self, read: &Read, write: &Write, receipt: Receipt) -> bool {
         let facts = self.history.key(write.key);
         let copies = usize::from(receipt.copies.saturating_sub(receipt.hints));
+        let overlap = || match &self.resized {
+            Some(resized) => {
+                receipt.hints == 0
+                    && resized.majority_reads.contains(&(read.client, read.invoked))
+                    && resized.majority_writes.contains(&(write.client, write.invoked))
+            }
+            None => {
+                copies + usize::from(read.r) > facts.replicas.len()
+                    && !self.may_have_moved_past(write, read.r)
+            }
+        };
         read.strict
             && write.ended.is_some_and(|ended| ended < read.invoked)
-            && copies + usize::from(read.r) > facts.replicas.len()
+            && overlap()
             && self.replicas_must_keep(write, receipt)
-            && !self.may_have_moved_past(write, read.r)
     }
 
     /// Whether the replicas that acknowledged a write must show it to every read that counts them,

@@ -22,6 +22,7 @@ mod membership;
 mod quorums;
 mod races;
 mod renewals;
+mod resizes;
 mod shells;
 mod sites;
 mod snapshots;
@@ -39,7 +40,7 @@ use dynamo_messages::{ClusterChange, Reply, Request};
 use dynamo_protocol::{Column, Effect, Event, LoadId, MemberInfo, Node, NodeConfig, ScanId};
 use dynamo_register::Epoch;
 use dynamo_ring::ReplicaSet;
-use dynamo_types::{ClusterId, Format, Instant, NodeId, Now, ObjectName, PartitionId};
+use dynamo_types::{ClusterId, Format, Instant, NodeId, Now, ObjectName, PartitionId, Replication};
 use dynamo_versioning::{Content, ContextKey, Dot, DotSet, Hlc};
 
 use crate::disk::Disk;
@@ -169,6 +170,8 @@ pub enum Happening {
     OperatorCommits {
         /// The attempt that asked for the plan.
         attempt: u64,
+        /// The N that the plan names.
+        n: Option<Replication>,
         /// The node that planned the change.
         host: HostIndex,
         /// The planned changes.
@@ -329,6 +332,7 @@ pub struct Cluster {
     /// How many leaves and removals operators have tried to commit. Operators on two sides of a
     /// network split do not know of each other's changes, but together they must leave N members.
     departures: u8,
+    resizes: resizes::Resizes,
     /// The replica set of each epoch of each partition, as the nodes stored it.
     epochs: BTreeMap<(PartitionId, Epoch), ReplicaSet>,
     history: History,
@@ -453,8 +457,8 @@ impl Cluster {
             Happening::AnswerArrives { attempt, answer } => self.answer_arrives(attempt, *answer),
             Happening::AttemptTimesOut { attempt } => self.attempt_times_out(attempt),
             Happening::Double { client, serial } => self.double(client, serial),
-            Happening::OperatorCommits { attempt, host, changes } => {
-                self.operator_commits(attempt, host, changes);
+            Happening::OperatorCommits { attempt, host, changes, n } => {
+                self.operator_commits(attempt, host, (changes, n));
             }
             Happening::ChangingBucketUsed => self.use_changing_bucket(),
             Happening::LinearizableClientWakes { client, after } => {

@@ -130,6 +130,10 @@ markers! {
     ConnectionTimedOut = "connection timed out", at_least 100;
     /// An operator committed a change of the members.
     ChangeCommitted = "change of members committed", at_least 100;
+    /// A larger replica set was decided.
+    SetGrown = "replica set grown", at_least 20;
+    /// A smaller one was decided.
+    SetShrunk = "replica set shrunk", at_least 20;
     /// An operator cancelled all transfers.
     MovesCancelled = "moves cancelled", at_least 20;
     /// An operator forced transfers that no majority could decide any more.

@@ -5,6 +5,7 @@
 //! tiny ones come as often as usual ones.
 
 use core::fmt;
+use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use dynamo_protocol::{BudgetConfig, Timing};
@@ -178,8 +179,10 @@ pub struct SeedOptions {
     /// The number of failure zones by which copies count. Without one, copies count by member, and
     /// the number of zones is drawn with the cluster.
     pub zones: Option<u8>,
-    /// N, the number of replicas of each key.
+    /// N, the number of replicas of each key, at genesis.
     pub replication: Replication,
+    /// Set if operators change N too: the numbers that they choose from.
+    pub resizes: Option<RangeInclusive<u8>>,
     /// Q, the number of partitions.
     pub partitions: PartitionCount,
     /// The state machines' timing.
@@ -233,6 +236,12 @@ pub struct SeedOptions {
 }
 
 impl SeedOptions {
+    /// Every size that a replica set may have in this run.
+    pub(crate) fn possible_sizes(&self) -> Vec<Replication> {
+        let others = self.resizes.clone().into_iter().flatten();
+        others.filter_map(|n| Replication::new(n).ok()).chain([self.replication]).collect()
+    }
+
     /// Draws everything that a seed decides.
     #[must_use]
     pub fn of_seed(seed: u64, duration: Duration) -> Self {
@@ -275,6 +284,7 @@ impl SeedOptions {
             founders: nodes,
             zones: if has_spares { None } else { draw_zones(seed, replication, nodes) },
             replication,
+            resizes: None,
             partitions: PartitionCount::new(partitions).expect("powers of two"),
             timing: Timing { return_window, ..draw_timing(&mut random) },
             settling_period: milliseconds(Stream::new(seed, "settling").magnitude(300, 5_000)),
@@ -347,6 +357,7 @@ impl SeedOptions {
         if options.theme == Some(Theme::LongLife) {
             return options;
         }
+        options.resizes = options.resizes.take().or_else(|| draw_resizes(&options));
         options.has_slas =
             matches!(options.programs, Programs::New) && seed.is_multiple_of(SEEDS_PER_SLA);
         options.admission = seed
@@ -354,6 +365,15 @@ impl SeedOptions {
             .then(|| draw_admission(seed, options.timing.request_timeout));
         options
     }
+}
+
+/// In two of three seeds that change the members, operators change N too. Where copies are harmed, N does not
+/// fall below 3, since writes survive that only with a majority beside the harmed copy.
+fn draw_resizes(options: &SeedOptions) -> Option<RangeInclusive<u8>> {
+    let n = options.replication.get();
+    let least = if options.faults.iter().any(|fault| fault.harms_copies()) { n.min(3) } else { 1 };
+    let changes_members = options.faults.contains(&FaultClass::OperatorsChangeMembers);
+    (changes_members && Stream::new(options.seed, "resizes").chance(667)).then(|| least..=n.max(5))
 }
 
 /// Caches that are off, that hold a few records, or that hold all. Without a cache, more requests

@@ -42,6 +42,8 @@ pub enum Theme {
     Restarts,
     /// Most operations are for a few keys of linearizable buckets. The run is short, and its faults dense.
     Linearizable,
+    /// A single node grows to three or four nodes with as many copies, and then loses its disk.
+    Growth,
     /// Faults come one after the other, until every member was replaced several times.
     LongLife,
 }
@@ -56,7 +58,7 @@ const LONG_LIFE_REMAINDERS: Range<u64> = 234..302;
 const LONG_LIFE_DIVISOR: u64 = 331;
 
 impl Theme {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::TinyCluster,
         Self::ManyReplicas,
         Self::TwoLostDisks,
@@ -70,6 +72,7 @@ impl Theme {
         Self::TypedValues,
         Self::Restarts,
         Self::Linearizable,
+        Self::Growth,
     ];
 
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
@@ -172,6 +175,18 @@ impl Theme {
                 shape_linearizable_cluster(options, &mut random);
                 draw_linearizable_faults(options, &mut random);
                 shorten(options);
+            }
+            Self::Growth => {
+                (options.zones, options.expiry, options.programs) = (None, None, Programs::New);
+                resize(options, 1, 1);
+                options.nodes = *random.pick(&[3, 3, 4]);
+                options.resizes = Some(3..=options.nodes);
+                options.faults.retain(|fault| !fault.harms_copies());
+                options.faults.extend([Fault::OperatorsChangeMembers; 4]);
+                options.faults.extend([Fault::LostDisk; 4]);
+                options.fault_pause_max = options.fault_pause_max.min(Duration::from_secs(3));
+                options.partitions =
+                    PartitionCount::new(*random.pick(&[1, 4, 8])).expect("powers of two");
             }
             Self::LongLife => shape_long_life(options, &mut random),
             Self::Restarts => {

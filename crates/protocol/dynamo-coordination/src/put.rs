@@ -140,7 +140,7 @@ pub enum PutEffect {
     Stored {
         /// The known copies, at most one for each member. During a transfer a reader may ask either
         /// replica set, so the list describes the weaker one: the set with fewer copies on its own
-        /// members. The list is never longer than the count of either set.
+        /// members. If the sets have one size, the list is never longer than the count of either.
         copies: Vec<Copy>,
     },
     /// Tell the client that fewer copies than needed are known. More may exist.
@@ -193,6 +193,10 @@ struct Tally {
 impl Tally {
     fn of(reached: usize, needed: u8) -> Self {
         Self { reached: u8::try_from(reached).unwrap_or(u8::MAX), needed }
+    }
+
+    fn surplus(self) -> i16 {
+        i16::from(self.reached) - i16::from(self.needed)
     }
 
     fn is_enough(self) -> bool {
@@ -496,16 +500,21 @@ impl PutAcknowledgements {
         Cow::Owned(counted)
     }
 
-    /// The copies to name in a receipt: those of the set with the fewest copies on its own members,
-    /// but no more than each set has.
+    /// The copies to name in a receipt: those of the set whose own members fall shortest of its w, but no
+    /// more beyond that w than each set has beyond its own.
     fn copies_of_weakest_set(&self) -> Vec<Copy> {
         let copies = self.copies(false);
-        let of_sets = self.sets.iter().map(|set| self.counted_in(set, &copies));
-        let fewest = of_sets.clone().map(|counted| counted.len()).min().unwrap_or(0);
+        let sets = self.sets.iter().zip(&self.needed);
+        let of_sets = sets.map(|(set, needed)| (self.counted_in(set, &copies), *needed));
+        let surplus = |count: usize, needed| Tally::of(count, needed).surplus();
+        let least =
+            of_sets.clone().map(|(of, needed)| surplus(of.len(), needed)).min().unwrap_or(0);
         let own = |of: &[Copy]| of.iter().filter(|copy| !copy.placement.is_hint()).count();
-        let mut weakest = of_sets.min_by_key(|of| own(of)).unwrap_or_default().into_owned();
+        let (weakest, needed) =
+            of_sets.min_by_key(|(of, needed)| surplus(own(of), *needed)).unwrap_or_default();
+        let mut weakest = weakest.into_owned();
         weakest.sort_by_key(|copy| copy.placement.is_hint());
-        weakest.truncate(fewest);
+        weakest.truncate(usize::from(needed).saturating_add_signed(least.into()).max(1));
         weakest
     }
 
@@ -534,8 +543,7 @@ impl PutAcknowledgements {
             Tally::of(reached, *needed)
         };
         let tallies = self.sets.iter().zip(&self.needed).map(in_set);
-        let weakest = tallies.min_by_key(|it| i16::from(it.reached) - i16::from(it.needed));
-        weakest.unwrap_or(Tally { reached: 0, needed: 1 })
+        tallies.min_by_key(|tally| tally.surplus()).unwrap_or(Tally { reached: 0, needed: 1 })
     }
 
     /// Whether each set has its w copies, or may still get them.

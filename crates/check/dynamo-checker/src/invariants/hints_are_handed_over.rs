@@ -50,8 +50,10 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             continue;
         }
         let earlier = earlier_holders(evidence, hint);
+        let replicas =
+            evidence.resized.as_ref().map_or(facts.replicas.len(), |it| it.fewest_replicas);
         let is_rerouted = holders.is_some_and(|holders| {
-            holders.contains(&hint.by) || holders.union(&earlier).count() >= facts.replicas.len()
+            holders.contains(&hint.by) || holders.union(&earlier).count() >= replicas
         });
         if !earlier.contains(&hint.target) && !is_rerouted {
             let detail = format!(

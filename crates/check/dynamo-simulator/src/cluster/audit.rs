@@ -263,7 +263,7 @@ impl Cluster {
     /// Reads every key from every node.
     fn read_everything(&mut self, all_replicas: bool) {
         let keys: Vec<KeyIndex> = self.history.key_indices().collect();
-        let n = self.options.replication.get();
+        let n = self.shown_replication().get();
         for chunk in keys.chunks(GETS_AT_ONCE) {
             let mut questions = Vec::new();
             let mut about = Vec::new();
@@ -334,9 +334,10 @@ impl Cluster {
                 if object.siblings.iter().map(|s| &s.value).eq([&bytes]));
             // With r + w <= N, a read may come from a replica that does not have the write yet.
             let (_, bucket, _) = &self.keys[usize::from(key.0)];
-            let settings = self.buckets[*bucket].settings;
+            let n = self.shown_replication();
+            let settings = self.buckets[*bucket].settings.translated(self.options.replication, n);
             // So may a local read, since the strict write had no local quorum.
-            let overlap = settings.r + settings.w > self.options.replication.get()
+            let overlap = settings.r + settings.w > n.get()
                 && self.buckets[*bucket].policy.quorum == QuorumScope::Any;
             if !stored_fine || (overlap && !reads_back) {
                 let failure = format!("{host} after healing: {stored:?}, then {after:?}");
@@ -423,6 +424,7 @@ impl Cluster {
         let sure_ancestry = any_twice.then(|| ancestry(true));
         self.evidence.ancestry = ancestry(false);
         self.evidence.sure_ancestry = sure_ancestry;
+        let resized = self.resized();
         let observer = core::mem::take(&mut self.observer);
         for dots in observer.minted.values() {
             if dots.len() > 1 {
@@ -436,6 +438,7 @@ impl Cluster {
         let was_transferred =
             |key: &KeyIndex| transferred.contains(&self.keys[usize::from(key.0)].2);
         self.evidence.moved_keys = keys.filter(was_transferred).collect();
+        self.evidence.resized = resized;
         self.evidence.minted = observer.minted;
         let unlisted =
             observer.listed_when_replaced.into_iter().filter(|(_, is_listed)| !is_listed);

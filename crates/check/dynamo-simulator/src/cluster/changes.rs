@@ -9,7 +9,7 @@ use dynamo_messages::{ClusterChange, Failure, Reply, Request};
 use dynamo_protocol::{MemberInfo, rows};
 use dynamo_register::{AcceptorState, Epoch};
 use dynamo_ring::ReplicaSet;
-use dynamo_types::PartitionId;
+use dynamo_types::{PartitionId, Replication};
 
 use super::{Answer, Cluster, Happening};
 use crate::disk::Crash;
@@ -50,12 +50,18 @@ impl Cluster {
             self.send_request(host, Request::CancelMoves);
             return;
         }
-        let Some(change) = self.draw_change(host) else { return };
-        let changes = Vec::from([change]);
-        let attempt = self.send_request(host, Request::PlanChange { changes: changes.clone() });
+        self.check_shown_replication(false);
+        let (changes, n) = if let Some((joins, n)) = self.draw_resize(host) {
+            (joins, Some(n))
+        } else {
+            let Some(change) = self.draw_change(host) else { return };
+            (Vec::from([change]), None)
+        };
+        let plan = Request::PlanChange { changes: changes.clone() }.for_replication(n);
+        let attempt = self.send_request(host, plan);
         let (low, high) = (Duration::from_millis(10), Duration::from_millis(1_000));
         let thinks = self.fault_random.duration_by_magnitude(low, high);
-        self.schedule(thinks, Happening::OperatorCommits { attempt, host, changes });
+        self.schedule(thinks, Happening::OperatorCommits { attempt, host, changes, n });
     }
 
     /// The operator commits the plan, if the node has answered with one.
@@ -63,7 +69,7 @@ impl Cluster {
         &mut self,
         attempt: u64,
         host: HostIndex,
-        changes: Vec<ClusterChange>,
+        (changes, n): (Vec<ClusterChange>, Option<Replication>),
     ) {
         if let Some(Answer::Reply(Reply::Plan(view))) = self.audit_answers.remove(&attempt) {
             self.markers.hit(Marker::ChangeCommitted);
@@ -71,9 +77,11 @@ impl Cluster {
                 matches!(change, ClusterChange::Leave { .. } | ClusterChange::Remove { .. })
             };
             self.departures += u8::from(changes.iter().any(is_departure));
-            self.trace.line(self.now, || format!("OPERATOR commits {changes:?} at {host}"));
+            self.trace.line(self.now, || format!("OPERATOR commits {changes:?}, {n:?} at {host}"));
             self.crash_removed_nodes(&changes);
-            self.send_request(host, Request::CommitChange { changes, plan: view.plan });
+            self.note_named_replication(n);
+            let commit = Request::CommitChange { changes, plan: view.plan };
+            self.send_request(host, commit.for_replication(n));
         }
     }
 
@@ -101,8 +109,7 @@ impl Cluster {
         if active.is_empty() {
             return None;
         }
-        let n = self.options.replication.get();
-        let may_shrink = self.departures + n < self.options.founders;
+        let may_shrink = self.departures + self.greatest_replication() < self.options.founders;
         let random = &mut self.fault_random;
         let any = random.pick(&active).clone();
         Some(match random.below(100) {
@@ -132,6 +139,8 @@ impl Cluster {
             ));
         };
         let register = state.register;
+        let is_new = !self.epochs.contains_key(&(partition, register.cleaned().epoch));
+        self.observe_sizes(partition, &register, register.is_decided() && is_new);
         self.observe_set(partition, register.epoch, register.current);
         if register.is_decided() {
             let next = register.cleaned();
@@ -182,6 +191,7 @@ impl Cluster {
         if self.force_lone_replicas() {
             self.await_rest(TRANSFERS_WITHIN);
         }
+        self.check_shown_replication(true);
         let sets: Vec<Vec<HostIndex>> = self
             .keys
             .iter()
@@ -237,15 +247,27 @@ impl Cluster {
         let serving = self.serving_hosts();
         let removed = self.host_indices().filter(|other| !serving.contains(other));
         let given_up = removed.map(|other| format!("{:016x}", self.hosts[other.index()].id.0));
-        let reply = self.ask_to_force(host, given_up.collect());
-        self.trace.line(self.now, || format!("OPERATOR forces at {host}: {reply:?}"));
+        let given_up: Vec<String> = given_up.collect();
+        for n in self.replications_to_try() {
+            let reply = self.ask_to_force(host, given_up.clone(), n);
+            self.trace.line(self.now, || format!("OPERATOR forces {n:?} at {host}: {reply:?}"));
+            if matches!(reply, Some(Reply::Plan(_))) {
+                return;
+            }
+        }
     }
 
     /// Forces as `dynamo cluster force` does: again and again for up to 20 seconds, while members are
     /// starting.
-    pub(crate) fn ask_to_force(&mut self, host: HostIndex, given_up: Vec<String>) -> Option<Reply> {
-        let (request, until) =
-            (Request::ForceMoves { given_up, commit: true }, self.now + Duration::from_secs(20));
+    pub(crate) fn ask_to_force(
+        &mut self,
+        host: HostIndex,
+        given_up: Vec<String>,
+        n: Option<Replication>,
+    ) -> Option<Reply> {
+        self.note_named_replication(n);
+        let request = Request::ForceMoves { given_up, commit: true }.for_replication(n);
+        let until = self.now + Duration::from_secs(20);
         loop {
             match self.ask_one(host, request.clone()) {
                 Some(Reply::Failed(Failure::Overloaded { .. })) if self.now < until => {
@@ -260,12 +282,16 @@ impl Cluster {
     /// misplaced.
     fn plan_again(&mut self) {
         let Some(host) = self.serving_hosts().first().copied() else { return };
-        let changes = Vec::new();
-        let plan = self.ask_one(host, Request::PlanChange { changes: changes.clone() });
-        if let Some(Reply::Plan(view)) = plan {
-            let plan = view.plan;
-            let reply = self.ask_one(host, Request::CommitChange { changes, plan });
-            self.trace.line(self.now, || format!("OPERATOR plans again at {host}: {reply:?}"));
+        for n in self.replications_to_try() {
+            let plan =
+                self.ask_one(host, Request::PlanChange { changes: Vec::new() }.for_replication(n));
+            if let Some(Reply::Plan(view)) = plan {
+                self.note_named_replication(n);
+                let commit = Request::CommitChange { changes: Vec::new(), plan: view.plan };
+                let reply = self.ask_one(host, commit.for_replication(n));
+                self.trace.line(self.now, || format!("OPERATOR plans again at {host}: {reply:?}"));
+                return;
+            }
         }
     }
 
@@ -278,6 +304,7 @@ impl Cluster {
                 };
                 let mut partitions = self.options.partitions.partitions();
                 machine.unsettled_partitions() > 0
+                    || machine.is_resizing()
                     || machine.leftover_partitions() > 0
                     || partitions.any(|id| machine.replica_set(id).iter().any(is_out))
             })

@@ -15,10 +15,11 @@ use dynamo_messages::{Failure, Mutation, PeerMessage, Reply, Request, RequestExt
 use dynamo_protocol::Node;
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Degraded, Durability, Key, ObjectName, Profile,
-    QuorumScope, Reconciliation, RequestId, Sla,
+    QuorumScope, Reconciliation, Replication, RequestId, Sla,
 };
 use dynamo_versioning::{Content, Dot, Record};
 
+use super::resizes::least_of;
 use super::{Answer, Cluster, Happening};
 use crate::markers::Marker;
 use crate::random::Stream;
@@ -35,6 +36,8 @@ const CHANGES_PER_MILLE: u32 = 120;
 pub(super) struct Changing {
     bucket: Bucket,
     random: Stream,
+    /// The sizes that replica sets may have. The settings have the least w that they may mean for those.
+    sizes: Vec<Replication>,
     settings: Vec<Settings>,
     puts: Vec<Put>,
     /// The put of each attempt, with the version of the settings that its entry node must apply.
@@ -54,10 +57,10 @@ struct Put {
 }
 
 impl Changing {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, sizes: Vec<Replication>) -> Self {
         let bucket = Bucket::new("changing").expect("a good name");
         let (settings, puts, attempts) = Default::default();
-        Self { bucket, random: Stream::new(seed, "changing"), settings, puts, attempts }
+        Self { bucket, random: Stream::new(seed, "changing"), sizes, settings, puts, attempts }
     }
 
     pub(super) fn owns(&self, name: &ObjectName) -> bool {
@@ -67,7 +70,8 @@ impl Changing {
     /// Notes the settings that a node has now. Call it after each event: they may not last.
     pub(super) fn note_settings(&mut self, node: &Node) {
         let row = node.buckets().row(&self.bucket);
-        let (version, settings) = (row.entry.version, row.entry.settings);
+        let (version, set_for) = (row.entry.version, node.buckets().replication_of(&row));
+        let settings = least_of(row.entry.settings, set_for, &self.sizes);
         let known = Settings { version, settings, policy: row.policy };
         if !self.settings.iter().rev().any(|seen| *seen == known) {
             self.settings.push(known);
@@ -99,7 +103,7 @@ impl Cluster {
         if changing.random.chance(CHANGES_PER_MILLE) {
             let change = draw_change(changing, self.options.replication);
             self.markers.hit(Marker::SettingsInUseChanged);
-            self.send_request(operator, change);
+            self.send_request(operator, self.for_genesis(change));
         }
         self.begin_changing_put(entry);
         self.schedule(pause, Happening::ChangingBucketUsed);
@@ -238,7 +242,7 @@ impl Cluster {
 }
 
 /// Draws every setting anew, or removes them all.
-fn draw_change(changing: &mut Changing, n: dynamo_types::Replication) -> Request {
+fn draw_change(changing: &mut Changing, n: Replication) -> Request {
     let (bucket, random) = (changing.bucket.clone(), &mut changing.random);
     if random.chance(100) {
         return Request::RemoveBucket { bucket };

@@ -120,7 +120,7 @@ impl Cluster {
     }
 
     pub(super) fn draw_options(&mut self, client: usize, any_quorum: bool) -> Options {
-        let n = u64::from(self.options.replication.get());
+        let n = u64::from(self.shown_replication().get());
         let random = &mut self.clients[client].random;
         let quorum = |random: &mut crate::random::Stream| {
             (any_quorum && random.chance(250))
@@ -141,6 +141,7 @@ impl Cluster {
         options.strict |= self.clients[client].random.chance(300);
         let (name, bucket, _) = self.keys[usize::from(key.0)].clone();
         let r = options.r.unwrap_or(self.settings_in_force(bucket).r);
+        self.note_read_begun(client, bucket, &options);
         let request = Request::Get { name, options };
         let strict = options.strict;
         self.begin(client, Goal::Read { key, r, strict, then }, request);
@@ -165,7 +166,8 @@ impl Cluster {
             known.iter().flat_map(|known| known.parents.iter().copied()).collect();
         parents.sort_unstable();
         parents.dedup();
-        let w = options.w.unwrap_or(self.settings_in_force(bucket).w);
+        let settings = self.settings_in_force(bucket);
+        let w = options.w.map_or(self.at_least(settings).w, |w| self.least_named_w(w));
         let id = self.history.begin_write(Write {
             key,
             client: u16::try_from(client).expect("few clients"),
@@ -177,6 +179,7 @@ impl Cluster {
             attempts: Vec::new(),
             outcome: Outcome::Pending,
         });
+        self.note_write_begun(id, bucket, &options);
         let content = match kind {
             WriteKind::Value => {
                 let large_per_mille =
@@ -451,6 +454,9 @@ impl Cluster {
             Failure::Invalid { reason: Invalid::TooManySiblings, .. } => {
                 self.markers.hit(Marker::TooManySiblings);
             }
+            // N may have fallen below the request's own r or w since the client has looked.
+            Failure::Invalid { reason: Invalid::Option, detail }
+                if self.options.resizes.is_some() && detail.contains("is from 1 to n=") => {}
             Failure::Invalid { reason, detail } => {
                 self.report_anomaly(format!(
                     "{host} refuses a valid request: {reason:?}, {detail}"
@@ -541,6 +547,7 @@ impl Cluster {
             }
             (Goal::Write(id), Reply::Stored { context, receipt }) => {
                 self.conclude(id, Outcome::Acknowledged(receipt));
+                self.check_acknowledged(id, extras.quorum == QuorumMet::Regular);
                 let write = self.history.write(id);
                 let w = if extras.quorum == QuorumMet::Regular { write.w } else { 1 };
                 if receipt.copies < w {

@@ -187,7 +187,9 @@ impl Cluster {
             FaultClass::DamagedHint => self.damage_hint(host),
             FaultClass::VanishedRow => self.vanish_row(host),
             FaultClass::DamagedMeta => self.damage_meta(host),
-            FaultClass::LostDisk => self.lose_disk(host),
+            FaultClass::LostDisk => {
+                self.disk_to_lose(host).into_iter().for_each(|it| self.lose_disk(it))
+            }
             FaultClass::OldDisk => self.roll_disk_back(host),
             FaultClass::OperatorsChangeMembers => self.operator_changes_members(host),
         }

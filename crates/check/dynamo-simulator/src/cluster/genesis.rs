@@ -93,7 +93,10 @@ impl Cluster {
             storm: false,
             clients_work: false,
             raised: BTreeMap::new(),
-            changing: options.workload.changes_settings.then(|| Changing::new(seed)),
+            changing: options
+                .workload
+                .changes_settings
+                .then(|| Changing::new(seed, options.possible_sizes())),
             linearizable: Default::default(),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,
@@ -105,6 +108,7 @@ impl Cluster {
             observer: Observer::default(),
             spares,
             departures: 0,
+            resizes: Default::default(),
             epochs: BTreeMap::new(),
             history,
             evidence,

@@ -68,7 +68,7 @@ impl Cluster {
         bucket: &Bucket,
     ) -> Result<Vec<Key>, Box<Option<Reply>>> {
         // The replicas agree, so any number of them must give the same keys.
-        let r = Some(1 + host.0 % self.options.replication.get());
+        let r = Some(1 + host.0 % self.shown_replication().get());
         let options = Options { r, timeout_ms: Some(TIMEOUT_MS), ..Options::default() };
         let (mut listed, mut after) = (Vec::new(), None);
         loop {

@@ -20,7 +20,7 @@ use crate::theme::Theme;
 impl Cluster {
     /// Whether this run has lost a disk or damaged a row. If so, no disk may be lost: both failures
     /// together could destroy the two copies of a write with w = 2.
-    fn media_have_failed(&self) -> bool {
+    pub(super) fn media_have_failed(&self) -> bool {
         !self.evidence.lost_disks.is_empty()
             || self.meta_damaged_at.is_some()
             || self.history.keys.iter().any(|key| key.damaged_rows > 0)
@@ -41,7 +41,8 @@ impl Cluster {
     /// In every third run, the run marker was on the lost disk. To the other nodes, such a disk was set
     /// back to its beginning.
     fn lose_marker_too(&mut self, host: HostIndex) {
-        let is_random_fault = self.storm && self.options.theme != Some(Theme::TwoLostDisks);
+        let is_random_fault =
+            self.storm && !matches!(self.options.theme, Some(Theme::TwoLostDisks | Theme::Growth));
         if is_random_fault && self.options.seed.is_multiple_of(3) && self.host(host).disk_lost {
             self.markers.hit(Marker::MarkerLost);
             self.evidence.rollbacks.push((self.now, host));
@@ -107,7 +108,7 @@ impl Cluster {
         self.evidence.lost_disks.is_empty()
             && facts.damaged_rows == 0
             && facts.durability == Durability::Synced
-            && self.buckets[*bucket].settings.w >= 2
+            && self.at_least(self.buckets[*bucket].settings).w >= 2
             && !Self::uses_any_quorum(key)
     }
 
@@ -146,7 +147,7 @@ impl Cluster {
                 .is_some_and(|own| !own.siblings().iter().all(is_elsewhere))
     }
 
-    fn partition_of(&self, key: KeyIndex) -> PartitionId {
+    pub(super) fn partition_of(&self, key: KeyIndex) -> PartitionId {
         self.keys[usize::from(key.0)].2
     }
 

@@ -61,7 +61,7 @@ impl Cluster {
             return self.operator_raises_quorums(host);
         }
         let number = self.fault_random.below(SPARE_BUCKETS);
-        let n = self.options.replication;
+        let n = self.shown_replication();
         let profile = *self.fault_random.pick(&Profile::ALL);
         let mut settings = BucketSettings::of_profile(profile, n);
         let most = u64::from(n.get());

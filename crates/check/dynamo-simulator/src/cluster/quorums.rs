@@ -33,7 +33,7 @@ impl Cluster {
         let row = rows::bucket_key(&bucket);
         let row_before = self.hosts.iter().find_map(|of| of.disk.peek(Column::Meta, &row)).cloned();
         self.raised.insert(index, Raised { settings, row_before });
-        self.send_request(host, Request::PutBucket { bucket, settings });
+        self.send_request(host, self.for_genesis(Request::PutBucket { bucket, settings }));
     }
 
     /// The settings that a client may rely on now.

@@ -5,6 +5,7 @@ use core::time::Duration;
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{ClusterChange, Reply, Request, TransfersView};
+use dynamo_types::Replication;
 
 use super::Script;
 
@@ -14,6 +15,26 @@ impl Script {
     pub fn change(&mut self, at: HostIndex, changes: &[ClusterChange]) -> Reply {
         match self.plan(at, changes) {
             Reply::Plan(view) => self.commit(at, changes, view.plan),
+            failed => failed,
+        }
+    }
+
+    /// Like [`change`](Self::change), with a new N.
+    ///
+    /// # Panics
+    /// If `n` is not from 1 to 7.
+    pub fn resize(&mut self, at: HostIndex, changes: &[ClusterChange], n: u8) -> Reply {
+        let (changes, n) = (changes.to_vec(), Some(Replication::new(n).expect("from 1 to 7")));
+        let plan = Request::PlanChange { changes: changes.clone() }.for_replication(n);
+        match self.request(at, plan) {
+            Reply::Plan(view) => {
+                self.cancelled = false;
+                self.cluster.note_named_replication(n);
+                self.request(
+                    at,
+                    Request::CommitChange { changes, plan: view.plan }.for_replication(n),
+                )
+            }
             failed => failed,
         }
     }
@@ -46,7 +67,7 @@ impl Script {
         if self.cluster.options.lockstep {
             return self.request(at, Request::ForceMoves { given_up, commit: true });
         }
-        self.cluster.ask_to_force(at, given_up).expect("a live node answers")
+        self.cluster.ask_to_force(at, given_up, None).expect("a live node answers")
     }
 
     /// The transfers under way, as a node knows them.

@@ -190,6 +190,7 @@ fn calm(nodes: u8) -> SeedOptions {
         founders: nodes,
         zones: None,
         replication: Replication::new(3).expect("from 1 to 7"),
+        resizes: None,
         partitions: PartitionCount::new(8).expect("a power of two"),
         timing: Timing {
             request_timeout: milliseconds(1_000),

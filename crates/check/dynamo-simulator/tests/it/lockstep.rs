@@ -30,6 +30,7 @@ mod record_cache;
 mod refills;
 mod renewals;
 mod reports;
+mod resizing;
 mod restarts;
 mod retry_histories;
 mod revocations;

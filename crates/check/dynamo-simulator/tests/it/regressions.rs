@@ -9,23 +9,24 @@ use dynamo_simulator::run::run_seed;
 use dynamo_simulator::theme::Theme;
 use dynamo_types::Format;
 
-/// Runs a seed with the options that it draws today.
+/// Runs a seed with the options that it draws today, except that N stays.
 fn holds_as_drawn(seed: u64) {
-    let report = run_seed(SeedOptions::of_seed(seed, Duration::from_secs(60)), false);
+    let options =
+        SeedOptions { resizes: None, ..SeedOptions::of_seed(seed, Duration::from_secs(60)) };
+    let report = run_seed(options, false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
 /// Runs a seed for a simulated minute, as a batch does. Its old programs are those of format 1,
-/// and it has no caches, no SLAs, no admission and no linearizable buckets: these seeds found
+/// and it has no caches, no SLAs, no admission, no linearizable buckets and one N: these seeds found
 /// their bugs that way.
 fn holds(seed: u64) {
     let mut options = SeedOptions::of_seed(seed, Duration::from_secs(60));
-    if options.theme == Some(Theme::Linearizable) {
+    if matches!(options.theme, Some(Theme::Linearizable | Theme::Growth)) {
         options = SeedOptions::with_theme(seed, Duration::from_secs(60), None);
     }
     (options.record_cache_bytes, options.collection_cache_bytes) = (0, None);
-    options.has_slas = false;
-    options.admission = None;
+    (options.has_slas, options.admission, options.resizes) = (false, None, None);
     if let Programs::Old(old) | Programs::Mixed(old) = &mut options.programs {
         *old = Format::FIRST;
     }
@@ -277,7 +278,8 @@ fn seed_7337_a_twin_that_outlasts_its_list_is_outlived() {
     holds_as_drawn(7337);
 }
 
-/// A client's attempt in doubt waits for admission while another client deletes its twin (history 142).
+/// A client's attempt in doubt waited for admission while another client deleted its twin. The script of
+/// history 142 plays exactly that.
 #[test]
 fn seed_8280_a_delayed_attempt_in_doubt_leaves_the_delete_of_its_twin() {
     holds_as_drawn(8280);

@@ -186,3 +186,29 @@ fn history_136_a_first_version_that_is_deleted_in_its_hint_takes_its_twin_along(
     script.wait(HOUR);
     assert_eq!(script.holders("k"), []);
 }
+
+#[test]
+fn history_142_a_delayed_attempt_in_doubt_does_not_replace_the_delete_of_its_twin() {
+    let mut script = Script::lockstep(3, 3);
+    script.set_profile(Profile::Timestamp);
+    let [a, b, c] = script.hosts()[..] else { panic!() };
+    // c hears of the delete, but never of the put.
+    keep_versions_from(&mut script, c);
+    let put = script.mutation("k", Some("v"), &[]);
+    let context = stored(&script.request(a, Request::Mutate(put.clone())));
+    script.faults().lost_messages.retain(|(.., traffic)| *traffic == Traffic::Exchanges);
+    script.delete(b, "k", &[&context]);
+    script.isolate(c, true);
+    script.wait(10 * SECOND);
+
+    let mut extras = RequestExtras::default();
+    extras.attempt = Some(Attempt::InDoubt { age_ms: 100 });
+    let options = Options { w: Some(1), ..Options::default() };
+    stored(
+        &script.request(c, Request::Mutate(Mutation { retry: true, options, ..put }).with(extras)),
+    );
+    script.faults().lost_messages.clear();
+    script.isolate(c, false);
+    script.wait(MINUTE);
+    assert_eq!(shown(&script.get(a, "k", Some(3))).unwrap(), [""; 0]);
+}
