@@ -14,8 +14,8 @@ use crate::{ClusterPlan, InitError, NODE_TOML, OPERATORS_FILES, create_with};
 const NODE: &str = "node-1";
 /// This file exists while the cluster's files are written. No node has run on them yet.
 const UNFINISHED: &str = "unfinished-single-node";
-/// One node has nothing to balance, and each partition costs memory and checkpoints.
-const PARTITIONS: u32 = 64;
+/// The default of `init`. The node may grow into a cluster, and Q can never change.
+const PARTITIONS: u32 = 1024;
 
 /// Why a directory cannot serve a single node.
 #[derive(Debug, Error)]
@@ -121,6 +121,14 @@ mod tests {
         File::create(directory.path().join(UNFINISHED)).unwrap();
         assert_ne!(cluster_in(directory.path()), first);
         assert!(!directory.path().join(UNFINISHED).exists());
+    }
+
+    #[test]
+    fn a_single_node_has_the_partitions_for_a_large_cluster() {
+        let directory = tempfile::tempdir().unwrap();
+        prepare_single_node(directory.path()).unwrap();
+        let genesis = genesis_file::read(&directory.path().join("genesis.toml")).unwrap();
+        assert_eq!(genesis.partition_count.get(), 1024);
     }
 
     #[test]
