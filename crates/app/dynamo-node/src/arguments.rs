@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{Arg, ArgAction, Args, CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use dynamo_init::{ClusterPlan, DATA_DIRECTORY, Machine, MachinesPlan, NodePlan};
 use dynamo_types::{PartitionCount, Replication};
@@ -51,9 +51,9 @@ pub enum Command {
     /// With --node, each node has a machine of its own: its directory is copied to /etc/dynamo there.
     /// Without it, all nodes share one address, for a cluster on one machine.
     Init(InitArguments),
-    /// Make the files of one more node for an existing cluster.
+    /// Make the files of further nodes for an existing cluster, or for a single node.
     ///
-    /// The node joins once it has started and `dynamo cluster commit --join NAME` has run.
+    /// A node joins once it has started and `dynamo cluster commit --join NAME` has run.
     AddNode(AddNodeArguments),
     /// Make the files of a native client: client.toml, a certificate and its key.
     AddClient(AddClientArguments),
@@ -85,7 +85,7 @@ pub struct SettingsArguments {
     /// The node's configuration file. Without one, DYNAMO_GENESIS and other variables suffice.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG, value_parser = path())]
     pub config: PathBuf,
-    /// Keep a cluster of one node in this directory; the first start creates it. N stays 1.
+    /// Keep a cluster of one node in this directory; the first start creates it. `add-node` grows it.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "config", value_parser = path())]
     pub single_node: Option<PathBuf>,
     /// Set a value that overrides the file and the environment; may repeat.
@@ -154,7 +154,7 @@ pub struct InitArguments {
     /// Where each node of --node keeps its database.
     #[arg(long, value_name = "DIRECTORY", default_value = DATA_DIRECTORY, requires = "machines")]
     pub data: String,
-    /// N, the copies of every object. It can never change.
+    /// N, the copies of every object. `dynamo cluster commit --replication` changes it.
     #[arg(long, value_name = "N", default_value = "3", value_parser = parse_replication)]
     pub replication: Replication,
     /// Q, the partitions of the ring, a power of two. It can never change.
@@ -180,20 +180,28 @@ pub struct InitArguments {
     pub zones: Vec<String>,
 }
 
-/// Options of one more node.
+/// Options of further nodes.
+// A released struct cannot grow, so only the parser's matches hold `--keep-existing` and each `--node`.
 #[derive(Debug, Args)]
+#[command(arg = Arg::new("keep_existing").long("keep-existing").action(ArgAction::SetTrue)
+    .help("Skip each node that the directory holds as these arguments describe it"))]
 pub struct AddNodeArguments {
-    /// The directory that `init` made, with genesis.toml and ca/; nothing is overwritten.
+    /// The directory that `init` or `run --single-node` made, with genesis.toml and ca/.
     #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     pub dir: PathBuf,
-    /// The node, on a machine of its own, as for `init`.
+    /// A node on a machine of its own, as for `init`; repeat it for each node.
+    ///
+    /// If the cluster began with one node, name that node too, with the address at which the others
+    /// reach it. Its dynamo.toml and client/client.toml then get that address and `seeds`. The new nodes
+    /// get its token, also from DYNAMO_HTTP_TOKEN.
     #[arg(
         long = "node",
+        action = ArgAction::Append,
         value_name = "NAME=HOST[,OPTION=VALUE]",
         conflicts_with_all = ["name", "address", "http_address", "weight", "zone"]
     )]
     pub machine: Option<Machine>,
-    /// Where the node of --node keeps its database.
+    /// Where each new node of --node keeps its database.
     #[arg(long, value_name = "DIRECTORY", default_value = DATA_DIRECTORY, requires = "machine")]
     pub data: String,
     /// The name of the node and of its directory.

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
-use clap::Parser as _;
 use clap::error::ErrorKind;
+use clap::{ArgMatches, FromArgMatches as _};
 use clap_complete::Shell;
 use dynamo_node::arguments::{
     AddNodeArguments, Arguments, Command, ConfigArguments, FIRST_STEPS, INSTALLED_CONFIG,
@@ -22,15 +22,16 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const USAGE_ERROR: u8 = 2;
 
 fn main() -> ExitCode {
-    let arguments = match Arguments::try_parse() {
-        Ok(arguments) => arguments,
+    let matches = match command().try_get_matches() {
+        Ok(matches) => matches,
         Err(error) if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             report(&format!("no command given\n{FIRST_STEPS}\nAll commands: dynamo-node --help"));
             return ExitCode::from(USAGE_ERROR);
         }
         Err(error) => error.exit(),
     };
-    match execute(arguments.command) {
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    match execute(arguments.command, &matches) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if is_closed_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -53,16 +54,20 @@ fn report(error: &str) {
     let _written = writeln!(io::stderr(), "dynamo-node: {error}");
 }
 
-fn execute(command: Command) -> Result<()> {
+fn execute(command: Command, matches: &ArgMatches) -> Result<()> {
     match command {
         Command::Run(arguments) => {
             arguments.single_node.as_deref().map(init::prepare_single_node).transpose()?;
             let settings = load_for(&arguments, "genesis")?;
             start_log(&settings);
             if let Some(directory) = &arguments.single_node {
-                tracing::warn!(
-                    "a single node always keeps one copy (N = 1); to grow, restore a backup in a cluster"
-                );
+                if settings.seeds.is_empty() {
+                    tracing::warn!("a single node keeps one copy (N = 1); `add-node` grows it");
+                } else {
+                    tracing::warn!(
+                        "on an empty disk, --single-node would make another cluster; use --config"
+                    );
+                }
                 let client = directory.join("client/client.toml");
                 tracing::info!(
                     "use it with: dynamo --config {} put carts alice milk",
@@ -79,7 +84,7 @@ fn execute(command: Command) -> Result<()> {
         }
         Command::Init(arguments) if arguments.machines.is_empty() => create(arguments),
         Command::Init(arguments) => create_on_machines(arguments),
-        Command::AddNode(arguments) => add_node(arguments),
+        Command::AddNode(arguments) => add_nodes(arguments, matches),
         Command::AddClient(arguments) => add_client(&arguments.into()),
         Command::Renew(arguments) => Ok(write!(stdout(), "{}", init::renew(&arguments.into())?)?),
         Command::Unpack(UnpackArguments { from, name, into }) => {
@@ -159,57 +164,23 @@ fn report_kept(directory: &Path) -> Result<()> {
     Ok(writeln!(stdout(), "{} holds this cluster already; nothing changed", directory.display())?)
 }
 
-fn add_node(arguments: AddNodeArguments) -> Result<()> {
-    let (machine, data) = (arguments.machine.clone(), arguments.data.clone());
-    let plan = init::NodePlan::from(arguments);
-    let init::AddedNode { node, zone, directory, shares_machine, predecessors, seeds } =
-        match &machine {
-            Some(machine) => init::add_machine(&plan.directory, machine, &data)?,
-            None => init::add_node(&plan)?,
-        };
-    let (name, quic, http) = (&plan.name, &plan.address, &plan.http_address);
-    writeln!(
-        stdout(),
-        "{name}  {node}  QUIC {quic}  HTTP {http}  zone {zone}  weight {}",
-        plan.weight
-    )?;
-    if !predecessors.is_empty() {
-        writeln!(
-            io::stderr(),
-            "warning: this name or address was that of {}; use the new files only once the earlier \
-             node is stopped for good, and do not give the new node its data",
-            predecessors.join(", ")
-        )?;
+fn add_nodes(arguments: AddNodeArguments, matches: &ArgMatches) -> Result<()> {
+    let matches = matches.subcommand_matches("add-node").expect("add-node was typed");
+    let keep_existing = matches.get_flag("keep_existing");
+    let added = match matches.get_many::<init::Machine>("machine") {
+        Some(machines) => init::add_machines(&init::AdditionPlan {
+            directory: arguments.dir,
+            machines: machines.cloned().collect(),
+            data: arguments.data,
+            keep_existing,
+            variables: variables().collect(),
+        })?,
+        None => init::add_local_node(&arguments.into(), keep_existing)?,
+    };
+    for warning in &added.warnings {
+        writeln!(io::stderr(), "warning: {warning}")?;
     }
-    if !seeds.is_empty() {
-        writeln!(
-            stdout(),
-            "if all first members have left or moved, begin its dynamo.toml with: seeds = {seeds:?}"
-        )?;
-    }
-    match machine {
-        Some(machine) if shares_machine => {
-            write!(stdout(), "{}", machine.further_node_steps(&plan.directory))?;
-        }
-        Some(machine) => {
-            writeln!(
-                stdout(),
-                "copy its files to its machine with: {}",
-                machine.copy_command(&plan.directory)
-            )?;
-            writeln!(stdout(), "start it there, as root, with:\n{}", init::START_COMMANDS)?;
-        }
-        None => {
-            writeln!(
-                stdout(),
-                "start it with: dynamo-node run --config {}/dynamo.toml",
-                directory.display()
-            )?;
-        }
-    }
-    writeln!(stdout(), "let it join with: dynamo cluster commit --join {name}")?;
-    writeln!(stdout(), "then add {quic} to `seeds` in each client.toml")?;
-    Ok(())
+    Ok(write!(stdout(), "{}", added.text)?)
 }
 
 fn add_client(plan: &init::ClientPlan) -> Result<()> {

@@ -7,16 +7,17 @@
 use std::path::{Path, PathBuf};
 
 use dynamo_config::addresses::{NoMachine, check_announced};
-use dynamo_config::genesis_file::{self, GenesisFileError};
+use dynamo_config::genesis_file::{self, GenesisFile, GenesisFileError};
 use dynamo_config::identity_files::names;
 use dynamo_config::settings::{WEIGHT_MAX, is_host_and_port};
 use dynamo_membership::{Genesis, GenesisMember};
 use dynamo_ring::Zone;
-use dynamo_transport::certificates::IssueError;
-use dynamo_types::NodeId;
+use dynamo_transport::certificates::{Authority, IssueError};
+use dynamo_types::{Format, NodeId};
 use thiserror::Error;
 
 use crate::authorities::{self, Authorities, OperatorFileError, read};
+use crate::growth::Growth;
 use crate::known_nodes::{self, KnownNode, known_nodes};
 use crate::machines::TOKEN_FILE;
 use crate::{Files, Machine, NODE_TOML, WriteError, is_directory_name, toml_text};
@@ -149,51 +150,111 @@ pub fn add_machine(
     machine: &Machine,
     data: &str,
 ) -> Result<AddedNode, AddNodeError> {
-    add(&machine.plan(directory), Some((machine, data)))
+    add(&machine.plan(directory), Some(OnMachine { machine, data, peers: &[], growth: None }))
 }
 
-fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, AddNodeError> {
-    let genesis = genesis_file::read(&plan.directory.join("genesis.toml"))?;
-    let zone = check(plan, &genesis)?;
-    let authorities = Authorities::read(&plan.directory, &genesis)?;
-    let authority = authorities.issuer(authorities::KEY)?;
-    let secret = read(&plan.directory.join("ca").join(names::SECRET))?;
-    let directory = plan.directory.join(&plan.name);
-    if directory.exists() {
-        return Err(AddNodeError::Exists { path: directory });
+fn add(plan: &NodePlan, place: Option<OnMachine<'_>>) -> Result<AddedNode, AddNodeError> {
+    let mut drafts = Drafts::open(&plan.directory)?;
+    let added = drafts.add(plan, place)?;
+    drafts.files.write()?;
+    Ok(added)
+}
+
+/// What a node needs beside its plan if it has a machine of its own.
+#[derive(Clone, Copy)]
+pub(crate) struct OnMachine<'a> {
+    pub(crate) machine: &'a Machine,
+    /// Where the first node of a machine keeps its database.
+    pub(crate) data: &'a str,
+    /// The QUIC addresses of the nodes that are added together with it.
+    pub(crate) peers: &'a [String],
+    pub(crate) growth: Option<&'a Growth>,
+}
+
+/// New nodes that exist in memory only. The authority's directory stays locked until this is dropped.
+pub(crate) struct Drafts {
+    pub(crate) genesis: Genesis,
+    /// The format with which the cluster began.
+    pub(crate) format: Format,
+    /// The nodes of the directory, and the drafted ones.
+    pub(crate) known: Vec<KnownNode>,
+    pub(crate) files: Files,
+    authorities: Authorities,
+    authority: Authority,
+    secret: String,
+}
+
+impl Drafts {
+    pub(crate) fn open(directory: &Path) -> Result<Self, AddNodeError> {
+        let GenesisFile { genesis, format } =
+            genesis_file::read_whole(&directory.join("genesis.toml"))?;
+        let authorities = Authorities::read(directory, &genesis)?;
+        let authority = authorities.issuer(authorities::KEY)?;
+        let secret = read(&directory.join("ca").join(names::SECRET))?;
+        let (known, files) = (known_nodes(directory, &genesis), Files::new(directory));
+        Ok(Self { genesis, format, known, files, authorities, authority, secret })
     }
-    let mut files = Files::new(&plan.directory);
-    let addresses = [&plan.address, &plan.http_address];
-    let node = files.identity(&plan.name, (&authority, &authorities), &secret, addresses)?;
-    let (predecessors, others): (Vec<KnownNode>, Vec<KnownNode>) =
-        known_nodes(&plan.directory, &genesis)
-            .into_iter()
-            .partition(|known| known.name == plan.name || known.address == plan.address);
-    let other_addresses = known_nodes::addresses(&others);
-    let shares_machine = machine
-        .is_some_and(|(machine, _)| other_addresses.iter().any(|address| machine.hosts(address)));
-    let toml = match machine {
-        None => NODE_TOML.to_owned(),
-        Some((machine, data)) => {
-            let path = plan.directory.join("client").join(TOKEN_FILE);
-            if !path.exists() {
-                return Err(AddNodeError::NoToken { path });
-            }
-            let token = read(&path)?;
-            // The same text as on the other nodes, so that the format is the one with which the
-            // cluster began.
-            let genesis_text = read(&plan.directory.join("genesis.toml"))?;
-            machine.add_files(&mut files, &genesis_text, &token);
-            let further_data = shares_machine.then(|| machine.further_data(data));
-            machine.toml(further_data.as_deref().unwrap_or(data), &other_addresses)
+
+    pub(crate) fn add(
+        &mut self,
+        plan: &NodePlan,
+        place: Option<OnMachine<'_>>,
+    ) -> Result<AddedNode, AddNodeError> {
+        let zone = check(plan, &self.genesis)?;
+        let directory = plan.directory.join(&plan.name);
+        if directory.exists() {
+            return Err(AddNodeError::Exists { path: directory });
         }
-    };
-    // The configuration is written last: a node does not start without it.
-    files.secret(&format!("{}/dynamo.toml", plan.name), &(toml + &joining_toml(plan, &zone)));
-    files.write()?;
-    let predecessors = predecessors.into_iter().map(|known| known.name).collect();
-    let seeds = known_nodes::addresses(others.iter().filter(|known| !known.is_first_member));
-    Ok(AddedNode { node, zone, directory, shares_machine, predecessors, seeds })
+        let (issuer, addresses) =
+            ((&self.authority, &self.authorities), [&plan.address, &plan.http_address]);
+        let node = self.files.identity(&plan.name, issuer, &self.secret, addresses)?;
+        let (predecessors, others): (Vec<KnownNode>, Vec<KnownNode>) =
+            std::mem::take(&mut self.known)
+                .into_iter()
+                .partition(|known| known.name == plan.name || known.address == plan.address);
+        let other_addresses = known_nodes::addresses(&others);
+        let shares_machine =
+            place.is_some_and(|place| other_addresses.iter().any(|it| place.machine.hosts(it)));
+        let toml = match place {
+            None => NODE_TOML.to_owned(),
+            Some(place) => self.add_machine_files(place, &other_addresses)?,
+        };
+        // The configuration is written last: a node does not start without it.
+        let toml = toml + &joining_toml(plan, &zone);
+        self.files.secret(&format!("{}/dynamo.toml", plan.name), &toml);
+        let predecessors = predecessors.into_iter().map(|known| known.name).collect();
+        let seeds = known_nodes::addresses(others.iter().filter(|known| !known.is_first_member));
+        let (name, address) = (plan.name.clone(), plan.address.clone());
+        self.known = others;
+        self.known.push(KnownNode { name, address, is_first_member: false });
+        Ok(AddedNode { node, zone, directory, shares_machine, predecessors, seeds })
+    }
+
+    /// Adds the node's copies of the token and the genesis, and returns its configuration.
+    fn add_machine_files(
+        &mut self,
+        OnMachine { machine, data, peers, growth }: OnMachine<'_>,
+        others: &[String],
+    ) -> Result<String, AddNodeError> {
+        let path = self.files.root.join("client").join(TOKEN_FILE);
+        let token = match growth {
+            Some(growth) => growth.token.clone(),
+            None if path.exists() => read(&path)?,
+            None => return Err(AddNodeError::NoToken { path }),
+        };
+        // The same text as on the other nodes, so that the format is the one with which the
+        // cluster began.
+        let genesis_text = read(&self.files.root.join("genesis.toml"))?;
+        machine.add_files(&mut self.files, &genesis_text, &token);
+        let neighbours = others.iter().filter(|address| machine.hosts(address)).count();
+        let further_data = (neighbours > 0).then(|| machine.further_data(data));
+        let addresses = [others, peers].concat();
+        let toml = machine.toml(further_data.as_deref().unwrap_or(data), &addresses);
+        Ok(match growth {
+            Some(growth) => growth.extend(&toml, &machine.redis_address(&addresses, neighbours)),
+            None => toml,
+        })
+    }
 }
 
 /// Checks the plan, and returns the node's zone.

@@ -3,7 +3,7 @@
 //!
 //! [`create`] makes a cluster whose nodes share one address, [`create_on_machines`] one with a
 //! machine for each node, and [`prepare_single_node`] a cluster of one.
-//! [`add_node`] and [`add_client`] extend an existing cluster, and
+//! [`add_machines`], [`add_node`] and [`add_client`] extend an existing cluster, and
 //! [`renew`] replaces its certificates. [`unpack`] gives a pod its node's files.
 //!
 //! Everything is made in memory first and checked as a node would check it, so that a cluster
@@ -11,8 +11,11 @@
 
 mod add_client;
 mod add_node;
+mod additions;
 mod authorities;
+mod edits;
 mod files;
+mod growth;
 mod https;
 mod known_nodes;
 mod machines;
@@ -39,6 +42,7 @@ use thiserror::Error;
 
 pub use add_client::{AddClientError, ClientPlan, ClientRole, add_client};
 pub use add_node::{AddNodeError, AddedNode, NodePlan, add_machine, add_node};
+pub use additions::{AdditionError, AdditionPlan, AdditionReport, add_local_node, add_machines};
 use authorities::Authorities;
 pub use authorities::OperatorFileError;
 use files::Files;

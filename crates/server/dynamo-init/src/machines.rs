@@ -28,7 +28,8 @@ pub const DATA_DIRECTORY: &str = "/var/lib/dynamo/data";
 pub(crate) const TOKEN_FILE: &str = "http-token";
 
 const QUIC_PORT: u16 = 7100;
-const HTTP_PORT: u16 = 8100;
+pub(crate) const HTTP_PORT: u16 = 8100;
+const REDIS_PORT: usize = 6379;
 
 /// The longest host name in DNS.
 const HOST_BYTES_MAX: usize = 253;
@@ -37,12 +38,12 @@ const HOST_BYTES_MAX: usize = 253;
 /// `b=db-2.example,zone=hall-b,weight=2,quic=7200,http=8200`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Machine {
-    name: String,
-    host: Host,
-    quic_port: u16,
-    http_port: u16,
-    weight: u32,
-    zone: Option<String>,
+    pub(crate) name: String,
+    pub(crate) host: Host,
+    pub(crate) quic_port: u16,
+    pub(crate) http_port: u16,
+    pub(crate) weight: u32,
+    pub(crate) zone: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -195,12 +196,12 @@ impl Machine {
     }
 
     /// The address at which other nodes reach this one over QUIC.
-    fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         self.host.with_port(self.quic_port)
     }
 
     /// The address of the node's HTTP server.
-    fn http_address(&self) -> String {
+    pub(crate) fn http_address(&self) -> String {
         self.host.with_port(self.http_port)
     }
 
@@ -248,28 +249,42 @@ impl Machine {
         files.public(&format!("{}/genesis.toml", self.name), genesis);
     }
 
+    /// Whether some of these addresses are of another family than the node's own.
+    fn is_mixed(&self, addresses: &[String]) -> bool {
+        let is_ipv6 = |address: &str| address.starts_with('[');
+        addresses.iter().any(|address| is_ipv6(address) != is_ipv6(&self.address()))
+    }
+
+    /// The wildcard on which the node must listen among nodes with these addresses. `None` if its own
+    /// address will do.
+    pub(crate) fn wildcard(&self, addresses: &[String]) -> Option<&'static str> {
+        if self.is_mixed(addresses) {
+            return Some("[::]");
+        }
+        matches!(self.host, Host::Name(_)).then_some("0.0.0.0")
+    }
+
+    /// Where the node listens for Redis clients. Each earlier node of its machine has taken one port.
+    pub(crate) fn redis_address(&self, addresses: &[String], earlier_nodes: usize) -> String {
+        let host = self.wildcard(addresses).map_or_else(|| self.host.bracketed(), str::to_owned);
+        format!("{host}:{}", REDIS_PORT + earlier_nodes)
+    }
+
     /// The configuration of the node in a cluster whose nodes have these addresses.
     pub(crate) fn toml(&self, data: &str, addresses: &[String]) -> String {
         let data = toml_text(data);
-        let is_ipv6 = |address: &str| address.starts_with('[');
-        let own = is_ipv6(&self.address());
-        let is_mixed = addresses.iter().any(|address| is_ipv6(address) != own);
-        let on_all = |reason: String, address: &str| {
+        let listen = self.wildcard(addresses).map_or_else(String::new, |address| {
+            let reason = if self.is_mixed(addresses) {
+                "Some nodes have IPv6 addresses and some do not".to_owned()
+            } else {
+                format!("{} may be a loopback address on its own machine", self.host)
+            };
             let (quic, http) = (self.quic_port, self.http_port);
             format!(
                 "# {reason}, so listen on all addresses.\n\
                  listen = \"{address}:{quic}\"\n\n[http]\naddress = \"{address}:{http}\"\n"
             )
-        };
-        let listen = match &self.host {
-            _ if is_mixed => {
-                on_all("Some nodes have IPv6 addresses and some do not".to_owned(), "[::]")
-            }
-            Host::Address(_) => String::new(),
-            Host::Name(name) => {
-                on_all(format!("{name} may be a loopback address on its own machine"), "0.0.0.0")
-            }
-        };
+        });
         format!(
             "# All settings: dynamo-node config --explain\n\
              genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{listen}\n\
@@ -298,7 +313,7 @@ impl Host {
         }
     }
 
-    fn with_port(&self, port: u16) -> String {
+    pub(crate) fn with_port(&self, port: u16) -> String {
         format!("{}:{port}", self.bracketed())
     }
 

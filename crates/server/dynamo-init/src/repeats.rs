@@ -1,13 +1,14 @@
-//! Finds the cluster that an earlier `init` has made from the same plan.
+//! Finds the cluster or the node that an earlier `init` or `add-node` has made from the same plan.
 
 use std::path::{Path, PathBuf};
 
+use dynamo_config::config_file;
 use dynamo_config::genesis_file::{self, GenesisFileError};
 use dynamo_membership::{Genesis, GenesisMember};
 use dynamo_types::{NodeId, PartitionCount, Replication};
 use thiserror::Error;
 
-use crate::{ClusterPlan, InitError, MachinesPlan};
+use crate::{AdditionError, ClusterPlan, InitError, MachinesPlan, NodePlan};
 
 /// Why the cluster in a directory cannot be kept.
 #[derive(Debug, Error)]
@@ -72,4 +73,27 @@ fn find(
         && genesis.members.len() == planned.len()
         && genesis.members.iter().all(is_planned);
     if is_same { Ok(Some(genesis)) } else { Err(RepeatError::Differs { path }) }
+}
+
+/// Whether the planned node exists. Its configuration is written last, so a node that has one is whole.
+///
+/// # Errors
+/// Its directory holds something else.
+pub(crate) fn has_node(plan: &NodePlan, genesis: &Genesis) -> Result<bool, AdditionError> {
+    let path = plan.directory.join(&plan.name);
+    if !crate::is_directory_name(&plan.name) || !path.exists() {
+        return Ok(false);
+    }
+    let settings = config_file::load(&path.join("dynamo.toml"), [], &[], Path::new(""))?;
+    let (advertise, join) = (&settings.advertise, &settings.join);
+    // Only an added node has a zone in its configuration. The genesis describes the others.
+    let member = genesis.members.iter().find(|it| it.name == plan.name && join.zone.is_none());
+    let zone = join.zone.as_ref().or(member.map(|member| &member.zone));
+    let is_same = advertise.address.as_ref().or(member.map(|it| &it.address))
+        == Some(&plan.address)
+        && advertise.http_address.as_ref().or(member.map(|it| &it.http_address))
+            == Some(&plan.http_address)
+        && member.map_or(join.weight, |member| member.weight) == plan.weight
+        && plan.zone.as_ref().is_none_or(|planned| zone.is_some_and(|it| it.as_str() == planned));
+    if is_same { Ok(true) } else { Err(AdditionError::Differs { path }) }
 }

@@ -89,3 +89,24 @@ fn init_keeps_only_the_cluster_that_its_arguments_describe() {
         assert_eq!(genesis(), first);
     }
 }
+
+#[test]
+fn add_node_prepares_a_single_node_and_two_more_in_one_repeatable_run() {
+    let place = tempfile::tempdir().unwrap();
+    dynamo_node::init::prepare_single_node(place.path()).unwrap();
+    std::fs::create_dir(place.path().join("node-1/data")).unwrap();
+    let nodes = ["--node=node-1=127.0.0.2", "--node=b=127.0.0.3", "--node=c=127.0.0.4"];
+    for expected in ["--join b --join c --replication 3", "nothing changed"] {
+        let mut command = program();
+        command.args(["add-node", "--keep-existing", "--dir"]).arg(place.path()).args(nodes);
+        let output = command.env("DYNAMO_HTTP_TOKEN", token("single")).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+    }
+    let saved = std::fs::read_to_string(place.path().join("c/http-token")).unwrap();
+    assert_eq!(saved.trim(), token("single"));
+    for node in ["node-1", "b", "c"] {
+        let file = place.path().join(node).join("dynamo.toml");
+        let settings = dynamo_node::config_file::load(&file, [], &[], place.path()).unwrap();
+        dynamo_node::run::check(&settings).unwrap();
+    }
+}
