@@ -72,12 +72,23 @@ stage() {
     done < <(find -L "$2" -type f ! -name '.*' ! -name has-run -print0)
 }
 
+# This comes before any pod is staged, because a cluster's only first pod gets the new ones as seeds.
+new_pods=() nodes=()
 for pod in "${pods[@]}"; do
     if [[ ! -e $directory/$pod ]]; then
-        dynamo-node add-node --dir "$directory" "--node=$pod=$pod.$domain" >/dev/null
-        name_service "$pod"
-        echo "made $pod; once its pod runs, let it join with \`dynamo cluster commit --join $pod\`" >&2
+        new_pods+=("$pod") nodes+=("--node=$pod=$pod.$domain")
     fi
+done
+if ((${#new_pods[@]})); then
+    dynamo-node add-node --dir "$directory" "${nodes[@]}" >/dev/null
+    for pod in "${new_pods[@]}"; do
+        name_service "$pod"
+    done
+    echo "made ${new_pods[*]}; once the pods run, use \`dynamo cluster commit ${new_pods[*]/#/--join }\`," \
+        'with --replication to change the number of copies' >&2
+fi
+
+for pod in "${pods[@]}"; do
     stage "$pod" "$directory/$pod"
     if [[ -d $directory/all-pods ]]; then
         stage "$pod" "$directory/all-pods"

@@ -49,6 +49,20 @@ def single_node() -> None:
     print("a single node serves, finds its data again, is backed up, and stops cleanly")
 
 
+def grown_node() -> None:
+    os.environ["TOKEN"] = TOKEN
+    client = Client("127.0.0.1", TOKEN)
+    compose = ["docker", "compose", "--file=scripts/deploy/compose.yaml", "--file=scripts/deploy/compose.grow.yaml"]
+    print(type_in(block("Grow a single node")), end="")
+    output_of(*compose, "down")
+    output_of("env", f"DYNAMO_HTTP_TOKEN={TOKEN}", *compose, "up", "--wait")
+    expect("a get of three copies", client.http("GET", f"{KEY}?r=3"), (200, "milk"))
+    output_of(*compose, "stop", "node-1")
+    expect("a get without the first node", client.http("GET", KEY, port=8102), (200, "milk"))
+    output_of(*compose, "down")
+    print("the single node grows to three copies, and the two new nodes serve its data without it")
+
+
 def three_nodes() -> None:
     os.environ["TOKEN"] = TOKEN
     client = Client("127.0.0.1", TOKEN)
@@ -83,5 +97,6 @@ if __name__ == "__main__":
         wait_until("Docker serves", lambda: attempt("docker", "info").returncode == 0, pause=0.5)
         provide_image()
         single_node()
+        grown_node()
         three_nodes()
         behind_nginx()

@@ -158,10 +158,24 @@ def back_up() -> str:
     return jobs("Complete")[0]
 
 
-def restore(job: str, keys: list[str]) -> None:
+def uninstall() -> None:
     output_of("helm", "uninstall", "dynamo", "--wait")
     output_of("kubectl", "delete", "pvc,secret,job", "--all")
     shutil.rmtree(CLUSTER)
+
+
+def grow_from_one_pod() -> None:
+    type_in(block("Begin with one pod"), {"REGISTRY/dynamo:TAG": OWN_VALUES})
+    output_of(*IN_POD, "put", "carts", "first", "first")
+    commit = "--join dynamo-1 --join dynamo-2 --replication 3"
+    type_in(block("Scale up"), {"~/cluster 4": "~/cluster 3", "replicas=4": "replicas=3", "--join dynamo-3": commit})
+    output_of(*IN_POD, "cluster", "wait")
+    type_in(block("A lost volume"), {"data-dynamo-1": "data-dynamo-0", "pod dynamo-1": "pod dynamo-0"})
+    read_all(["first"], "after one pod has grown to three, and lost its volume")
+
+
+def restore(job: str, keys: list[str]) -> None:
+    uninstall()
     install()
     expect("a get in the new cluster", client().http("GET", f"/v1/kv/carts/{keys[0]}")[0], 404)
     schedule_backups()
@@ -215,6 +229,8 @@ def check() -> None:
     traffic.stop()
     read_all(traffic.acknowledged, "at the end")
     restore(job, saved)
+    uninstall()
+    grow_from_one_pod()
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ imagePullSecrets: []
 user: 65532
 
 # The number of pods. It changes no membership: a new pod needs `dynamo cluster commit --join`, and a
-# pod must have left the cluster before this number drops.
+# pod must have left the cluster before this number drops. For one pod, give secrets.sh `--replication 1`.
 replicas: 3
 
 # Settings of all nodes, by the keys of docs/operate/configuration.md, such as `storage.cache_bytes: 1GiB`.
