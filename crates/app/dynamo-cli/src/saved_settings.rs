@@ -20,6 +20,8 @@ pub struct SavedSettings {
 pub(crate) struct Fitted {
     pub(crate) settings: BucketSettings,
     pub(crate) policy: BucketPolicy,
+    /// The N to which r and w now refer.
+    pub(crate) n: Replication,
     /// Tells the operator that settings have changed, or that r and w may have another meaning.
     pub(crate) warning: Option<String>,
 }
@@ -55,7 +57,7 @@ impl SavedSettings {
         policy.sla = self.policy.sla;
         let warning = ((settings, policy) != (fitted.settings, fitted.policy))
             .then(|| "a linearizable bucket takes only the saved expiry and SLA".to_owned());
-        Fitted { settings, policy, warning }
+        Fitted { settings, policy, n, warning }
     }
 
     /// The settings that have the same meaning with `n` replicas.
@@ -82,7 +84,7 @@ impl SavedSettings {
             )),
             Some(_) | None => None,
         };
-        Fitted { settings: BucketSettings { r, w, ..saved }, policy, warning }
+        Fitted { settings: BucketSettings { r, w, ..saved }, policy, n, warning }
     }
 }
 

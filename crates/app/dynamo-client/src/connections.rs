@@ -163,6 +163,10 @@ impl NodeLink {
         let (request, mut extras) = request.into_parts();
         // An older node takes the attempt for the application's own retry.
         extras.attempt = None;
+        // Its cluster has only ever had one N.
+        if matches!(request, Request::GetBucket { .. } | Request::PutBucket { .. }) {
+            extras.replication = None;
+        }
         let (subject, needed) = if extras.replication.is_some() {
             ("changing N", RESIZING_FROM)
         } else if self.format >= LINEARIZABLE_FROM {

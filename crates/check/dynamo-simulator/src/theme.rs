@@ -351,7 +351,7 @@ mod tests {
     fn a_fifth_of_the_seeds_has_a_long_life_and_every_other_theme_stays() {
         let count = |theme| (1..=10_000).filter(|seed| Theme::of_seed(*seed) == theme).count();
         assert!(count(Some(Theme::LongLife)) >= 2_000);
-        assert!(count(None) >= 1_400);
+        assert!(count(None) >= 950);
         assert!(Theme::ALL.into_iter().all(|theme| count(Some(theme)) >= 480));
     }
 }

@@ -78,14 +78,14 @@ impl PeerMessage {
         if self.has_record(Record::has_twins) {
             return Needs::Cluster(ATTEMPTS_FROM);
         }
+        if self.brings_resized_settings() {
+            return Needs::Cluster(RESIZING_FROM);
+        }
         if self.brings_bucket(Bucket::is_linearizable) {
             return Needs::Cluster(LINEARIZABLE_FROM);
         }
         if self.brings_patchable() {
             return Needs::Cluster(PATCHES_FROM);
-        }
-        if self.brings_resized_settings() {
-            return Needs::Cluster(RESIZING_FROM);
         }
         if self.has_renewals() {
             return Needs::Cluster(RENEWALS_FROM);

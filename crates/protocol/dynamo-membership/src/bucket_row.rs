@@ -165,4 +165,19 @@ mod tests {
             assert!(BucketRow::decode(&changed).is_err(), "byte {at}");
         }
     }
+
+    #[test]
+    fn a_row_for_another_n_has_that_number_before_it_and_only_once() {
+        let five = Replication::new(5).unwrap();
+        let settings = BucketSettings::of_profile(Profile::Timestamp, five);
+        let plain = BucketRow::from(BucketEntry { settings, version: 7 });
+        let row = BucketRow { replication: Some(five), ..plain };
+        let bytes = row.encode();
+        assert_eq!(bytes, [&[5, 5], &plain.encode()[..]].concat());
+        assert_eq!((BucketRow::decode(&bytes), row.format()), (Ok(row), Format(5)));
+        assert!((0..bytes.len()).all(|length| BucketRow::decode(&bytes[..length]).is_err()));
+        for head in [&[5, 0][..], &[5, 8], &[5, 5, 5, 5]] {
+            assert!(BucketRow::decode(&[head, &plain.encode()].concat()).is_err(), "{head:?}");
+        }
+    }
 }

@@ -287,7 +287,7 @@ mod tests {
     fn every_change_is_understood() {
         let body = br#"{"changes":[{"join":"node-6"},{"leave":"node-2"},{"remove":"node-3"},
             {"reweight":{"node":"node-1","weight":2}},{"rezone":{"node":"node-1","zone":"b"}}]}"#;
-        let PlanRequestBody { changes } = parse(body).unwrap();
+        let PlanRequestBody { changes, .. } = parse(body).unwrap();
         let node = || "node-1".to_owned();
         assert_eq!(
             convert(changes).unwrap(),

@@ -162,6 +162,9 @@ fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String
     let mut reasons: Vec<_> = reasons.map(|(names, one, many)| clause(names, one, many)).collect();
     if !facts.transfers.is_empty() {
         reasons.push(format!("{} in transfer", count(facts.transfers.len() as u64, "partition")));
+    } else if facts.reports().any(|(_, figures)| figures.unsettled_partitions.count > 0) {
+        // This node may not have heard of the plan yet, or the next replicas may be unhealthy.
+        reasons.push("transfers have yet to begin or end".into());
     }
     // No further node may stop while clients are hurt, whatever the cause. An SLA may be out of
     // reach for good, and must not stop an upgrade.

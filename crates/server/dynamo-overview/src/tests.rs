@@ -2,11 +2,11 @@
 
 use dynamo_membership::MemberStatus;
 use dynamo_messages::TransferView;
-use dynamo_types::{NodeId, PartitionId};
+use dynamo_types::{NodeId, PartitionId, Replication};
 
 use crate::Overview;
 use crate::advice::{Remedy, Tools};
-use crate::facts::{Facts, Needs};
+use crate::facts::{Facts, Needs, Resizing};
 use crate::figures::{Backlog, Figures, Traffic};
 use crate::findings::Level;
 use crate::testing::{cluster, kill};
@@ -31,6 +31,38 @@ fn in_a_healthy_cluster_any_node_may_stop() {
     assert_eq!(overview.verdict.title, "All 6 nodes are up");
     assert!(overview.verdict.detail.contains("Any one node may stop"));
     assert!(overview.findings.is_empty() && overview.pending.is_empty());
+}
+
+#[test]
+fn sets_of_several_sizes_are_a_finding_unless_a_plan_changes_n() {
+    let resizing = |planned| {
+        six_nodes(|facts| {
+            let mut sets: Vec<_> = facts.replica_sets().map(<[NodeId]>::to_vec).collect();
+            sets[0].extend([NodeId(4), NodeId(5)]);
+            facts.resizing = Some(Resizing { sets, planned });
+        })
+    };
+    assert_eq!(titles(&resizing(None)), ["Keys have from 3 to 5 copies"]);
+    let changing = resizing(Replication::new(5).ok());
+    assert!(changing.findings.is_empty());
+    assert!(changing.verdict.detail.contains("N is changing to 5: 1 of 60 partitions have it."));
+}
+
+#[test]
+fn a_plan_that_only_another_member_knows_holds_up_a_wait() {
+    let overview = six_nodes(|facts| figures(facts, 2).unsettled_partitions.count = 60);
+    assert_eq!(overview.pending, ["transfers have yet to begin or end"]);
+}
+
+#[test]
+fn several_nodes_with_one_copy_are_a_finding() {
+    let with_one_copy = |nodes| {
+        let mut facts = cluster(nodes, 60);
+        facts.ring.replication = Replication::new(1).unwrap();
+        facts.ring.replicas.truncate(60);
+        Overview::of(facts).findings.iter().any(|finding| finding.kind == "one_copy")
+    };
+    assert_eq!([1, 2, 3].map(with_one_copy), [false, true, true]);
 }
 
 #[test]

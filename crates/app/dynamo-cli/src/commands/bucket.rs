@@ -55,7 +55,9 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
         sla_within_ms,
         no_sla,
     } = arguments;
-    let (current, cluster) = (client.bucket_details(&bucket).await?, client.cluster().await?);
+    let cluster = client.cluster().await?;
+    let n = Some(cluster.replication);
+    let current = client.bucket_details_for(&bucket, n).await?;
     let (before, mut policy) = match profile {
         Some(profile) => {
             let settings = BucketSettings::of_profile(profile, cluster.replication);
@@ -85,7 +87,7 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
             Some(seconds) => Some(Duration::from_secs(seconds)),
         },
     };
-    let stored = confirmed(client.set_bucket_with_policy(&bucket, settings, policy).await)?;
+    let stored = confirmed(client.set_bucket_for(&bucket, settings, policy, n).await)?;
     if settings.expiry != current.settings.expiry {
         output::note("the new expiry applies to later writes; existing values keep theirs");
     }
@@ -122,7 +124,8 @@ pub(super) async fn restore(
         progress.note(&format!("warning: {bucket}: {warning}"));
     }
     if !fitted.is_in_force(before) {
-        confirmed(client.set_bucket_with_policy(bucket, fitted.settings, fitted.policy).await)?;
+        let Fitted { settings, policy, n, .. } = *fitted;
+        confirmed(client.set_bucket_for(bucket, settings, policy, Some(n)).await)?;
         progress.note(&format!("{bucket} now has the settings of the file"));
     }
     Ok(())

@@ -11,7 +11,7 @@ use dynamo_client::{BucketSettings, Client, Reconciliation, SiblingReply};
 use super::bucket;
 use super::comparing::{is_fresh, same_values};
 use super::job::{self, Item, Jobs};
-use super::writing::{Destination, Outcome};
+use super::writing::{Destination, Outcome, named_w};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
 use crate::import_source::Source;
@@ -48,14 +48,15 @@ pub(super) async fn import(
     let (bucket, source) = Source::open(source).await?;
     let (name, unit) = (source.name().to_owned(), source.unit());
     let n = client.cluster().await?.replication;
-    let BucketSettings { r, w, expiry, .. } = client.bucket(&bucket).await?.settings;
+    let BucketSettings { r, w, expiry, .. } =
+        client.bucket_details_for(&bucket, Some(n)).await?.settings;
     let mut import = Import {
         expiry,
         destination: Destination {
             client: client.clone(),
             bucket: bucket.clone(),
             r,
-            w,
+            w: named_w(w, n),
             patience: SHORT_PATIENCE,
         },
         blind,
@@ -116,11 +117,12 @@ impl Jobs for Import {
 
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
         let Destination { client, bucket, .. } = &self.destination;
-        let fitted = saved.fit_for(bucket, client.cluster().await?.replication);
-        let before = client.bucket_details(bucket).await?;
+        let n = client.cluster().await?.replication;
+        let fitted = saved.fit_for(bucket, n);
+        let before = client.bucket_details_for(bucket, Some(n)).await?;
         let restored = bucket::restore(client, &before, &fitted, &self.progress).await;
         let BucketSettings { r, w, expiry, .. } = fitted.settings;
-        (self.destination.r, self.destination.w, self.expiry) = (r, w, expiry);
+        (self.destination.r, self.destination.w, self.expiry) = (r, named_w(w, n), expiry);
         restored.context("cannot restore the bucket's settings")
     }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use dynamo_client::datatypes::{self, Presence};
 use dynamo_client::{
-    Bucket, Client, Command, Context, Expiry, GetError, Key, Object, Put, PutError, RequestId,
-    SiblingReply, Snapshot, UpdateError,
+    Bucket, Client, Command, Context, Expiry, GetError, Key, Object, Put, PutError, Replication,
+    RequestId, SiblingReply, Snapshot, UpdateError,
 };
 
 use super::reading::{read_object, read_typed};
@@ -24,7 +24,8 @@ pub(super) struct Destination {
     /// Requests name r and w, so that no policy of the bucket lets them end with fewer replicas. In a
     /// linearizable bucket, only listings do.
     pub(super) r: u8,
-    pub(super) w: u8,
+    /// See [`named_w`].
+    pub(super) w: Option<u8>,
     pub(super) patience: Duration,
 }
 
@@ -36,6 +37,12 @@ pub(super) enum Outcome {
     Unchanged,
     /// The value's deadline has passed, so the key stays as it is.
     Expired,
+}
+
+/// The w for writes to name. If N is 1 they are strict instead: a named 1 would also hold for the replica
+/// sets that have grown already.
+pub(super) fn named_w(w: u8, n: Replication) -> Option<u8> {
+    (n.get() > 1).then_some(w)
 }
 
 impl Destination {
@@ -121,7 +128,8 @@ impl Destination {
         // Each attempt has an id of its own: replacing a value twice does no harm.
         while let Some(expiry) = value.expiry() {
             let replace = Command::Replace { contents: value.contents().clone(), expiry, only_if };
-            match typed.run([replace]).r(self.r).w(self.w).await {
+            let update = typed.run([replace]).r(self.r);
+            match self.w.into_iter().fold(update, |update, w| update.w(w)).await {
                 Ok(done) if done.outcomes == [datatypes::Outcome::Flag(false)] => {
                     return Ok(Outcome::Unchanged);
                 }
@@ -145,7 +153,8 @@ impl Destination {
     ) -> Result<(), PutError> {
         let (mut retries, mut unsettled) = (Retries::new(self.patience), None::<RequestId>);
         loop {
-            let mut put = self.prepare_put(key, &value, expiry).w(self.w);
+            let put = self.prepare_put(key, &value, expiry);
+            let mut put = if let Some(w) = self.w { put.w(w) } else { put.strict() };
             if let Some(context) = &context {
                 put = put.context(context.clone());
             }

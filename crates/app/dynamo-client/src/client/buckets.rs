@@ -21,7 +21,20 @@ impl Client {
     /// # Errors
     /// See [`DescribeError`].
     pub async fn bucket_details(&self, bucket: &Bucket) -> Result<BucketDetails, DescribeError> {
-        let reply = self.describe(Request::GetBucket { bucket: bucket.clone() }, None).await?;
+        self.bucket_details_for(bucket, None).await
+    }
+
+    /// Like [`bucket_details`](Self::bucket_details). With `replication`, r and w are those for that N.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn bucket_details_for(
+        &self,
+        bucket: &Bucket,
+        replication: Option<Replication>,
+    ) -> Result<BucketDetails, DescribeError> {
+        let request = Request::GetBucket { bucket: bucket.clone() }.for_replication(replication);
+        let reply = self.describe(request, None).await?;
         details(reply).ok_or(DescribeError::Unexpected)
     }
 
@@ -103,8 +116,23 @@ impl Client {
         settings: BucketSettings,
         policy: BucketPolicy,
     ) -> Result<BucketDetails, SettingsError> {
+        self.set_bucket_for(bucket, settings, policy, None).await
+    }
+
+    /// Like [`set_bucket_with_policy`](Self::set_bucket_with_policy). With `replication`, r and w refer to
+    /// that N, and keep their meaning if N has changed since the caller looked.
+    ///
+    /// # Errors
+    /// See [`SettingsError`].
+    pub async fn set_bucket_for(
+        &self,
+        bucket: &Bucket,
+        settings: BucketSettings,
+        policy: BucketPolicy,
+        replication: Option<Replication>,
+    ) -> Result<BucketDetails, SettingsError> {
         let mut extras = RequestExtras::default();
-        extras.policy = Some(policy);
+        (extras.policy, extras.replication) = (Some(policy), replication);
         let request = Request::PutBucket { bucket: bucket.clone(), settings };
         self.change_settings(request.with(extras)).await
     }

@@ -79,6 +79,38 @@ fn a_node_joins_gets_its_share_and_another_leaves() {
 }
 
 #[test]
+fn n_grows_from_one_to_three_and_shrinks_again_and_a_bucket_keeps_its_meaning() {
+    let mut cluster = Cluster::start_with_replication(1);
+    let quorums = |cluster: &Cluster, at| {
+        let settings = get(cluster.http(at), "/v1/buckets/b").json();
+        json!([settings["r"], settings["w"]])
+    };
+    dynamo(&cluster, ["bucket", "set", "b", "--r", "1", "--w", "1"]);
+    put(&cluster, 1, "old");
+    for _ in 0..2 {
+        let added = cluster.add();
+        cluster.run(added);
+        until("the new node is known", || cluster.member(1, added)["state"] == "joining");
+    }
+    let run = |cluster: &Cluster, line: &str| {
+        dynamo(cluster, line.split(' '));
+        dynamo(cluster, ["cluster", "wait", "--timeout", "60s"]);
+    };
+    run(&cluster, "cluster commit --yes --join node-2 --join node-3 --replication 3");
+    assert_eq!(quorums(&cluster, 2), json!([2, 2]));
+    cluster.kill(1);
+    check(&cluster, 3, "old");
+    put(&cluster, 2, "new");
+
+    cluster.run(1);
+    cluster.wait_ready(1);
+    until("it is back", || (2..=3).all(|at| cluster.member(at, 1)["reachable"] == true));
+    run(&cluster, "cluster commit --yes --replication 1");
+    assert_eq!(quorums(&cluster, 1), json!([1, 1]));
+    ["old", "new"].into_iter().for_each(|key| check(&cluster, 1, key));
+}
+
+#[test]
 fn a_first_member_may_stop_after_the_wait_and_a_new_node_takes_its_name_and_address() {
     let mut cluster = Cluster::start(4);
     put(&cluster, 1, "k");

@@ -2,7 +2,7 @@
 //! omits.
 
 use dynamo_messages::*;
-use dynamo_types::{NodeId, PartitionId};
+use dynamo_types::{NodeId, PartitionId, Replication};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -25,6 +25,10 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     vec![
         ("request_plan_change", Request::PlanChange { changes: changes() }),
         ("request_commit_change", Request::CommitChange { changes: changes(), plan: 0x1234 << 90 }),
+        (
+            "request_plan_change_of_n",
+            Request::PlanChange { changes: Vec::new() }.for_replication(Replication::new(5).ok()),
+        ),
         ("request_cancel_moves", Request::CancelMoves),
         (
             "request_force_moves",

@@ -1,11 +1,11 @@
 //! Random sequences of all that an operator can decide, several decisions in one plan.
 
-use dynamo_ring::{RingMember, first_layout, rebalance};
+use dynamo_ring::{MixedLayout, RingMember, first_layout, rebalance};
 use dynamo_types::NodeId;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::{assert_fair, assert_lawful, member, moved, n, named, q};
+use crate::{assert_fair, assert_lawful, clusters, member, moved, n, named, q};
 
 /// One decision. Indices wrap around, so that each names an existing member.
 #[derive(Debug, Clone)]
@@ -101,6 +101,27 @@ proptest! {
             prop_assert_eq!((again.moved, again.lower_bound), (0, 0));
             prop_assert_eq!(&again.layout, &plan.layout);
             layout = plan.layout;
+        }
+    }
+
+    #[test]
+    fn sets_of_mixed_sizes_become_a_fair_layout_of_any_one_size(
+        members in clusters(7..20, 4), sizes in [1..=7u8, 1..=7, 1..=7], bits in 3..8u32, done in 0..256u32,
+    ) {
+        let [from, cancelled, to] = sizes.map(n);
+        let first = first_layout(&members, from, q(bits)).unwrap().layout;
+        let whole = MixedLayout::from(&first);
+        prop_assert_eq!((whole.replication(), whole.digest()), (Some(from), first.digest()));
+        let second = whole.rebalance(&members, cancelled).unwrap().layout;
+        let mixed = MixedLayout::from_fn(q(bits), 2, |id| {
+            *if u32::from(id.0) < done { &second } else { &first }.replica_set(id)
+        });
+        for table in [whole, mixed] {
+            let plan = table.rebalance(&members, to).unwrap();
+            prop_assert_eq!(plan.layout.replication(), to);
+            assert_lawful(&plan, &members);
+            assert_fair(&plan, &members);
+            prop_assert!(plan.lower_bound <= plan.moved);
         }
     }
 }

@@ -9,7 +9,7 @@ use super::present_keys::PresentKeys;
 use crate::arguments::RestoreArguments;
 use crate::commands::bucket;
 use crate::commands::reading::{listing, next_page};
-use crate::commands::writing::Destination;
+use crate::commands::writing::{Destination, named_w};
 use crate::progress::Progress;
 use crate::retries::repeat;
 use crate::saved_settings::SavedSettings;
@@ -33,7 +33,8 @@ impl Target {
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         let (bucket, patience) = (arguments.into.as_ref().unwrap_or(source), arguments.patience());
-        let before = repeat(patience, || client.bucket_details(bucket)).await?;
+        let before =
+            repeat(patience, || client.bucket_details_for(bucket, Some(replication))).await?;
         // An operator who lowers w because nodes are down cannot wait for more replicas in a read.
         let r_of = |settings: BucketSettings| settings.r.min(arguments.w.unwrap_or(u8::MAX));
         let is_empty = async || {
@@ -76,7 +77,7 @@ impl Target {
         let may_expire = settings.expiry.or(before.settings.expiry).is_some();
         let keeps_one_version =
             !bucket.is_typed() && settings.reconciliation == Reconciliation::LastWriteWins;
-        let (mut r, w) = (r_of(settings), arguments.w.unwrap_or(settings.w));
+        let (mut r, w) = (r_of(settings), arguments.w.or(named_w(settings.w, replication)));
         // Elsewhere a value that the read misses stays as a sibling. Here the restore would replace it,
         // so the read must meet every acknowledged write.
         if arguments.missing && (keeps_one_version || bucket.is_typed()) {

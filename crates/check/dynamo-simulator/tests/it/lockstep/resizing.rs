@@ -303,3 +303,15 @@ fn force_lowers_n_if_fewer_nodes_remain() {
     assert_eq!(strict_get(&mut script, a).unwrap(), ["v"]);
     stored(&script.mutate(a, "other", Some("v"), &[], STRICT));
 }
+
+#[test]
+fn history_147_the_member_that_stayed_notices_a_disk_from_before_the_shrinking() {
+    let mut script = cluster(3, 3, 3);
+    committed(&script.resize(node(1), &[], 1));
+    script.await_rest(MINUTE);
+    script.write(node(1), "k", "v", &[]);
+    let [holder] = script.holders("k")[..] else { panic!() };
+    script.lose_disk_unnoticed(holder);
+    script.wait(MINUTE);
+    assert_eq!(strict_get(&mut script, holder), None);
+}

@@ -131,18 +131,18 @@ fn both_versions_show_as_one_and_the_list_goes_with_the_next_put() {
 }
 
 #[test]
-fn where_the_last_write_wins_a_put_in_doubt_replaces_only_what_is_older_than_its_first_attempt() {
+fn where_the_last_write_wins_a_put_in_doubt_wins_but_replaces_nothing_unseen() {
     let mut script = Script::lockstep(3, 3);
     script.set_profile(Profile::Timestamp);
     let at = script.hosts()[0];
     let mut extras = RequestExtras::default();
     extras.attempt = Some(Attempt::InDoubt { age_ms: 1000 });
-    for (pause, versions) in [(2 * SECOND, 1), (SECOND / 2, 2)] {
+    for pause in [2 * SECOND, SECOND / 2] {
         script.write(at, "k", "earlier", &[]);
         script.wait(pause);
         let retry = Mutation { retry: true, ..script.mutation("k", Some("v"), &[]) };
         stored(&script.request(at, Request::Mutate(retry).with(extras)));
-        assert_eq!(script.record(at, "k").siblings().len(), versions);
+        assert_eq!(script.record(at, "k").siblings().len(), 2);
         assert_eq!(script.read(at, "k").values, ["v"]);
     }
 }
@@ -211,4 +211,24 @@ fn history_142_a_delayed_attempt_in_doubt_does_not_replace_the_delete_of_its_twi
     script.isolate(c, false);
     script.wait(MINUTE);
     assert_eq!(shown(&script.get(a, "k", Some(3))).unwrap(), [""; 0]);
+}
+
+#[test]
+fn history_146_a_retry_that_is_outlived_takes_no_later_write_with_it() {
+    let mut script = Script::lockstep(3, 3);
+    script.set_profile(Profile::Timestamp);
+    let [a, _, c] = script.hosts()[..] else { panic!() };
+    script.isolate(c, true);
+    script.wait(10 * SECOND);
+    let options = Options { w: Some(1), ..Options::default() };
+    let put = Mutation { options, ..script.mutation("k", Some("first"), &[]) };
+    stored(&script.request(a, Request::Mutate(put.clone())));
+    for (at, value) in [(a, "second"), (c, "third")] {
+        script.wait(SECOND);
+        stored(&script.mutate(at, "k", Some(value), &[], options));
+    }
+    stored(&script.request(c, Request::Mutate(Mutation { retry: true, ..put })));
+    script.isolate(c, false);
+    script.wait(MINUTE);
+    assert_eq!(shown(&script.get(a, "k", Some(3))).unwrap(), ["third"]);
 }

@@ -217,7 +217,9 @@ impl Requests<'_> {
         };
         let format = self.membership.format();
         let is_last_write_wins = settings.reconciliation == Reconciliation::LastWriteWins;
-        let expects_twin = intent.rivals == Rivals::InDoubt
+        // A replica that remembers the first attempt makes a twin of an application's retry (history 146).
+        let may_be_second = is_last_write_wins && intent.earlier.lacks_answers;
+        let expects_twin = (intent.rivals == Rivals::InDoubt || may_be_second)
             && matches!(kind, PutKind::Given)
             && format >= ATTEMPTS_FROM;
         let expiry = expiry.or(settings.expiry.map(Expiry::After));

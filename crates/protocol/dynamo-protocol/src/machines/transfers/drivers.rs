@@ -150,6 +150,10 @@ impl Transfers<'_> {
 
     /// Begins as many reconfigurations as `DRIVERS_MAX` and the background budget allow.
     pub(super) fn begin_transfers(&mut self) {
+        // A proposal on an outdated configuration would hide that the disk has missed a transfer (history 147).
+        if self.base.is_starting {
+            return;
+        }
         let allowed = self.base.share_of(DRIVERS_MAX).max(DRIVERS_MIN);
         let mut room = allowed.saturating_sub(self.transfers_under_way());
         // Reconfigurations that begin together share the turns and syncs of their votes.

@@ -34,9 +34,13 @@ impl TransferFacts<'_> {
         let epoch = self.registers.register(id).epoch;
         let is_just_forced = epoch.force != before.epoch.force
             && epoch.number <= before.cleaned().epoch.number.saturating_add(1);
+        // A member that stays while the set shrinks has synced that transfer's beginning too (history 147).
+        let known = before.epoch.number.saturating_add(before.movement.is_some().into());
+        let has_missed_epoch = epoch.force == before.epoch.force
+            && known < self.registers.register(id).cleaned().epoch.number;
         self.is_alone(id)
             && !is_just_forced
-            && !before.everyone().contains(&self.base.here)
+            && (has_missed_epoch || !before.everyone().contains(&self.base.here))
             && !self.base.replica.copies.orphaned().contains(&id)
     }
 

@@ -39,7 +39,7 @@ impl TransferFacts<'_> {
         if self.changes_replication(n) && format < RESIZING_FROM {
             let detail = format!(
                 "changing N needs {RESIZING_FROM}, and the cluster uses {format}; upgrade all nodes, and \
-                 wait for `timing.return_window`, or set that to 0s on one node"
+                 wait for `timing.return_window`, or set that to 1s on one node"
             );
             return Err(invalid(Invalid::Unsupported, detail));
         }
