@@ -284,7 +284,12 @@ impl Exchanges<'_> {
                     self.base.replica.exchanged(partition, with, &clock, from_incomplete, losses);
                 }
                 AntiEntropyEffect::Met { partition, with, incomplete, known } => {
-                    self.base.spend(self.work_for(partition), SESSION_UNITS);
+                    // Only the openings of transfers wait for the budget. The debt for a thousand others would
+                    // hold back the reads of the last sessions until those time out.
+                    let work = self.work_for(partition);
+                    if work == Work::Transfer || self.base.has_background_room(work) {
+                        self.base.spend(work, SESSION_UNITS);
+                    }
                     self.hurry_double_refill(partition, with, incomplete);
                     self.reports().exchange_began(partition, with, incomplete, &known);
                 }
