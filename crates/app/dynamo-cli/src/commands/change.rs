@@ -115,6 +115,8 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
             confirm("give them up?").await?;
         }
         confirm_reachable(&given_up, &view).await?;
+    } else if !json {
+        resize.iter().try_for_each(resizing::show)?;
     }
     committed(
         &force_when_started(client, (&given_up, replication), true).await?,

@@ -39,6 +39,14 @@ impl Script {
         }
     }
 
+    /// Like [`force`](Self::force) in lockstep, with a new N.
+    pub fn force_resize(&mut self, at: HostIndex, given_up: &[HostIndex], n: u8) -> Reply {
+        let (given_up, n) =
+            (given_up.iter().copied().map(node_name).collect(), Replication::new(n).ok());
+        self.cluster.note_named_replication(n);
+        self.request(at, Request::ForceMoves { given_up, commit: true }.for_replication(n))
+    }
+
     /// Plans a change without committing it.
     pub fn plan(&mut self, at: HostIndex, changes: &[ClusterChange]) -> Reply {
         self.request(at, Request::PlanChange { changes: changes.to_vec() })

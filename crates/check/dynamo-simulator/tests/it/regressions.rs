@@ -294,3 +294,10 @@ fn seed_5766_a_message_for_a_former_link_does_not_reach_an_older_program() {
     let report = run_seed(options, false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
+
+/// A retry names a w above the N of a node that has not heard of the growth, after its first attempt was stored.
+#[test]
+fn a_node_that_has_missed_a_growth_refuses_no_retry_for_certain() {
+    let report = run_seed(SeedOptions::of_seed(4701, Duration::from_secs(60)), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}

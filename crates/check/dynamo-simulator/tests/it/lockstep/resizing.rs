@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
-use dynamo_messages::{Invalid, Mutation, Options, Reply, Request};
+use dynamo_messages::{Failure, Invalid, Mutation, Options, Reply, Request};
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::{self, Script, Traffic, name};
 use dynamo_types::{
@@ -39,6 +39,13 @@ fn quorum_of(script: &mut Script, at: HostIndex) -> (u8, u8) {
         Reply::Bucket { settings, .. } => (settings.r, settings.w),
         other => panic!("{other:?}"),
     }
+}
+
+/// The reply, without its extras, to a request that may have to wait for timers.
+fn patiently(script: &mut Script, at: HostIndex, request: Request) -> Reply {
+    let asked = script.ask(at, request);
+    script.wait(5 * SECOND);
+    script.answer(asked).unwrap().clone().into_parts().0
 }
 
 fn strict_get(script: &mut Script, at: HostIndex) -> Option<Vec<String>> {
@@ -314,4 +321,46 @@ fn history_147_the_member_that_stayed_notices_a_disk_from_before_the_shrinking()
     script.lose_disk_unnoticed(holder);
     script.wait(MINUTE);
     assert_eq!(strict_get(&mut script, holder), None);
+}
+
+#[test]
+fn history_148_a_force_to_fewer_copies_keeps_what_any_survivor_holds() {
+    for (n, lagging) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
+        let mut script = cluster(5, 5, 5);
+        let (lagging, informed) = (node(lagging), node(3 - lagging));
+        let linearizable = ObjectName { bucket: Bucket::parse(":names").unwrap(), ..name("k") };
+        script.isolate(lagging, true);
+        script.wait(10 * SECOND);
+        stored(&script.mutate(informed, "k", Some("v"), &[], STRICT));
+        let put = Mutation { name: linearizable.clone(), ..script.mutation("k", Some("v"), &[]) };
+        stored(&patiently(&mut script, informed, Request::Mutate(put)));
+        (3..=5).for_each(|number| script.isolate(node(number), true));
+        script.wait(10 * SECOND);
+        committed(&script.force_resize(informed, &[3, 4, 5].map(node), n));
+        lose(&mut script, &[informed], lagging, &[Traffic::Exchanges]);
+        script.isolate(lagging, false);
+        for is_healed in [false, true] {
+            script.wait(MINUTE);
+            for name in [name("k"), linearizable.clone()] {
+                let get = Request::Get { name, options: Options::default() };
+                let values = shown(&patiently(&mut script, lagging, get));
+                assert!(values.map_or(!is_healed, |it| it == ["v"]), "N = {n}, at {lagging}");
+            }
+            script.faults().lost_messages.clear();
+        }
+        assert_eq!(script.replica_set(informed, PARTITION).len(), usize::from(n));
+    }
+}
+
+#[test]
+fn a_retry_whose_w_has_come_to_exceed_n_has_not_failed_for_certain() {
+    let mut script = cluster(3, 3, 3);
+    let options = Options { w: Some(3), ..Options::default() };
+    let put = Mutation { options, ..script.mutation("k", Some("v"), &[]) };
+    stored(&script.request(node(1), Request::Mutate(put.clone())));
+    committed(&script.resize(node(1), &[], 1));
+    script.await_rest(MINUTE);
+    assert!(is_invalid(&script.request(node(1), Request::Mutate(put.clone())), Invalid::Option));
+    let reply = script.request(node(1), Request::Mutate(Mutation { retry: true, ..put }));
+    assert!(matches!(reply, Reply::Failed(Failure::OutcomeUnknown { .. })), "{reply:?}");
 }

@@ -5,9 +5,9 @@
 
 use alloc::vec::Vec;
 
-use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, Invalid, Options};
+use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, Invalid, Options, RESIZING_FROM};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, Position, RegisterTag};
+use dynamo_types::{Instant, NodeId, Position, RegisterTag, Replication};
 use dynamo_versioning::ClientContext;
 
 use super::Requests;
@@ -35,7 +35,7 @@ impl Requests<'_> {
         let size = self.read_size(position);
         let (r, needed) = match self.quorums(name, options).checked() {
             Ok(quorums) => (quorums.r(size), quorums.w(size)),
-            Err(failure) => return self.fail(origin, failure),
+            Err(failure) => return self.refuse_quorums(origin, &request, failure),
         };
         let relaxed = self.relaxed_quorum(name, options, scope);
         if let Err(failure) = self.count_holders(position, options, &relaxed, needed) {
@@ -128,8 +128,21 @@ impl Requests<'_> {
         let largest = sets_of(register).map(|set| set.replication()).fold(size, Ord::max);
         match self.quorums(&request.name, &request.options).checked_against(largest) {
             Ok(quorums) => self.coordinate(origin, request, quorums.w(size), deadline),
-            Err(failure) => self.fail(origin, failure),
+            Err(failure) => self.refuse_quorums(origin, &request, failure),
         }
+    }
+
+    /// Refuses the r or w that a write names. An earlier attempt may have been stored under a greater N,
+    /// even one of which this node has not heard yet.
+    fn refuse_quorums(&mut self, origin: Origin, request: &KeyRequest, mut failure: Failure) {
+        let named = [request.options.r, request.options.w].into_iter().flatten();
+        let suits_some_n = named.clone().all(|count| Replication::new(count).is_ok());
+        if request.is_retry && self.membership.format() >= RESIZING_FROM && suits_some_n {
+            let needed = named.max().unwrap_or(1);
+            let unmet = Failure::NotEnoughReplicas { reached: 0, needed };
+            failure = self.base.write_refused(origin, true, needed, unmet);
+        }
+        self.fail(origin, failure);
     }
 
     fn coordinate(&mut self, origin: Origin, request: KeyRequest, needed: u8, deadline: Instant) {

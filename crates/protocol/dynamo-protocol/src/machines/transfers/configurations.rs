@@ -178,7 +178,11 @@ impl Transfers<'_> {
         if has_missed_transfer {
             self.registers.acceptor(id).rolled_back();
         }
-        self.set_standing(id, is_forced && !held);
+        // A quorum of a smaller set could consist of survivors that lack a write (history 148).
+        let (was, is) = (before.settled_set(), after.settled_set());
+        let must_compare =
+            is.len() < was.len() && is.iter().filter(|node| was.contains(*node)).count() > 1;
+        self.set_standing(id, is_forced && (!held || must_compare));
         // A forced plan may have named this node while it was away. Its other partitions are intact then.
         if has_missed_transfer && !is_forced {
             self.base.replica.notice_loss(&mut self.base.counters);

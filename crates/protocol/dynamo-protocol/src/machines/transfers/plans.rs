@@ -323,6 +323,10 @@ impl Transfers<'_> {
     /// to the winning ones.
     fn force(&mut self, id: PartitionId, set: ReplicaSet, gone: &BTreeSet<NodeId>) {
         let seen = [*self.registers.register(id)];
+        // Any survivor may alone have a write, so only a transfer may leave one out (history 148).
+        let survives = |node: &NodeId| !gone.contains(node) && !self.membership.is_removed(*node);
+        let survivors = Vec::from_iter(seen[0].settled_set().iter().filter(survives));
+        let set = ReplicaSet::new(&survivors).ok().filter(|it| it.len() > set.len()).unwrap_or(set);
         let Ok(forced) = Register::force_any_size(&seen, set, gone) else {
             self.base.counters.moves_refused += 1;
             return;
