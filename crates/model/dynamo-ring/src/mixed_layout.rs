@@ -13,9 +13,9 @@ use crate::replica_set::ReplicaSet;
 /// A replica set of any size for each of the Q partitions. Plans that change N begin with one.
 ///
 /// ```
-/// use dynamo_ring::{MixedLayout, NodeId, PartitionCount, Replication, RingMember, first_layout};
+/// use dynamo_ring::{MixedLayout, NodeId, PartitionCount, Replication, RingMember, Zone, first_layout};
 ///
-/// let members = [1, 2, 3].map(|id| RingMember { node: NodeId(id), weight: 1, zone: "a".into() });
+/// let members = [1, 2, 3].map(|id| RingMember { node: NodeId(id), weight: 1, zone: Zone::new("a") });
 /// let count = PartitionCount::new(64)?;
 /// let single = first_layout(&members[..1], Replication::new(1)?, count)?.layout;
 /// let plan = MixedLayout::from(&single).rebalance(&members, Replication::new(3)?)?;
