@@ -301,3 +301,9 @@ fn a_node_that_has_missed_a_growth_refuses_no_retry_for_certain() {
     let report = run_seed(SeedOptions::of_seed(4701, Duration::from_secs(60)), false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
+
+/// A version replaces its own twin, and a later write replaces that twin too. It must then be outlived.
+#[test]
+fn a_write_does_not_live_on_beside_the_write_that_replaced_it() {
+    holds_as_drawn(388);
+}

@@ -124,11 +124,15 @@ impl Record {
             return false;
         }
         let own = Twin::of(sibling);
-        // Where the last write wins, a version may replace its own twin. The write lives on in it.
-        let lives_on = |dot: Dot| {
+        // Where the last write wins, a version may replace its own twin. The write lives on in it,
+        // unless another write has replaced that twin too.
+        let is_claimed = |dot: Dot, by_own_write: bool| {
             let mut siblings = self.siblings.iter().enumerate();
-            siblings.any(|(place, it)| own.is_write_of(it) && self.claim(place).contains(dot))
+            siblings.any(|(place, it)| {
+                own.is_write_of(it) == by_own_write && self.claim(place).contains(dot)
+            })
         };
+        let lives_on = |dot: Dot| is_claimed(dot, true) && !is_claimed(dot, false);
         let mut twins = self.twins_of(own.request, own.digest);
         twins.any(|dot| (self.covers(dot) || is_collected(dot)) && !lives_on(dot))
     }
