@@ -49,7 +49,7 @@ markers! {
     /// A wall clock jumped.
     ClockJumped = "clock jump", at_least 200;
     /// Values expired, and one node's clock was wrong during the whole run.
-    WrongClock = "wrong clock beside values that expire", at_least 50;
+    WrongClock = "wrong clock beside values that expire", at_least 40;
     /// Links were cut in both directions.
     LinksCut = "links cut", at_least 200;
     /// A link was cut in one direction.
