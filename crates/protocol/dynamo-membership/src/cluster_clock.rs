@@ -29,8 +29,12 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, Now, WallTime};
 
 /// A slower answer gives only a lower bound for the clock. A faster one is off by at most half of
-/// this, which is well within [`ClockOffset::TOLERATED`].
+/// this, which is well within [`ClockOffset::TOLERATED`]. If the clock has just been set, it may be off by
+/// all of it.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
+
+/// A new reading takes a moment that is no further from either end of its round trip, in microseconds.
+const READING_ERROR_MAX: Lead = 500_000;
 
 /// If this node's wall clock gains more than this on the monotonic clock between two calls, in
 /// microseconds, it was set. A clock that NTP slews gains less than a thousandth.
@@ -116,6 +120,26 @@ pub struct ClusterClock {
 struct MemberClock {
     lead: Lead,
     evidence: Evidence,
+}
+
+impl MemberClock {
+    /// The lead of this clock, which has `shown` its time at some moment of a round trip.
+    ///
+    /// If this node's `own` clock is near, the moment counts that agrees best with it. The middle of an uneven
+    /// round trip would set right clocks apart, and a write could win against a later one (history 150).
+    fn reading(self, shown: Lead, trip: Duration, own: Lead) -> Lead {
+        let trip = i64::try_from(trip.as_micros()).expect("at most a second");
+        let later = |microseconds: Lead| shown.saturating_add(microseconds);
+        let was_read = self.evidence == Evidence::Read;
+        if trip > READING_ERROR_MAX && was_read && (shown..=later(trip)).contains(&self.lead) {
+            // The slow answer says nothing against the last reading.
+            self.lead
+        } else if (later(-trip / 2)..=later(trip + trip / 2)).contains(&own) {
+            own.clamp(later((trip - READING_ERROR_MAX).max(0)), later(trip.min(READING_ERROR_MAX)))
+        } else {
+            later(trip / 2)
+        }
+    }
 }
 
 /// How reliable the `lead` of a member's clock is.
@@ -205,8 +229,7 @@ impl ClusterClock {
         let shown = lead(wall, now);
         match round_trip {
             Some(trip) if trip <= ROUND_TRIP_MAX => {
-                let half = i64::try_from(trip.as_micros() / 2).expect("at most half a second");
-                let lead = shown.saturating_add(half);
+                let lead = clock.reading(shown, trip, self.own);
                 *clock = MemberClock { lead, evidence: Evidence::Read };
             }
             // Such a time may come from before the clock was set, so it does not override a

@@ -78,7 +78,7 @@ pub enum StartError {
 ///
 /// Time never goes back. Everything stored between two polls that return `None` leaves as one
 /// store, and the short messages for a node share [batches](dynamo_messages::Batch). So a shell should pass
-/// all events that have arrived before it polls. The time of an `AskClock` must not precede its arrival.
+/// all events that have arrived before it polls. The time of an `AskClock` or a `Clock` must not precede its arrival.
 #[derive(Debug)]
 pub struct Node {
     base: Base,

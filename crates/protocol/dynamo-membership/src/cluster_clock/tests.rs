@@ -195,6 +195,25 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
+    /// History 150: equal clocks give their own time, however a round trip is divided. Only the first
+    /// answers must come within half a second.
+    #[test]
+    fn slow_answers_of_equal_clocks_do_not_move_the_time(
+        first in prop::collection::vec((0..250_000u64, 0..250_000u64), 1..7),
+        later in prop::collection::vec((0..900_000u64, 0..900_000u64), 0..30),
+    ) {
+        let others = first.len() as u64;
+        let mut clock = started(others + 1, 0, None);
+        for (answer, (there, back)) in (0..).zip(first.into_iter().chain(later)) {
+            let at = seconds(5 + answer);
+            let [back, trip] = [back, there + back].map(Duration::from_micros);
+            clock.heard(at, NodeId(1 + answer % others), shows(0, at - back), Some(trip));
+            if answer >= others - 1 {
+                prop_assert_eq!(offs(clock.time(now(0, at)), at), [0; 3]);
+            }
+        }
+    }
+
     /// Nothing is removed before its time, whatever is known and whatever wrong clocks show. Once a
     /// majority was read, no new version lives shorter than it should. Once all were read, the time
     /// lies between right clocks. So it never goes back by more than these differ, and the error of

@@ -192,6 +192,8 @@ impl<'a> Iteration<'a> {
         if let Request::Measurements { bucket } = request {
             return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
         }
+        // The request may have come after this iteration began, and its write would seem older than it is.
+        self.now = self.clock.now();
         let Self { node, executor, .. } = self;
         let is_bulk = matches!(&waiter, Waiter::Native(call) if call.is_bulk());
         let client = executor.waiters.add(waiter);

@@ -117,8 +117,8 @@ impl Iteration<'_> {
             Ok(Intake::Admitted(envelope)) => {
                 // Figures are for the survey. All other messages are for the state machine.
                 let message = &envelope.message;
-                // The question may have left after this iteration began, and its sender's clock would seem ahead.
-                if matches!(message, PeerMessage::AskClock { .. }) {
+                // The message may have left after this iteration began, and its sender's clock would seem ahead.
+                if matches!(message, PeerMessage::AskClock { .. } | PeerMessage::Clock { .. }) {
                     self.now = self.clock.now();
                 }
                 if let Some(delay) = survey::told_disk_delay(from, message) {
