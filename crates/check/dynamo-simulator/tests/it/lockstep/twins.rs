@@ -215,20 +215,48 @@ fn history_142_a_delayed_attempt_in_doubt_does_not_replace_the_delete_of_its_twi
 
 #[test]
 fn history_146_a_retry_that_is_outlived_takes_no_later_write_with_it() {
+    third_write_survives_retry_of(Some("first"));
+}
+
+#[test]
+fn history_151_a_repeated_delete_without_a_context_takes_no_later_write_with_it() {
+    third_write_survives_retry_of(None);
+}
+
+fn third_write_survives_retry_of(first: Option<&str>) {
     let mut script = Script::lockstep(3, 3);
     script.set_profile(Profile::Timestamp);
     let [a, _, c] = script.hosts()[..] else { panic!() };
     script.isolate(c, true);
     script.wait(10 * SECOND);
-    let options = Options { w: Some(1), ..Options::default() };
-    let put = Mutation { options, ..script.mutation("k", Some("first"), &[]) };
+    let options = Options { r: Some(1), w: Some(1), ..Options::default() };
+    let put = Mutation { options, ..script.mutation("k", first, &[]) };
     stored(&script.request(a, Request::Mutate(put.clone())));
     for (at, value) in [(a, "second"), (c, "third")] {
         script.wait(SECOND);
         stored(&script.mutate(at, "k", Some(value), &[], options));
     }
     stored(&script.request(c, Request::Mutate(Mutation { retry: true, ..put })));
+    assert_eq!(shown(&script.get(c, "k", Some(1))).unwrap(), Vec::from_iter(first));
     script.isolate(c, false);
     script.wait(MINUTE);
     assert_eq!(shown(&script.get(a, "k", Some(3))).unwrap(), ["third"]);
+}
+
+#[test]
+fn a_delete_in_doubt_without_a_twin_hides_the_value_until_both_are_collected() {
+    let mut script = Script::lockstep(3, 3);
+    script.set_profile(Profile::Timestamp);
+    let [a, _, c] = script.hosts()[..] else { panic!() };
+    script.write(a, "k", "v", &[]);
+    script.isolate(c, true);
+    script.wait(10 * SECOND);
+    let delete = Mutation { retry: true, ..script.mutation("k", None, &[]) };
+    stored(&script.request(a, Request::Mutate(delete)));
+    script.isolate(c, false);
+    while script.hosts().iter().any(|host| script.has_row(*host, "k")) {
+        assert!(script.elapsed() < HOUR, "the rows stay");
+        script.wait(10 * SECOND);
+        assert!(shown(&script.get(a, "k", Some(3))).unwrap().is_empty());
+    }
 }

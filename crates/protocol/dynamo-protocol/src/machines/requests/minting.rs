@@ -159,9 +159,13 @@ impl Requests<'_> {
             // The get may have missed a local write, which `local` would promise to have seen.
             intent.scope = Some(QuorumScope::Any);
         }
+        let spares_versions = self.is_last_write_wins(&intent) && self.expects_twin(&intent);
         match &mut intent.write {
             Write::Put { .. } | Write::Delete { .. } => {
-                intent.context.dots.union_with(&record.context_of_reader());
+                // A delete that its twin may outlive hides what it has read by its timestamp alone (history 151).
+                if !spares_versions {
+                    intent.context.dots.union_with(&record.context_of_reader());
+                }
                 intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
                 self.mint(intent);
             }
@@ -187,6 +191,20 @@ impl Requests<'_> {
                 self.refuse(&intent, failure);
             }
         }
+    }
+
+    fn is_last_write_wins(&self, intent: &WriteIntent) -> bool {
+        self.buckets.get(&intent.name.bucket).settings.reconciliation
+            == Reconciliation::LastWriteWins
+    }
+
+    /// Whether another attempt at this put or delete may have made a version too.
+    fn expects_twin(&self, intent: &WriteIntent) -> bool {
+        // A replica that remembers the first attempt makes a twin of an application's retry (history 146).
+        let may_be_second = intent.earlier.lacks_answers && self.is_last_write_wins(intent);
+        (intent.rivals == Rivals::InDoubt || may_be_second)
+            && matches!(intent.write, Write::Put { .. } | Write::Delete { .. })
+            && self.membership.format() >= ATTEMPTS_FROM
     }
 
     /// Hands a write to its key's slot.
@@ -216,12 +234,8 @@ impl Requests<'_> {
             }
         };
         let format = self.membership.format();
-        let is_last_write_wins = settings.reconciliation == Reconciliation::LastWriteWins;
-        // A replica that remembers the first attempt makes a twin of an application's retry (history 146).
-        let may_be_second = is_last_write_wins && intent.earlier.lacks_answers;
-        let expects_twin = (intent.rivals == Rivals::InDoubt || may_be_second)
-            && matches!(kind, PutKind::Given)
-            && format >= ATTEMPTS_FROM;
+        let (is_last_write_wins, expects_twin) =
+            (self.is_last_write_wins(&intent), self.expects_twin(&intent));
         let expiry = expiry.or(settings.expiry.map(Expiry::After));
         let expires_at = expiry.and_then(|expiry| expiry.moment(self.base.now.wall));
         let place = self.preference().own_place(position);
