@@ -26,6 +26,9 @@ pub(super) async fn describe(
 }
 
 pub(super) fn show(&ResizeBody { from, to, ref buckets }: &ResizeBody) -> anyhow::Result<()> {
+    if from == to {
+        return Ok(output::line(&format!("  copies of each key  {to}"))?);
+    }
     output::line(&format!("  copies of each key  {from} -> {to}"))?;
     for ResizedBucketBody { bucket, before, after } in buckets.iter().take(SHOWN_BUCKETS_MAX) {
         let name = bucket.as_deref().unwrap_or("default buckets");

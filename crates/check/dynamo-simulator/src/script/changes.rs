@@ -39,14 +39,6 @@ impl Script {
         }
     }
 
-    /// Like [`force`](Self::force) in lockstep, with a new N.
-    pub fn force_resize(&mut self, at: HostIndex, given_up: &[HostIndex], n: u8) -> Reply {
-        let (given_up, n) =
-            (given_up.iter().copied().map(node_name).collect(), Replication::new(n).ok());
-        self.cluster.note_named_replication(n);
-        self.request(at, Request::ForceMoves { given_up, commit: true }.for_replication(n))
-    }
-
     /// Plans a change without committing it.
     pub fn plan(&mut self, at: HostIndex, changes: &[ClusterChange]) -> Reply {
         self.request(at, Request::PlanChange { changes: changes.to_vec() })
@@ -70,12 +62,23 @@ impl Script {
     /// # Panics
     /// If the node does not answer.
     pub fn force(&mut self, at: HostIndex, given_up: &[HostIndex]) -> Reply {
+        self.force_resize(at, given_up, None)
+    }
+
+    /// Like [`force`](Self::force), with a new N if one is given.
+    ///
+    /// # Panics
+    /// If the node does not answer, or `n` is not from 1 to 7.
+    pub fn force_resize(&mut self, at: HostIndex, given_up: &[HostIndex], n: Option<u8>) -> Reply {
         self.cancelled = false;
         let given_up = given_up.iter().map(|host| node_name(*host)).collect();
+        let n = n.map(|n| Replication::new(n).expect("from 1 to 7"));
         if self.cluster.options.lockstep {
-            return self.request(at, Request::ForceMoves { given_up, commit: true });
+            self.cluster.note_named_replication(n);
+            return self
+                .request(at, Request::ForceMoves { given_up, commit: true }.for_replication(n));
         }
-        self.cluster.ask_to_force(at, given_up, None).expect("a live node answers")
+        self.cluster.ask_to_force(at, given_up, n).expect("a live node answers")
     }
 
     /// The transfers under way, as a node knows them.

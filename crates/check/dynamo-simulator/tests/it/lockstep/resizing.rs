@@ -189,6 +189,15 @@ fn history_143_a_member_that_stays_copies_a_majority_before_its_set_shrinks() {
     assert_eq!(strict_get(&mut script, a).unwrap(), ["v"]);
 }
 
+fn shrinks_only_once_messages_pass(script: &mut Script, all @ [a, ..]: [HostIndex; 3]) {
+    shrink_to(script, all);
+    script.wait(MINUTE);
+    assert_eq!(script.replica_set(a, PARTITION).len(), 3);
+    script.faults().lost_messages.clear();
+    assert!(script.wait_for(2 * MINUTE, SECOND, |it| it.replica_set(a, PARTITION) == [a]));
+    assert_eq!(strict_get(script, a).unwrap(), ["v"]);
+}
+
 #[test]
 fn an_incomplete_copy_is_no_source_for_a_shrinking_set() {
     let (mut script, all @ [a, b, c]) = with_write_missing_at_a();
@@ -198,12 +207,7 @@ fn an_incomplete_copy_is_no_source_for_a_shrinking_set() {
     script.get(b, "k", Some(1));
     assert_eq!(script.incomplete_partitions(b), 1);
     script.faults().lost_messages.remove(&(b, a, Traffic::Exchanges));
-    shrink_to(&mut script, all);
-    script.wait(MINUTE);
-    assert_eq!(script.replica_set(a, PARTITION).len(), 3);
-    script.faults().lost_messages.clear();
-    assert!(script.wait_for(2 * MINUTE, SECOND, |it| it.replica_set(a, PARTITION) == [a]));
-    assert_eq!(strict_get(&mut script, a).unwrap(), ["v"]);
+    shrinks_only_once_messages_pass(&mut script, all);
 }
 
 #[test]
@@ -217,12 +221,7 @@ fn an_incomplete_member_is_not_its_own_source() {
     assert!(script.damage(a, "k"));
     script.get(a, "k", Some(1));
     assert_eq!((script.incomplete_partitions(a), script.has_row(b, "k")), (1, false));
-    shrink_to(&mut script, all);
-    script.wait(MINUTE);
-    assert_eq!(script.replica_set(a, PARTITION).len(), 3);
-    script.faults().lost_messages.clear();
-    assert!(script.wait_for(2 * MINUTE, SECOND, |it| it.replica_set(a, PARTITION) == [a]));
-    assert_eq!(strict_get(&mut script, a).unwrap(), ["v"]);
+    shrinks_only_once_messages_pass(&mut script, all);
 }
 
 #[test]
@@ -303,9 +302,11 @@ fn force_lowers_n_if_fewer_nodes_remain() {
     script.wait(15 * SECOND);
     script.isolate(a, true);
     script.wait(10 * SECOND);
-    let force = Request::ForceMoves { given_up: vec!["n1".into(), "n2".into()], commit: true };
-    assert!(is_invalid(&script.request(a, force.clone()), Invalid::Change));
-    committed(&script.request(a, force.for_replication(Replication::new(1).ok())));
+    let given_up = [2, 3].map(node);
+    let refusal = script.force(a, &given_up);
+    assert!(is_invalid(&refusal, Invalid::Change));
+    assert!(format!("{refusal:?}").contains("--replication"), "{refusal:?}");
+    committed(&script.force_resize(a, &given_up, Some(1)));
     script.wait(5 * SECOND);
     assert_eq!(strict_get(&mut script, a).unwrap(), ["v"]);
     stored(&script.mutate(a, "other", Some("v"), &[], STRICT));
@@ -336,7 +337,7 @@ fn history_148_a_force_to_fewer_copies_keeps_what_any_survivor_holds() {
         stored(&patiently(&mut script, informed, Request::Mutate(put)));
         (3..=5).for_each(|number| script.isolate(node(number), true));
         script.wait(10 * SECOND);
-        committed(&script.force_resize(informed, &[3, 4, 5].map(node), n));
+        committed(&script.force_resize(informed, &[3, 4, 5].map(node), Some(n)));
         lose(&mut script, &[informed], lagging, &[Traffic::Exchanges]);
         script.isolate(lagging, false);
         for is_healed in [false, true] {
@@ -350,6 +351,24 @@ fn history_148_a_force_to_fewer_copies_keeps_what_any_survivor_holds() {
         }
         assert_eq!(script.replica_set(informed, PARTITION).len(), usize::from(n));
     }
+}
+
+#[test]
+fn a_force_keeps_a_survivor_whose_partition_the_plan_gives_to_another_node() {
+    let mut script = cluster(5, 5, 3);
+    script.write(node(1), "k", "v", &[]);
+    script.wait(15 * SECOND);
+    let [survivor, given_up @ ..] = &script.replica_set(node(1), PARTITION)[..] else { panic!() };
+    given_up.iter().for_each(|host| script.isolate(*host, true));
+    script.wait(10 * SECOND);
+    committed(&script.change(*survivor, &[script::leave(*survivor)]));
+    committed(&script.force_resize(*survivor, given_up, Some(1)));
+    assert_eq!(script.replica_set(*survivor, PARTITION), [*survivor]);
+    assert_eq!(strict_get(&mut script, *survivor).unwrap(), ["v"]);
+    let has_left = |it: &Script| !it.replica_set(*survivor, PARTITION).contains(survivor);
+    assert!(script.wait_for(2 * MINUTE, SECOND, has_left));
+    let heir = script.replica_set(*survivor, PARTITION)[0];
+    assert_eq!(strict_get(&mut script, heir).unwrap(), ["v"]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use dynamo_messages::{
     ClusterChange, Failure, Invalid, LinkView, PlanView, PlannedNodeView, Reply,
 };
 use dynamo_register::{Register, Request, Stage};
-use dynamo_ring::{Layout, MixedLayout, ReplicaSet, RingMember, rebalance};
+use dynamo_ring::{Layout, MixedLayout, RebalanceError, ReplicaSet, RingMember, rebalance};
 use dynamo_types::{NodeId, PartitionId, Replication};
 
 use super::{TransferFacts, Transfers};
@@ -126,9 +126,15 @@ impl TransferFacts<'_> {
             self.check_witnesses(&stuck)?;
         }
         self.check_zones_for(n, &after)?;
-        let plan = settled
-            .rebalance(&after, n)
-            .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
+        let plan = settled.rebalance(&after, n).map_err(|error| {
+            let help = match error {
+                RebalanceError::TooFewMembers { .. } => {
+                    "; join nodes first, or lower N with `--replication`"
+                }
+                _ => "",
+            };
+            invalid(Invalid::Change, alloc::format!("{error}{help}"))
+        })?;
         let mut members = self.membership.members().clone();
         for node in &gone {
             members.climb(*node, MemberStatus::Removed);
@@ -326,7 +332,7 @@ impl Transfers<'_> {
         // Any survivor may alone have a write, so only a transfer may leave one out (history 148).
         let survives = |node: &NodeId| !gone.contains(node) && !self.membership.is_removed(*node);
         let survivors = Vec::from_iter(seen[0].settled_set().iter().filter(survives));
-        let set = ReplicaSet::new(&survivors).ok().filter(|it| it.len() > set.len()).unwrap_or(set);
+        let set = with_survivors(set, survivors);
         let Ok(forced) = Register::force_any_size(&seen, set, gone) else {
             self.base.counters.moves_refused += 1;
             return;
@@ -380,4 +386,17 @@ impl Transfers<'_> {
 
 fn sets_of(layout: &Layout) -> Vec<ReplicaSet> {
     layout.iter().map(|(_, set)| *set).collect()
+}
+
+/// The planned set if it has all survivors. Otherwise the survivors, and planned nodes up to the planned size.
+fn with_survivors(planned: ReplicaSet, mut nodes: Vec<NodeId>) -> ReplicaSet {
+    if nodes.iter().all(|node| planned.contains(*node)) {
+        return planned;
+    }
+    for node in planned.iter() {
+        if nodes.len() < planned.len() && !nodes.contains(&node) {
+            nodes.push(node);
+        }
+    }
+    ReplicaSet::new(&nodes).expect("distinct nodes, and no more than one of the two sets has")
 }
