@@ -107,6 +107,8 @@ pub struct ReroutableHint {
     pub removed: RemovedHint,
     /// The nodes that covered the version right after it, as replicas or in hints.
     pub holders: BTreeSet<HostIndex>,
+    /// The size of the key's replica set, as the fallback knew it then; during a transfer, that of the smaller one.
+    pub replicas: usize,
 }
 
 /// A retry that a node refused as not applied, after an earlier attempt with an unknown outcome.
@@ -151,8 +153,8 @@ pub struct RemovedValue {
 /// The largest difference between correct clocks, including the error of reading them.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3);
 
-/// A run in which N has changed. A number r or w then says nothing without the size of the replica set that it
-/// has met, so requests count by what their clients meant.
+/// A run in which N has changed. Small numbers r and w may then be majorities too, so requests also count by what
+/// their clients meant.
 #[derive(Debug, Default)]
 pub struct Resized {
     /// The writes that asked for at least a majority, and had the regular quorum, by their client and
@@ -160,10 +162,8 @@ pub struct Resized {
     pub majority_writes: BTreeSet<(u16, Instant)>,
     /// The reads that asked for at least a majority, in the same way.
     pub majority_reads: BTreeSet<(u16, Instant)>,
-    /// The size of the smallest replica set.
-    pub fewest_replicas: usize,
-    /// The size of the largest.
-    pub most_replicas: usize,
+    /// The size of the largest replica set that each key has had.
+    pub most_replicas: BTreeMap<KeyIndex, usize>,
 }
 
 /// Everything that the checks may look at.
@@ -339,19 +339,22 @@ impl Evidence {
             .is_some_and(|time_to_live| by + CLOCK_SKEW_MAX >= write.invoked + *time_to_live)
     }
 
+    /// The size of a key's largest replica set. Quorums that overlap in that one overlap in all.
+    fn most_replicas(&self, key: KeyIndex) -> usize {
+        let most = self.resized.as_ref().and_then(|it| it.most_replicas.get(&key).copied());
+        most.unwrap_or_else(|| self.history.key(key).replicas.len())
+    }
+
     /// Whether a transfer may have moved the key from the replicas that had the write to those that
     /// were read. Majorities for both r and w exclude that, unless hints completed the majority
     /// of the write: a transfer copies only from replicas.
     #[must_use]
     pub fn may_have_moved_past(&self, write: &Write, r: u8) -> bool {
-        let n = self.history.key(write.key).replicas.len();
-        let majority = n / 2 + 1;
+        let majority = self.most_replicas(write.key) / 2 + 1;
         let own = match write.outcome {
             Outcome::Acknowledged(receipt) => receipt.copies.saturating_sub(receipt.hints),
             Outcome::Pending | Outcome::Failed | Outcome::Unknown => write.w,
         };
-        // The key may have had other sizes than the last one, and a majority of the largest is one of all.
-        let majority = self.resized.as_ref().map_or(majority, |it| it.most_replicas / 2 + 1);
         let (r, w) = (usize::from(r), usize::from(write.w.min(own)));
         self.moved_keys.contains(&write.key) && (r < majority || w < majority)
     }
@@ -369,22 +372,17 @@ impl Evidence {
     /// and began later, the two quorums overlap without hints, and no fault excuses the replicas.
     #[must_use]
     pub fn must_reflect(&self, read: &Read, write: &Write, receipt: Receipt) -> bool {
-        let facts = self.history.key(write.key);
         let copies = usize::from(receipt.copies.saturating_sub(receipt.hints));
-        let overlap = || match &self.resized {
-            Some(resized) => {
-                receipt.hints == 0
-                    && resized.majority_reads.contains(&(read.client, read.invoked))
-                    && resized.majority_writes.contains(&(write.client, write.invoked))
-            }
-            None => {
-                copies + usize::from(read.r) > facts.replicas.len()
-                    && !self.may_have_moved_past(write, read.r)
-            }
+        let numbers_overlap = copies + usize::from(read.r) > self.most_replicas(write.key)
+            && !self.may_have_moved_past(write, read.r);
+        let are_majorities = |resized: &Resized| {
+            receipt.hints == 0
+                && resized.majority_reads.contains(&(read.client, read.invoked))
+                && resized.majority_writes.contains(&(write.client, write.invoked))
         };
         read.strict
             && write.ended.is_some_and(|ended| ended < read.invoked)
-            && overlap()
+            && (numbers_overlap || self.resized.as_ref().is_some_and(are_majorities))
             && self.replicas_must_keep(write, receipt)
     }
 

@@ -49,7 +49,7 @@ markers! {
     /// A wall clock jumped.
     ClockJumped = "clock jump", at_least 200;
     /// Values expired, and one node's clock was wrong during the whole run.
-    WrongClock = "wrong clock beside values that expire", at_least 40;
+    WrongClock = "wrong clock beside values that expire", at_least 50;
     /// Links were cut in both directions.
     LinksCut = "links cut", at_least 200;
     /// A link was cut in one direction.
@@ -272,6 +272,8 @@ markers! {
     LifeDiskSetBack = "long life: older disk", at_least 600;
     /// A disk was set back while another member was down.
     SetBackDuringOutage = "long life: older disk during an outage", at_least 600;
+    /// The operator changed N.
+    LifeResized = "long life: N changed", at_least 300;
     /// A lone replica ran without its disk, and got it back.
     OnlyCopyReturned = "long life: only copy returned", at_least 150;
     /// A lone replica lost its disk, and the operator forced.

@@ -297,6 +297,7 @@ fn shape_long_life(options: &mut SeedOptions, random: &mut Stream) {
     let (founders, n) = *random.pick(&layouts);
     (options.zones, options.expiry, options.programs) = (None, None, Programs::New);
     resize(options, founders, n);
+    options.resizes = Stream::new(options.seed, "resizes").chance(500).then_some(1..=MEMBERS_MAX);
     options.nodes = MEMBERS_MAX * (GENERATIONS_MAX + 1);
     options.partitions = PartitionCount::new(*random.pick(&[2, 4, 4, 8])).expect("powers of two");
     options.faults.clear();

@@ -245,6 +245,8 @@ planted_bugs! {
     QuorumsKeepTheirNumbers = "quorums_keep_their_numbers" by Simulator,
     /// A replica set shrinks although the members that stay have copied nothing.
     ShrinksWithoutCopying = "shrinks_without_copying" by Simulator,
+    /// A node that has lost its disk believes the genesis, in which it is the only replica.
+    LoneReplicaAsksNoMember = "lone_replica_asks_no_member" by Simulator,
 }
 
 #[cfg(planted_bugs)]

@@ -19,7 +19,7 @@ use dynamo_types::Durability;
 
 use super::Violation;
 use super::no_false_overwrite::supersedes;
-use crate::evidence::{Evidence, RemovedHint};
+use crate::evidence::{Evidence, RemovedHint, ReroutableHint};
 use crate::history::{HostIndex, WriteId};
 
 /// The check's name.
@@ -32,9 +32,8 @@ pub const NAME: &str = "hints_are_handed_over";
 pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
     let fixed = evidence.hints_removed.iter().map(|hint| (hint, None));
-    let reroutable =
-        evidence.reroutable_hints.iter().map(|hint| (&hint.removed, Some(&hint.holders)));
-    for (hint, holders) in fixed.chain(reroutable) {
+    let reroutable = evidence.reroutable_hints.iter().map(|hint| (&hint.removed, Some(hint)));
+    for (hint, reroutable) in fixed.chain(reroutable) {
         let key = evidence.history.write(hint.write).key;
         let facts = evidence.history.key(key);
         let buffered = facts.durability == Durability::Buffered;
@@ -50,10 +49,8 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             continue;
         }
         let earlier = earlier_holders(evidence, hint);
-        let replicas =
-            evidence.resized.as_ref().map_or(facts.replicas.len(), |it| it.fewest_replicas);
-        let is_rerouted = holders.is_some_and(|holders| {
-            holders.contains(&hint.by) || holders.union(&earlier).count() >= replicas
+        let is_rerouted = reroutable.is_some_and(|ReroutableHint { holders, replicas, .. }| {
+            holders.contains(&hint.by) || holders.union(&earlier).count() >= *replicas
         });
         if !earlier.contains(&hint.target) && !is_rerouted {
             let detail = format!(
@@ -86,7 +83,6 @@ fn covering_writes(evidence: &Evidence, hint: &RemovedHint) -> impl Iterator<Ite
 mod tests {
     use super::super::examples::{Example, REPLICAS};
     use super::*;
-    use crate::evidence::ReroutableHint;
     use dynamo_types::Instant;
 
     fn removed(evidence: &mut Evidence, write: WriteId, at: u64) {
@@ -128,7 +124,7 @@ mod tests {
             removed(&mut evidence, a, 10);
             let removed = evidence.hints_removed.remove(0);
             let holders = now.iter().copied().map(HostIndex).collect();
-            evidence.reroutable_hints.push(ReroutableHint { removed, holders });
+            evidence.reroutable_hints.push(ReroutableHint { removed, holders, replicas: 3 });
             check(&evidence).is_ok()
         };
         assert!(!holds(&[1, 2, 3], &[1, 2]), "the removed hint is no copy");

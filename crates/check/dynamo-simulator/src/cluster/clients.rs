@@ -166,8 +166,7 @@ impl Cluster {
             known.iter().flat_map(|known| known.parents.iter().copied()).collect();
         parents.sort_unstable();
         parents.dedup();
-        let settings = self.settings_in_force(bucket);
-        let w = options.w.map_or(self.at_least(settings).w, |w| self.least_named_w(w));
+        let w = options.w.unwrap_or(self.settings_in_force(bucket).w);
         let id = self.history.begin_write(Write {
             key,
             client: u16::try_from(client).expect("few clients"),
@@ -516,6 +515,7 @@ impl Cluster {
         }
         let now = self.now;
         self.trace.line(now, || format!("{id} ends: {outcome:?}"));
+        self.note_write_ended(id);
         let write = &mut self.history.writes[id.index()];
         write.outcome = outcome;
         write.ended = Some(now);

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::invariants::healed_cluster_serves;
 use dynamo_protocol::{MemberInfo, Node};
-use dynamo_types::{Bucket, BucketSettings};
+use dynamo_types::{Bucket, BucketSettings, Replication};
 
 use super::Cluster;
 use super::shells::Shell;
@@ -44,6 +44,7 @@ const WAIT_MAX: Duration = Duration::from_secs(90);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Episode {
     Grow,
+    Resize,
     ReplaceRunning,
     ReplaceDead,
     LoseDisk,
@@ -65,6 +66,8 @@ struct Life<'a> {
     /// Each node that was made so far, as its operator has configured it.
     nodes: Vec<MemberInfo>,
     members: Vec<HostIndex>,
+    /// The N that the operator has last committed.
+    replication: Replication,
     removed: Vec<HostIndex>,
     revoked: BTreeSet<HostIndex>,
     /// The removed node that runs. Two of them could be a majority of an old replica set.
@@ -90,6 +93,7 @@ impl Cluster {
             random: Stream::new(self.options.seed, "long life"),
             nodes: self.config.members.clone(),
             members: (0..self.options.founders).map(HostIndex).collect(),
+            replication: self.options.replication,
             removed: Vec::new(),
             revoked: BTreeSet::new(),
             returned: None,
@@ -113,16 +117,10 @@ impl Cluster {
 impl Life<'_> {
     fn live(&mut self) -> Result<(), Failure> {
         use Episode::*;
-        let (of_disks, replacements): (&[Episode], &[Episode]) = if self.has_one_copy() {
-            (&[LoseOnlyCopy], &[ReplaceRunning])
-        } else {
-            (&[LoseDisk, SetDiskBack, SetDiskBackDuringOutage], &[ReplaceRunning, ReplaceDead])
-        };
-        let of_disks = self.draw_kinds(of_disks);
+        let mut of_disks = self.draw_disk_faults();
         let mut others = self.draw_kinds(&[Move, PowerCut, ChangeSettings, Idle]);
         others.extend(self.draw_kinds(&[RemovedNodeReturns]).repeat(4));
-        let drawn = self.draw_kinds(replacements);
-        let replacements = if drawn.is_empty() { replacements } else { &drawn };
+        let mut replacements = self.draw_replacements();
 
         for host in self.members.clone() {
             self.cluster.start(host);
@@ -147,7 +145,11 @@ impl Life<'_> {
                 turns = self.shuffled(turns);
             }
             while let Some(host) = turns.pop() {
-                let kinds = if turns.contains(&host) { &of_disks } else { replacements };
+                if self.cluster.options.resizes.is_some() && self.random.chance(200) {
+                    self.play_one_of(&[Resize], host)?;
+                    (of_disks, replacements) = (self.draw_disk_faults(), self.draw_replacements());
+                }
+                let kinds = if turns.contains(&host) { &of_disks } else { &replacements };
                 self.play_one_of(kinds, host)?;
                 if self.random.chance(300) {
                     let host = self.any_member();
@@ -165,6 +167,23 @@ impl Life<'_> {
             hosts.swap(last, self.random.index(last + 1));
         }
         hosts
+    }
+
+    /// The faults of disks that the present N survives. Of two copies, neither may be lost: no majority would remain.
+    fn draw_disk_faults(&mut self) -> Vec<Episode> {
+        use Episode::*;
+        match self.replication.get() {
+            1 => self.draw_kinds(&[LoseOnlyCopy]),
+            2 => Vec::new(),
+            _ => self.draw_kinds(&[LoseDisk, SetDiskBack, SetDiskBackDuringOutage]),
+        }
+    }
+
+    fn draw_replacements(&mut self) -> Vec<Episode> {
+        let mut all = Vec::from([Episode::ReplaceRunning]);
+        all.extend(self.can_spare_a_copy().then_some(Episode::ReplaceDead));
+        let drawn = self.draw_kinds(&all);
+        if drawn.is_empty() { all } else { drawn }
     }
 
     fn draw_kinds(&mut self, kinds: &[Episode]) -> Vec<Episode> {
@@ -187,6 +206,7 @@ impl Life<'_> {
         self.tell(format!("EPISODE {episode:?} at {host}, members {:?}", self.members));
         match episode {
             Episode::Grow => self.grow()?,
+            Episode::Resize => self.resize()?,
             Episode::ReplaceRunning => self.replace_running(host)?,
             Episode::ReplaceDead => self.replace_dead(host)?,
             Episode::LoseDisk => self.lose_disk(host)?,
@@ -244,8 +264,8 @@ impl Life<'_> {
         *self.checked.entry(check).or_default() += facts;
     }
 
-    fn has_one_copy(&self) -> bool {
-        self.cluster.options.replication.get() == 1
+    fn can_spare_a_copy(&self) -> bool {
+        self.replication.get() >= 3
     }
 
     fn machine(&self, host: HostIndex) -> Option<&Node> {

@@ -21,8 +21,10 @@ use crate::theme::Theme;
 pub(super) struct Resizes {
     /// The numbers that commits have named.
     named: BTreeSet<u8>,
-    /// The sizes of all stored replica sets, except that of the genesis.
-    stored: BTreeSet<u8>,
+    /// The sizes of each partition's stored replica sets, except that of the genesis.
+    stored: BTreeMap<PartitionId, BTreeSet<Replication>>,
+    /// The w that each write under way has named, if any, and its bucket's settings.
+    asked: BTreeMap<WriteId, (Option<u8>, BucketSettings)>,
     /// When a node last stored each partition's configuration.
     stored_at: BTreeMap<PartitionId, Instant>,
     /// The writes that ask for at least a majority, and have not had a relaxed quorum.
@@ -106,24 +108,44 @@ impl Cluster {
     }
 
     pub(super) fn note_write_begun(&mut self, id: WriteId, bucket: usize, options: &Options) {
+        if self.options.resizes.is_some() {
+            let settings = self.settings_in_force(bucket);
+            self.resizes.asked.insert(id, (options.w, settings));
+        }
         if self.asks_majority(options.w, bucket, |settings| settings.w) {
             self.resizes.majority_writes.insert(id);
         }
     }
 
-    /// The fewest copies that a write's own w may mean in this run.
-    pub(super) fn least_named_w(&self, w: u8) -> u8 {
-        let sizes = self.options.possible_sizes();
-        let least = |shown: &Replication| {
-            let usual = BucketSettings::of_profile(Profile::default(), *shown);
-            least_of(
-                BucketSettings { r: shown.get(), w: w.min(shown.get()), ..usual },
-                *shown,
-                &sizes,
-            )
-            .w
+    /// A write has begun with the w of the genesis. Gives it the least w that it may have meant for the sets
+    /// that its key has had until now.
+    pub(super) fn note_write_ended(&mut self, id: WriteId) {
+        let Some((own, settings)) = self.resizes.asked.remove(&id) else { return };
+        let sizes = self.sizes_of(self.partition_of(self.history.write(id).key));
+        let least_named = |w: u8| {
+            // A request's own number refers to the N that its node has shown, and that may be any.
+            let all = self.resizes.stored.values().flatten().chain([&self.options.replication]);
+            let least = |shown: &Replication| {
+                let usual = BucketSettings::of_profile(Profile::default(), *shown);
+                least_of(BucketSettings { r: shown.get(), w, ..usual }, *shown, &sizes).w
+            };
+            all.filter(|shown| shown.get() >= w).map(least).fold(w, u8::min)
         };
-        sizes.iter().map(least).fold(w, u8::min)
+        self.history.writes[id.index()].w =
+            own.map_or_else(|| least_of(settings, self.options.replication, &sizes).w, least_named);
+    }
+
+    /// The sizes that a partition's sets have had until now.
+    fn sizes_of(&self, partition: PartitionId) -> Vec<Replication> {
+        let stored = self.resizes.stored.get(&partition).into_iter().flatten();
+        stored.copied().chain([self.options.replication]).collect()
+    }
+
+    /// The size of the smallest set to which a running node sends a partition's writes.
+    pub(super) fn smallest_set_at(&self, host: HostIndex, partition: PartitionId) -> usize {
+        let node = self.hosts[host.index()].machine.iter();
+        let sets = node.flat_map(|node| write_sets(&node.register_version(partition)));
+        sets.map(|set| set.len()).min().unwrap_or(self.options.replication.get().into())
     }
 
     fn asks_majority(&self, own: Option<u8>, bucket: usize, of: fn(BucketSettings) -> u8) -> bool {
@@ -144,7 +166,7 @@ impl Cluster {
         let Some(next) = register.movement.map(|movement| movement.next) else { return };
         let size = next.replication();
         if size != self.options.replication {
-            self.resizes.stored.insert(size.get());
+            self.resizes.stored.entry(partition).or_default().insert(size);
             if !self.resizes.named.contains(&size.get()) {
                 self.report_anomaly(format!("{partition} gets {size:?}, which no plan has named"));
             }
@@ -269,14 +291,19 @@ impl Cluster {
 
     /// What the checker must know if N has changed.
     pub(super) fn resized(&self) -> Option<Resized> {
-        let fewest = *self.resizes.stored.first()?;
+        self.resizes.stored.first_key_value()?;
+        let most =
+            |key| self.sizes_of(self.partition_of(key)).into_iter().map(|it| it.get().into()).max();
         let begun =
             |id: &WriteId| (self.history.write(*id).client, self.history.write(*id).invoked);
         Some(Resized {
             majority_writes: self.resizes.majority_writes.iter().map(begun).collect(),
             majority_reads: self.resizes.majority_reads.clone(),
-            most_replicas: self.greatest_replication().into(),
-            fewest_replicas: fewest.min(self.options.replication.get()).into(),
+            most_replicas: self
+                .history
+                .key_indices()
+                .filter_map(|key| Some((key, most(key)?)))
+                .collect(),
         })
     }
 }

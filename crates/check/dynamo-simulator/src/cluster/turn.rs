@@ -380,7 +380,9 @@ impl Cluster {
             let covers =
                 |at: &HostIndex| self.records(*at, position, &name).any(|held| held.covers(dot));
             let holders = self.host_indices().filter(covers).collect();
-            self.evidence.reroutable_hints.push(ReroutableHint { removed, holders });
+            let replicas =
+                self.smallest_set_at(host, self.options.partitions.partition_of(position));
+            self.evidence.reroutable_hints.push(ReroutableHint { removed, holders, replicas });
         }
     }
 

@@ -16,7 +16,7 @@ impl Life<'_> {
     /// Copies some of the disks that have no image. An image stays until an episode uses it.
     pub(super) fn take_images(&mut self) {
         for host in self.members.clone() {
-            if !self.has_one_copy() && !self.has_image(host) && self.random.chance(500) {
+            if self.can_spare_a_copy() && !self.has_image(host) && self.random.chance(500) {
                 self.take_image(host);
             }
         }
@@ -40,9 +40,11 @@ impl Life<'_> {
 
     pub(super) fn wipe(&mut self, host: HostIndex, keeps_marker: bool) {
         self.tell(format!("the disk of {host} is lost, run marker kept: {keeps_marker}"));
+        // The shell of a single first node that has grown takes an empty database for lost.
+        let has_grown = self.cluster.options.founders == 1 && host == HostIndex(0);
         let state = self.cluster.host(host);
         state.disk.wipe();
-        state.disk_lost = keeps_marker;
+        state.disk_lost = keeps_marker || has_grown;
     }
 
     pub(super) fn lose_disk(&mut self, host: HostIndex) -> Result<(), Failure> {
@@ -136,6 +138,21 @@ impl Life<'_> {
         set.iter().filter_map(|node| self.cluster.index_of(node)).collect()
     }
 
+    /// A forced copy has forgotten its deletes, so it takes any version that an old disk offers. Such disks
+    /// exist if N was greater, and the manual tells the operator to destroy them.
+    fn destroy_old_copies(&mut self) {
+        if let Some(returned) = self.returned.take() {
+            self.stop(returned);
+        }
+        for host in self.cluster.host_indices() {
+            self.cluster.host(host).disk.discard_old();
+        }
+        for host in self.removed.clone() {
+            self.wipe(host, true);
+        }
+        self.pass(self.cluster.options.timing.request_timeout);
+    }
+
     /// With N = 1, a node starts without its disk. It must give no wrong answer until the disk returns,
     /// or until the operator gives its keys up by force.
     pub(super) fn lose_only_copy(&mut self, host: HostIndex) -> Result<(), Failure> {
@@ -170,6 +187,9 @@ impl Life<'_> {
             return Ok(());
         }
         self.give_keys_up(&own)?;
+        if self.cluster.options.resizes.is_some() {
+            self.destroy_old_copies();
+        }
         self.cluster.markers.hit(Marker::OnlyCopyGivenUp);
         // An operator forces only once the node has heard from the others.
         self.wait(|life| life.disagreement())?;

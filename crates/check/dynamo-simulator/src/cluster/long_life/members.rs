@@ -5,7 +5,7 @@ use core::time::Duration;
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{ClusterChange, Reply, Request};
-use dynamo_types::{Bucket, BucketSettings, Profile};
+use dynamo_types::{Bucket, BucketSettings, Profile, Replication};
 
 use super::Life;
 use super::keys::BUCKET;
@@ -22,6 +22,16 @@ impl Life<'_> {
         self.commit(&[ClusterChange::Join { node: self.id_of(new) }])?;
         self.members.push(new);
         Ok(())
+    }
+
+    /// Gives every key another number of copies. Most episodes need three, so that number is the likeliest.
+    pub(super) fn resize(&mut self) -> Result<(), Failure> {
+        let mut sizes = Vec::from([1, 2, 3, 3, 3, 4]);
+        sizes.retain(|n| usize::from(*n) <= self.members.len() && *n != self.replication.get());
+        self.replication = Replication::new(*self.random.pick(&sizes)).expect("from 1 to 7");
+        self.cluster.note_named_replication(Some(self.replication));
+        self.cluster.markers.hit(Marker::LifeResized);
+        self.commit_plan(&[], Some(self.replication))
     }
 
     pub(super) fn replace_running(&mut self, old: HostIndex) -> Result<(), Failure> {
@@ -127,24 +137,39 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// Tries the members until one has planned and committed the changes.
     fn commit(&mut self, changes: &[ClusterChange]) -> Result<(), Failure> {
+        self.commit_plan(changes, None)
+    }
+
+    /// Tries the members until one has planned and committed the changes.
+    fn commit_plan(
+        &mut self,
+        changes: &[ClusterChange],
+        n: Option<Replication>,
+    ) -> Result<(), Failure> {
         self.wait(|life| {
             let host = life.any_member();
-            let reply = life.commit_at(host, changes);
+            let reply = life.commit_at(host, changes, n);
             let is_committed = matches!(&reply, Some(Reply::Plan(view)) if view.committed);
             if is_committed {
-                life.tell(format!("{host} commits {changes:?}"));
+                life.tell(format!("{host} commits {changes:?}, {n:?}"));
             }
             (!is_committed).then(|| format!("{host} answers {changes:?} with {reply:?}"))
         })
     }
 
-    fn commit_at(&mut self, host: HostIndex, changes: &[ClusterChange]) -> Option<Reply> {
+    fn commit_at(
+        &mut self,
+        host: HostIndex,
+        changes: &[ClusterChange],
+        n: Option<Replication>,
+    ) -> Option<Reply> {
         let changes = changes.to_vec();
-        match self.cluster.ask_one(host, Request::PlanChange { changes: changes.clone() })? {
+        let plan = Request::PlanChange { changes: changes.clone() };
+        match self.cluster.ask_one(host, plan.for_replication(n))? {
             Reply::Plan(view) => {
-                self.cluster.ask_one(host, Request::CommitChange { changes, plan: view.plan })
+                let commit = Request::CommitChange { changes, plan: view.plan };
+                self.cluster.ask_one(host, commit.for_replication(n))
             }
             refusal => Some(refusal),
         }
@@ -170,7 +195,7 @@ impl Life<'_> {
     /// A member moves to another address. Its weight may change while it is stopped.
     pub(super) fn move_member(&mut self, host: HostIndex) -> Result<(), Failure> {
         self.stop(host);
-        if !self.has_one_copy() && self.random.chance(500) {
+        if self.can_spare_a_copy() && self.random.chance(500) {
             let weight = self.nodes[host.index()].weight % 3 + 1;
             self.commit(&[ClusterChange::Reweight { node: self.id_of(host), weight }])?;
             self.nodes[host.index()].weight = weight;
@@ -190,7 +215,7 @@ impl Life<'_> {
         self.settings.insert(bucket.clone(), settings);
         self.wait(|life| {
             let request = Request::PutBucket { bucket: bucket.clone(), settings };
-            let reply = life.cluster.ask_one(host, request);
+            let reply = life.cluster.ask_one(host, life.cluster.for_genesis(request));
             let is_set = matches!(reply.as_ref().map(Reply::plain), Some(Reply::Bucket { .. }));
             (!is_set).then(|| format!("{host} answers new settings with {reply:?}"))
         })
@@ -236,12 +261,14 @@ impl Life<'_> {
         let buckets = BUCKETS.repeat(3).into_iter().map(Bucket::new);
         let puts = buckets
             .map(|bucket| Request::PutBucket { bucket: bucket.expect("a good name"), settings });
-        self.cluster.ask(puts.map(|request| (host, request)).collect());
+        let puts = puts.map(|request| (host, self.cluster.for_genesis(request))).collect();
+        self.cluster.ask(puts);
         if self.random.chance(500) {
             let member = self.any_member();
             self.commit_at(
                 host,
                 &[ClusterChange::Reweight { node: self.id_of(member), weight: 9 }],
+                None,
             );
         }
         self.isolate(host, false);

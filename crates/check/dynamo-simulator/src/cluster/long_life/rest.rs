@@ -77,6 +77,8 @@ impl Life<'_> {
             format!("has {incomplete} incomplete copies, and {forgetful} without their votes")
         } else if node.unsettled_partitions() > 0 {
             format!("knows of unfinished transfers: {}", node.moves_told())
+        } else if node.read_sets().any(|set| set.replication() != self.replication) {
+            format!("knows of a set that lacks the planned size: {}", node.moves_told())
         } else if !node.has_caught_up() {
             "has not caught up".to_owned()
         } else if node.leftover_partitions() > 0 || node.hint_bytes() > 0 {

@@ -6,9 +6,18 @@ use dynamo_simulator::options::SeedOptions;
 use dynamo_simulator::run::run_seed;
 use dynamo_simulator::theme::Theme;
 
-/// Runs a seed as `simulate --long-life` does.
+/// The options of a seed in `simulate --long-life`.
+fn drawn(seed: u64) -> SeedOptions {
+    SeedOptions::with_theme(seed, Duration::from_secs(60), Some(Theme::LongLife))
+}
+
+/// Runs a seed in which N stays.
 fn holds(seed: u64) {
-    let options = SeedOptions::with_theme(seed, Duration::from_secs(60), Some(Theme::LongLife));
+    holds_with(SeedOptions { resizes: None, ..drawn(seed) });
+}
+
+fn holds_with(options: SeedOptions) {
+    let seed = options.seed;
     if let Some(failure) = run_seed(options, false).failure {
         panic!("seed {seed}: {failure}");
     }
@@ -67,4 +76,9 @@ fn seed_1216_a_recovery_ends_in_the_turn_of_a_checkpoint() {
 #[test]
 fn seed_3264_a_get_waits_for_the_only_replica_that_has_collected_a_delete() {
     holds(3264);
+}
+
+#[test]
+fn seed_140_the_only_copy_is_given_up_after_n_has_fallen_to_one() {
+    holds_with(drawn(140));
 }

@@ -418,7 +418,8 @@ impl Partition {
     fn end_incomplete(&mut self) -> bool {
         // A lone replica waits for no member, so only its forgotten promises show that it has lost its
         // disk (history 103).
-        if self.standing.members.is_empty() && !self.standing.remembers_promises {
+        let is_lost_alone = self.standing.members.is_empty() && !self.standing.remembers_promises;
+        if is_lost_alone && !planted(PlantedBug::LoneReplicaAsksNoMember) {
             return false;
         }
         let ended =
