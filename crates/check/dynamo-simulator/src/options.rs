@@ -448,7 +448,7 @@ fn draw_expiry(seed: u64, nodes: u8) -> Option<ExpiryKnobs> {
         wrong_host: u8::try_from(random.below(u64::from(nodes))).expect("few nodes"),
         offset_microseconds: sign * hours * 3_600_000_000,
     };
-    random.chance(200).then_some(knobs)
+    random.chance(170).then_some(knobs)
 }
 
 /// Draws the background budget. Simulated clients send few requests, so the windows are long enough

@@ -163,13 +163,16 @@ impl Cluster {
         is_new_decision: bool,
     ) {
         self.resizes.stored_at.insert(partition, self.now);
-        let Some(next) = register.movement.map(|movement| movement.next) else { return };
-        let size = next.replication();
-        if size != self.options.replication {
-            self.resizes.stored.entry(partition).or_default().insert(size);
-            if !self.resizes.named.contains(&size.get()) {
-                self.report_anomaly(format!("{partition} gets {size:?}, which no plan has named"));
+        let next = register.movement.map(|movement| movement.next);
+        for size in [register.current].into_iter().chain(next).map(|set| set.replication()) {
+            if size != self.options.replication {
+                self.resizes.stored.entry(partition).or_default().insert(size);
             }
+        }
+        let Some(next) = next else { return };
+        let size = next.replication();
+        if size != self.options.replication && !self.resizes.named.contains(&size.get()) {
+            self.report_anomaly(format!("{partition} gets {size:?}, which no plan has named"));
         }
         if is_new_decision && next.len() != register.current.len() {
             self.markers.hit(if register.is_shrinking() {

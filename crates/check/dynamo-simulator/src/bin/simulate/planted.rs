@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use dynamo_simulator::theme::Theme;
 use dynamo_types::planted::{Finder, PlantedBug};
 
 use crate::arguments::Arguments;
@@ -65,7 +66,11 @@ pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
 fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
     use dynamo_simulator::batch::{BatchPlan, run_batch};
     let watch = crate::clock::Stopwatch::start();
-    let plan = BatchPlan { runs: arguments.expect_found_within, ..arguments.plan() };
+    let mut plan = BatchPlan { runs: arguments.expect_found_within, ..arguments.plan() };
+    if bug == PlantedBug::LoneReplicaAsksNoMember {
+        // Only a long life starts a lone replica without its disk, and then asks that node for its keys.
+        plan.theme = plan.theme.or(Some(Theme::LongLife));
+    }
     let report = run_batch(plan, |_| {});
     let took = watch.elapsed().as_secs();
     let name = bug.name();

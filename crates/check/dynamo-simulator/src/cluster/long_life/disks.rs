@@ -16,7 +16,10 @@ impl Life<'_> {
     /// Copies some of the disks that have no image. An image stays until an episode uses it.
     pub(super) fn take_images(&mut self) {
         for host in self.members.clone() {
-            if self.can_spare_a_copy() && !self.has_image(host) && self.random.chance(500) {
+            // A disk from the time when N was smaller may hold a lone replica, which would need no witness.
+            let has_witnesses = self.can_spare_a_copy()
+                && self.machine(host).is_none_or(|node| node.replication().get() >= 3);
+            if has_witnesses && !self.has_image(host) && self.random.chance(500) {
                 self.take_image(host);
             }
         }
@@ -187,7 +190,7 @@ impl Life<'_> {
             return Ok(());
         }
         self.give_keys_up(&own)?;
-        if self.cluster.options.resizes.is_some() {
+        if self.cluster.greatest_replication() > 1 {
             self.destroy_old_copies();
         }
         self.cluster.markers.hit(Marker::OnlyCopyGivenUp);

@@ -82,3 +82,14 @@ fn seed_3264_a_get_waits_for_the_only_replica_that_has_collected_a_delete() {
 fn seed_140_the_only_copy_is_given_up_after_n_has_fallen_to_one() {
     holds_with(drawn(140));
 }
+
+/// History 152.
+#[test]
+fn seed_1164_a_witness_forgets_the_disk_of_a_member_that_has_left_a_partition() {
+    holds_with(drawn(1164));
+}
+
+#[test]
+fn seed_649_n_grows_from_one_while_disks_are_copied() {
+    holds_with(drawn(649));
+}

@@ -363,6 +363,11 @@ impl Requests<'_> {
             return match intent.write {
                 // An update begins with its get, which may be what was stale.
                 Write::Update(_) => self.read_or_mint(intent),
+                // The bucket may keep siblings by now, and then this delete must replace what it reads.
+                Write::Delete { reads_first: true } if intent.context.dots.is_empty() => {
+                    self.base.counters.requests_stale += 1;
+                    self.read_or_mint(intent);
+                }
                 Write::Put { .. } | Write::Delete { .. } | Write::Renew { .. } => {
                     self.base.counters.requests_stale += 1;
                     self.mint(intent);

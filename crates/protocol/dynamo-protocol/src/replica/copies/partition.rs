@@ -418,8 +418,12 @@ impl Partition {
     fn end_incomplete(&mut self) -> bool {
         // A lone replica waits for no member, so only its forgotten promises show that it has lost its
         // disk (history 103).
-        let is_lost_alone = self.standing.members.is_empty() && !self.standing.remembers_promises;
-        if is_lost_alone && !planted(PlantedBug::LoneReplicaAsksNoMember) {
+        let mut is_lost_alone =
+            self.standing.members.is_empty() && !self.standing.remembers_promises;
+        if planted(PlantedBug::LoneReplicaAsksNoMember) {
+            is_lost_alone = false;
+        }
+        if is_lost_alone {
             return false;
         }
         let ended =

@@ -198,7 +198,12 @@ impl Replica {
                 report.dots = DotSet::new();
             }
         }
-        partition.reports.retain(|member, _| standing.others.contains(member));
+        let departed =
+            partition.reports.extract_if(.., |member, _| !standing.others.contains(member));
+        let forgotten = Vec::from_iter(departed.map(|(member, _)| StoreWrite::Delete {
+            column: Column::Meta,
+            key: rows::report_key(id, member),
+        }));
         partition.known_by.retain(|member, _| standing.others.contains(member));
         if is_new || !standing.knows_all_holders {
             partition.may_miss_holders();
@@ -208,6 +213,10 @@ impl Replica {
             partition.mint.raise_floor();
         }
         let before = core::mem::replace(&mut partition.standing, standing);
+        if !forgotten.is_empty() {
+            // If such a member joins again, a restart would bring the names of its former disk back (history 152).
+            self.store_meta(forgotten, MetaTag::Nobody);
+        }
         match (was_own, is_own) {
             (false, true) => self.begin_joining(id, counters),
             (true, false) => {
