@@ -118,6 +118,12 @@ impl Events {
         Some(self.accept(queued))
     }
 
+    /// How many events are queued.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.queue.len()
+    }
+
     /// Whether no event is queued.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -43,7 +43,18 @@ pub(crate) struct Sources {
     pub(crate) events: Events,
 }
 
+/// How many events and inputs wait in the [`Sources`].
+#[derive(Clone, Copy)]
+struct Arrived {
+    events: usize,
+    inputs: usize,
+}
+
 impl Sources {
+    fn arrived(&self) -> Arrived {
+        Arrived { events: self.events.len(), inputs: self.inputs.len() }
+    }
+
     fn is_empty(&self) -> bool {
         self.inputs.is_empty()
             && self.results.is_empty()
@@ -106,6 +117,7 @@ impl EventLoop {
                 () = timer.as_mut(), if wake_at.is_some() => First::Timer,
             };
             let steps_before = self.node.counters().work_steps;
+            let arrived = sources.arrived();
             let mut iteration = self.begin_iteration();
             let began = iteration.began();
             // The loop is late if a timer is overdue, or if inputs waited for a long iteration.
@@ -118,7 +130,7 @@ impl EventLoop {
                 First::Work(work) => iteration.finish_long_work(work),
                 First::Timer => {}
             }
-            iteration.take_waiting_inputs(&mut sources);
+            iteration.take_waiting_inputs(&mut sources, arrived);
             iteration.finish();
             iteration.survey(Survey::advance);
             last_iteration = self.clock.monotonic().saturating_since(began);

@@ -21,7 +21,7 @@ use dynamo_service::input::Input;
 use dynamo_service::memory::discard;
 use dynamo_types::{Instant, Now};
 
-use super::{Sources, status};
+use super::{Arrived, Sources, status};
 use crate::effect_executor::{EffectExecutor, Purpose, ScanRequest};
 use crate::native;
 use crate::survey::{Shell, Survey, Viewer};
@@ -107,7 +107,9 @@ impl<'a> Iteration<'a> {
         }
     }
 
-    pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources) {
+    /// Takes no more events and inputs than had `arrived` before this iteration read the clock. A later write would
+    /// get a timestamp from before its arrival, and a later question for the clock an answer from before it.
+    pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources, arrived: Arrived) {
         for _ in 0..INPUTS_PER_SOURCE_MAX {
             if self.scanned_rows >= SCANNED_ROWS_MAX || self.result_bytes >= BYTES_PER_SOURCE_MAX {
                 break;
@@ -119,14 +121,14 @@ impl<'a> Iteration<'a> {
             self.finish_long_work(work);
         }
         self.review_disk();
-        for _ in 0..INPUTS_PER_SOURCE_MAX {
+        for _ in 0..arrived.events.min(INPUTS_PER_SOURCE_MAX) {
             if self.frame_bytes >= BYTES_PER_SOURCE_MAX {
                 break;
             }
             let Some(event) = sources.events.try_next() else { break };
             self.handle_transport(event);
         }
-        for _ in 0..INPUTS_PER_SOURCE_MAX {
+        for _ in 0..arrived.inputs.min(INPUTS_PER_SOURCE_MAX) {
             let Ok(input) = sources.inputs.try_recv() else { break };
             self.handle_input(input);
         }
@@ -192,8 +194,6 @@ impl<'a> Iteration<'a> {
         if let Request::Measurements { bucket } = request {
             return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
         }
-        // The request may have come after this iteration began, and its write would seem older than it is.
-        self.now = self.clock.now();
         let Self { node, executor, .. } = self;
         let is_bulk = matches!(&waiter, Waiter::Native(call) if call.is_bulk());
         let client = executor.waiters.add(waiter);

@@ -1,7 +1,7 @@
 //! Handles the transport's events: admits links, and passes each frame to its receiver.
 
 use bytes::Bytes;
-use dynamo_messages::{PeerMessage, Request};
+use dynamo_messages::Request;
 use dynamo_protocol::Event;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_transport::{Event as TransportEvent, Link, LinkId, PeerIdentity, Role};
@@ -117,10 +117,6 @@ impl Iteration<'_> {
             Ok(Intake::Admitted(envelope)) => {
                 // Figures are for the survey. All other messages are for the state machine.
                 let message = &envelope.message;
-                // The message may have left after this iteration began, and its sender's clock would seem ahead.
-                if matches!(message, PeerMessage::AskClock { .. } | PeerMessage::Clock { .. }) {
-                    self.now = self.clock.now();
-                }
                 if let Some(delay) = survey::told_disk_delay(from, message) {
                     self.node.note_disk_delay(self.now, from, delay);
                 } else if !self.survey(|survey, shell| survey.receive(shell, from, message)) {
