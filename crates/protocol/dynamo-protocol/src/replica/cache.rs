@@ -155,8 +155,7 @@ impl Replica {
         name: &ObjectName,
         (row, stored): (&[u8], &mut StoredRecord),
     ) {
-        let is_shared = !self.chains.is_too_small_for(&stored.record)
-            && self.chains.learn((position, name), &mut stored.record);
+        let is_shared = self.chains.learn((position, name), &mut stored.record);
         self.cache.loaded(load, position, name, || match is_shared {
             true => Some(CachedRow::head_of(stored)),
             // The shell's buffer may be larger than the row, or count against the memory of reads.

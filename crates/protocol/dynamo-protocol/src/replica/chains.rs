@@ -78,21 +78,23 @@ impl Chains {
         self.format >= PATCHES_FROM
     }
 
-    /// Keeps a record's version if it is lone and patchable, and makes its value a slice of the chain.
+    /// Keeps a record's version if it is lone, patchable and not too large, and makes its value a slice of the chain.
     /// Returns whether it has. Forgets a key that is no large collection any more.
     pub(crate) fn learn(&mut self, key: Named<'_>, record: &mut Record) -> bool {
         let Some((version, bytes)) = lone_patchable(&key.1.bucket, record) else {
             self.forget_unless_patchable(key, record);
             return false;
         };
+        if self.is_too_small_for(bytes.len()) {
+            return false;
+        }
         let shared = self.change(key, |entry, settings| entry.learn(settings, version, bytes).1);
         shared.map(|shared| set_value(record, version, shared)).is_some()
     }
 
-    /// Whether a read must leave this record out of the cache, because that would evict it at once. Each of
-    /// many reads would otherwise hold a copy of its own, which no budget counts.
-    pub(super) fn is_too_small_for(&self, record: &Record) -> bool {
-        let bytes = record.value_bytes();
+    /// Whether a value must stay out of the cache, because that would evict it at once. Each request would
+    /// otherwise make copies of its own, whose time and memory no budget counts.
+    pub(super) fn is_too_small_for(&self, bytes: usize) -> bool {
         bytes > CHEAP_COPY_BYTES_MAX
             && self.settings.is_some_and(|it| ENTRY_BYTES + capacity_for(bytes) > it.cache_bytes)
     }
@@ -244,8 +246,8 @@ impl Entry {
             let mut chains = self.chains.iter_mut().enumerate().rev();
             let adopted = chains.find_map(|(place, it)| Some((place, it.adopt(version, bytes)?)));
             adopted.unwrap_or_else(|| {
-                let shared = self.push(Chain::new(settings, bytes)).adopt(version, bytes);
-                (self.chains.len() - 1, shared.expect("the chain has just these bytes"))
+                let shared = self.push(Chain::new(settings, bytes)).name_all(version);
+                (self.chains.len() - 1, shared)
             })
         })
     }

@@ -74,7 +74,7 @@ impl Replica {
         record: &Record,
         is_present: bool,
     ) -> Option<Loan> {
-        let is_cacheable = is_present && !self.chains.is_too_small_for(record);
+        let is_cacheable = is_present && !self.chains.is_too_small_for(record.value_bytes());
         is_cacheable.then(|| self.chains.lend(key, record)).flatten()
     }
 }

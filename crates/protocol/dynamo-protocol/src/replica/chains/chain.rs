@@ -99,6 +99,12 @@ impl Chain {
         Some(shared)
     }
 
+    /// Notes that all bytes of a new chain are those of this version, and returns them.
+    pub(super) fn name_all(&mut self, version: VersionName) -> Bytes {
+        self.versions.push_back((version, self.bytes.len()));
+        self.bytes.clone()
+    }
+
     /// The first `length` bytes, followed by `patches`. `None` if the chain goes on differently.
     pub(super) fn extend(&mut self, mut length: usize, patches: &[u8]) -> Option<Bytes> {
         if planted(PlantedBug::CacheKeepsRefusedUpdate) {

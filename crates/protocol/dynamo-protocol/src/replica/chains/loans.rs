@@ -30,12 +30,15 @@ impl Loan {
 }
 
 impl Chains {
-    /// The collection of a record's value, if the cache takes that value.
+    /// The collection of a record's value, if the cache is on and that value is patchable.
     pub(crate) fn lend(&mut self, key: Named<'_>, record: &Record) -> Option<Loan> {
         let Some((version, bytes)) = lone_patchable(&key.1.bucket, record) else {
             self.forget_unless_patchable(key, record);
             return None;
         };
+        if self.is_too_small_for(bytes.len()) {
+            return Some(Loan { version, bytes: bytes.clone(), decoded: Box::default() });
+        }
         self.change(key, |entry, settings| {
             let (place, bytes) = entry.learn(settings, version, bytes);
             Loan { version, bytes, decoded: entry.chains[place].take_decoded() }
@@ -45,6 +48,9 @@ impl Chains {
     /// Returns the collection to its chain, which is made again if it was evicted meanwhile.
     pub(crate) fn take_back(&mut self, key: Named<'_>, loan: &mut Option<Loan>) {
         let Some(Loan { version, bytes, decoded }) = loan.take() else { return };
+        if self.is_too_small_for(bytes.len()) {
+            return;
+        }
         self.change(key, |entry, settings| {
             let (place, _) = entry.learn(settings, version, &bytes);
             entry.chains[place].put_decoded(decoded);
