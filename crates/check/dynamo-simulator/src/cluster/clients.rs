@@ -166,7 +166,8 @@ impl Cluster {
             known.iter().flat_map(|known| known.parents.iter().copied()).collect();
         parents.sort_unstable();
         parents.dedup();
-        let w = options.w.unwrap_or(self.settings_in_force(bucket).w);
+        let settings = self.settings_in_force(bucket);
+        let w = options.w.unwrap_or(settings.w);
         let id = self.history.begin_write(Write {
             key,
             client: u16::try_from(client).expect("few clients"),
@@ -178,7 +179,7 @@ impl Cluster {
             attempts: Vec::new(),
             outcome: Outcome::Pending,
         });
-        self.note_write_begun(id, bucket, &options);
+        self.note_write_begun(id, (bucket, settings), &options);
         let content = match kind {
             WriteKind::Value => {
                 let large_per_mille =

@@ -107,9 +107,13 @@ impl Cluster {
         }
     }
 
-    pub(super) fn note_write_begun(&mut self, id: WriteId, bucket: usize, options: &Options) {
+    pub(super) fn note_write_begun(
+        &mut self,
+        id: WriteId,
+        (bucket, settings): (usize, BucketSettings),
+        options: &Options,
+    ) {
         if self.options.resizes.is_some() {
-            let settings = self.settings_in_force(bucket);
             self.resizes.asked.insert(id, (options.w, settings));
         }
         if self.asks_majority(options.w, bucket, |settings| settings.w) {

@@ -93,3 +93,9 @@ fn seed_1164_a_witness_forgets_the_disk_of_a_member_that_has_left_a_partition() 
 fn seed_649_n_grows_from_one_while_disks_are_copied() {
     holds_with(drawn(649));
 }
+
+/// History 153.
+#[test]
+fn seed_9196_a_disk_without_witnesses_outranks_its_predecessor() {
+    holds_with(drawn(9196));
+}

@@ -6,7 +6,7 @@
 //! holds for the whole disk: a quiet partition may have lost votes too, although no checkpoint shows it.
 //!
 //! The member may itself have an old disk, and name a disk whose loss was repaired long ago. So checkpoint
-//! names carry a **generation**. A disk begins the next generation once it has recovered from a loss, and
+//! names carry a **generation**. A disk begins a later generation once it has recovered from a loss, and
 //! from then on no name of an earlier generation is evidence.
 
 use alloc::vec::Vec;
@@ -132,7 +132,10 @@ impl Copies {
     /// Ends the recovery from a loss, and begins the generation that is due. That waits until every copy
     /// is complete and all its other replicas have checked this disk, so that no member holds evidence of
     /// a loss that is still open.
-    pub(crate) fn end_recovery(&mut self, format: Format) {
+    ///
+    /// A disk whose predecessor had no witnesses adopts no name. So the new generation is at least the
+    /// version of the partition table, which has grown if the node has gained witnesses since (history 153).
+    pub(crate) fn end_recovery(&mut self, format: Format, table_version: impl FnOnce() -> u64) {
         let is_sound = |id: &PartitionId| {
             self.partitions.get(*id).is_some_and(|partition| {
                 let others = &partition.standing.others;
@@ -147,7 +150,7 @@ impl Copies {
         if !self.is_generation_due(format) {
             return;
         }
-        self.names.begin_generation(self.disk.generation_due);
+        self.names.begin_generation(self.disk.generation_due.max(table_version()));
         self.disk.generation_due = self.names.generation();
         // The other members must learn the generation, because the disk after this one gets its own
         // from them.
