@@ -258,6 +258,12 @@ impl Registers {
         steps.fold(1, u64::saturating_add)
     }
 
+    /// How many reconfigurations have ended, in all partitions together. A majority has decided each of them.
+    pub(crate) fn reconfigurations(&self) -> u64 {
+        let ended = self.entries.iter().map(|entry| entry.register.epoch.number - 1);
+        ended.fold(0, u64::saturating_add)
+    }
+
     /// This node's part in a partition, and the other nodes that take part. Removed nodes are left
     /// out, because no node may wait for them.
     pub(crate) fn standing(&self, id: PartitionId, removed: &BTreeSet<NodeId>) -> Standing {

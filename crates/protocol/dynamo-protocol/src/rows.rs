@@ -76,7 +76,7 @@ mod tails;
 mod time;
 
 pub use checkpoint::Checkpoint;
-pub(crate) use checkpoint_names::generation_of;
+pub(crate) use checkpoint_names::{first_generation, generation_of};
 pub use checkpoint_names::{CheckpointNames, GENERATIONS_FROM};
 pub use formats::{bucket_of, format_of, is_of_typed_bucket};
 pub(crate) use hint::encode_hint_parts;

@@ -209,7 +209,7 @@ impl Reports<'_> {
         let (copies, format) = (&mut self.base.replica.copies, self.membership.format());
         // The disk must have recorded which promises the node has forgotten.
         if copies.is_recovery_open(format) && self.registers.are_all_synced() {
-            copies.end_recovery(format, || self.registers.version());
+            copies.end_recovery(format, || self.registers.reconfigurations());
         }
     }
 

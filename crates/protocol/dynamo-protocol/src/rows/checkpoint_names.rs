@@ -28,6 +28,12 @@ pub(crate) fn generation_of(name: CheckpointName) -> u64 {
     name.number >> COUNT_BITS
 }
 
+/// The first generation of a disk, after so many reconfigurations in its cluster. Half of all generations
+/// stay free for later losses.
+pub(crate) fn first_generation(reconfigurations: u64) -> u64 {
+    1 + reconfigurations.min(GENERATION_MAX / 2)
+}
+
 /// How many checkpoints each process took on a disk, oldest process first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointNames {

@@ -19,7 +19,7 @@ use super::partition::Partition;
 use super::reports::add_names;
 use crate::counters::Counters;
 use crate::replica::{Replica, ReplicaEffect};
-use crate::rows::{GENERATIONS_FROM, generation_of};
+use crate::rows::{GENERATIONS_FROM, first_generation, generation_of};
 
 /// What this process knows about the age of its disk.
 #[derive(Debug)]
@@ -125,6 +125,11 @@ impl Copies {
         self.disk.is_recovering || self.is_generation_due(format)
     }
 
+    fn has_witnesses(&self) -> bool {
+        let others = |id: &PartitionId| Some(&self.partitions.get(*id)?.standing.others);
+        self.own.iter().filter_map(others).any(|others| !others.is_empty())
+    }
+
     fn is_generation_due(&self, format: Format) -> bool {
         format >= GENERATIONS_FROM && self.disk.generation_due > self.names.generation()
     }
@@ -132,10 +137,7 @@ impl Copies {
     /// Ends the recovery from a loss, and begins the generation that is due. That waits until every copy
     /// is complete and all its other replicas have checked this disk, so that no member holds evidence of
     /// a loss that is still open.
-    ///
-    /// A disk whose predecessor had no witnesses adopts no name. So the new generation is at least the
-    /// version of the partition table, which has grown if the node has gained witnesses since (history 153).
-    pub(crate) fn end_recovery(&mut self, format: Format, table_version: impl FnOnce() -> u64) {
+    pub(crate) fn end_recovery(&mut self, format: Format, reconfigurations: impl FnOnce() -> u64) {
         let is_sound = |id: &PartitionId| {
             self.partitions.get(*id).is_some_and(|partition| {
                 let others = &partition.standing.others;
@@ -150,7 +152,15 @@ impl Copies {
         if !self.is_generation_due(format) {
             return;
         }
-        self.names.begin_generation(self.disk.generation_due.max(table_version()));
+        let generation = match self.disk.generation_due {
+            // No member has named a generation, but a disk before this one may have had one. The node has
+            // lost its witnesses since, and that took reconfigurations (history 153).
+            1 if self.has_witnesses() => first_generation(reconfigurations()),
+            // No member would learn this generation, so the next disk could begin below it.
+            1 => return,
+            due => due,
+        };
+        self.names.begin_generation(generation);
         self.disk.generation_due = self.names.generation();
         // The other members must learn the generation, because the disk after this one gets its own
         // from them.
