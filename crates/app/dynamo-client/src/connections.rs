@@ -167,7 +167,11 @@ impl NodeLink {
         if matches!(request, Request::GetBucket { .. } | Request::PutBucket { .. }) {
             extras.replication = None;
         }
-        let (subject, needed) = if extras.replication.is_some() {
+        // Nor has it a feed to turn off.
+        extras.feed.take_if(|feed| feed.retention().is_none());
+        let (subject, needed) = if extras.feed.is_some() || matches!(request, Request::Changes(_)) {
+            ("a feed of changes", dynamo_messages::feed::FEEDS_FROM)
+        } else if extras.replication.is_some() {
             ("changing N", RESIZING_FROM)
         } else if self.format >= LINEARIZABLE_FROM {
             return Ok(request.with(extras));
@@ -234,6 +238,7 @@ fn lane_of(request: &Request) -> Lane {
         Request::Get { .. }
         | Request::Renew { .. }
         | Request::List { .. }
+        | Request::Changes(_)
         | Request::BucketSizes { .. }
         | Request::DeleteKeys { .. }
         | Request::GetBucket { .. }
@@ -399,6 +404,7 @@ fn is_of_format_2(request: &Request) -> bool {
         | Request::Measurements { .. }
         | Request::Update(_)
         | Request::ListFrom { .. }
+        | Request::Changes(_)
         | Request::Extended { .. } => false,
     }
 }

@@ -17,6 +17,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::{Content, Dot};
 
+use crate::feed::{FeedPage, FeedRefusal, FeedRequest};
 use crate::listing::BucketSize;
 use crate::revocation::Revocation;
 
@@ -199,6 +200,8 @@ pub enum Request {
         /// The further options.
         extras: RequestExtras,
     },
+    /// Reads a page of a bucket's feed of changed keys. Only links of format 5 or later carry this request.
+    Changes(FeedRequest),
 }
 
 /// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
@@ -344,6 +347,15 @@ pub enum Reply {
         reply: Box<Self>,
         /// The further facts.
         extras: ReplyExtras,
+    },
+    /// Answers [`Request::Changes`].
+    Changes(FeedPage),
+    /// Answers [`Request::Changes`] if the feed cannot go on from its cursor.
+    ChangesRefused {
+        /// What the follower must do.
+        reason: FeedRefusal,
+        /// The explanation for people.
+        detail: String,
     },
 }
 

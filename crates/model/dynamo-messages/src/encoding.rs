@@ -30,6 +30,7 @@ mod codec;
 mod compact;
 mod error;
 mod extras;
+mod feed;
 mod frame;
 mod layouts;
 mod repair;

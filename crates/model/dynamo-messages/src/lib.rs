@@ -21,6 +21,7 @@ pub mod batch;
 pub mod client;
 pub mod comparison;
 pub mod encoding;
+pub mod feed;
 mod forwarded;
 pub mod linearizable;
 pub mod listing;

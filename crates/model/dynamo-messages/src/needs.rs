@@ -10,6 +10,7 @@ use crate::client::{
     TYPES_FROM,
 };
 use crate::comparison::COMPARISONS_FROM;
+use crate::feed::FEEDS_FROM;
 use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
 use crate::listing::{BucketScanReply, LISTING_FROM};
 use crate::patches::{PATCHES_FROM, has_patchable};
@@ -55,7 +56,7 @@ impl PeerMessage {
         }
     }
 
-    /// Whether the message has a bucket's row for another N than that of the genesis. A row's first byte is
+    /// Whether the message has a bucket's row with a feed, or for another N than that of the genesis. A row's first byte is
     /// the format that introduced its layout.
     fn brings_resized_settings(&self) -> bool {
         let is_resized =
@@ -97,6 +98,10 @@ impl PeerMessage {
             Self::Batch(_) | Self::CachedReply(_) | Self::ForwardWithAnswer { .. } => {
                 Needs::Cluster(BATCHES_FROM)
             }
+            Self::AskLog { .. }
+            | Self::LogRead { .. }
+            | Self::AskLogEnds
+            | Self::LogEnds { .. } => Needs::Cluster(FEEDS_FROM),
             Self::CancelAttempt(_)
             | Self::AttemptCancelled { .. }
             | Self::AskOutlived { .. }

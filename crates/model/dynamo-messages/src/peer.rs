@@ -15,6 +15,7 @@ use crate::attempts::Cancellation;
 use crate::batch::{Batch, CachedReply, EntryAnswer};
 use crate::client::{Mutation, Reply, Request, RequestExtras, Update};
 use crate::comparison::Fingerprint;
+use crate::feed::{LogPage, LogPosition, LogQuestion};
 use crate::linearizable::{Vote, Voted};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::patches::VersionName;
@@ -476,6 +477,29 @@ pub enum PeerMessage {
         settings: Option<Bytes>,
         /// What the forwarding node holds of the key.
         answer: EntryAnswer,
+    },
+    /// Asks for entries of the receiver's log of changed keys.
+    AskLog {
+        /// The coordinator's name for its round.
+        operation: OperationId,
+        /// The log and the entries.
+        question: LogQuestion,
+    },
+    /// Answers [`AskLog`](Self::AskLog).
+    LogRead {
+        /// The operation in the question.
+        operation: OperationId,
+        /// `None` if the sender cannot answer now.
+        page: Option<LogPage>,
+    },
+    /// Asks where the receiver's logs end, on behalf of all followers that wait at the sender.
+    AskLogEnds,
+    /// Answers [`AskLogEnds`](Self::AskLogEnds).
+    LogEnds {
+        /// The end of each log that the sender can read.
+        ends: Vec<(Bucket, LogPosition)>,
+        /// As in [`LogPage::is_closed`].
+        is_closed: bool,
     },
 }
 

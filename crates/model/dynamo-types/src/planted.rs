@@ -247,6 +247,16 @@ planted_bugs! {
     ShrinksWithoutCopying = "shrinks_without_copying" by Simulator,
     /// A node that has lost its disk believes the genesis, in which it is the only replica.
     LoneReplicaAsksNoMember = "lone_replica_asks_no_member" by Simulator,
+    /// A replica does not log the versions that hints and repairs bring.
+    FeedOmitsRepairs = "feed_omits_repairs" by Simulator,
+    /// Only the coordinator of a put logs its key.
+    FeedLogsAtCoordinator = "feed_logs_at_coordinator" by Simulator,
+    /// A log keeps its epochs although its node has lost data.
+    FeedSurvivesLoss = "feed_survives_loss" by Simulator,
+    /// A cursor goes on after it has lost the logs of a majority.
+    FeedToleratesMajority = "feed_tolerates_majority" by Simulator,
+    /// A cursor forgives its losses before anti-entropy has made up for them.
+    FeedForgivesUnverified = "feed_forgives_unverified" by Simulator,
 }
 
 #[cfg(planted_bugs)]

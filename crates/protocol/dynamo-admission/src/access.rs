@@ -55,6 +55,7 @@ impl<'a> Access<'a> {
             | Request::List { .. }
             | Request::ListFrom { .. }
             | Request::BucketSizes { .. }
+            | Request::Changes(_)
             | Request::DeleteKeys { .. }
             | Request::Explain { .. }
             | Request::GetBucket { .. }

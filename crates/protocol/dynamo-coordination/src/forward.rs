@@ -215,6 +215,8 @@ impl Forward {
             | Reply::EmptyPage { .. }
             | Reply::BucketSizes { .. }
             | Reply::KeysDeleted { .. }
+            | Reply::Changes(_)
+            | Reply::ChangesRefused { .. }
             | Reply::Plan(_)
             | Reply::Listed { .. }
             | Reply::Updated(_)

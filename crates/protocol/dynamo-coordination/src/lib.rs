@@ -9,6 +9,7 @@
 //! - [`known_request`]: asks whether an earlier attempt of a retried put has made its version.
 //! - [`listing`]: merges the replicas' keys of a bucket into a page. [`list`] is its predecessor.
 //! - [`census`]: adds up what the nodes hold of each bucket.
+//! - [`feed`]: merges the members' logs of changed keys, and keeps a follower's cursor.
 //! - [`explain`]: asks every replica what it holds of an object.
 //! - [`hedge_budget`]: keeps hedged reads a small part of all reads.
 //!
@@ -22,6 +23,7 @@ extern crate alloc;
 
 pub mod census;
 pub mod explain;
+pub mod feed;
 pub mod forward;
 pub mod get;
 pub mod hedge_budget;

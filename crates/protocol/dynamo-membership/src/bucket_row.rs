@@ -1,7 +1,9 @@
 //! All that the cluster knows of one bucket: its settings and policy, or that they were removed.
 
 use bytes::Bytes;
-use dynamo_types::{BucketPolicy, Degraded, Format, QuorumScope, Replication, Sla};
+use dynamo_types::{
+    BucketPolicy, Degraded, Format, QuorumScope, Reconciliation, Replication, Retention, Sla,
+};
 
 use crate::bucket_entry::{BucketEntry, DecodeBucketEntryError, LENGTH, PLAIN_LAYOUT};
 
@@ -21,12 +23,27 @@ pub struct BucketRow {
     pub is_removal: bool,
     /// The N to which r and w refer, if it is not that of the genesis.
     pub replication: Option<Replication>,
+    /// The bucket's feed of changes, if it has one.
+    pub feed: Option<Feed>,
+}
+
+/// The settings of a bucket's feed of changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Feed {
+    /// How long the nodes keep its entries.
+    pub retention: Retention,
+    /// The version of the settings since which the feed has run under the same reconciliation.
+    pub since: u64,
 }
 
 /// The first byte of a row that has a byte of flags after its entry.
 const FLAGGED_LAYOUT: u8 = 3;
 /// The first byte of a row with its own N. That number follows, and then the row in an earlier layout.
 const RESIZED_LAYOUT: u8 = 5;
+/// Takes the place of N after that byte in a row with a feed. The retention (4) and its first version (8)
+/// follow, and then the row without the feed.
+const HAS_FEED: u8 = 0;
 const REMOVAL: u8 = 1;
 const LOCAL_QUORUM: u8 = 2;
 const SERVES_DEGRADED: u8 = 4;
@@ -35,7 +52,8 @@ const HAS_SLA: u8 = 8;
 
 impl From<BucketEntry> for BucketRow {
     fn from(entry: BucketEntry) -> Self {
-        Self { entry, policy: BucketPolicy::default(), is_removal: false, replication: None }
+        let policy = BucketPolicy::default();
+        Self { entry, policy, is_removal: false, replication: None, feed: None }
     }
 }
 
@@ -43,11 +61,25 @@ impl BucketRow {
     /// The format that introduced this row's bytes.
     #[must_use]
     pub fn format(&self) -> Format {
-        match (self.replication, self.flags()) {
-            (Some(_), _) => Format(RESIZED_LAYOUT.into()),
-            (None, 0) => Format::FIRST,
-            (None, _) => Format(FLAGGED_LAYOUT.into()),
+        match (self.replication.is_some() || self.feed.is_some(), self.flags()) {
+            (true, _) => Format(RESIZED_LAYOUT.into()),
+            (false, 0) => Format::FIRST,
+            (false, _) => Format(FLAGGED_LAYOUT.into()),
         }
+    }
+
+    /// Names the feed. A cursor is valid only as long as this stays the same. It includes the reconciliation,
+    /// because two concurrent changes have the same version.
+    #[must_use]
+    pub fn feed_id(&self) -> Option<u64> {
+        let last_write_wins = self.entry.settings.reconciliation == Reconciliation::LastWriteWins;
+        Some(self.feed?.since << 1 | u64::from(last_write_wins))
+    }
+
+    /// The version of the settings with which the feed of this [id](Self::feed_id) began.
+    #[must_use]
+    pub fn version_of_feed(id: u64) -> u64 {
+        id >> 1
     }
 
     /// Whether merging prefers this row to the other one.
@@ -62,6 +94,11 @@ impl BucketRow {
     /// The canonical bytes: equal rows have equal ones, on disk and on the wire.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        if let Some(Feed { retention, since }) = self.feed {
+            let rest = Self { feed: None, ..*self }.encode();
+            let (retention, since) = (retention.milliseconds().to_be_bytes(), since.to_be_bytes());
+            return [&[RESIZED_LAYOUT, HAS_FEED][..], &retention, &since, &rest].concat().into();
+        }
         if let Some(n) = self.replication {
             let rest = Self { replication: None, ..*self }.encode();
             return [&[RESIZED_LAYOUT, n.get()], &rest[..]].concat().into();
@@ -83,6 +120,21 @@ impl BucketRow {
     /// # Errors
     /// Refuses every sequence of bytes that [`encode`](Self::encode) does not write.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeBucketEntryError> {
+        let [RESIZED_LAYOUT, HAS_FEED, rest @ ..] = bytes else {
+            return Self::decode_without_feed(bytes);
+        };
+        let wrong_length = || DecodeBucketEntryError::Length(bytes.len());
+        let (retention, rest) = rest.split_first_chunk().ok_or_else(wrong_length)?;
+        let (since, rest) = rest.split_first_chunk().ok_or_else(wrong_length)?;
+        let retention =
+            Retention::of_milliseconds(u32::from_be_bytes(*retention).into()).map_err(|_| {
+                DecodeBucketEntryError::Field { field: "retention", value: retention[0] }
+            })?;
+        let feed = Feed { retention, since: u64::from_be_bytes(*since) };
+        Ok(Self { feed: Some(feed), ..Self::decode_without_feed(rest)? })
+    }
+
+    fn decode_without_feed(bytes: &[u8]) -> Result<Self, DecodeBucketEntryError> {
         let [RESIZED_LAYOUT, n, rest @ ..] = bytes else { return Self::decode_without_n(bytes) };
         let n = Replication::new(*n)
             .map_err(|_| DecodeBucketEntryError::Field { field: "n", value: *n })?;

@@ -4,6 +4,7 @@
 //! same data (protocol rule 2). Each reply carries the version of the settings that it was made
 //! under, so a coordinator with outdated settings notices.
 
+mod feeds;
 mod removals;
 mod slas;
 
@@ -11,7 +12,7 @@ use alloc::collections::BTreeMap;
 
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::{
-    Bucket, BucketPolicy, BucketSettings, Profile, Quorum, QuorumError, Replication, Sla,
+    Bucket, BucketPolicy, BucketSettings, Profile, Quorum, QuorumError, Replication, Retention, Sla,
 };
 use thiserror::Error;
 
@@ -19,6 +20,7 @@ use crate::bucket_digests::{BUCKET_GROUPS, digest, fingerprint_of, number_of};
 use crate::bucket_entry::{BucketEntry, expiry_ms};
 use crate::bucket_row::BucketRow;
 
+pub use feeds::TooManyFeeds;
 pub use removals::TooManyRemovals;
 pub use slas::TooManySlas;
 
@@ -177,6 +179,23 @@ impl BucketTable {
         settings: BucketSettings,
         policy: BucketPolicy,
     ) -> Result<BucketRow, BucketTableError> {
+        let retention = self.row(bucket).feed.map(|feed| feed.retention);
+        self.set_with_feed(n, bucket, settings, policy, retention)
+    }
+
+    /// Like [`set_for`](Self::set_for), and turns the bucket's feed on or off. All other changes keep the
+    /// feed. Call [`check_room_for_feed`](Self::check_room_for_feed) first to turn it on.
+    ///
+    /// # Errors
+    /// See [`set`](Self::set).
+    pub fn set_with_feed(
+        &mut self,
+        n: Replication,
+        bucket: &Bucket,
+        settings: BucketSettings,
+        policy: BucketPolicy,
+        retention: Option<Retention>,
+    ) -> Result<BucketRow, BucketTableError> {
         let expiry = settings.expiry.map(|e| core::time::Duration::from_millis(expiry_ms(e)));
         let settings = BucketSettings { expiry, ..settings };
         check(n, &settings)?;
@@ -186,7 +205,8 @@ impl BucketTable {
         // Another node may still hold a removal that this table has forgotten.
         let version = self.get(bucket).version.max(self.forgotten_up_to).saturating_add(1);
         let replication = (n != self.n).then_some(n);
-        let row = BucketRow { policy, replication, ..BucketEntry { settings, version }.into() };
+        let mut row = BucketRow { policy, replication, ..BucketEntry { settings, version }.into() };
+        row.feed = retention.map(|retention| feeds::feed_after(&self.row(bucket), &row, retention));
         self.replace(bucket, Some(row));
         Ok(row)
     }

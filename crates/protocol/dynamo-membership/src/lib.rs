@@ -49,8 +49,8 @@ pub mod wanted_layout;
 
 pub use bucket_digests::BUCKET_GROUPS;
 pub use bucket_entry::{BucketEntry, DecodeBucketEntryError};
-pub use bucket_row::BucketRow;
-pub use bucket_table::{BucketTable, BucketTableError, TooManyRemovals, TooManySlas};
+pub use bucket_row::{BucketRow, Feed};
+pub use bucket_table::{BucketTable, BucketTableError, TooManyFeeds, TooManyRemovals, TooManySlas};
 pub use cluster_change::{
     ChangeError, ClusterState, PlannedChange, counted_on, find_member, plan_change, plan_resize,
 };

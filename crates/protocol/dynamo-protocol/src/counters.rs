@@ -186,4 +186,12 @@ dynamo_types::counters! {
     ledger_ballots_outbid,
     /// Keys that this node, as their home, had to read from a majority instead of its own copy.
     ledger_quorum_reads,
+    /// Mentions of changed keys that this node has added to its logs.
+    feed_entries_logged,
+    /// How often one of these logs broke, so that all cursors count it as lost.
+    feed_logs_broken,
+    /// Pages of feeds that this node coordinated.
+    feed_pages,
+    /// Followers that this node told that changes may be missing.
+    feed_cursors_lost,
 }

@@ -62,5 +62,8 @@ pub(crate) mod listings;
 /// Changes replica sets, and transfers partitions.
 pub(crate) mod transfers;
 
+/// Serves the feeds of changed keys.
+pub(crate) mod feeds;
+
 /// Schedules checkpoints, the scrub and the sweep.
 pub(crate) mod upkeep;

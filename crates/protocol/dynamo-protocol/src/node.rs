@@ -32,6 +32,7 @@ use crate::machines::base::{Base, Owner, Page};
 use crate::machines::buckets::{Buckets, BucketsState};
 use crate::machines::checks::Checks;
 use crate::machines::exchanges::{Exchanges, ExchangesState};
+use crate::machines::feeds::{Feeds, FeedsState};
 use crate::machines::handoff::{Handoff, HandoffState};
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::homes::{Homes, HomesState};
@@ -99,6 +100,7 @@ pub struct Node {
     requests: RequestsState,
     listings: ListingsState,
     transfers: TransfersState,
+    feeds: FeedsState,
     upkeep: UpkeepState,
 }
 
@@ -155,9 +157,11 @@ impl Node {
             requests: RequestsState::new(),
             listings: ListingsState::new(),
             transfers: TransfersState::new(&config, recovered, now.monotonic),
+            feeds: FeedsState::new(&config),
             upkeep: UpkeepState::new(&config, now.monotonic),
             base: Base::new(config, now, counters, replica, next_operation),
         };
+        node.base.replica.logs.start(node.registers.least_spare_replicas());
         node.membership().start().map_err(StartError::Announcement)?;
         node.spread_members();
         node.bucket_settings().recover_buckets(recovered);
@@ -190,7 +194,10 @@ impl Node {
             Event::Received { from, envelope } => self.envelope_arrived(from, envelope),
             Event::Datagram { from, bytes } => self.swim_event(SwimEvent::Datagram { from, bytes }),
             Event::LoopLag(lag) => self.swim_event(SwimEvent::LoopLag(lag)),
-            Event::Stopping => self.swim_event(SwimEvent::Stopping),
+            Event::Stopping => {
+                self.swim_event(SwimEvent::Stopping);
+                self.feeds().stop();
+            }
             Event::Requested { client, request } => self.requested(client, request),
             Event::Loaded { load, row } => self.loaded(load, row, None),
             Event::Stored { store, result } => {
@@ -218,6 +225,7 @@ impl Node {
         self.end_start_if_due();
         if self.upkeep.take_checkpoint_turn(&self.base) {
             self.bucket_settings().store_refused_buckets();
+            self.base.replica.logs.set_tolerated(self.registers.least_spare_replicas());
             self.base.replica.checkpoint(&mut self.base.counters);
             self.reports().resend_reports();
         }
@@ -237,6 +245,7 @@ impl Node {
         self.revocations().revocations_timeout();
         self.time().clocks_timeout();
         self.swim_timeout();
+        self.feeds().feeds_timeout();
         self.transfers_timeout();
         self.transfers().resume_transfers();
         self.settle();
@@ -254,6 +263,7 @@ impl Node {
             self.exchanges.poll_timeout(),
             self.base.operations.poll_timeout(),
             self.requests.poll_timeout(),
+            self.feeds.poll_timeout(),
         ];
         let regular =
             [self.time.poll_timeout(), self.transfers.poll_timeout(), self.upkeep.poll_timeout()];
@@ -279,6 +289,7 @@ impl Node {
             while self.run_homes() || self.requests().begin_gets() {
                 self.settle();
             }
+            self.feeds().advance();
             self.base.close_batches();
             self.base.replica.flush(self.base.now);
             self.settle();
@@ -461,6 +472,7 @@ impl Node {
         self.bucket_settings().store_settings_known(format);
         self.base.prune_send_windows();
         self.reports().end_recovery();
+        self.base.replica.logs.tick(self.base.now, self.time.cluster_time().earliest);
         self.settling().tick();
         self.sampling().tick();
         self.holder().begin_held_walks();
@@ -506,6 +518,7 @@ impl Node {
         transfers: Transfers {
             transfers; base, membership, registers, placement, handoff, reports, exchanges
         }
+        feeds: Feeds { feeds; base, membership, buckets, exchanges, transfers }
         upkeep: Upkeep { upkeep; base, membership, registers, reports, exchanges }
     }
 

@@ -63,6 +63,12 @@ pub(crate) fn sets_of(register: &Register) -> impl Iterator<Item = ReplicaSet> {
     [register.current].into_iter().chain(register.movement.map(|movement| movement.next))
 }
 
+/// How many replicas a configuration's smaller set has beyond a majority.
+pub(crate) fn spare_replicas(register: &Register) -> u8 {
+    let sizes = sets_of(register).map(|set| set.replication());
+    sizes.map(|n| n.get() - n.majority()).min().unwrap_or(0)
+}
+
 /// The configurations of all partitions.
 #[derive(Debug)]
 pub(crate) struct Registers {
@@ -256,6 +262,11 @@ impl Registers {
             (entry.register.epoch.number - 1).saturating_mul(4).saturating_add(stage)
         });
         steps.fold(1, u64::saturating_add)
+    }
+
+    /// How many replicas the smallest set of any partition has beyond a majority.
+    pub(crate) fn least_spare_replicas(&self) -> u8 {
+        self.entries.iter().map(|entry| spare_replicas(&entry.register)).min().unwrap_or(0)
     }
 
     /// How many reconfigurations have ended, in all partitions together. A majority has decided each of them.

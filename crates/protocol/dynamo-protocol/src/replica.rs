@@ -9,6 +9,7 @@
 //! | [`copies`] | each partition's role, dot clock, hash tree, reports and dead records |
 //! | [`loads`] | the owner of each load |
 //! | [`cache`], [`index`] | the rows that clients use, and the index of names |
+//! | [`logs`] | the keys that have changed, for the followers of feeds |
 //! | [`chains`] | the large collections that clients use |
 //! | [`schedule`] | the requests whose commands wait for the next turn, or for the shell's worker |
 //! | [`retries`], [`hint_space`] | the recent puts, and the room for hints |
@@ -34,6 +35,7 @@ mod index;
 mod jobs;
 mod keyed_queue;
 mod loads;
+mod logs;
 mod reading;
 mod retries;
 mod schedule;
@@ -67,6 +69,7 @@ use hint_space::HintSpace;
 use index::Index;
 use keyed_queue::HashKey;
 use loads::Loads;
+use logs::Logs;
 use retries::Retries;
 use schedule::Schedule;
 use sightings::Sightings;
@@ -77,7 +80,8 @@ use witness::Witness;
 pub(crate) use cache::decode_own_row;
 pub(crate) use chains::Attempt;
 pub(crate) use copies::{
-    Garbage, NotesWait, PAGE_BYTES, PAGE_ROWS, ReportVerdict, Role, Standing, may_merge, shows_all,
+    Comparison, Garbage, NotesWait, PAGE_BYTES, PAGE_ROWS, ReportVerdict, Role, Standing,
+    may_merge, shows_all,
 };
 pub(crate) use divergence::ComparedPage;
 pub use hint_space::HintCount;
@@ -122,6 +126,8 @@ pub(crate) enum MetaTag {
     Time,
     /// A step of the build or the purge of the index, with its number.
     Index(u64),
+    /// The logged differences from a leaving node.
+    Compared(Comparison),
     /// Nothing.
     Nobody,
 }
@@ -234,6 +240,7 @@ pub(crate) struct Replica {
     format: Format,
     pub(crate) schedule: Schedule,
     index: Index,
+    pub(crate) logs: Logs,
     retries: Retries,
     pub(crate) witness: Witness,
     pub(crate) sightings: Sightings,
@@ -274,6 +281,7 @@ impl Replica {
             chains: Chains::new(hash_key, config.formats.in_use),
             schedule: Schedule::default(),
             index: Index::recover(config.formats.in_use, recovered),
+            logs: Logs::recover(recovered, actor, now.wall, counters),
             retries: Retries::new(puts_max, config.timing.retry_window, hash_key),
             witness: Witness::new(hash_key, (!is_first_start).then_some(now.monotonic)),
             sightings: Sightings::new(now.monotonic, BTreeMap::new()),
@@ -312,6 +320,7 @@ impl Replica {
     pub(crate) fn flush(&mut self, now: Now) {
         self.copies.checkpoint_urgent(&mut self.stores);
         self.index.record_distrust(&mut self.stores);
+        self.logs.add_to_batch(&mut self.stores, now);
         self.stores.flush(now, self.retries.window(), &mut self.effects);
     }
 

@@ -6,6 +6,9 @@
 //! | hints | intended node (8), then as the key of an object | [`Hint`] |
 //! | meta | `b`, bucket | settings of the bucket |
 //! | meta | `c`, partition (2) | [`Checkpoint`] |
+//! | meta | `e`, bucket | the end of the bucket's log of changed keys |
+//! | meta | `f`, bucket, 0, end (8) | [`LogRow`] |
+//! | meta | `h`, bucket | the epochs of that log |
 //! | meta | `i`, bucket, 0, position (16), key | empty: the object has a record |
 //! | meta | `j`, number (8) | [`JournalRow`] |
 //! | meta | `n` | [`CheckpointNames`] |
@@ -71,13 +74,14 @@ mod formats;
 mod hint;
 mod index;
 mod journal;
+mod logs;
 mod report;
 mod tails;
 mod time;
 
 pub use checkpoint::Checkpoint;
-pub(crate) use checkpoint_names::{first_generation, generation_of};
 pub use checkpoint_names::{CheckpointNames, GENERATIONS_FROM};
+pub(crate) use checkpoint_names::{first_generation, generation_of};
 pub use formats::{bucket_of, format_of, is_of_typed_bucket};
 pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};
@@ -87,6 +91,8 @@ pub use index::{
 };
 pub(crate) use index::{index_end, index_key_behind, index_range};
 pub use journal::{JournalEntry, JournalRow, RecordChange};
+pub use logs::{LOG_END, LOG_ENTRIES, LOG_HEADER, LogRow};
+pub(crate) use logs::{LogEpoch, LogHeader, LogMark, log_entries_key, log_entries_range, log_key};
 pub use report::Report;
 pub use tails::{TAIL, join_tails, may_have_tails, object_of_tail, patches_of_tail, tail_range};
 pub(crate) use tails::{begins_with, tail_between, tails_of_positions};

@@ -5,6 +5,7 @@ use std::ops::{Bound, ControlFlow};
 use bytes::Bytes;
 use dynamo_config::settings::Settings;
 use dynamo_messages::PATCHES_FROM;
+use dynamo_messages::feed::FEEDS_FROM;
 use dynamo_protocol::{Column, Recovered, rows};
 use dynamo_storage::{
     ColumnSpec, OpenError, OpenOptions, Purpose, Recovery, RocksDbEngine, ScanError, ScanItem,
@@ -20,12 +21,13 @@ const DIRECTORY: &str = "database";
 
 /// The columns of a node's database in the order of [`storage_column`], each with the format that
 /// introduced it. Older programs cannot open a database with a column that they do not know.
-const COLUMNS: [(Format, ColumnSpec); 5] = [
+const COLUMNS: [(Format, ColumnSpec); 6] = [
     (Format::FIRST, ColumnSpec { name: "objects", purpose: Purpose::Objects }),
     (Format::FIRST, ColumnSpec { name: "meta", purpose: Purpose::Rows }),
     (Format::FIRST, ColumnSpec { name: "hints", purpose: Purpose::Objects }),
     (rows::INDEX_FROM, ColumnSpec { name: "names", purpose: Purpose::Rows }),
     (PATCHES_FROM, ColumnSpec { name: "tails", purpose: Purpose::Rows }),
+    (FEEDS_FROM, ColumnSpec { name: "changes", purpose: Purpose::Rows }),
 ];
 
 /// The columns of a database of this format.
@@ -43,12 +45,13 @@ pub(crate) fn storage_column(column: Column) -> dynamo_storage::Column {
     })
 }
 
-/// The storage engine's column for a row, or for a range that begins with it. The index of names
-/// and the tails grow with the data, so they lie apart from the rows that a start reads.
+/// The storage engine's column for a row, or for a range that begins with it. The index of names,
+/// the tails and the logs grow with the data, so they lie apart from the rows that a start reads.
 pub(crate) fn column_of_row(column: Column, key: &[u8]) -> dynamo_storage::Column {
     match (column, key) {
         (Column::Meta, [rows::INDEX, ..]) => dynamo_storage::Column(3),
         (Column::Meta, [rows::TAIL, ..]) => dynamo_storage::Column(4),
+        (Column::Meta, [rows::LOG_ENTRIES, ..]) => dynamo_storage::Column(5),
         _ => storage_column(column),
     }
 }

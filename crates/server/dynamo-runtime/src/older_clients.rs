@@ -4,6 +4,7 @@
 //! within a run, an older client gets the last possible name before the run as its cursor. When that
 //! cursor comes back, the next page begins after the run.
 
+use dynamo_messages::feed::FEEDS_FROM;
 use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::{EXTRAS_FROM, LINEARIZABLE_FROM, Reply, ReplyExtras, Request, TYPES_FROM};
 use dynamo_types::limits::BUCKET_BYTES_MAX;
@@ -25,15 +26,19 @@ pub(crate) fn adapt_request(request: &mut Request, client: Format) {
 
 /// The reply as a client of this format can read it.
 pub(crate) fn adapt_reply(reply: Reply, client: Format) -> Reply {
-    if client >= LINEARIZABLE_FROM {
+    if client >= FEEDS_FROM {
         return reply;
+    }
+    let (mut reply, extras) = reply.into_parts();
+    let mut extras = extras.with_retentions([]);
+    if client >= LINEARIZABLE_FROM {
+        return reply.with(extras);
     }
     let is_known = |bucket: &Bucket| match bucket.kind() {
         BucketKind::Plain => true,
         BucketKind::Typed => client >= TYPES_FROM,
         BucketKind::Linearizable | BucketKind::LinearizableTyped | BucketKind::Ledgers => false,
     };
-    let (mut reply, mut extras) = reply.into_parts();
     match &mut reply {
         // The client would take a page without keys for the end of the bucket.
         Reply::EmptyPage { .. } if client < LISTING_FROM => return overloaded(),

@@ -62,6 +62,8 @@ impl WideRequests {
         use Request::{BucketSizes, DeleteKeys, Get, List, ListFrom, Mutate, Renew, Update};
         let queue = match request.plain() {
             Get { .. } | Mutate(_) | Update(_) | Renew { .. } => return Verdict::Start(request),
+            // The state machine bounds the rounds of feeds. A follower that waits must hold no place here.
+            Request::Changes(_) => return Verdict::Start(request),
             List { .. } | ListFrom { .. } | DeleteKeys { .. } | BucketSizes { .. } => {
                 &mut self.listings
             }

@@ -6,11 +6,12 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope, Replication};
+use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope, Replication, Retention};
 use dynamo_versioning::Dot;
 
 use super::{Reply, Request, TypedVersion};
 use crate::attempts::Attempt;
+use crate::feed::FeedSetting;
 use crate::linearizable::Precondition;
 
 /// The format that introduced extras, and the removal of a bucket's settings.
@@ -40,14 +41,18 @@ pub struct RequestExtras {
     /// For a plan, its commit or a force: the new N. For a request that sets or reads bucket settings: the N
     /// to which r and w refer, instead of the one that the node shows. Only links of format 5 or later carry it.
     pub replication: Option<Replication>,
+    /// For [`Request::PutBucket`]: turns the bucket's feed of changes on or off. Without it, the bucket keeps
+    /// its feed. Only links of format 5 or later carry it.
+    pub feed: Option<FeedSetting>,
 }
 
 impl RequestExtras {
     /// Whether the extras ask only for what a cluster below [`EXTRAS_FROM`] does anyway.
     #[must_use]
     pub fn suit_older_formats(&self) -> bool {
-        let Self { expiry, quorum, policy, condition, attempt: _, replication: _ } = *self;
+        let Self { expiry, quorum, policy, condition, attempt: _, replication: _, feed } = *self;
         expiry.is_none()
+            && feed.and_then(FeedSetting::retention).is_none()
             && condition.is_none()
             && quorum.unwrap_or_default() == QuorumScope::default()
             && policy.unwrap_or_default() == BucketPolicy::default()
@@ -67,6 +72,8 @@ pub struct ReplyExtras {
     /// In a linearizable bucket: the version of the key's value after the request, if it has a value.
     /// The counter grows with every write of the key, so it serves as a fencing token.
     pub version: Option<Dot>,
+    /// The retentions of the reply's buckets, if any has a feed. Read them with [`retention`](Self::retention).
+    pub(crate) retentions: Option<Vec<FeedSetting>>,
 }
 
 impl ReplyExtras {
@@ -88,6 +95,20 @@ impl ReplyExtras {
         let mut policies: Vec<BucketPolicy> = policies.into_iter().collect();
         while policies.pop_if(|last| *last == BucketPolicy::default()).is_some() {}
         Self { policies, ..Self::default() }
+    }
+
+    /// These extras for buckets whose feeds have these retentions. Only links of format 5 or later carry any.
+    #[must_use]
+    pub fn with_retentions(self, retentions: impl IntoIterator<Item = Option<Retention>>) -> Self {
+        let mut all: Vec<FeedSetting> = retentions.into_iter().map(FeedSetting::new).collect();
+        while all.pop_if(|last| last.retention().is_none()).is_some() {}
+        Self { retentions: Some(all).filter(|all| !all.is_empty()), ..self }
+    }
+
+    /// How long the feed of the reply's bucket at this index keeps its entries; `None` without a feed.
+    #[must_use]
+    pub fn retention(&self, index: usize) -> Option<Retention> {
+        self.retentions.as_ref()?.get(index)?.retention()
     }
 
     /// The policy of the reply's bucket at this index. [`Reply::Bucket`] has only the index 0.

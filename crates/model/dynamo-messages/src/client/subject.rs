@@ -4,6 +4,7 @@
 use dynamo_types::{Bucket, ObjectName};
 
 use super::{Mutation, Options, Request, Update};
+use crate::feed::FeedRequest;
 
 enum Subject<'a> {
     /// The request reads or writes this object.
@@ -70,6 +71,7 @@ impl Request {
             | Self::List { options, .. }
             | Self::ListFrom { options, .. }
             | Self::BucketSizes { options, .. }
+            | Self::Changes(FeedRequest { options, .. })
             | Self::DeleteKeys { options, .. } => Some(options),
             Self::Extended { request, .. } => request.options_mut(),
             Self::Explain { .. }
@@ -100,6 +102,7 @@ impl Request {
             Self::Explain { name, .. } => Subject::Keys(Some(&name.bucket)),
             Self::List { bucket, .. }
             | Self::ListFrom { bucket, .. }
+            | Self::Changes(FeedRequest { bucket, .. })
             | Self::DeleteKeys { bucket, .. } => Subject::Keys(Some(bucket)),
             Self::BucketSizes { after, .. } => Subject::Keys(after.as_ref()),
             Self::GetBucket { bucket }

@@ -21,6 +21,7 @@ use super::frame::{HEAD_BYTES, Head, Message, split_head};
 use super::tables::{codec, read_fields, structures};
 use crate::attempts::Attempt;
 use crate::client::{Reply, ReplyExtras, Request, RequestExtras, TypedVersion};
+use crate::feed::FeedSetting;
 use crate::linearizable::Precondition;
 
 structures! {
@@ -28,12 +29,12 @@ structures! {
         expiry: Option<Expiry>,
         quorum: Option<QuorumScope>,
         policy: Option<BucketPolicy>,
-    } [condition] [attempt] [replication]
+    } [condition] [attempt] [replication] [feed]
     ReplyExtras {
         quorum: QuorumMet,
         policies: List<BucketPolicy, BUCKETS_MAX>,
         typed: List<TypedVersion, SIBLINGS_MAX>,
-    } [version]
+    } [version] [retentions]
     TypedVersion { dot: Dot, kind: Kind, length: u64 }
 }
 
@@ -163,8 +164,9 @@ macro_rules! wrapper {
     ) => {
         pub(super) fn $encode(head: Head, message: &$type, extras: &$extras) -> Bytes {
             let released = $extras::write(extras);
-            let archive = match *extras {
+            let archive = match extras {
                 $($extras { $newest: Some($newest), $($earlier,)* .. } => {
+                    let ($newest, $($earlier,)*) = (Clone::clone($newest), $(*$earlier,)*);
                     let added = <$codec as Codec>::write(&$added);
                     archive::write(Head::new(0), $newer_kind, &(released, added))
                 })*
@@ -201,6 +203,9 @@ macro_rules! wrapper {
 
 wrapper! {
     90 "extended request", Request.request, RequestExtras,
+    100 with feed and replication and condition and attempt,
+        ((condition, attempt), (replication, feed)):
+        ((Option<Precondition>, Option<Attempt>), (Option<Replication>, FeedSetting));
     99 with replication and condition and attempt,
         (condition, (attempt, replication)): (Option<Precondition>, (Option<Attempt>, Replication));
     98 with attempt and condition, (condition, attempt): (Option<Precondition>, Attempt);
@@ -209,6 +214,7 @@ wrapper! {
 }
 wrapper! {
     150 "extended reply", Reply.reply, ReplyExtras,
+    157 with retentions and version, (version, retentions): (Option<Dot>, List<FeedSetting, BUCKETS_MAX>);
     155 with version, version: Dot;
     by encode_reply, decode_reply
 }

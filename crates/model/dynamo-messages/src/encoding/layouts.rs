@@ -37,6 +37,9 @@ use crate::attempts::Cancellation;
 use crate::batch::{CachedReply, EntryAnswer};
 use crate::client::*;
 use crate::comparison::{FINGERPRINTS_MAX, Fingerprint};
+use crate::feed::{
+    FeedPage, FeedRefusal, FeedRequest, LOGS_MAX, LogPage, LogPosition, LogQuestion,
+};
 use crate::linearizable::{Vote, Voted};
 use crate::listing::*;
 use crate::patches::VersionName;
@@ -201,6 +204,10 @@ messages! {
             settings: Option<Bounded<BUCKET_ENTRY_BYTES_MAX>>,
             answer: EntryAnswer,
         },
+        209 "ask log" => AskLog { operation: OperationId, question: LogQuestion },
+        210 "log read" => LogRead { operation: OperationId, page: Option<LogPage> },
+        211 "ask log ends" => AskLogEnds,
+        212 "log ends" => LogEnds { ends: List<(Bucket, LogPosition), LOGS_MAX>, is_closed: bool },
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
@@ -312,7 +319,7 @@ tuples! {
     Checkpoints(checkpoints: List<CheckpointName, { KnownBy::CHECKPOINTS_MAX }>)
 }
 
-// From a client. The wrappers for extras have the kinds 90 and 97 to 99.
+// From a client. The wrappers for extras have the kinds 90 and 97 to 100.
 messages! {
     Request {
         64 "get" => Get { name: ObjectName, options: Options },
@@ -355,6 +362,7 @@ messages! {
         91 "remove bucket" => RemoveBucket { bucket: Bucket },
         92 "renew" => Renew { name: ObjectName, expiry: Expiry, options: Options },
         96 "measurements" => Measurements { bucket: Bucket },
+        101 "changes" => Changes(request: FeedRequest),
         110 "revoke" => Revoke { key: KeyDigest, holder: Text<HOLDER_BYTES_MAX> },
         111 "revocations" => Revocations,
     } else |head| {
@@ -382,7 +390,7 @@ structures! {
     }
 }
 
-// To a client. The wrappers for extras have the kinds 150 and 155.
+// To a client. The wrappers for extras have the kinds 150, 155 and 157.
 messages! {
     Reply {
         128 "object" => Object(object: ObjectReply),
@@ -413,6 +421,8 @@ messages! {
         151 "not renewed" => NotRenewed { values: u32 },
         156 "condition failed" => ConditionFailed { current: Option<Dot> },
         154 "measurements" => Measurements(json: Text<OVERVIEW_BYTES_MAX>),
+        158 "changes" => Changes(page: FeedPage),
+        159 "changes refused" => ChangesRefused { reason: FeedRefusal, detail: Text<TEXT_BYTES_MAX> },
         170 "revoked" => Revoked {
             revocation: Revocation,
             unconfirmed: List<Text<NAME_BYTES_MAX>, MEMBERS_MAX>,

@@ -12,6 +12,7 @@ use super::archive::Unpack;
 use super::bounds::{NAME_BYTES_MAX, TEXT_BYTES_MAX};
 use super::codec::{Bounded, Codec, Field, Read, Text};
 use crate::client::{ClusterChange, Failure, Invalid, ReplicaState};
+use crate::feed::FeedRefusal;
 use crate::peer::{HintFor, PiecePlace, ReadOutcome, WriteOutcome};
 use crate::repair::{Refusal, Unable};
 
@@ -51,6 +52,7 @@ numbered! {
         6 => Settings, 7 => Unsupported, 8 => Change,
     }
     ReplicaState { 1 => Present, 2 => Missing, 3 => Unsure, 4 => Busy, 5 => Unreachable }
+    FeedRefusal { 1 => InvalidCursor, 2 => Off, 3 => Lost }
     Refusal { 1 => Busy, 2 => NoMember, 3 => OtherRegister }
     Unable { 1 => Busy, 2 => NoLeaf, 3 => Unreadable, 4 => TooLarge, 5 => Duplicates }
 }

@@ -71,6 +71,7 @@ pub(crate) enum ScanOwner {
     Handoff(NodeId),
     Exchanges,
     Transfers,
+    Feeds,
     Scrub,
     /// The scan answers another replica's comparison of values.
     Comparison,

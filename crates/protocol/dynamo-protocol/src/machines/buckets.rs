@@ -14,9 +14,12 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
+use dynamo_messages::feed::FeedSetting;
 use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{Failure, Invalid, OperationId, PeerMessage, Reply, ReplyExtras};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Format, NodeId, Replication, WallTime};
+use dynamo_types::{
+    Bucket, BucketPolicy, BucketSettings, Format, NodeId, Replication, Retention, WallTime,
+};
 use dynamo_versioning::Sibling;
 
 use crate::config::Recovered;
@@ -127,7 +130,8 @@ impl BucketsState {
     /// Removed settings look as if they had never been set.
     pub(crate) fn reply_of(&self, bucket: Bucket, row: &BucketRow, n: Replication) -> Reply {
         let version = if row.is_removal { 0 } else { row.entry.version };
-        let extras = ReplyExtras::of_policies([policy_of(&bucket, row)]);
+        let extras = ReplyExtras::of_policies([policy_of(&bucket, row)])
+            .with_retentions([retention_of(row)]);
         Reply::Bucket { bucket, settings: self.table.settings_for(row, n), version }.with(extras)
     }
 
@@ -136,7 +140,8 @@ impl BucketsState {
         let buckets =
             all().map(|(b, row)| (b.clone(), self.table.settings_for(row, n), row.entry.version));
         let policies = ReplyExtras::of_policies(all().map(|(_, row)| row.policy));
-        Reply::Buckets(buckets.collect()).with(policies)
+        let extras = policies.with_retentions(all().map(|(_, row)| retention_of(row)));
+        Reply::Buckets(buckets.collect()).with(extras)
     }
 
     /// The disk has refused some settings.
@@ -158,41 +163,54 @@ impl Buckets<'_> {
             match entry {
                 Some((bucket, entry)) => {
                     self.state.table.merge_row(&bucket, entry);
-                    self.reconciliation_known(&bucket);
+                    self.tell_replica(&bucket);
                 }
                 None => self.base.counters.meta_rows_damaged += 1,
             }
+        }
+        // The disk may have a log whose feed is off.
+        for bucket in Vec::from_iter(self.base.replica.logs.buckets().cloned()) {
+            self.tell_replica(&bucket);
         }
         self.recover_forgotten(recovered);
         self.state.known = Known::recover(recovered);
     }
 
-    /// Tells the replica how the bucket reconciles versions, on which garbage collection depends.
-    fn reconciliation_known(&mut self, bucket: &Bucket) {
-        let settings = self.state.table.get(bucket).settings;
-        self.base.replica.copies.reconciles_by(bucket, settings.reconciliation);
+    /// Tells the replica how the bucket reconciles versions, on which garbage collection depends, and whether
+    /// to log its changes.
+    fn tell_replica(&mut self, bucket: &Bucket) {
+        let row = self.state.table.row(bucket);
+        self.base.replica.copies.reconciles_by(bucket, row.entry.settings.reconciliation);
+        self.base.replica.follow_settings(bucket, &row, self.base.now.wall);
     }
 
-    /// Changes a bucket's settings in the table. Without a new policy, the bucket keeps its own.
+    /// Changes a bucket's settings in the table. Without a new policy or feed, the bucket keeps its own.
     pub(crate) fn set(
         &mut self,
         bucket: &Bucket,
         (settings, n): (BucketSettings, Replication),
         policy: Option<BucketPolicy>,
+        feed: Option<FeedSetting>,
     ) -> Result<BucketRow, Failure> {
+        let kept = retention_of(&self.state.table.row(bucket));
+        let retention = feed.map_or(kept, FeedSetting::retention);
+        if retention.is_some() {
+            let room = self.state.table.check_room_for_feed(bucket);
+            room.map_err(|error| invalid(Invalid::Settings, error.to_string()))?;
+        }
         let policy = policy.unwrap_or(self.state.policy(bucket));
         if policy.sla.is_some() {
             let room = self.state.table.check_room_for_sla(bucket);
             room.map_err(|error| invalid(Invalid::Settings, error.to_string()))?;
         }
-        let set = self.state.table.set_for(n, bucket, settings, policy);
+        let set = self.state.table.set_with_feed(n, bucket, settings, policy, retention);
         set.map_err(|error| invalid(Invalid::Settings, error.to_string()))
     }
 
     /// Stores a row that this node has just set or removed, and asks these members to store it too.
     /// Each store is confirmed under the returned operation.
     pub(crate) fn spread(&mut self, bucket: &Bucket, members: Vec<NodeId>) -> OperationId {
-        self.reconciliation_known(bucket);
+        self.tell_replica(bucket);
         let (id, changed) = (self.base.new_operation(), self.state.table.row(bucket));
         self.base.replica.store_meta(Vec::from([row(bucket, &changed)]), MetaTag::BucketSet(id));
         for node in members {
@@ -249,7 +267,7 @@ impl Buckets<'_> {
                 self.state.known_removals.removal_arrived(entry.entry.version);
             }
             if merged || is_forgotten {
-                self.reconciliation_known(&bucket);
+                self.tell_replica(&bucket);
                 changed.push((bucket, entry.entry.version));
             }
         }
@@ -336,6 +354,10 @@ fn send_rows<'a>(
 fn policy_of(bucket: &Bucket, row: &BucketRow) -> BucketPolicy {
     let has_settings = row.entry.version > 0 && !row.is_removal;
     if has_settings { row.policy } else { BucketPolicy::default_for(bucket) }
+}
+
+fn retention_of(row: &BucketRow) -> Option<Retention> {
+    row.feed.map(|feed| feed.retention)
 }
 
 /// Makes the disk agree with the table, in which version 0 stands for no row.

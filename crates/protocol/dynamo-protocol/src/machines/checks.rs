@@ -68,6 +68,7 @@ impl Checks<'_> {
             | Request::List { .. }
             | Request::ListFrom { .. }
             | Request::BucketSizes { .. }
+            | Request::Changes(_)
             | Request::DeleteKeys { .. }
             | Request::Explain { .. }
             | Request::GetBucket { .. }

@@ -291,6 +291,8 @@ impl Membership<'_> {
             }
             self.base.emit(Effect::MemberChanged { node, member: member.clone() });
         }
+        let is_joining = self.state.status_of(self.base.here) == Some(MemberStatus::Joining);
+        self.base.replica.logs.note_own_status(is_joining);
         self.state.told = members;
         removed
     }

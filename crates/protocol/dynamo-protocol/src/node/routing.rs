@@ -126,16 +126,12 @@ impl Node {
             Request::DeleteKeys { bucket, after, options } => {
                 self.listings().delete_keys_requested(client, bucket, after, options)?;
             }
+            Request::Changes(request) => return self.feeds().feed_requested(client, request),
             Request::Explain { name, timeout_ms } => {
                 self.listings().explain_requested(client, name, timeout_ms)?;
             }
             Request::PutBucket { bucket, settings } => {
-                self.requests().put_bucket_requested(
-                    client,
-                    bucket,
-                    (settings, n),
-                    extras.policy,
-                )?;
+                self.requests().put_bucket_requested(client, bucket, (settings, n), extras)?;
             }
             Request::RemoveBucket { bucket } => {
                 self.requests().remove_bucket_requested(client, bucket, n)
@@ -496,6 +492,14 @@ impl Node {
                 let Base { replica, counters, .. } = &mut self.base;
                 replica.divergence.answered(from, operation, &fingerprints, counters);
             }
+            PeerMessage::AskLog { operation, question } => {
+                self.feeds().log_asked(from, operation, question)
+            }
+            PeerMessage::LogRead { operation, page } => self.feeds.log_read(from, operation, page),
+            PeerMessage::AskLogEnds => self.feeds().log_ends_asked(from),
+            PeerMessage::LogEnds { ends, is_closed } => {
+                self.feeds().log_ends_received(from, &ends, is_closed)
+            }
             PeerMessage::FormatInUse { format } => self.format_heard(format),
         }
     }
@@ -637,6 +641,7 @@ impl Node {
             Some(ScanOwner::Handoff(target)) => self.handoff().hints_scanned(target, page),
             Some(ScanOwner::Exchanges) => self.exchanges().leaf_scanned(page),
             Some(ScanOwner::Transfers) => self.transfers().orphans_scanned(page),
+            Some(ScanOwner::Feeds) => self.feeds().log_scanned(page),
             Some(ScanOwner::Scrub) => self.upkeep().page_scrubbed(page),
             Some(ScanOwner::Comparison) => self.upkeep().compared_page_read(page),
             Some(ScanOwner::Sweep) => self.upkeep().page_swept(page),
@@ -768,7 +773,10 @@ impl Node {
                     self.buckets.store_refused();
                 }
             }
-            MetaTag::Nobody => {}
+            MetaTag::Compared(comparison) if stored => {
+                self.base.replica.comparison_stored(comparison)
+            }
+            MetaTag::Compared(_) | MetaTag::Nobody => {}
         }
     }
 }

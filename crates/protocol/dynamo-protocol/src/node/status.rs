@@ -220,7 +220,7 @@ impl Node {
     /// should go to another node.
     #[must_use]
     pub fn is_retiring(&self) -> bool {
-        self.transfer_facts().is_retiring()
+        self.transfers.is_retiring()
     }
 
     /// Whether nothing is under way: no request, no store.
@@ -228,6 +228,7 @@ impl Node {
     pub fn is_idle(&self) -> bool {
         self.base.operations.waiting() + self.requests.unlisted_gets() == 0
             && !self.start.holds_requests()
+            && !self.feeds.has_followers()
             && self.base.is_outbox_empty()
             && self.base.replica.is_idle()
     }

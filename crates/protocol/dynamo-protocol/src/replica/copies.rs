@@ -54,7 +54,7 @@ use scrub::Scrub;
 pub(super) use checkpoints::CheckpointTaken;
 pub(super) use dead::{collected_of, is_wasteful};
 pub(crate) use reports::{ReportVerdict, shows_all};
-pub(crate) use roles::{Role, Standing};
+pub(crate) use roles::{Comparison, Role, Standing};
 pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
 pub(crate) use settled_point::NotesWait;
 pub(crate) use sweep::Garbage;

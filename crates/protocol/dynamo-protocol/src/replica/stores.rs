@@ -15,6 +15,7 @@ use dynamo_messages::WriteOutcome;
 use dynamo_types::{CheckpointName, Durability, Instant, Now};
 
 use super::copies::CheckpointTaken;
+use super::logs::LogStore;
 use super::turns::Awaiting;
 use super::{Effects, MetaTag, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
@@ -121,6 +122,21 @@ impl Stores {
         self.batch.writes.push(row);
         self.batch.durability = Durability::Synced;
         self.batch.dependents.checkpoints.push(taken);
+    }
+
+    /// Notes that the batch has rows of a log.
+    pub(super) fn add_log(&mut self, log: LogStore, durability: Durability) {
+        self.require(durability);
+        self.batch.dependents.logs.push(log);
+    }
+
+    /// Gives the batch at least this durability.
+    pub(super) fn require(&mut self, durability: Durability) {
+        self.batch.durability = self.batch.durability.max(durability);
+    }
+
+    pub(super) fn is_batch_empty(&self) -> bool {
+        self.batch.is_empty()
     }
 
     /// Adds answers that wait for the end of the batch, and so of all earlier ones.

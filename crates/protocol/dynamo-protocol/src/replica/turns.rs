@@ -34,11 +34,12 @@ use smallvec::SmallVec;
 use super::chains::Chains;
 use super::copies::Copies;
 use super::hint_space::HintSpace;
+use super::logs::Mention;
 use super::retries::Retries;
 use super::schedule::Schedule;
 use super::sightings::Sightings;
 use super::slots::{Place, RowContent, SlotKey};
-use super::{Effects, Job, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
+use super::{Effects, IncomingWrite, Job, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
 use crate::rows::JournalEntry;
 use crate::trace::TypeTrace;
@@ -77,6 +78,8 @@ pub(super) struct Turn<'a> {
 pub(super) struct TurnResult {
     /// Whether the record must be stored.
     pub(super) changed: bool,
+    /// Whether the key is logged for the bucket's feed, if it has one.
+    pub(super) mention: Mention,
     /// Whether a version arrived that this copy had lost.
     pub(super) lost: bool,
     /// The versions for the journal.
@@ -131,6 +134,7 @@ impl<'a> Turn<'a> {
             format: *format,
             result: TurnResult {
                 changed: false,
+                mention: Mention::Never,
                 lost: false,
                 entries: SmallVec::new(),
                 collected: None,
@@ -191,6 +195,7 @@ impl<'a> Turn<'a> {
     /// Applies one job to `held`, which has the changes of the turn's earlier jobs.
     fn apply(&mut self, before: &RowContent, held: &mut RowContent, job: Job) {
         let bytes = job.held_bytes() as u64;
+        self.note_mention(&job);
         let has_no_room = |acknowledging| {
             self.key.place != Place::Own && !self.hints.admits(bytes, acknowledging)
         };
@@ -222,6 +227,30 @@ impl<'a> Turn<'a> {
             Job::DropCorrupt => self.result.changed |= held.stored.record.is_empty(),
             Job::DropCorruptHint(_) => self.result.changed |= before.corrupt,
         }
+    }
+
+    fn note_mention(&mut self, job: &Job) {
+        let mut mention = match job {
+            Job::Write(IncomingWrite { register: Some(_), .. }) => Mention::Always,
+            Job::Put(_) | Job::Write(IncomingWrite { state_of: None, .. }) => Mention::IfChanged,
+            _ if self.copies.is_complete(self.partition) => Mention::IfChanged,
+            _ => Mention::Never,
+        };
+        if planted(PlantedBug::FeedOmitsRepairs) {
+            mention = if matches!(job, Job::Write(it) if it.register.is_none()) {
+                Mention::Never
+            } else {
+                mention
+            };
+        }
+        if planted(PlantedBug::FeedLogsAtCoordinator) {
+            mention = if matches!(job, Job::Write(it) if it.register.is_some()) {
+                Mention::Never
+            } else {
+                mention
+            };
+        }
+        self.result.mention = self.result.mention.max(mention);
     }
 
     /// The clock and the time from which a put's version gets its timestamp.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use dynamo_membership::BucketRow;
+use dynamo_messages::feed::FEEDS_FROM;
 use dynamo_messages::patches::has_patchable;
 use dynamo_messages::{
     ATTEMPTS_FROM, EXTRAS_FROM, LIFETIMES_FROM, LINEARIZABLE_FROM, PATCHES_FROM, RENEWALS_FROM,
@@ -12,8 +13,9 @@ use dynamo_versioning::StoredRecord;
 
 use super::{
     BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
-    LEFTOVER, LOST_VOTES, MEMBERS, NAMES, REGISTER, REPORT, REVOCATIONS, SETTINGS_KNOWN,
-    SETTINGS_KNOWN_FROM, TAIL, TIME, TimeRow, UNFINISHED, WANTED_LAYOUT,
+    LEFTOVER, LOG_END, LOG_ENTRIES, LOG_HEADER, LOST_VOTES, MEMBERS, NAMES, REGISTER, REPORT,
+    REVOCATIONS, SETTINGS_KNOWN, SETTINGS_KNOWN_FROM, TAIL, TIME, TimeRow, UNFINISHED,
+    WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -72,6 +74,9 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
             return Some(LINEARIZABLE_FROM);
         }
         Column::Meta if key.first() == Some(&TAIL) => return Some(PATCHES_FROM),
+        Column::Meta if matches!(key, [LOG_END | LOG_ENTRIES | LOG_HEADER, ..]) => {
+            return Some(FEEDS_FROM);
+        }
         Column::Meta if key == [TIME] => return Some(TimeRow::KNOWN_FROM),
         Column::Meta if key == [FORGOTTEN_REMOVALS] => return Some(EXTRAS_FROM),
         Column::Meta if key.first() == Some(&BUCKET) => {

@@ -187,6 +187,11 @@ impl Exchange {
         self.there_incomplete
     }
 
+    /// Whether this side is a member and the other a former one, and both copies are complete.
+    pub(super) fn takes_over_complete_copy(&self) -> bool {
+        self.sends_lists() && !self.there_incomplete
+    }
+
     /// Adds records that differ.
     pub(super) fn differ(&mut self, records: Vec<Differing>) {
         for Differing { name, held_by } in records {

@@ -58,6 +58,8 @@ pub struct AntiEntropy {
     next_timeout: Option<Instant>,
     /// Drained after each call, so it holds no more than one event causes.
     effects: VecDeque<AntiEntropyEffect>,
+    /// Taken after each call, like the effects.
+    handover_differences: Vec<ObjectName>,
 }
 
 /// What a store under way is for.
@@ -96,6 +98,7 @@ impl AntiEntropy {
             counters: AntiEntropyCounters::default(),
             next_timeout: None,
             effects: VecDeque::new(),
+            handover_differences: Vec::new(),
         }
     }
 
@@ -252,6 +255,12 @@ impl AntiEntropy {
     #[must_use]
     pub fn verified_with(&self, node: NodeId) -> Option<Instant> {
         self.peers.get(node)?.links.values().filter_map(|link| link.verified).min()
+    }
+
+    /// Takes the keys in which a former member's complete copy differs from this node's. Call it after each
+    /// event and timeout, before the effects are polled.
+    pub fn take_handover_differences(&mut self) -> Vec<ObjectName> {
+        core::mem::take(&mut self.handover_differences)
     }
 
     /// Sessions under way, in both roles.

@@ -81,6 +81,7 @@ pub(super) enum SessionEffect {
         leaf: NodePath,
         scanned: Sum,
     },
+    FormerMemberDiffers(Vec<ObjectName>),
     /// Everything is sent: call [`Session::say_sent`].
     AllSent,
     /// The session is over. Emitted once, last.
@@ -389,7 +390,13 @@ impl Session {
             }
             Effect::Refused(why) => self.end(Ending::Refused(why)),
             Effect::NeedLeaf { leaf } => self.effects.push_back(SessionEffect::ReadLeaf(leaf)),
-            Effect::Differ { records, .. } => self.exchange.differ(records),
+            Effect::Differ { records, .. } => {
+                if self.exchange.takes_over_complete_copy() {
+                    let names = records.iter().map(|record| record.name.clone());
+                    self.effects.push_back(SessionEffect::FormerMemberDiffers(names.collect()));
+                }
+                self.exchange.differ(records);
+            }
             Effect::LeafAgrees { leaf, scanned } => {
                 self.effects.push_back(SessionEffect::LeafAgrees { leaf, scanned });
             }

@@ -41,7 +41,7 @@ const BYTES_PER_SOURCE_MAX: usize = 2 << 20;
 /// state machine's timeouts are longer.
 const LAG_REPORTED_MIN: Duration = Duration::from_millis(20);
 
-/// All events of an iteration see the time of its beginning, until a question for the clock renews it.
+/// All events of an iteration see the time of its beginning.
 pub(super) struct Iteration<'a> {
     node: &'a mut Node,
     executor: &'a mut EffectExecutor,

@@ -133,6 +133,7 @@ impl Checks<'_> {
             ("an expiry for one object", extras.expiry.is_some(), is_put, "a put"),
             ("a local quorum", extras.quorum.is_some(), is_of_object, "a get, put or delete"),
             ("a bucket policy", extras.policy.is_some(), is_of_settings, "a change of settings"),
+            ("`changes_ms`", extras.feed.is_some(), is_of_settings, "a change of settings"),
             ("an attempt in doubt", extras.attempt.is_some(), is_repeated, "the retry of a write"),
         ];
         for (option, _, applies, requests) in options.into_iter().filter(|option| option.1) {

@@ -129,6 +129,8 @@ impl Claim {
             | PeerMessage::ReadSince { .. }
             | PeerMessage::Scan(_)
             | PeerMessage::ScanBucket(_)
+            | PeerMessage::AskLog { .. }
+            | PeerMessage::AskLogEnds
             | PeerMessage::AskCensus { .. } => Self::Data,
             // A starting node refuses these at once, so that the sender can try another coordinator.
             _ if message.forwarded().is_some() => Self::Data,

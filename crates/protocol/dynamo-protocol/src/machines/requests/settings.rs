@@ -16,9 +16,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_coordination::get::GetEvent;
 use dynamo_membership::BucketRow;
+use dynamo_messages::feed::{FEEDS_FROM, FeedSetting};
 use dynamo_messages::{
     EXTRAS_FROM, Failure, OperationId, PeerMessage, RESIZING_FROM, ReplicaReadReply,
-    ReplicaWriteReply,
+    ReplicaWriteReply, RequestExtras,
 };
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId, Replication};
 
@@ -74,8 +75,8 @@ pub(super) struct SetBucket {
 /// What an operator has asked for.
 #[derive(Debug, Clone, Copy)]
 enum Change {
-    /// Without a policy, the bucket keeps its own.
-    Set(BucketSettings, Option<BucketPolicy>),
+    /// Without a policy or a feed, the bucket keeps its own.
+    Set(BucketSettings, Option<BucketPolicy>, Option<FeedSetting>),
     Remove,
 }
 
@@ -96,12 +97,15 @@ impl Requests<'_> {
         client: ClientId,
         bucket: Bucket,
         (settings, n): (BucketSettings, Replication),
-        policy: Option<BucketPolicy>,
+        RequestExtras { policy, feed, .. }: RequestExtras,
     ) -> Result<(), Failure> {
+        if feed.and_then(FeedSetting::retention).is_some() {
+            self.membership.require(FEEDS_FROM, "a feed of changes")?;
+        }
         if n != self.base.config.layout.replication() {
             self.membership.require(RESIZING_FROM, "setting a bucket for another N")?;
         }
-        self.change_requested(client, bucket, Change::Set(settings, policy), n);
+        self.change_requested(client, bucket, Change::Set(settings, policy, feed), n);
         Ok(())
     }
 
@@ -156,7 +160,7 @@ impl Requests<'_> {
     ) -> Result<BucketRow, Failure> {
         let mut buckets = Buckets { state: self.buckets, base: self.base };
         match change {
-            Change::Set(settings, policy) => buckets.set(bucket, (settings, n), policy),
+            Change::Set(settings, policy, feed) => buckets.set(bucket, (settings, n), policy, feed),
             Change::Remove => {
                 buckets.remove(bucket, &Vec::from_iter(self.membership.other_members()))
             }

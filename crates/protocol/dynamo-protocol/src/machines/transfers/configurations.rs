@@ -15,6 +15,7 @@ use dynamo_types::{NodeId, PartitionId};
 use super::Transfers;
 use crate::effect::{Effect, Lane, StoreWrite};
 use crate::machines::membership::removed;
+use crate::registers::spare_replicas;
 use crate::replica::MetaTag;
 use crate::rows;
 
@@ -158,6 +159,12 @@ impl Transfers<'_> {
         self.base.counters.registers_changed += 1;
         self.state.needs_review = true;
         self.state.changed.insert(id);
+        let is_uncompared = self.facts().ends_join_uncompared(id, before, &after);
+        let logs = &mut self.base.replica.logs;
+        logs.set_tolerated(logs.tolerated().min(spare_replicas(&after)));
+        if is_uncompared {
+            logs.break_all(&mut self.base.counters);
+        }
         self.reset_progress(id, before, &after);
         if before.epoch != after.epoch {
             self.state.asked_at.remove(&id);
@@ -240,6 +247,7 @@ impl Transfers<'_> {
     /// Stops waiting for the reports and the data of nodes that were just removed.
     pub(crate) fn members_removed(&mut self, removed: &[NodeId]) {
         self.state.needs_review = true;
+        self.base.replica.logs.doubt();
         let involved =
             removed.iter().filter(|node| self.registers.involving(**node).next().is_some());
         self.state.reshare.extend(involved);

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use dynamo_membership::{MemberStatus, Members};
 
-use super::{TransferFacts, Transfers};
+use super::{TransferFacts, Transfers, TransfersState};
 
 impl Transfers<'_> {
     /// Makes a joining node active once it holds everything that the target layout gives it.
@@ -49,11 +49,14 @@ impl Transfers<'_> {
     }
 }
 
-impl TransferFacts<'_> {
+impl TransfersState {
+    /// Whether this node is leaving, and holds nothing any more.
     pub(crate) fn is_retiring(&self) -> bool {
-        self.state.draining_since.is_some()
+        self.draining_since.is_some()
     }
+}
 
+impl TransferFacts<'_> {
     /// How long this node still serves clients after it has told them to go. A load balancer that
     /// checks every second or two notices in this time.
     fn drain_period(&self) -> Duration {

@@ -45,6 +45,33 @@ impl TransferFacts<'_> {
             of.into_iter().filter(|node| !has(node) && !self.membership.is_removed(*node));
         awaited.filter(|_| involved).collect()
     }
+
+    /// Whether this node's join has ended without its comparison with a leaving node that is still a member.
+    /// No log then names what that node had missed (protocol rule 18).
+    pub(super) fn ends_join_uncompared(
+        &self,
+        id: PartitionId,
+        before: &Register,
+        after: &Register,
+    ) -> bool {
+        let here = self.base.here;
+        if before.epoch == after.epoch || !before.joiners().contains(&here) {
+            return false;
+        }
+        let was_cancelled = !before.is_decided()
+            && after.epoch == before.epoch.next()
+            && !after.current.contains(here);
+        let compared = self.state.caught_up_with.get(&id);
+        let compared = compared.filter(|_| before.stage() == Some(Stage::Committed));
+        let is_uncompared = |node: NodeId| {
+            !self.membership.is_removed(node)
+                && compared.is_none_or(|(_, nodes)| !nodes.contains(&node))
+        };
+        // Under a later ballot, any node of the former set may have left.
+        let leavers =
+            if before.is_decided() { before.leavers() } else { before.current.iter().collect() };
+        !was_cancelled && leavers.into_iter().any(is_uncompared)
+    }
 }
 
 impl Transfers<'_> {

@@ -16,8 +16,8 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
-use super::Copies;
 use super::partition::{Doubt, Partition};
+use super::{Copies, Role};
 use crate::counters::Counters;
 use crate::replica::{Job, Place, Replica, ReplicaEffect};
 
@@ -80,7 +80,12 @@ impl Replica {
             return;
         }
         self.uncache_partition(id);
-        let begins = self.copies.partitions.get_mut(id).begin_incomplete(doubt);
+        let partition = self.copies.partitions.get_mut(id);
+        let begins = partition.begin_incomplete(doubt);
+        // A refill is not logged. For a joining node, the leaving one's log makes up for that.
+        if partition.standing.role == Role::Member {
+            self.logs.break_all(counters);
+        }
         counters.partitions_incomplete += u64::from(begins);
         self.copies.checkpoint_now.insert(id);
         self.effects.push_back(ReplicaEffect::BecameIncomplete { partition: id });
@@ -117,6 +122,7 @@ impl Replica {
     }
 
     pub(super) fn became_complete(&mut self, id: PartitionId) {
+        self.logs.doubt();
         self.copies.checkpoint_now.insert(id);
         self.forget_lost_votes(id);
         // No other member has what these rows held. Otherwise the exchanges would have replaced

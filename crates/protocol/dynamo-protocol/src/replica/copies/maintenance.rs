@@ -117,6 +117,13 @@ impl Copies {
         ledgers.filter(|(id, ledger)| !ledger.is_known && self.is_complete(**id)).map(|(id, _)| *id)
     }
 
+    /// Whether the partition's ledger still holds one of these versions that its records lack.
+    pub(crate) fn awaits_publication(&self, id: PartitionId, dots: &DotSet) -> bool {
+        self.maintenance.unfinished.get(&id).is_some_and(|ledger| {
+            self.is_complete(id) && !self.has_incorporated(id, &ledger.awaited.intersection(dots))
+        })
+    }
+
     /// The versions that this node has voted for, and that its complete copies still lack.
     pub(crate) fn awaited_publications(&self) -> Vec<(PartitionId, DotSet)> {
         let lacks = |id, dots| self.is_complete(id) && !self.has_incorporated(id, dots);

@@ -73,6 +73,23 @@ pub(crate) struct Standing {
     pub(crate) remembers_promises: bool,
 }
 
+/// A complete exchange that a transfer waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Comparison {
+    partition: PartitionId,
+    member: NodeId,
+    tag: Option<RegisterTag>,
+    /// The copy's `losses` at that time.
+    losses: u64,
+}
+
+impl Comparison {
+    fn caught_up(self) -> ReplicaEffect {
+        let Self { partition, member, tag, .. } = self;
+        ReplicaEffect::CaughtUpWith { partition, member, tag }
+    }
+}
+
 impl Copies {
     /// The partitions in which this node has a role.
     pub(crate) fn own_partitions(&self) -> &BTreeSet<PartitionId> {
@@ -213,6 +230,10 @@ impl Replica {
             partition.mint.raise_floor();
         }
         let before = core::mem::replace(&mut partition.standing, standing);
+        let is_admitted = before.role != Role::Member && partition.standing.role == Role::Member;
+        if is_admitted && !partition.is_complete() {
+            self.logs.break_all(counters);
+        }
         if !forgotten.is_empty() {
             // If such a member joins again, a restart would bring the names of its former disk back (history 152).
             self.store_meta(forgotten, MetaTag::Nobody);
@@ -321,14 +342,24 @@ impl Replica {
         let partition = self.copies.partitions.get_mut(id);
         if losses == partition.losses && partition.counts_as_source(with, from_incomplete) {
             let tag = partition.standing.tag;
-            self.effects.push_back(ReplicaEffect::CaughtUpWith {
-                partition: id,
-                member: with,
-                tag,
-            });
+            let comparison = Comparison { partition: id, member: with, tag, losses };
+            if partition.standing.leavers.contains(&with) && !self.logs.is_empty() {
+                // The leaving node must stay until the logged differences are synced (protocol rule 18).
+                self.stores.add_meta(Vec::new(), MetaTag::Compared(comparison), &mut self.effects);
+            } else {
+                self.effects.push_back(comparison.caught_up());
+            }
         }
         if partition.exchanged(with, clock, from_incomplete, losses) {
             self.became_complete(id);
+        }
+    }
+
+    /// Reports a comparison whose log entries are synced. Without that report, the transfer repeats it.
+    pub(crate) fn comparison_stored(&mut self, comparison: Comparison) {
+        let losses = self.copies.partitions.get_mut(comparison.partition).losses;
+        if losses == comparison.losses && self.logs.are_settled() {
+            self.effects.push_back(comparison.caught_up());
         }
     }
 }

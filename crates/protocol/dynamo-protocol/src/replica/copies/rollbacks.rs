@@ -196,6 +196,7 @@ impl Replica {
         }
         counters.rollbacks_noticed += 1;
         self.effects.push_back(ReplicaEffect::RolledBack);
+        self.logs.break_all(counters);
         for id in self.copies.own.clone() {
             self.become_incomplete(id, counters);
         }

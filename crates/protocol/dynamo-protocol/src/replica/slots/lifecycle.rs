@@ -224,12 +224,25 @@ impl Replica {
             // missing.
             self.lose_row(self.copies.partition_of(key.position), &key.name, counters);
         }
+        // A turn that has refused all its jobs has nothing to log.
+        let is_logged = key.place == Place::Own
+            && (result.changed || !result.awaiting.is_empty())
+            && self.logs.mention(
+                &key.name,
+                result.mention,
+                (&before.stored.record, &after.stored.record),
+            );
         if result.changed {
             *state = State::Storing(self.begin_store(key, before, after, result));
             self.slots.open.insert(slot);
         } else {
             self.slots.bytes -= result.bytes;
-            self.stores.answer_unchanged(result.awaiting, result.durability, &mut self.effects);
+            if is_logged {
+                self.stores.require(result.durability);
+                self.stores.add_barriers(result.awaiting);
+            } else {
+                self.stores.answer_unchanged(result.awaiting, result.durability, &mut self.effects);
+            }
             if !queue.is_empty() {
                 self.effects.extend(queue.iter_mut().filter_map(Job::begin_wait));
                 if !result.is_scheduled {

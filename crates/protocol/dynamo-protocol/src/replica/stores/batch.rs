@@ -10,6 +10,7 @@ use super::journal::RowSummary;
 use crate::effect::StoreWrite;
 use crate::replica::copies::CheckpointTaken;
 use crate::replica::hint_space::HintChange;
+use crate::replica::logs::LogStore;
 use crate::replica::slots::SlotKey;
 use crate::replica::{MetaTag, ReplyTo};
 use crate::rows::{JournalEntry, JournalRow, RecordChange};
@@ -42,6 +43,7 @@ pub(in crate::replica) struct Dependents {
     pub(in crate::replica) barriers: Vec<ReplyTo>,
     pub(in crate::replica) meta: Vec<MetaTag>,
     pub(in crate::replica) checkpoints: Vec<CheckpointTaken>,
+    pub(in crate::replica) logs: Vec<LogStore>,
 }
 
 /// What one turn of a slot adds to the batch.

@@ -141,6 +141,9 @@ impl AntiEntropy {
                         scanned,
                     });
                 }
+                SessionEffect::FormerMemberDiffers(names) => {
+                    self.handover_differences.extend(names)
+                }
                 SessionEffect::AllSent => match local.partitions.state(partition) {
                     Some(state) => session.say_sent(local.now, state.clock),
                     None => session.abort(),

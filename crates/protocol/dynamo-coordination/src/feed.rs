@@ -1,0 +1,203 @@
+//! Merges the members' logs of changed keys into a page, and counts the logs that a cursor has lost
+//! (protocol rule 18).
+//!
+//! Every replica logs a change. Only the last F + 1 mentions are sure to come after a majority has it,
+//! where F is N minus a majority. So a cursor may lose F logs, and no more.
+
+mod cursor;
+#[cfg(test)]
+mod tests;
+
+use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use dynamo_messages::feed::{LogPage, LogPosition, LogStart};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Key, NodeId};
+
+use cursor::Track;
+pub use cursor::{Cursor, CursorKey};
+
+/// The members and the removed nodes, as the coordinator of a page knows them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Roster {
+    members: BTreeSet<NodeId>,
+    removed: BTreeSet<NodeId>,
+}
+
+/// The keys of a page.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Merged {
+    /// Each key once.
+    pub keys: Vec<Key>,
+    /// Whether some log has entries that the cursor has not passed.
+    pub more: bool,
+    /// The members that were silent or count as lost, and the removed ones that count as lost.
+    pub missing: u32,
+}
+
+/// The cursor has lost more logs than its replica sets tolerate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TooManyLosses {
+    /// The logs that count as lost.
+    pub lost: usize,
+    /// The most that may be lost.
+    pub tolerated: u8,
+    /// Whether a member has trimmed entries that the cursor had not read.
+    pub is_trimmed: bool,
+}
+
+impl Roster {
+    /// Takes each node with the fact whether it is removed.
+    pub fn new(nodes: impl IntoIterator<Item = (NodeId, bool)>) -> Self {
+        let mut roster = Self::default();
+        for (node, is_removed) in nodes {
+            if is_removed { &mut roster.removed } else { &mut roster.members }.insert(node);
+        }
+        roster
+    }
+
+    /// The nodes that are not removed, joining ones included.
+    #[must_use]
+    pub fn members(&self) -> &BTreeSet<NodeId> {
+        &self.members
+    }
+
+    /// Equal rosters have equal digests.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&(self.members.len() as u64).to_be_bytes());
+        for node in self.members.iter().chain(&self.removed) {
+            hasher.update(&node.0.to_be_bytes());
+        }
+        u64::from_be_bytes(*hasher.finalize().as_bytes().first_chunk().expect("32 bytes"))
+    }
+}
+
+impl Cursor {
+    /// Whether a roster has all that the last page's coordinator knew. An older one cannot continue.
+    #[must_use]
+    pub fn is_known_to(&self, roster: &Roster) -> bool {
+        let is_known = |node| roster.members.contains(node) || roster.removed.contains(node);
+        self.tracks.keys().all(is_known) && usize::from(self.removed) <= roster.removed.len()
+    }
+
+    /// Whether a page on which all members are verified would lead to a better cursor.
+    #[must_use]
+    pub fn awaits_verification(&self, tolerated_now: u8) -> bool {
+        self.lost_count() > 0 || self.tolerated < tolerated_now
+    }
+
+    /// Whether a member whose log ends here has something to tell this cursor.
+    #[must_use]
+    pub fn is_behind(&self, member: NodeId, end: LogPosition, is_closed: bool) -> bool {
+        self.tracks
+            .get(&member)
+            .is_none_or(|track| track.start != LogStart::At(end) || is_closed && !track.is_closed)
+    }
+
+    /// Moves the cursor past at most `limit` keys of the members' answers. `tolerated_now` is the F of
+    /// the smallest replica set that the coordinator knows.
+    ///
+    /// # Errors
+    /// The cursor is useless after [`TooManyLosses`].
+    pub fn advance(
+        &mut self,
+        roster: &Roster,
+        answers: &BTreeMap<NodeId, LogPage>,
+        tolerated_now: u8,
+        limit: usize,
+    ) -> Result<Merged, TooManyLosses> {
+        let (keys, taken) = merge(answers, limit);
+        let mut has_new_loss = self.count_removed(roster);
+        let mut more = false;
+        for ((member, answer), taken) in answers.iter().zip(taken) {
+            let unread = answer.entries.get(taken).map(|entry| entry.number);
+            let at =
+                LogPosition::new(answer.reached.epoch, unread.unwrap_or(answer.reached.number));
+            let has_more = answer.more || unread.is_some();
+            let was_lost = self.tracks.get(member).is_some_and(|track| track.is_lost);
+            let (is_lost, is_closed) = (was_lost || answer.is_lost, answer.is_closed && !has_more);
+            self.tracks.insert(*member, Track { start: LogStart::At(at), is_lost, is_closed });
+            has_new_loss |= answer.is_lost;
+            more |= has_more;
+        }
+        for silent in self.tracks.values_mut().filter(|track| track.start == LogStart::Now) {
+            (silent.start, silent.is_lost, has_new_loss) = (LogStart::Unknown, true, true);
+        }
+        let tolerated =
+            answers.values().map(|answer| answer.tolerated).fold(tolerated_now, u8::min);
+        self.tolerated = self.tolerated.min(tolerated);
+        let mut lost_max = usize::from(self.tolerated);
+        if planted(PlantedBug::FeedToleratesMajority) {
+            lost_max += 1;
+        }
+        if self.lost_count() > lost_max {
+            let is_trimmed = answers.values().any(|answer| answer.is_trimmed);
+            let (lost, tolerated) = (self.lost_count(), self.tolerated);
+            return Err(TooManyLosses { lost, tolerated, is_trimmed });
+        }
+        let is_whole = roster.members.iter().all(|member| answers.contains_key(member));
+        let mut is_verified = is_whole && answers.values().all(|answer| answer.is_verified);
+        if planted(PlantedBug::FeedForgivesUnverified) {
+            is_verified = is_whole;
+        }
+        self.mended = self.mended.filter(|_| !has_new_loss).map(|mended| mended.min(tolerated));
+        match self.mended {
+            Some(mended) if is_whole && !more => self.forgive(mended),
+            _ if is_verified => self.mended = Some(tolerated),
+            Some(_) | None => {}
+        }
+        let is_missing = |member: &&NodeId| {
+            !answers.contains_key(member) || self.tracks.get(member).is_some_and(|it| it.is_lost)
+        };
+        let missing = roster.members.iter().filter(is_missing).count() + usize::from(self.departed);
+        Ok(Merged { keys, more, missing: u32::try_from(missing).unwrap_or(u32::MAX) })
+    }
+
+    /// Drops the tracks of removed nodes. Returns whether one of them may have had unread entries.
+    fn count_removed(&mut self, roster: &Roster) -> bool {
+        let gone = self.tracks.extract_if(.., |member, _| !roster.members.contains(member));
+        let gone: Vec<Track> = gone.map(|(_, track)| track).collect();
+        // Such nodes have joined and left between two pages.
+        let unseen = roster.removed.len().saturating_sub(usize::from(self.removed) + gone.len());
+        let lost = gone.iter().filter(|track| track.is_lost || !track.is_closed).count() + unseen;
+        self.departed = self.departed.saturating_add(u8::try_from(lost).unwrap_or(u8::MAX));
+        self.removed = u16::try_from(roster.removed.len()).unwrap_or(u16::MAX);
+        unseen > 0 || gone.iter().any(|track| !track.is_closed)
+    }
+
+    /// All members were verified, and all logs have been read to their ends since. So every version that
+    /// a lost log named has been named by another.
+    fn forgive(&mut self, tolerated: u8) {
+        (self.tolerated, self.mended, self.departed) = (tolerated, None, 0);
+        self.tracks.values_mut().for_each(|track| track.is_lost = false);
+    }
+
+    fn lost_count(&self) -> usize {
+        self.tracks.values().filter(|track| track.is_lost).count() + usize::from(self.departed)
+    }
+}
+
+/// The earliest keys of all answers, and how many entries of each answer they account for.
+fn merge(answers: &BTreeMap<NodeId, LogPage>, limit: usize) -> (Vec<Key>, Vec<usize>) {
+    let logs = Vec::from_iter(answers.values().map(|answer| &answer.entries));
+    let mut taken = alloc::vec![0; logs.len()];
+    let head = |log: usize, place: usize| Some(Reverse((logs[log].get(place)?.time, log)));
+    let mut heads: BinaryHeap<_> = (0..logs.len()).filter_map(|log| head(log, 0)).collect();
+    let (mut keys, mut named) = (Vec::new(), BTreeSet::new());
+    while let Some(Reverse((_, log))) = heads.pop() {
+        let key = &logs[log][taken[log]].key;
+        // A full page still takes the repetitions of its keys.
+        if keys.len() < limit && named.insert(key) {
+            keys.push(key.clone());
+        } else if !named.contains(key) {
+            continue;
+        }
+        taken[log] += 1;
+        heads.extend(head(log, taken[log]));
+    }
+    (keys, taken)
+}

@@ -1,0 +1,110 @@
+//! Serves the feeds of changed keys (protocol rule 18).
+//!
+//! | role | module |
+//! |---|---|
+//! | the coordinator asks all members for their logs, and gives a follower a page | `followers` |
+//! | it lets followers wait, and watches the ends of the logs for them | `waits` |
+//! | a member reads its own log | `readings` |
+//!
+//! The replica writes the logs.
+
+mod followers;
+mod readings;
+mod waits;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_coordination::feed::{CursorKey, Roster};
+use dynamo_membership::MemberStatus;
+use dynamo_messages::OperationId;
+use dynamo_types::Instant;
+
+use crate::config::NodeConfig;
+use crate::effect::ScanId;
+use crate::machines::base::Base;
+use crate::machines::buckets::BucketsState;
+use crate::machines::exchanges::ExchangesState;
+use crate::machines::membership::MembershipState;
+use crate::machines::transfers::TransfersState;
+use followers::Follower;
+use readings::{Reading, Scan};
+
+/// While anything waits, the node looks at its deadlines and at the ends of the logs this often.
+const TICK: Duration = Duration::from_millis(50);
+
+#[derive(Debug)]
+pub(crate) struct FeedsState {
+    key: CursorKey,
+    /// By the operation of each one's last round. Bounded by `FOLLOWERS_MAX`.
+    followers: BTreeMap<OperationId, Follower>,
+    /// Whether some follower may be able to go on.
+    has_news: bool,
+    is_stopping: bool,
+    /// The questions that this node cannot answer yet. `READINGS_MAX` bounds them together with the scans.
+    held: Vec<Reading>,
+    scans: BTreeMap<ScanId, Scan>,
+    tick_at: Option<Instant>,
+}
+
+pub(crate) struct Feeds<'a> {
+    pub(crate) state: &'a mut FeedsState,
+    pub(crate) base: &'a mut Base,
+    pub(crate) membership: &'a MembershipState,
+    pub(crate) buckets: &'a BucketsState,
+    pub(crate) exchanges: &'a ExchangesState,
+    pub(crate) transfers: &'a TransfersState,
+}
+
+impl FeedsState {
+    pub(crate) fn new(config: &NodeConfig) -> Self {
+        Self {
+            key: CursorKey::derive(&config.cluster_secret),
+            followers: BTreeMap::new(),
+            has_news: false,
+            is_stopping: false,
+            held: Vec::new(),
+            scans: BTreeMap::new(),
+            tick_at: None,
+        }
+    }
+
+    pub(crate) fn has_followers(&self) -> bool {
+        !self.followers.is_empty()
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.tick_at
+    }
+}
+
+impl Feeds<'_> {
+    /// Takes all steps that are possible. Call it at the end of each turn.
+    pub(crate) fn advance(&mut self) {
+        if self.state.followers.is_empty() && self.state.held.is_empty() {
+            return;
+        }
+        self.review_held();
+        while core::mem::take(&mut self.state.has_news) {
+            self.advance_followers();
+            self.review_held();
+        }
+        if self.state.has_followers() || !self.state.held.is_empty() {
+            self.state.tick_at.get_or_insert(self.base.now.monotonic + TICK);
+        }
+    }
+
+    pub(crate) fn feeds_timeout(&mut self) {
+        let now = self.base.now.monotonic;
+        if self.state.tick_at.take_if(|at| *at <= now).is_some() {
+            self.review_waits();
+            self.state.has_news = true;
+        }
+    }
+
+    fn roster(&self) -> Roster {
+        let nodes = self.membership.members().iter();
+        Roster::new(nodes.map(|(node, member)| (node, member.status == MemberStatus::Removed)))
+    }
+}

@@ -1,0 +1,302 @@
+//! The coordinator of a follower's request. In a **round** it asks all members for their logs, and merges
+//! their answers. A request that may wait takes rounds until one of them finds a key.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_coordination::feed::{Cursor, Merged, Roster, TooManyLosses};
+use dynamo_membership::BucketRow;
+use dynamo_messages::feed::{
+    FEED_WAIT_MS_MAX, FEEDS_FROM, FeedPage, FeedRefusal, FeedRequest, LogPage, LogQuestion,
+};
+use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
+use dynamo_types::limits::LIST_LIMIT_MAX;
+use dynamo_types::{Instant, NodeId};
+
+use super::{Feeds, FeedsState, TICK};
+use crate::effect::Lane;
+use crate::event::ClientId;
+use crate::machines::base::invalid;
+use crate::machines::base::replies::OVERLOADED;
+
+/// Requests that may wait for a change. Each change that they take wakes them all.
+const WAITS_MAX: usize = 256;
+/// All requests together. So many take their rounds within a second.
+const FOLLOWERS_MAX: usize = 1024;
+/// Rounds at once. A full one takes the node about a millisecond, and a small get may wait for all.
+const ROUNDS_MAX: usize = 16;
+/// The members together send at most about so many entries for each key of a page.
+const ENTRIES_PER_KEY: u32 = 8;
+/// But each may send this many.
+const ENTRIES_MIN: u32 = 16;
+
+#[derive(Debug)]
+pub(super) struct Follower {
+    client: ClientId,
+    pub(super) request: FeedRequest,
+    /// `None` until the first round of a request without a cursor begins.
+    pub(super) cursor: Option<Cursor>,
+    /// `more` and `missing` of the last round, which has found no key.
+    last: Option<(bool, u32)>,
+    pub(super) waits_until: Instant,
+    /// How long a round may wait for its turn, and again for its answers.
+    round_time: Duration,
+    pub(super) stage: Stage,
+}
+
+#[derive(Debug)]
+pub(super) enum Stage {
+    /// A round begins as soon as there is room.
+    Due,
+    Asking(Round),
+    /// The last round has read all logs of the members with this digest to their ends.
+    Waiting(u64),
+}
+
+#[derive(Debug)]
+pub(super) struct Round {
+    roster: Roster,
+    began: Instant,
+    awaited: BTreeSet<NodeId>,
+    answers: BTreeMap<NodeId, LogPage>,
+}
+
+impl FeedsState {
+    /// A member, which may be this node, has answered. Without a page it counts as silent.
+    pub(crate) fn log_read(&mut self, from: NodeId, id: OperationId, page: Option<LogPage>) {
+        if let Some(Follower { stage: Stage::Asking(round), .. }) = self.followers.get_mut(&id)
+            && round.awaited.remove(&from)
+        {
+            round.answers.extend(page.map(|page| (from, page)));
+            self.has_news |= round.awaited.is_empty();
+        }
+    }
+
+    pub(crate) fn peer_lost(&mut self, node: NodeId) {
+        for id in Vec::from_iter(self.followers.keys().copied()) {
+            self.log_read(node, id, None);
+        }
+    }
+}
+
+impl Feeds<'_> {
+    /// Returns the reply if the request is refused at once.
+    pub(crate) fn feed_requested(
+        &mut self,
+        client: ClientId,
+        mut request: FeedRequest,
+    ) -> Result<Option<Reply>, Failure> {
+        self.membership.require(FEEDS_FROM, "a feed of changes")?;
+        check(&request)?;
+        let now = self.base.now.monotonic;
+        let round_time = self.base.deadline(&request.options)?.saturating_since(now) * 2 / 5;
+        let opened = |text: String| Cursor::open(&text, &self.state.key, &request.bucket);
+        let cursor = match request.cursor.take().map(opened) {
+            Some(None) => {
+                let detail = "the cursor is damaged, or belongs to another bucket or cluster";
+                return Ok(Some(refusal(FeedRefusal::InvalidCursor, detail.into())));
+            }
+            cursor => cursor.flatten(),
+        };
+        let followers = &self.state.followers;
+        let waits = || followers.values().filter(|other| other.request.wait_ms > 0).count();
+        if followers.len() >= FOLLOWERS_MAX || request.wait_ms > 0 && waits() >= WAITS_MAX {
+            self.base.counters.requests_refused_overload += 1;
+            return Err(OVERLOADED);
+        }
+        let waits_until = now + Duration::from_millis(request.wait_ms.into());
+        let (last, stage) = (None, Stage::Due);
+        let follower = Follower { client, request, cursor, last, waits_until, round_time, stage };
+        self.state.followers.insert(self.base.new_operation(), follower);
+        self.state.has_news = true;
+        Ok(None)
+    }
+
+    /// Ends the rounds that are over, and begins as many as there is room for.
+    pub(super) fn advance_followers(&mut self) {
+        for id in self.followers_where(
+            |it| matches!(&it.stage, Stage::Asking(round) if self.is_over(it, round)),
+        ) {
+            self.end_round(id);
+        }
+        let now = self.base.now.monotonic;
+        let rounds = self.followers_where(|it| matches!(it.stage, Stage::Asking(_))).len();
+        let mut room = ROUNDS_MAX.saturating_sub(rounds);
+        for id in self.followers_where(|it| matches!(it.stage, Stage::Due)) {
+            let follower = &self.state.followers[&id];
+            if now > follower.waits_until + follower.round_time {
+                self.end_early(id);
+            } else if room > 0 {
+                room -= usize::from(self.begin_round(id));
+            }
+        }
+    }
+
+    pub(super) fn followers_where(
+        &self,
+        is_wanted: impl Fn(&Follower) -> bool,
+    ) -> Vec<OperationId> {
+        let followers = self.state.followers.iter();
+        followers.filter(|(_, follower)| is_wanted(follower)).map(|(id, _)| *id).collect()
+    }
+
+    fn is_over(&self, follower: &Follower, round: &Round) -> bool {
+        let waited = self.base.now.monotonic.saturating_since(round.began);
+        let is_hopeless = || !round.awaited.iter().any(|node| self.base.is_healthy(*node));
+        round.awaited.is_empty() || waited >= follower.round_time || waited >= TICK && is_hopeless()
+    }
+
+    /// Returns false if the request is refused instead.
+    fn begin_round(&mut self, id: OperationId) -> bool {
+        let Some(mut follower) = self.state.followers.remove(&id) else { return false };
+        let roster = self.roster();
+        let feed = match self.feed_for(&follower, &roster) {
+            Ok(feed) => feed,
+            Err(reply) => {
+                self.reply(follower.client, *reply);
+                return false;
+            }
+        };
+        let cursor = follower.cursor.get_or_insert_with(|| Cursor::now(feed, &roster));
+        let (began, request) = (self.base.now.monotonic, &follower.request);
+        let remaining_ms = self.base.remaining_ms(began + follower.round_time);
+        let mut question = LogQuestion::new(request, feed, roster.digest(), remaining_ms);
+        let members = u32::try_from(roster.members().len()).unwrap_or(u32::MAX).max(1);
+        question.limit =
+            (request.limit * ENTRIES_PER_KEY / members).max(ENTRIES_MIN).min(request.limit);
+        question.asks_verified = cursor.awaits_verification(self.base.replica.logs.tolerated());
+        let reachable =
+            roster.members().iter().copied().filter(|node| self.base.is_reachable(*node));
+        let awaited: BTreeSet<NodeId> = reachable.collect();
+        let starts = Vec::from_iter(awaited.iter().map(|node| (*node, cursor.start_of(*node))));
+        // A new operation, so that a late answer to the last round does not count.
+        let operation = self.base.new_operation();
+        follower.stage = Stage::Asking(Round { roster, began, awaited, answers: BTreeMap::new() });
+        self.state.followers.insert(operation, follower);
+        for (node, start) in starts {
+            let mut question = question.clone();
+            question.start = start;
+            if node == self.base.here {
+                self.log_asked(node, operation, question);
+            } else {
+                self.base.send(node, Lane::Background, PeerMessage::AskLog { operation, question });
+            }
+        }
+        true
+    }
+
+    /// The id of the bucket's feed, if this node can continue the follower's cursor in it.
+    fn feed_for(&self, follower: &Follower, roster: &Roster) -> Result<u64, Box<Reply>> {
+        let (table, bucket) = (self.buckets.table(), &follower.request.bucket);
+        let (row, cursor) = (table.row(bucket), follower.cursor.as_ref());
+        let version = row.entry.version.max(table.forgotten_up_to());
+        let is_ahead = |cursor: &Cursor| {
+            BucketRow::version_of_feed(cursor.feed()) > version || !cursor.is_known_to(roster)
+        };
+        Err(Box::new(match row.feed_id() {
+            // The cursor's last coordinator knew later settings or members. Gossip brings them soon.
+            _ if cursor.is_some_and(is_ahead) => Reply::Failed(OVERLOADED),
+            None => {
+                let detail =
+                    format!("bucket {bucket} has no feed of changes; set its `changes_ms`");
+                refusal(FeedRefusal::Off, detail)
+            }
+            Some(feed) if cursor.is_none_or(|cursor| cursor.feed() == feed) => return Ok(feed),
+            Some(_) => lost("the feed was turned off, or the bucket's reconciliation has changed"),
+        }))
+    }
+
+    fn end_round(&mut self, id: OperationId) {
+        let Some(mut follower) = self.state.followers.remove(&id) else { return };
+        let (Stage::Asking(round), Some(cursor)) = (&follower.stage, &mut follower.cursor) else {
+            unreachable!("a round has a cursor");
+        };
+        let is_new = cursor.is_new();
+        let (tolerated, limit) = (self.base.replica.logs.tolerated(), follower.request.limit);
+        let merged = match cursor.advance(&round.roster, &round.answers, tolerated, limit as usize)
+        {
+            Ok(merged) => merged,
+            Err(losses) if is_new => {
+                let count = |nodes: usize| u8::try_from(nodes).unwrap_or(u8::MAX);
+                let needed = round.roster.members().len().saturating_sub(losses.tolerated.into());
+                let (reached, needed) = (count(round.answers.len()), count(needed));
+                let failure = Failure::NotEnoughReplicas { reached, needed };
+                return self.reply(follower.client, Reply::Failed(failure));
+            }
+            Err(losses) => return self.reply(follower.client, lost(&reason_of(losses))),
+        };
+        if !merged.keys.is_empty()
+            || self.base.now.monotonic >= follower.waits_until
+            || self.must_end_waits()
+        {
+            return self.reply_page(&follower, merged);
+        }
+        follower.last = Some((merged.more, merged.missing));
+        follower.stage =
+            if merged.more { Stage::Due } else { Stage::Waiting(round.roster.digest()) };
+        self.state.followers.insert(id, follower);
+    }
+
+    /// Answers a follower without a further round.
+    pub(super) fn end_early(&mut self, id: OperationId) {
+        let Some(follower) = self.state.followers.remove(&id) else { return };
+        match follower.last {
+            Some((more, missing)) => {
+                self.reply_page(&follower, Merged { keys: Vec::new(), more, missing })
+            }
+            None => self.reply(follower.client, Reply::Failed(OVERLOADED)),
+        }
+    }
+
+    fn reply_page(&mut self, follower: &Follower, Merged { keys, more, missing }: Merged) {
+        let cursor = follower.cursor.as_ref().expect("a round has made the cursor");
+        let mut page = FeedPage::default();
+        page.cursor = cursor.seal(&self.state.key, &follower.request.bucket);
+        (page.keys, page.more, page.missing) = (keys, more, missing);
+        self.base.counters.feed_pages += 1;
+        self.reply(follower.client, Reply::Changes(page));
+    }
+
+    fn reply(&mut self, client: ClientId, reply: Reply) {
+        let is_lost = matches!(reply, Reply::ChangesRefused { reason: FeedRefusal::Lost, .. });
+        self.base.counters.feed_cursors_lost += u64::from(is_lost);
+        self.base.reply(client, reply);
+    }
+}
+
+fn check(FeedRequest { limit, wait_ms, options, .. }: &FeedRequest) -> Result<(), Failure> {
+    let detail = if !(1..=LIST_LIMIT_MAX).contains(limit) {
+        format!("limit is from 1 to {LIST_LIMIT_MAX}, not {limit}")
+    } else if *wait_ms > FEED_WAIT_MS_MAX {
+        format!("wait_ms is at most {FEED_WAIT_MS_MAX}, not {wait_ms}")
+    } else if *options != (Options { timeout_ms: options.timeout_ms, ..Options::default() }) {
+        "a feed asks all members; leave out r, w and `strict`".into()
+    } else {
+        return Ok(());
+    };
+    Err(invalid(Invalid::Option, detail))
+}
+
+fn reason_of(TooManyLosses { lost, tolerated, is_trimmed }: TooManyLosses) -> String {
+    if is_trimmed {
+        return "the cursor is older than the changes that the bucket keeps".into();
+    }
+    format!(
+        "the cursor has lost the logs of {lost} nodes, and may lose {tolerated}; a log is lost with its \
+         node or disk, or if the node was away when the cursor was made"
+    )
+}
+
+fn lost(reason: &str) -> Reply {
+    let detail =
+        format!("changes may be missing: {reason}; take a new cursor, then list the bucket");
+    refusal(FeedRefusal::Lost, detail)
+}
+
+fn refusal(reason: FeedRefusal, detail: String) -> Reply {
+    Reply::ChangesRefused { reason, detail }
+}

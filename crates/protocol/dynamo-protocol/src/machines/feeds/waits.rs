@@ -1,0 +1,81 @@
+//! Followers that wait for a change. At each tick the coordinator asks all members where their logs end, once
+//! for all buckets and followers. The members answer from memory.
+
+use dynamo_messages::PeerMessage;
+use dynamo_messages::feed::LogPosition;
+use dynamo_types::{Bucket, NodeId};
+
+use super::Feeds;
+use super::followers::{Follower, Stage};
+use crate::effect::Lane;
+
+impl Feeds<'_> {
+    /// The node is stopping, so its followers must go on at another one.
+    pub(crate) fn stop(&mut self) {
+        self.state.is_stopping = true;
+        self.review_waits();
+    }
+
+    pub(super) fn must_end_waits(&self) -> bool {
+        self.state.is_stopping || self.membership.is_removed(self.base.here)
+    }
+
+    /// Gives a round to the followers whose time is over, or whose feed or members have changed. Asks for
+    /// the ends of the logs if any follower goes on waiting.
+    pub(super) fn review_waits(&mut self) {
+        let waiting = self.followers_where(|follower| matches!(follower.stage, Stage::Waiting(_)));
+        if waiting.is_empty() || self.must_end_waits() {
+            return waiting.into_iter().for_each(|id| self.end_early(id));
+        }
+        let (members, now) = (self.roster().digest(), self.base.now.monotonic);
+        let table = self.buckets.table();
+        let is_watched = self.state.wake(|follower| {
+            let feed = follower.cursor.as_ref().map(|cursor| cursor.feed());
+            now >= follower.waits_until
+                || !matches!(follower.stage, Stage::Waiting(digest) if digest == members)
+                || table.row(&follower.request.bucket).feed_id() != feed
+        });
+        if is_watched {
+            for node in self.membership.connected(self.base) {
+                self.base.send(node, Lane::Background, PeerMessage::AskLogEnds);
+            }
+            let (ends, is_closed) = (self.base.replica.logs.ends(), self.transfers.is_retiring());
+            self.log_ends_received(self.base.here, &ends, is_closed);
+        }
+    }
+
+    pub(crate) fn log_ends_asked(&mut self, from: NodeId) {
+        let (ends, is_closed) = (self.base.replica.logs.ends(), self.transfers.is_retiring());
+        self.base.send(from, Lane::Background, PeerMessage::LogEnds { ends, is_closed });
+    }
+
+    pub(crate) fn log_ends_received(
+        &mut self,
+        from: NodeId,
+        ends: &[(Bucket, LogPosition)],
+        is_closed: bool,
+    ) {
+        self.state.wake(|Follower { request, cursor, .. }| {
+            let end = ends.iter().find(|(bucket, _)| *bucket == request.bucket);
+            end.zip(cursor.as_ref())
+                .is_some_and(|((_, end), cursor)| cursor.is_behind(from, *end, is_closed))
+        });
+    }
+}
+
+impl super::FeedsState {
+    /// Gives a round to the waiting followers that have a reason. Returns whether any other one waits.
+    fn wake(&mut self, has_reason: impl Fn(&Follower) -> bool) -> bool {
+        let mut is_any_left = false;
+        for follower in
+            self.followers.values_mut().filter(|it| matches!(it.stage, Stage::Waiting(_)))
+        {
+            if has_reason(follower) {
+                (follower.stage, self.has_news) = (Stage::Due, true);
+            } else {
+                is_any_left = true;
+            }
+        }
+        is_any_left
+    }
+}

@@ -1,0 +1,255 @@
+//! This node's logs of changed keys, one for each bucket with a feed (protocol rule 18).
+//!
+//! An entry is stored in the batch of the record that it names. Logs are never copied. A log that may lack
+//! an entry **breaks**: it forgets its epochs, so that every cursor counts it as lost.
+
+mod log;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use dynamo_membership::BucketRow;
+use dynamo_messages::feed::{LOGS_MAX, LogPosition, LogStart};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{ActorId, Bucket, Instant, Now, ObjectName, WallTime};
+use dynamo_versioning::{Record, Sibling};
+
+use super::Replica;
+use super::stores::Stores;
+use crate::config::Recovered;
+use crate::counters::Counters;
+use crate::rows::{self, LogHeader};
+use log::Log;
+
+pub(super) use log::LogStore;
+use log::Span;
+
+/// Whether a turn logs its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Mention {
+    /// The turn only refills an incomplete copy. Otherwise each join would name most of the bucket.
+    Never,
+    IfChanged,
+    /// The copy counts towards w. A refill may have brought the version before, and logged nothing.
+    Always,
+}
+
+#[derive(Debug)]
+pub(crate) struct Logs {
+    /// At most [`LOGS_MAX`], besides those whose deletion is being stored.
+    by_bucket: BTreeMap<Bucket, Log>,
+    /// Begins at this process's actor, which is random.
+    next_epoch: u64,
+    /// How many lost logs the cluster's smallest replica set tolerates.
+    tolerated: u8,
+    /// Whether this node's status is still that of a joining one.
+    is_joining: bool,
+    /// Only later exchanges verify this node. `None` stands for the present turn.
+    doubted_at: Option<Instant>,
+}
+
+impl Logs {
+    /// The logs on the disk. Each begins an epoch, because a power cut may have undone its last entries.
+    pub(super) fn recover(
+        recovered: &Recovered,
+        actor: ActorId,
+        wall: WallTime,
+        counters: &mut Counters,
+    ) -> Self {
+        let mut found: BTreeMap<Bucket, (Option<LogHeader>, Option<u64>)> = BTreeMap::new();
+        for (key, value) in &recovered.meta {
+            let Some(&kind @ (rows::LOG_HEADER | rows::LOG_END)) = key.first() else { continue };
+            let Ok(bucket) = Bucket::parse(key.slice(1..)) else {
+                counters.meta_rows_damaged += 1;
+                continue;
+            };
+            let ((header, end), value) = (found.entry(bucket).or_default(), value.as_deref());
+            if kind == rows::LOG_HEADER {
+                *header = value.and_then(LogHeader::decode);
+            } else {
+                *end = value.and_then(|end| end.try_into().ok()).map(u64::from_be_bytes);
+            }
+        }
+        let mut log_of = |found| match found {
+            (Some(header), Some(end)) => Log::recover(header, end),
+            (_, end) => {
+                counters.meta_rows_damaged += 1;
+                Log::closed(end.unwrap_or(0).max(wall.0))
+            }
+        };
+        let by_bucket = found.into_iter().map(|(bucket, found)| (bucket, log_of(found))).collect();
+        let mut logs = Self {
+            by_bucket,
+            next_epoch: actor.0,
+            tolerated: 0,
+            is_joining: false,
+            doubted_at: None,
+        };
+        if recovered.incomplete {
+            logs.break_all(counters);
+        }
+        logs
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_bucket.is_empty()
+    }
+
+    /// The buckets that have a log, or whose log is being deleted.
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = &Bucket> {
+        self.by_bucket.keys()
+    }
+
+    pub(crate) fn note_own_status(&mut self, is_joining: bool) {
+        self.is_joining = is_joining;
+    }
+
+    pub(crate) fn tolerated(&self) -> u8 {
+        self.tolerated
+    }
+
+    /// Takes the F of the cluster's smallest replica set. A cursor must learn of a small set even if the set
+    /// has grown again before its next page, so each value gets an epoch.
+    pub(crate) fn set_tolerated(&mut self, tolerated: u8) {
+        let is_recorded = || self.by_bucket.values().all(Log::has_settled_epoch);
+        if tolerated < self.tolerated || tolerated > self.tolerated && is_recorded() {
+            self.tolerated = tolerated;
+            self.by_bucket.values_mut().for_each(Log::begin_epoch);
+        }
+    }
+
+    /// Like [`set_tolerated`](Self::set_tolerated), before the first batch.
+    pub(crate) fn start(&mut self, tolerated: u8) {
+        self.tolerated = tolerated;
+    }
+
+    /// Logs a key with the next batch, if the bucket has a feed and the change calls for it. Returns
+    /// whether it does.
+    pub(super) fn mention(
+        &mut self,
+        name: &ObjectName,
+        mention: Mention,
+        (before, after): (&Record, &Record),
+    ) -> bool {
+        let Some(log) = self.by_bucket.get_mut(&name.bucket) else { return false };
+        let is_due = match mention {
+            Mention::Never => false,
+            // The collection of a tombstone changes no get. That of an expired value is its only mention.
+            Mention::IfChanged if after.is_empty() => {
+                !before.siblings().iter().all(Sibling::is_tombstone)
+            }
+            Mention::IfChanged => !before.same_versions(after),
+            Mention::Always => true,
+        };
+        is_due && log.append(&name.key, false)
+    }
+
+    /// Logs a key in which a leaving node differs. That node takes no records, so it would never log it.
+    pub(crate) fn mention_difference(&mut self, name: &ObjectName) {
+        if let Some(log) = self.by_bucket.get_mut(&name.bucket) {
+            log.append(&name.key, true);
+        }
+    }
+
+    /// Breaks all logs, because this node may hold a version that it has not logged, or have lost entries.
+    pub(crate) fn break_all(&mut self, counters: &mut Counters) {
+        if planted(PlantedBug::FeedSurvivesLoss) {
+            return;
+        }
+        self.by_bucket.values_mut().for_each(|log| log.forget_epochs(counters));
+    }
+
+    /// Breaks a log that has a damaged row.
+    pub(crate) fn found_damaged(&mut self, bucket: &Bucket, counters: &mut Counters) {
+        counters.rows_damaged += 1;
+        if let Some(log) = self.by_bucket.get_mut(bucket) {
+            log.forget_epochs(counters);
+        }
+    }
+
+    /// A refill has ended or a member was removed, so earlier exchanges verify nothing.
+    pub(crate) fn doubt(&mut self) {
+        self.doubted_at = None;
+    }
+
+    /// Exchanges that began after this time make up for all that the bucket's log has lost.
+    pub(crate) fn doubted_at(&self, bucket: &Bucket) -> Option<Instant> {
+        Some(self.doubted_at?.max(self.by_bucket.get(bucket)?.trimmed_at()))
+    }
+
+    /// The entries that follow a cursor's start. `None` if this node cannot answer for that feed now.
+    pub(crate) fn span(&self, bucket: &Bucket, feed: u64, start: LogStart) -> Option<Span> {
+        self.by_bucket.get(bucket)?.span(feed, start)
+    }
+
+    /// The ends of all logs that can be read.
+    pub(crate) fn ends(&self) -> Vec<(Bucket, LogPosition)> {
+        let ends =
+            self.by_bucket.iter().filter_map(|(bucket, log)| Some((bucket.clone(), log.end()?)));
+        ends.collect()
+    }
+
+    /// Whether the disk has recorded every break.
+    pub(super) fn are_settled(&self) -> bool {
+        self.by_bucket.values().all(Log::has_settled_epoch)
+    }
+
+    /// Trims the logs, and asks again for the stores that the disk has refused. `earliest` is the earliest
+    /// that the cluster's time can be.
+    pub(crate) fn tick(&mut self, now: Now, earliest: WallTime) {
+        self.by_bucket.values_mut().for_each(|log| log.tick(now, earliest));
+    }
+
+    /// Adds the new entries and headers to the batch. Call it last before the batch is flushed.
+    pub(super) fn add_to_batch(&mut self, stores: &mut Stores, now: Now) {
+        if self.is_empty() || stores.is_stopped() {
+            return;
+        }
+        let has_batch = !stores.is_batch_empty() || self.by_bucket.values().any(Log::needs_batch);
+        for (bucket, log) in self.by_bucket.iter_mut().filter(|_| has_batch) {
+            if log.take_epoch(self.next_epoch, self.tolerated) {
+                self.next_epoch = self.next_epoch.wrapping_add(1);
+                self.doubted_at = None;
+            }
+            log.add_to_batch(bucket, stores, now.wall);
+        }
+        self.doubted_at.get_or_insert(now.monotonic);
+    }
+
+    /// Notes the end of a batch that had rows of logs.
+    pub(super) fn stored(
+        &mut self,
+        stores: &[LogStore],
+        is_applied: bool,
+        counters: &mut Counters,
+    ) {
+        for store in stores {
+            let Some(log) = self.by_bucket.get_mut(&store.bucket) else { continue };
+            log.stored(store, is_applied, counters);
+            if log.is_deleted() {
+                self.by_bucket.remove(&store.bucket);
+            }
+        }
+    }
+}
+
+impl Replica {
+    /// Begins, continues or deletes a bucket's log, as its settings say.
+    pub(crate) fn follow_settings(&mut self, bucket: &Bucket, row: &BucketRow, wall: WallTime) {
+        let logs = &mut self.logs.by_bucket;
+        let Some((id, feed)) = row.feed_id().zip(row.feed) else {
+            return logs.get_mut(bucket).map_or((), Log::close);
+        };
+        let is_open = |log: &&Log| log.is_open();
+        if logs.get(bucket).filter(is_open).is_none()
+            && logs.values().filter(is_open).count() >= LOGS_MAX
+        {
+            return;
+        }
+        let has_held =
+            !self.copies.own_partitions().is_empty() || !self.copies.orphaned().is_empty();
+        // The numbers begin at the time in microseconds, above those of any log whose header was lost.
+        let log = logs.entry(bucket.clone()).or_insert_with(|| Log::closed(wall.0));
+        log.open(id, feed.retention, self.logs.is_joining && !has_held);
+    }
+}

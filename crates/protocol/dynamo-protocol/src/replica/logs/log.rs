@@ -1,0 +1,331 @@
+//! One bucket's log: its numbers, its epochs and its trimming.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use bytes::Bytes;
+use dynamo_messages::feed::{LogPosition, LogStart};
+use dynamo_types::{Bucket, Durability, Instant, Key, Now, Retention, WallTime};
+
+use crate::counters::Counters;
+use crate::effect::{Column, StoreWrite};
+use crate::replica::stores::Stores;
+use crate::rows::{self, LogEpoch, LogHeader, LogMark, LogRow};
+
+/// The epochs that a log remembers, at 17 bytes each. A cursor that is so many starts behind has lost it.
+const EPOCHS_MAX: usize = 1024;
+/// The entries that a log keeps whatever their age: some 3 GB with short keys.
+const ENTRIES_MAX: u64 = 100_000_000;
+/// A log is trimmed in so many steps per retention. Each step leaves a range tombstone in the database.
+const STEPS: u32 = 16;
+/// The least time between two steps.
+const STEP_MIN: Duration = Duration::from_secs(1);
+/// Marks pile up beyond [`STEPS`] if the retention grows, or while the cluster's time is in doubt.
+const MARKS_MAX: usize = 64;
+/// The keys of one row. A reader takes whole rows, so the longest one has 64 KiB.
+const ROW_KEYS_MAX: usize = 64;
+
+/// A changed header goes with every batch until one of them is applied. So the disk never has a record
+/// without the break that came before it, whichever batches it refuses.
+#[derive(Debug)]
+pub(super) struct Log {
+    header: LogHeader,
+    state: State,
+    /// The keys for the next batch. The slots and the sessions of anti-entropy bound them.
+    pending: Vec<Key>,
+    /// Whether they include differences from a leaving node, which no record accompanies.
+    has_differences: bool,
+    /// The number of the next entry.
+    next: u64,
+    /// Readers see the entries before this number.
+    applied: u64,
+    /// The rows up to this number are known to be gone.
+    deleted: u64,
+    /// Counts the changes of the header.
+    revision: u64,
+    stored_revision: u64,
+    epoch: EpochStage,
+    /// Whether the header should be stored even without another write.
+    is_urgent: bool,
+    /// When this process made the mark with each end. `MARKS_MAX` bounds them.
+    marked_at: BTreeMap<u64, Instant>,
+    /// No trimmed entry is newer than this.
+    trimmed_at: Instant,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// The log is on the disk, and the bucket's settings have yet to confirm it.
+    Recovered,
+    Open(Retention),
+    /// The log's rows are to be deleted.
+    Closed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum EpochStage {
+    /// The next batch begins an epoch.
+    Due,
+    /// The header of this revision has the present epoch. No cursor may see it before the disk has.
+    Since(u64),
+}
+
+/// What a batch holds of a log.
+#[derive(Debug)]
+pub(in crate::replica) struct LogStore {
+    pub(super) bucket: Bucket,
+    entries: Range<u64>,
+    /// The revision of the batch's header, and the number up to which it deletes rows.
+    header: Option<(u64, u64)>,
+    has_differences: bool,
+}
+
+/// The part of a log that a cursor has yet to read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) epoch: u64,
+    pub(crate) numbers: Range<u64>,
+    pub(crate) is_lost: bool,
+    pub(crate) is_trimmed: bool,
+    /// The smallest F of the epochs since the cursor's start.
+    pub(crate) tolerated: u8,
+}
+
+impl Log {
+    pub(super) fn recover(header: LogHeader, end: u64) -> Self {
+        Self { header, state: State::Recovered, ..Self::closed(end) }
+    }
+
+    /// A log without entries, whose numbers will begin here.
+    pub(super) fn closed(end: u64) -> Self {
+        Self {
+            header: LogHeader::default(),
+            state: State::Closed,
+            pending: Vec::new(),
+            has_differences: false,
+            next: end,
+            applied: end,
+            deleted: 0,
+            revision: 1,
+            stored_revision: 0,
+            epoch: EpochStage::Due,
+            is_urgent: true,
+            marked_at: BTreeMap::new(),
+            trimmed_at: Instant::ZERO,
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.state != State::Closed
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        !self.is_open() && self.stored_revision == self.revision
+    }
+
+    pub(super) fn trimmed_at(&self) -> Instant {
+        self.trimmed_at
+    }
+
+    /// Continues the log if it belongs to this feed, and else begins it anew.
+    pub(super) fn open(&mut self, feed: u64, retention: Retention, is_original: bool) {
+        if !self.is_open() || self.header.feed != feed {
+            self.header = LogHeader { feed, is_original, trimmed: self.next, ..Default::default() };
+            self.marked_at.clear();
+            self.begin_epoch();
+        }
+        self.state = State::Open(retention);
+    }
+
+    pub(super) fn close(&mut self) {
+        if self.is_open() {
+            (self.state, self.pending, self.has_differences) = (State::Closed, Vec::new(), false);
+            self.header_changed();
+        }
+    }
+
+    fn header_changed(&mut self) {
+        self.revision += 1;
+        self.is_urgent = true;
+    }
+
+    pub(super) fn begin_epoch(&mut self) {
+        self.epoch = EpochStage::Due;
+        self.header_changed();
+    }
+
+    pub(super) fn forget_epochs(&mut self, counters: &mut Counters) {
+        counters.feed_logs_broken += u64::from(!self.header.epochs.is_empty());
+        self.header.epochs.clear();
+        self.header.is_original = false;
+        self.begin_epoch();
+    }
+
+    pub(super) fn has_settled_epoch(&self) -> bool {
+        matches!(self.epoch, EpochStage::Since(revision) if revision <= self.stored_revision)
+    }
+
+    /// Returns whether the log has taken the key.
+    pub(super) fn append(&mut self, key: &Key, is_difference: bool) -> bool {
+        if self.is_open() {
+            self.pending.push(key.clone());
+            self.has_differences |= is_difference;
+        }
+        self.is_open()
+    }
+
+    pub(super) fn needs_batch(&self) -> bool {
+        self.is_urgent || !self.pending.is_empty()
+    }
+
+    /// Begins an epoch with this id, if one is due. Returns whether it was.
+    pub(super) fn take_epoch(&mut self, id: u64, tolerated: u8) -> bool {
+        if self.epoch != EpochStage::Due {
+            return false;
+        }
+        let header = &mut self.header;
+        if header.epochs.len() >= EPOCHS_MAX {
+            header.epochs.pop_front();
+            header.is_original = false;
+        }
+        header.epochs.push_back(LogEpoch { id, first: self.next, tolerated });
+        self.epoch = EpochStage::Since(self.revision);
+        true
+    }
+
+    pub(super) fn add_to_batch(&mut self, bucket: &Bucket, stores: &mut Stores, wall: WallTime) {
+        let has_header = self.stored_revision < self.revision;
+        self.is_urgent = false;
+        if !has_header && self.pending.is_empty() {
+            return;
+        }
+        let first = self.next;
+        for keys in self.pending.chunks(ROW_KEYS_MAX) {
+            self.next += keys.len() as u64;
+            let key = rows::log_entries_key(bucket, self.next);
+            stores.add_write(StoreWrite::meta(key, LogRow::encode(wall, keys)));
+        }
+        self.pending.clear();
+        let (column, key) = (Column::Meta, |kind| rows::log_key(kind, bucket));
+        let mut delete_rows = |from, until| {
+            let (from, to) = rows::log_entries_range(bucket, from, until);
+            stores.add_write(StoreWrite::DeleteRange { column, from, to });
+        };
+        let trimmed = if self.is_open() { self.header.trimmed } else { 0 };
+        if self.is_open() {
+            if has_header && self.deleted < trimmed {
+                delete_rows(self.deleted, trimmed);
+            }
+            let end = Bytes::copy_from_slice(&self.next.to_be_bytes());
+            stores.add_write(StoreWrite::meta(key(rows::LOG_END), end));
+            if has_header {
+                stores.add_write(StoreWrite::meta(key(rows::LOG_HEADER), self.header.encode()));
+            }
+        } else {
+            delete_rows(0, u64::MAX);
+            for kind in [rows::LOG_END, rows::LOG_HEADER] {
+                stores.add_write(StoreWrite::Delete { column, key: key(kind) });
+            }
+        }
+        let store = LogStore {
+            bucket: bucket.clone(),
+            entries: first..self.next,
+            header: has_header.then_some((self.revision, trimmed)),
+            has_differences: core::mem::take(&mut self.has_differences),
+        };
+        let is_settled = self.has_settled_epoch();
+        stores.add_log(store, if is_settled { Durability::Buffered } else { Durability::Synced });
+    }
+
+    pub(super) fn stored(&mut self, store: &LogStore, is_applied: bool, counters: &mut Counters) {
+        if !is_applied {
+            // Other entries are lost together with their records, or with the answers that wait for them.
+            if store.has_differences {
+                self.forget_epochs(counters);
+            }
+            return;
+        }
+        counters.feed_entries_logged += store.entries.end - store.entries.start;
+        self.applied = store.entries.end;
+        if let Some((revision, trimmed)) = store.header {
+            (self.stored_revision, self.deleted) = (revision, self.deleted.max(trimmed));
+        }
+    }
+
+    /// Marks the new entries with the time, and trims those that are too old or too many.
+    pub(super) fn tick(&mut self, now: Now, earliest: WallTime) {
+        self.is_urgent |= self.stored_revision < self.revision;
+        let State::Open(retention) = self.state else { return };
+        let age =
+            |mark: &LogMark, at: WallTime| Duration::from_micros(at.0.saturating_sub(mark.time.0));
+        // A clock that was ahead must not keep its entries until then.
+        self.header.marks.iter_mut().for_each(|mark| mark.time = mark.time.min(now.wall));
+        let marks = self.header.marks.iter();
+        let expired = marks.take_while(|mark| age(mark, earliest) >= retention.duration()).last();
+        if let Some(&LogMark { end, .. }) = expired {
+            self.trim(end, self.marked_at.get(&end).copied().unwrap_or(Instant::ZERO));
+        }
+        if self.applied.saturating_sub(self.header.trimmed) > ENTRIES_MAX {
+            self.trim(self.applied - ENTRIES_MAX + ENTRIES_MAX / u64::from(STEPS), now.monotonic);
+        }
+        let step = (retention.duration() / STEPS).max(STEP_MIN);
+        let is_due = match self.header.marks.back() {
+            Some(last) => self.applied > last.end && age(last, now.wall) >= step,
+            None => self.applied > self.header.trimmed,
+        };
+        if is_due {
+            if self.header.marks.len() >= MARKS_MAX
+                && let Some(dropped) = self.header.marks.remove(MARKS_MAX / 2)
+            {
+                self.marked_at.remove(&dropped.end);
+            }
+            self.header.marks.push_back(LogMark { time: now.wall, end: self.applied });
+            self.marked_at.insert(self.applied, now.monotonic);
+            self.header_changed();
+        }
+    }
+
+    fn trim(&mut self, until: u64, newest: Instant) {
+        self.header.trimmed = until;
+        self.header.marks.retain(|mark| mark.end > until);
+        self.marked_at.retain(|end, _| *end > until);
+        self.trimmed_at = self.trimmed_at.max(newest);
+        self.header_changed();
+    }
+
+    /// `None` while the log cannot be read.
+    pub(super) fn end(&self) -> Option<LogPosition> {
+        let epoch =
+            self.header.epochs.back().filter(|_| self.is_open() && self.has_settled_epoch())?;
+        Some(LogPosition::new(epoch.id, self.applied))
+    }
+
+    pub(super) fn span(&self, feed: u64, start: LogStart) -> Option<Span> {
+        let end = self.end().filter(|_| self.header.feed == feed)?;
+        let LogHeader { epochs, is_original, trimmed, .. } = &self.header;
+        let present = epochs.len() - 1;
+        let found = match start {
+            LogStart::Now => Some((present, end.number)),
+            LogStart::New if *is_original => Some((0, epochs[0].first)),
+            LogStart::At(at) => {
+                epochs.iter().rposition(|epoch| epoch.id == at.epoch).map(|place| {
+                    // After a power cut, the next epoch has used the numbers of the lost entries again.
+                    let epoch_end = epochs.range(place + 1..).map(|later| later.first).min();
+                    (place, at.number.min(epoch_end.unwrap_or(end.number)))
+                })
+            }
+            _ => None,
+        };
+        let (place, first) = found.unwrap_or((0, epochs[present].first));
+        let is_trimmed = found.is_some() && first < *trimmed;
+        Some(Span {
+            epoch: end.epoch,
+            numbers: first.max(*trimmed)..end.number,
+            is_lost: found.is_none() || is_trimmed,
+            is_trimmed,
+            tolerated: epochs.range(place..).map(|epoch| epoch.tolerated).min()?,
+        })
+    }
+}
