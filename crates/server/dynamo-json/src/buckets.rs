@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dynamo_messages::ClusterView;
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, QuorumScope};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, QuorumScope, Retention};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -29,6 +29,8 @@ pub struct BucketBody<'a> {
     #[schema(value_type = fields::DegradedName)]
     degraded: &'static str,
     sla: Option<SlaBody>,
+    /// How long the feed keeps changed keys; null if the bucket has no feed.
+    changes_ms: Option<u32>,
     version: u64,
 }
 
@@ -51,8 +53,15 @@ impl<'a> BucketBody<'a> {
             quorum: policy.quorum.name(),
             degraded: policy.degraded.name(),
             sla: policy.sla.map(SlaBody),
+            changes_ms: None,
             version,
         }
+    }
+
+    /// Shows the bucket's feed of changed keys. `None` means that it has no feed.
+    #[must_use]
+    pub fn with_retention(self, retention: Option<Retention>) -> Self {
+        Self { changes_ms: retention.map(Retention::milliseconds), ..self }
     }
 }
 
@@ -76,6 +85,8 @@ pub fn policy_warning(policy: BucketPolicy, cluster: &ClusterView) -> Option<&'s
 }
 
 /// The settings alone, as an export holds them.
+///
+/// Released programs refuse unknown fields here, so `changes_ms` is not among them.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SettingsBody {

@@ -129,6 +129,7 @@ fields! {
     r: "a whole number from 1 to n",
     w: "a whole number from 1 to n",
     expiry_ms: "a whole number of milliseconds from 1, or null",
+    changes_ms: "a whole number of milliseconds from 1000 to 2592000000 (30 days), or null",
     bucket: "the name of the bucket",
     n: "the cluster's number of replicas",
     limits: "the cluster's `value_bytes_max` and `siblings_max`, as a GET shows them",
