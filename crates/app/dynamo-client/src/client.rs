@@ -22,7 +22,8 @@ use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
 use crate::operation::{
-    AllBuckets, Delete, DeleteBucket, Get, List, Modify, PlannedChange, Put, Renew, TypedKey,
+    AllBuckets, Changes, Delete, DeleteBucket, Get, List, Modify, PlannedChange, Put, Renew,
+    TypedKey,
 };
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudgets;
@@ -211,6 +212,13 @@ impl Client {
     #[must_use]
     pub fn list(&self, bucket: &Bucket) -> List {
         List::new(self, bucket.clone())
+    }
+
+    /// Follows the keys of a bucket that change, page by page. The bucket needs
+    /// [a feed](Self::keep_changes).
+    #[must_use]
+    pub fn changes(&self, bucket: &Bucket) -> Changes {
+        Changes::new(self, bucket.clone())
     }
 
     /// Finds all buckets that hold values or have settings, with their sizes. Linearizable buckets are

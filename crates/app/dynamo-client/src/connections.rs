@@ -41,6 +41,10 @@ pub(crate) struct NodeLink {
 struct LinkState {
     /// The requests that wait, by id. The client's limit on requests in flight bounds them.
     waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
+    /// The requests that the node holds back until a key changes, by id. It owes no reply to them yet,
+    /// so they say nothing about its speed. The node refuses them beyond a few hundred. If it dies
+    /// meanwhile, the transport's idle timeout breaks the link.
+    held: BTreeMap<u64, oneshot::Sender<Reply>>,
     next_id: u64,
     broken: bool,
     latency: Latency,
@@ -56,6 +60,7 @@ impl NodeLink {
     fn new(node: NodeId, link: &Link) -> Self {
         let state = LinkState {
             waiting: BTreeMap::new(),
+            held: BTreeMap::new(),
             next_id: 0,
             broken: false,
             latency: Latency::default(),
@@ -88,6 +93,11 @@ impl NodeLink {
         Candidate::new(self.node, latency, state.waiting.len())
     }
 
+    /// How many requests wait for a change at this node.
+    pub(crate) fn held(&self) -> usize {
+        self.state().held.len()
+    }
+
     /// Whether the node has replied to no request since that time.
     pub(crate) fn is_silent_since(&self, since: Instant) -> bool {
         self.state().replied_at.is_none_or(|at| at < since)
@@ -99,7 +109,8 @@ impl NodeLink {
         since.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
     }
 
-    /// Sends a request and waits for its reply.
+    /// Sends a request and waits for its reply. If the request waits for a change, `wait` counts from
+    /// the end of that time.
     pub(crate) async fn ask(
         &self,
         request: Request,
@@ -117,36 +128,49 @@ impl NodeLink {
     ) -> Result<Reply, AttemptError> {
         let request = self.readable(request)?;
         let lane = lane_of(&request);
-        let asked_at = clock::now();
+        let hold = hold_of(&request);
+        let due_at = clock::now() + hold;
         let (answer, answered) = oneshot::channel();
         let id = {
             let mut state = self.state();
             if state.broken {
                 return Err(AttemptError::NotSent);
             }
-            if state.waiting.is_empty() {
-                state.busy_since = asked_at;
-            }
-            state.unanswered_since.get_or_insert(asked_at);
             let id = state.next_id | if is_bulk { BULK_ID_BIT } else { 0 };
             state.next_id += 1;
-            state.waiting.insert(id, answer);
+            if hold.is_zero() {
+                if state.waiting.is_empty() {
+                    state.busy_since = due_at;
+                }
+                state.unanswered_since.get_or_insert(due_at);
+                state.waiting.insert(id, answer);
+            } else {
+                state.held.insert(id, answer);
+            }
             id
         };
-        // Removes the request from `waiting` in every case, even if the caller drops the future.
+        // Removes the request from its map in every case, even if the caller drops the future.
         let _guard = WaitingGuard { link: self, id };
         let frame = encode_client(&ClientFrame::Request { id, request });
         self.sender.send(lane, frame).map_err(|error| match error {
             SendError::QueueFull => AttemptError::QUEUE_FULL,
             SendError::Gone | SendError::TooLong { .. } => AttemptError::NotSent,
         })?;
-        let result = match tokio::time::timeout(wait, answered).await {
+        let result = match tokio::time::timeout(hold + wait, answered).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(_)) => Err(AttemptError::Lost),
             Err(_) => Err(AttemptError::TimedOut),
         };
         let (now, mut state) = (clock::now(), self.state());
-        state.latency.record(now, now - asked_at);
+        if hold.is_zero() {
+            state.latency.record(now, now - due_at);
+        } else if result == Err(AttemptError::TimedOut) {
+            // Only the time after the end of the hold counts against the node.
+            state.latency.record(now, now - due_at);
+            if state.replied_at.is_none_or(|at| at < due_at) {
+                state.unanswered_since.get_or_insert(due_at);
+            }
+        }
         if result.is_ok() {
             state.replied_at = Some(now);
         }
@@ -199,7 +223,7 @@ impl NodeLink {
     fn answer(&self, id: u64, reply: Reply) {
         let waiting = {
             let mut state = self.state();
-            let waiting = state.waiting.remove(&id);
+            let waiting = state.waiting.remove(&id).or_else(|| state.held.remove(&id));
             state.unanswered_since = (!state.waiting.is_empty()).then(clock::now);
             waiting
         };
@@ -213,6 +237,7 @@ impl NodeLink {
         let mut state = self.state();
         state.broken = true;
         state.waiting.clear();
+        state.held.clear();
     }
 }
 
@@ -223,7 +248,17 @@ struct WaitingGuard<'a> {
 
 impl Drop for WaitingGuard<'_> {
     fn drop(&mut self) {
-        self.link.state().waiting.remove(&self.id);
+        let mut state = self.link.state();
+        state.waiting.remove(&self.id);
+        state.held.remove(&self.id);
+    }
+}
+
+/// How long the node may hold a request back before it owes a reply.
+fn hold_of(request: &Request) -> Duration {
+    match request.plain() {
+        Request::Changes(request) => Duration::from_millis(request.wait_ms.into()),
+        _ => Duration::ZERO,
     }
 }
 

@@ -61,7 +61,7 @@ pub enum SeedError {
 
 /// The errors of an operation that changes nothing. The caller may always repeat it.
 macro_rules! reading_error {
-    ($(#[$doc:meta])* $name:ident) => {
+    ($(#[$doc:meta])* $name:ident $(, and $($variants:tt)+)?) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq, Eq, Error)]
         #[non_exhaustive]
@@ -103,6 +103,7 @@ macro_rules! reading_error {
             /// releases. Update one of them.
             #[error("unexpected answer")]
             Unexpected,
+            $($($variants)+)?
         }
 
         impl From<Failed> for $name {
@@ -136,6 +137,35 @@ reading_error! {
 reading_error! {
     /// Why a page of a listing could not be read.
     ListError
+}
+reading_error! {
+    /// Why a page of a bucket's changed keys could not be read.
+    ChangesError, and
+    /// The cursor is damaged, or belongs to another bucket or cluster.
+    #[error("{detail}")]
+    InvalidCursor {
+        /// An explanation for people.
+        detail: String,
+    },
+    /// The bucket has no feed. Turn it on with [`Client::keep_changes`](crate::Client::keep_changes).
+    #[error("{detail}")]
+    Off {
+        /// An explanation for people.
+        detail: String,
+    },
+    /// Changes since the cursor may be missing. Take a new cursor, list the bucket, and drop the keys
+    /// that the listing lacks.
+    #[error("{detail}")]
+    Lost {
+        /// An explanation for people.
+        detail: String,
+    },
+    /// The cluster does not use format 5 yet. Upgrade all nodes.
+    #[error("{detail}")]
+    Unsupported {
+        /// An explanation for people.
+        detail: String,
+    },
 }
 reading_error! {
     /// Why a question about the cluster, a bucket or an object's replicas was not answered.

@@ -30,9 +30,13 @@
 //! These requests go to the key's home, the first replica that answers. The client never repeats
 //! such a write after an attempt whose outcome is unknown, because it could take effect twice.
 //!
+//! # Changed keys
+//! [`Client::changes`] follows the keys that change in a bucket, and can wait for the next one. A
+//! wait adds to the timeouts. If its node stops or dies, another node waits for the rest of the time.
+//!
 //! # Map, in reading order
-//! - [`client`]: connections and all operations; [`operation`]: gets, puts, deletes, listings, and
-//!   commands for typed values; `version`: versions and conditions.
+//! - [`client`]: connections and all operations; [`operation`]: gets, puts, deletes, listings,
+//!   changed keys, and commands for typed values; `version`: versions and conditions.
 //! - [`error`]: one enumeration of errors for each operation; `outcome`: what is known after
 //!   several attempts.
 //! - `routing`: the choice of the node to ask; `retry`: the retry budget and the pauses. Both do no
@@ -60,18 +64,21 @@ mod version;
 pub use client::{Client, Revocable, Revoked};
 pub use config::ClientConfig;
 pub use error::{
-    ChangeError, ConnectError, DeleteBucketError, DeleteError, DescribeError, GetError, ListError,
-    ModifyError, PutError, RenewError, SeedError, SettingsError, UnknownZone, UpdateError,
+    ChangeError, ChangesError, ConnectError, DeleteBucketError, DeleteError, DescribeError,
+    GetError, ListError, ModifyError, PutError, RenewError, SeedError, SettingsError, UnknownZone,
+    UpdateError,
 };
 pub use operation::{
-    AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Context, Delete, DeleteBucket, Get,
-    List, Modified, Modify, Object, PlannedChange, Put, Renew, Renewed, Stored, TypedKey, Update,
+    AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Changes, Context, Delete,
+    DeleteBucket, Get, List, Modified, Modify, Object, PlannedChange, Put, Renew, Renewed, Stored,
+    TypedKey, Update,
 };
 pub use version::{Condition, ParseVersionError, Version};
 
 pub use dynamo_datatypes::{
     self as datatypes, Command, CommandError, Contents, Kind, Outcome, Score, Snapshot,
 };
+pub use dynamo_messages::feed::{FeedPage, FeedSetting};
 pub use dynamo_messages::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, HintView, Invalid, LeftOverView,
     LinkView, MemberView, PlanView, PlannedNodeView, Receipt, ReplicaState, ReplicaView,
@@ -87,7 +94,7 @@ pub use dynamo_types::{
     ActorId, Bucket, BucketError, BucketPolicy, BucketSettings, Bytes, ClusterId, Degraded,
     Durability, Expiry, Key, KeyError, NodeId, ParseIdError, PartitionId, Profile, Quorum,
     QuorumError, QuorumMet, QuorumScope, Reconciliation, Replication, ReplicationError, RequestId,
-    Sla, SlaError, WallTime,
+    Retention, RetentionError, Sla, SlaError, WallTime,
 };
 pub use dynamo_versioning::{Dot, VersionsDigest};
 

@@ -1,6 +1,8 @@
-//! Requests under construction: [`Get`], [`Put`], [`Renew`], [`Delete`], [`Modify`], [`List`], and
-//! the [`Update`] of a [`TypedKey`]. Awaiting any of them but a listing sends it.
+//! Requests under construction: [`Get`], [`Put`], [`Renew`], [`Delete`], [`Modify`], [`List`],
+//! [`Changes`], and the [`Update`] of a [`TypedKey`]. Awaiting a request sends it, but listings and
+//! changes are read page by page.
 
+mod changes;
 mod contents;
 mod get;
 mod list;
@@ -12,11 +14,12 @@ mod typed;
 mod update;
 
 use dynamo_messages::{ClusterChange, PlanView, Receipt, ReplyExtras, SiblingReply};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, QuorumMet};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, QuorumMet, Retention};
 use std::fmt;
 
 use crate::version::Version;
 
+pub use changes::Changes;
 pub use contents::{AllBuckets, BucketUsage, DeleteBucket};
 pub use get::Get;
 pub use list::List;
@@ -116,6 +119,8 @@ pub struct BucketDetails {
     pub settings: BucketSettings,
     /// The policy in force.
     pub policy: BucketPolicy,
+    /// How long the feed of changed keys keeps its entries; `None` if the bucket has no feed.
+    pub retention: Option<Retention>,
     /// Rises with each change of the settings or the policy; 0 if the bucket has the defaults.
     pub version: u64,
 }

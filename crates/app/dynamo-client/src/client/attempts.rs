@@ -32,6 +32,11 @@ pub(crate) struct CallOptions {
     pub(crate) preferred: Option<NodeId>,
     /// The only node that may be asked.
     pub(crate) only: Option<NodeId>,
+    /// The node to ask only after all others.
+    pub(crate) avoided: Option<NodeId>,
+    /// How long the nodes may hold the request back, in all attempts together. Both timeouts count
+    /// from the end of this wait.
+    pub(crate) wait: Duration,
     /// How long all attempts together may take. `None` stands for the client's timeout.
     pub(crate) timeout: Option<Duration>,
     /// How long one attempt may take. `None` stands for the client's attempt timeout.
@@ -58,6 +63,8 @@ pub(crate) struct Attempt {
     age_ms: u32,
     /// How long the node may take, in milliseconds.
     pub(crate) timeout_ms: u32,
+    /// The rest of [`CallOptions::wait`], in milliseconds.
+    pub(crate) wait_ms: u32,
     /// Whether the client has named its zone, and the node is in another one.
     is_abroad: bool,
 }
@@ -99,12 +106,15 @@ impl Client {
         request: impl Fn(Attempt) -> Request,
     ) -> Result<(NodeId, Reply), Failed> {
         let inner = &*self.inner;
-        let deadline = self.deadline(options.timeout);
+        let waits_until = clock::now() + options.wait;
+        let deadline = self.deadline(options.timeout) + options.wait;
         // A linearizable bucket may take a retry for a second write.
         let once = options.once || options.changes && options.is_linearizable();
         let attempt_timeout = options.attempt_timeout.unwrap_or(inner.attempt_timeout);
         let mut failed = Failed::none_yet();
-        let Ok(Ok(_turn)) = timeout_at(deadline, inner.in_flight.acquire()).await else {
+        // A waiting request takes no turn, because it would keep other requests out for its whole wait.
+        let turn = inner.in_flight.acquire_many(options.wait.is_zero().into());
+        let Ok(Ok(_turn)) = timeout_at(deadline, turn).await else {
             if inner.connections.count() > 0 {
                 failed.add(AttemptError::QUEUE_FULL);
             }
@@ -113,29 +123,32 @@ impl Client {
         inner.budgets().earn();
 
         let (mut attempts, mut preferred) = (0, options.preferred);
-        let (mut asked, mut first_began) = (Vec::new(), None);
+        let (mut asked, mut first_began) = (Vec::from_iter(options.avoided), None);
         loop {
             let Some(link) = self.reach(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
             };
             attempts += 1;
             let began = clock::now();
-            let left = deadline.saturating_duration_since(began);
+            let rest = waits_until.saturating_duration_since(began);
+            let left = deadline.saturating_duration_since(began + rest);
             // The node gives up a little before the deadline, so that its reason arrives in time.
             let transit = REPLY_TRANSIT_MAX.min(left / 10);
             let longest = left - transit;
-            let wait = if once { longest } else { longest.min(attempt_timeout) };
+            let allowed = if once { longest } else { longest.min(attempt_timeout) };
             let timeout_ms =
-                u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).clamp(1, TIMEOUT_MS_MAX);
+                u32::try_from(allowed.as_millis()).unwrap_or(u32::MAX).clamp(1, TIMEOUT_MS_MAX);
             let age = began.saturating_duration_since(*first_began.get_or_insert(began));
             let attempt = Attempt {
                 is_retry: !failed.certain,
                 age_ms: u32::try_from(age.as_millis()).unwrap_or(u32::MAX),
                 timeout_ms,
+                // Rounding down would end the wait just before its time, and cost another request.
+                wait_ms: u32::try_from(rest.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX),
                 is_abroad: !options.is_linearizable() && self.is_abroad(link.node),
             };
             let error = match link
-                .ask_as(self.is_bulk, request(attempt), left.min(wait + REPLY_TRANSIT_MAX))
+                .ask_as(self.is_bulk, request(attempt), left.min(allowed + REPLY_TRANSIT_MAX))
                 .await
             {
                 Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
@@ -253,6 +266,13 @@ impl Client {
                 candidates.retain(|candidate| is_best(candidate) || is_preferred(candidate));
             } else if candidates.iter().any(is_member) {
                 candidates.retain(|candidate| is_member(candidate) || is_preferred(candidate));
+            }
+        }
+        // A node takes only so many waiting requests, so spread them.
+        if !options.wait.is_zero() {
+            for Candidate { node, cost } in &mut candidates {
+                let held = self.inner.connections.link(*node).map_or(0, |link| link.held());
+                *cost = Candidate::new(*node, *cost, held).cost;
             }
         }
         let node =

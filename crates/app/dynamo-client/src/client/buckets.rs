@@ -1,11 +1,13 @@
 //! The settings and policies of buckets.
 
+use dynamo_messages::feed::FeedSetting;
 use dynamo_messages::{Reply, Request, RequestExtras};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Replication, RequestId};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Replication, RequestId, Retention};
 
 use super::{CallOptions, Client};
 use crate::error::{DescribeError, SettingsError};
 use crate::operation::{BucketDetails, BucketInfo};
+use crate::outcome::Failed;
 
 impl Client {
     /// Returns the settings of a bucket, or the defaults if it has none.
@@ -86,6 +88,7 @@ impl Client {
             bucket,
             settings,
             policy: extras.policy(index),
+            retention: extras.retention(index),
             version,
         };
         Ok(buckets.into_iter().enumerate().map(details).collect())
@@ -131,13 +134,59 @@ impl Client {
         policy: BucketPolicy,
         replication: Option<Replication>,
     ) -> Result<BucketDetails, SettingsError> {
+        self.set_bucket_with_feed(bucket, settings, policy, None, replication).await
+    }
+
+    /// Like [`set_bucket_for`](Self::set_bucket_for). With `feed`, the same step turns the bucket's feed
+    /// of changed keys on or off. Without it, the bucket keeps its feed.
+    ///
+    /// # Errors
+    /// See [`SettingsError`]. A feed is unsupported until the cluster uses format 5.
+    pub async fn set_bucket_with_feed(
+        &self,
+        bucket: &Bucket,
+        settings: BucketSettings,
+        policy: BucketPolicy,
+        feed: Option<FeedSetting>,
+        replication: Option<Replication>,
+    ) -> Result<BucketDetails, SettingsError> {
         let mut extras = RequestExtras::default();
-        (extras.policy, extras.replication) = (Some(policy), replication);
+        (extras.policy, extras.feed, extras.replication) = (Some(policy), feed, replication);
         let request = Request::PutBucket { bucket: bucket.clone(), settings };
         self.change_settings(request.with(extras)).await
     }
 
-    /// Removes a bucket's settings and policy, which frees its place among the buckets with
+    /// Gives a bucket a feed of [changed keys](Self::changes) that keeps its entries for `retention`.
+    /// `None` turns the feed off, which ends all its cursors. The call reads the other settings and
+    /// writes them back, so it may undo a concurrent change of them.
+    ///
+    /// # Errors
+    /// See [`set_bucket_with_feed`](Self::set_bucket_with_feed).
+    pub async fn keep_changes(
+        &self,
+        bucket: &Bucket,
+        retention: Option<Retention>,
+    ) -> Result<BucketDetails, SettingsError> {
+        let Reply::Cluster(cluster) = self.read_before_change(Request::Cluster).await? else {
+            return Err(SettingsError::Unreachable);
+        };
+        let n = Some(cluster.replication);
+        let request = Request::GetBucket { bucket: bucket.clone() }.for_replication(n);
+        let reply = self.read_before_change(request).await?;
+        let current = details(reply).ok_or(SettingsError::Unreachable)?;
+        let feed = Some(FeedSetting::new(retention));
+        self.set_bucket_with_feed(bucket, current.settings, current.policy, feed, n).await
+    }
+
+    /// Sends a read that precedes a change of settings. If it fails, the change is certainly not applied.
+    async fn read_before_change(&self, request: Request) -> Result<Reply, SettingsError> {
+        match self.call(CallOptions::default(), |_| request.clone()).await {
+            Ok((_, reply)) => Ok(reply),
+            Err(failed) => Err(SettingsError::of(Failed { certain: true, ..failed }, RequestId(0))),
+        }
+    }
+
+    /// Removes a bucket's settings, policy and feed, which frees its place among the buckets with
     /// settings. Its objects stay, under the defaults. Returns once a majority of the members has
     /// stored the removal.
     ///
@@ -176,5 +225,11 @@ fn details(reply: Reply) -> Option<BucketDetails> {
     let (Reply::Bucket { bucket, settings, version }, extras) = reply.into_parts() else {
         return None;
     };
-    Some(BucketDetails { bucket, settings, policy: extras.policy(0), version })
+    Some(BucketDetails {
+        bucket,
+        settings,
+        policy: extras.policy(0),
+        retention: extras.retention(0),
+        version,
+    })
 }

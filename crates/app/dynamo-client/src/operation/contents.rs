@@ -6,7 +6,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use dynamo_messages::{BucketSize, Options, Reply, Request};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Key, Profile, Replication, RequestId};
+use dynamo_types::{
+    Bucket, BucketPolicy, BucketSettings, Key, Profile, Replication, RequestId, Retention,
+};
 
 use super::options::request_options;
 use crate::client::{Attempt, CallOptions, Client, unexpected};
@@ -32,6 +34,8 @@ pub struct BucketUsage {
     pub info: BucketInfo,
     /// The bucket's policy.
     pub policy: BucketPolicy,
+    /// How long the feed of changed keys keeps its entries; `None` if the bucket has no feed.
+    pub retention: Option<Retention>,
     /// Keys that have a value.
     pub keys: u64,
     /// Bytes of these keys and their values, without replication or compression.
@@ -42,8 +46,8 @@ pub struct BucketUsage {
 }
 
 impl BucketUsage {
-    fn empty(info: BucketInfo, policy: BucketPolicy) -> Self {
-        Self { info, policy, keys: 0, bytes: 0, is_exact: true }
+    fn empty(info: BucketInfo, policy: BucketPolicy, retention: Option<Retention>) -> Self {
+        Self { info, policy, retention, keys: 0, bytes: 0, is_exact: true }
     }
 }
 
@@ -86,8 +90,9 @@ impl AllBuckets {
         let settings = BucketSettings::of_profile(Profile::default(), n);
         let mut all = BTreeMap::new();
         for details in self.client.all_bucket_details_with_linearizable().await? {
-            let (bucket, policy) = (details.bucket.clone(), details.policy);
-            all.insert(bucket, BucketUsage::empty(details.into(), policy));
+            let (bucket, policy, retention) =
+                (details.bucket.clone(), details.policy, details.retention);
+            all.insert(bucket, BucketUsage::empty(details.into(), policy, retention));
         }
         let mut after = None;
         loop {
@@ -101,7 +106,7 @@ impl AllBuckets {
             };
             for BucketSize { bucket, keys, bytes, is_exact } in sizes {
                 let info = BucketInfo { bucket: bucket.clone(), settings, version: 0 };
-                let empty = BucketUsage::empty(info, BucketPolicy::default_for(&bucket));
+                let empty = BucketUsage::empty(info, BucketPolicy::default_for(&bucket), None);
                 let usage = all.entry(bucket).or_insert(empty);
                 (usage.keys, usage.bytes, usage.is_exact) = (keys, bytes, is_exact);
             }
