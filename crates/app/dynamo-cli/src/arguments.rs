@@ -3,6 +3,7 @@
 mod backups;
 mod conditions;
 mod imports;
+mod keys;
 mod typed;
 
 use std::path::PathBuf;
@@ -14,7 +15,8 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use dynamo_bench::BenchArguments;
 use dynamo_client::{
-    Bucket, Degraded, Durability, Key, Profile, QuorumScope, Reconciliation, Replication,
+    Bucket, Degraded, Durability, FeedSetting, Key, Profile, QuorumScope, Reconciliation,
+    Replication,
 };
 
 pub use crate::backup::folder::Location;
@@ -24,6 +26,7 @@ pub use conditions::ConditionArguments;
 pub use imports::{
     ExportArguments, ImportArguments, Origin, SourceArguments, TableArguments, VerifyArguments,
 };
+pub use keys::{ChangesArguments, KeyFormatArguments};
 pub(crate) use typed::score;
 pub use typed::{
     HashCommand, MembersArguments, SetCommand, SortedSetCommand, TypedChange, TypedCommand,
@@ -78,6 +81,11 @@ pub enum Command {
     Typed(TypedCommand),
     /// Prints the keys of a bucket, in the order of the ring.
     List(ListArguments),
+    /// Prints the keys of a bucket that have changed since a cursor.
+    ///
+    /// Keys come in no order, and one change may print its key several times. If changes may be
+    /// missing, for example because the cursor is older than the feed's entries, the exit code is 8.
+    Changes(ChangesArguments),
     /// Shows or changes the settings of buckets.
     #[command(subcommand)]
     Bucket(BucketCommand),
@@ -268,15 +276,9 @@ pub struct ListArguments {
     /// Prints at most this many keys.
     #[arg(long, value_name = "COUNT")]
     pub limit: Option<usize>,
-    /// Prints each key in base64, for keys that are not text.
-    #[arg(long)]
-    pub key_base64: bool,
-    /// Prints a JSON object per key, with the field `key` or `key_base64`.
-    #[arg(long)]
-    pub json: bool,
-    /// Ends each key with a zero byte instead of a line feed, for `xargs -0`.
-    #[arg(long, short = '0', conflicts_with = "json")]
-    pub null: bool,
+    /// How to print keys.
+    #[command(flatten)]
+    pub format: KeyFormatArguments,
     /// Options of the requests.
     #[command(flatten)]
     pub read: ReadArguments,
@@ -353,7 +355,8 @@ pub struct BucketSetArguments {
     /// The bucket.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
-    /// The pattern of use. Resets all settings that have no option of their own here, but not the SLA.
+    /// The pattern of use. Resets all settings that have no option of their own here, except the SLA
+    /// and the feed.
     #[arg(long, value_parser = one_of(Profile::ALL.map(Profile::name), Profile::from_name))]
     pub profile: Option<Profile>,
     /// What a get returns of concurrent versions: all of them, or the last one written.
@@ -386,6 +389,10 @@ pub struct BucketSetArguments {
     /// Removes the SLA, which ends the measuring of the bucket.
     #[arg(long, conflicts_with_all = ["sla_percentile", "sla_within_ms"])]
     pub no_sla: bool,
+    /// Seconds for which the bucket keeps a feed of its changed keys, for `dynamo changes`; 0 turns
+    /// the feed off.
+    #[arg(long, value_name = "SECONDS", value_parser = keys::feed_setting)]
+    pub changes_seconds: Option<FeedSetting>,
 }
 
 /// The options of a command that has only --json.

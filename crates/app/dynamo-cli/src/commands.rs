@@ -3,6 +3,7 @@
 mod backup;
 mod bucket;
 mod change;
+mod changes;
 mod cluster;
 mod comparing;
 mod explain;
@@ -10,6 +11,7 @@ mod export;
 mod health;
 mod import;
 mod job;
+mod key_lines;
 mod linearizable;
 mod list;
 mod names;
@@ -111,6 +113,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Delete(delete) => object::delete(&client, delete).await,
         Command::Typed(command) => typed::run(&client, command).await,
         Command::List(list) => list::list(&client, list).await,
+        Command::Changes(arguments) => changes::changes(&client, &arguments).await,
         Command::Bucket(command) => {
             bucket::run(&client, command, arguments.config.as_deref()).await
         }

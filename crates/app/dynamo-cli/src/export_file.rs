@@ -1,5 +1,5 @@
 //! Writes an export beside its file and renames it at the end, so that an export that fails leaves
-//! the earlier backup as it was.
+//! the earlier backup as it was. The cursor file of `changes` is replaced in the same way.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -87,7 +87,7 @@ impl Replacement {
         {
             // Some files can be written but not replaced, such as one mounted into a container.
             overwrite(&partial, &self.target).inspect_err(|_| {
-                output::note(&format!("the export is in {}", partial.display()));
+                output::note(&format!("the new content is in {}", partial.display()));
             })?;
             return fs::remove_file(partial);
         }

@@ -14,6 +14,8 @@ pub const SIBLINGS: u8 = 3;
 pub const ABSENT: u8 = 4;
 /// The exit code of a write whose condition failed. `cluster health` has 5 and 6.
 pub const CONDITION_FAILED: u8 = 7;
+/// The exit code of `changes` if changes since its cursor may be missing.
+pub const CHANGES_LOST: u8 = 8;
 
 /// Prints an error with its causes; the process ends with [`FAILED`].
 #[must_use]

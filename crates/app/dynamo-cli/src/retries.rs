@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use dynamo_client::{
-    Bucket, CommandError, DescribeError, GetError, ListError, PutError, UpdateError,
+    Bucket, ChangesError, CommandError, DescribeError, GetError, ListError, PutError, UpdateError,
 };
 use thiserror::Error;
 
@@ -35,6 +35,20 @@ macro_rules! request_errors {
     )*};
 }
 request_errors!(DescribeError, GetError, ListError, PutError);
+
+impl RequestError for ChangesError {
+    fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::Invalid { .. }
+                | Self::InvalidCursor { .. }
+                | Self::Off { .. }
+                | Self::Lost { .. }
+                | Self::Unsupported { .. }
+                | Self::Unexpected
+        )
+    }
+}
 
 impl RequestError for UpdateError {
     fn is_refusal(&self) -> bool {

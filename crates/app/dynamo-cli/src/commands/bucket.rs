@@ -8,7 +8,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{BucketDetails, BucketPolicy, BucketSettings, Client, SettingsError, Sla};
+use dynamo_client::{
+    BucketDetails, BucketPolicy, BucketSettings, Client, Retention, SettingsError, Sla,
+};
 use dynamo_json::{BucketBody, profile_name};
 
 use crate::arguments::{BucketCommand, BucketSetArguments};
@@ -54,6 +56,7 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
         sla_percentile,
         sla_within_ms,
         no_sla,
+        changes_seconds: feed,
     } = arguments;
     let cluster = client.cluster().await?;
     let n = Some(cluster.replication);
@@ -87,7 +90,7 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
             Some(seconds) => Some(Duration::from_secs(seconds)),
         },
     };
-    let stored = confirmed(client.set_bucket_for(&bucket, settings, policy, n).await)?;
+    let stored = confirmed(client.set_bucket_with_feed(&bucket, settings, policy, feed, n).await)?;
     if settings.expiry != current.settings.expiry {
         output::note("the new expiry applies to later writes; existing values keep theirs");
     }
@@ -152,7 +155,8 @@ pub(super) fn confirmed<T>(result: Result<T, SettingsError>) -> anyhow::Result<T
 fn print(buckets: &[BucketDetails], as_json: bool) -> anyhow::Result<()> {
     if as_json {
         for info in buckets {
-            output::json(&BucketBody::new(&info.bucket, info.settings, info.policy, info.version))?;
+            let body = BucketBody::new(&info.bucket, info.settings, info.policy, info.version);
+            output::json(&body.with_retention(info.retention))?;
         }
         return Ok(());
     }
@@ -175,8 +179,24 @@ fn print(buckets: &[BucketDetails], as_json: bool) -> anyhow::Result<()> {
             row.push(info.policy.sla.map_or_else(|| "none".to_owned(), |sla| sla.to_string()));
         }
     }
+    add_retentions(&mut head, &mut rows, buckets.iter().map(|info| info.retention));
     output::table(&head, &rows)?;
     Ok(())
+}
+
+/// Adds the column `changes` to a table if any of its buckets has a feed.
+fn add_retentions(
+    head: &mut Vec<&str>,
+    rows: &mut [Vec<String>],
+    retentions: impl Iterator<Item = Option<Retention>> + Clone,
+) {
+    if retentions.clone().any(|retention| retention.is_some()) {
+        head.push("changes");
+        for (row, retention) in rows.iter_mut().zip(retentions) {
+            let kept = retention.map(|it| humantime::format_duration(it.duration()).to_string());
+            row.push(kept.unwrap_or_else(|| "off".to_owned()));
+        }
+    }
 }
 
 fn row(info: &BucketDetails) -> Vec<String> {

@@ -1,5 +1,7 @@
 //! Nodes in this process that share one map, and the files a client needs to reach them.
 
+mod feeds;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -9,6 +11,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 
 use dynamo_messages::datatypes::Replica;
+use dynamo_messages::feed::FeedSetting;
 use dynamo_messages::{
     ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView, LinkView,
     ListPage, MemberView, Mutation, ObjectReply, PlanView, PlannedNodeView, Receipt, ReplicaState,
@@ -26,6 +29,7 @@ use nix::pty::openpty;
 use tokio::runtime::Runtime;
 
 use crate::fake_node::{self, Behaviour};
+use feeds::Feeds;
 
 /// The nodes' tasks end when the store is dropped.
 pub(crate) struct FakeStore {
@@ -39,6 +43,7 @@ struct Store {
     objects: BTreeMap<ObjectName, Vec<SiblingReply>>,
     typed: BTreeMap<ObjectName, Replica>,
     buckets: BTreeMap<Bucket, (BucketSettings, u64)>,
+    feeds: Feeds,
     puts: u64,
     /// The replies to all puts. On a slow machine the client may retry a put, which counts once.
     stored: BTreeMap<RequestId, Reply>,
@@ -178,6 +183,7 @@ impl FakeStore {
     pub(crate) fn add(&self, bucket: &str, key: &[u8], value: &'static str, content_type: &str) {
         let name = object_name(bucket, key);
         let mut store = self.store.lock().unwrap();
+        store.feeds.log(&name);
         let sibling = store.sibling(value.into(), content_type.to_owned().into());
         store.objects.entry(name).or_default().push(sibling);
     }
@@ -278,12 +284,16 @@ pub(crate) fn argument(path: &Path) -> &str {
 }
 
 impl Store {
-    /// Adds conditions and versions for the objects of linearizable buckets.
+    /// Adds the feeds of buckets, and conditions and versions for the objects of linearizable buckets.
     fn serve(&mut self, node: NodeId, request: Request) -> Reply {
         let (request, extras) = request.into_parts();
+        if let (Request::PutBucket { bucket, .. }, Some(setting)) = (&request, extras.feed) {
+            self.feeds.set(bucket, setting);
+        }
         let Some(name) = request.object().filter(|name| name.bucket.is_linearizable()).cloned()
         else {
-            return self.answer(node, request);
+            let reply = self.answer(node, request);
+            return self.feeds.with_retentions(reply);
         };
         let version = |store: &Self| Some(store.objects.get(&name)?.first()?.dot);
         if extras.condition.is_some_and(|condition| !condition.holds(version(self))) {
@@ -339,7 +349,11 @@ impl Store {
                 panic!("real nodes serve the tests of whole buckets")
             }
             Request::Renew { .. } => panic!("real nodes serve the tests of renewals"),
+            Request::Changes(request) => self.feeds.page(&request),
             Request::Update(update) => {
+                if !update.is_read() {
+                    self.feeds.log(&update.name);
+                }
                 let new = || Replica::new(ActorId(1));
                 let value = self.typed.entry(update.name).or_insert_with(new);
                 let outcomes = value.run_all(dynamo_cli::clock::wall(), &update.commands);
@@ -375,6 +389,7 @@ impl Store {
             }
             Request::RemoveBucket { bucket } => {
                 self.buckets.remove(&bucket);
+                self.feeds.set(&bucket, FeedSetting::new(None));
                 self.answer(node, Request::GetBucket { bucket })
             }
             Request::Extended { request, .. } => self.answer(node, *request),
@@ -532,6 +547,7 @@ impl Store {
         if let Some((added, expiry)) = added.as_mut().zip(expiry) {
             added.expires_at = Expiry::After(expiry).moment(added.written_at);
         }
+        self.feeds.log(&mutation.name);
         let siblings = self.objects.entry(mutation.name).or_default();
         siblings.retain(|sibling| !covered.contains(&sibling.dot.counter));
         siblings.extend(added);

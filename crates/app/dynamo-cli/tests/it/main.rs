@@ -9,6 +9,7 @@ mod changes;
 mod fake_node;
 mod fake_redis;
 mod fake_store;
+mod feeds;
 mod files;
 mod formats;
 mod health;

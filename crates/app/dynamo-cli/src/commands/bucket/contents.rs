@@ -29,8 +29,9 @@ pub(super) async fn list_all(
     }
     let buckets = request.await.context("cannot find the buckets")?;
     if arguments.json {
-        for BucketUsage { info, policy, keys, bytes, is_exact, .. } in &buckets {
-            let bucket = BucketBody::new(&info.bucket, info.settings, *policy, info.version);
+        for BucketUsage { info, policy, retention, keys, bytes, is_exact, .. } in &buckets {
+            let bucket = BucketBody::new(&info.bucket, info.settings, *policy, info.version)
+                .with_retention(*retention);
             let size = SizeBody { keys: *keys, bytes: *bytes, exact: *is_exact };
             output::json(&SizedBucketBody { bucket, size })?;
         }
@@ -46,8 +47,10 @@ pub(super) async fn list_all(
             if usage.info.version > 0 { "own" } else { "default" }.to_owned(),
         ]
     };
-    let rows: Vec<Vec<String>> = buckets.iter().map(row).collect();
-    Ok(output::table(&["bucket", "keys", "bytes", "figures", "profile", "settings"], &rows)?)
+    let mut rows: Vec<Vec<String>> = buckets.iter().map(row).collect();
+    let mut head = vec!["bucket", "keys", "bytes", "figures", "profile", "settings"];
+    super::add_retentions(&mut head, &mut rows, buckets.iter().map(|usage| usage.retention));
+    Ok(output::table(&head, &rows)?)
 }
 
 pub(super) async fn delete(

@@ -1,0 +1,185 @@
+//! `changes`.
+
+mod cursor_file;
+
+use std::io::{self, ErrorKind};
+use std::os::fd::AsFd as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use dynamo_client::{Changes, ChangesError, Client, FeedPage, Key};
+use dynamo_text::shell_word;
+use tokio::io::Interest;
+use tokio::net::unix::pipe;
+
+use super::key_lines::KeyLines;
+use super::reading::{listing, next_page};
+use crate::arguments::ChangesArguments;
+use crate::output::{self, counted_as};
+use crate::retries::{LONG_PATIENCE, RequestError as _, Retries, SHORT_PATIENCE, repeat};
+use crate::signals::Signals;
+use cursor_file::CursorFile;
+
+/// How long each page of `--follow` waits for a key. An idle follower saves its cursor and reports
+/// missing nodes this often.
+const FOLLOW_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) async fn changes(
+    client: &Client,
+    arguments: &ChangesArguments,
+) -> anyhow::Result<ExitCode> {
+    // These signals would end the process before it has removed a partial cursor file.
+    let mut signals = Signals::take_over()?;
+    let mut follower = Follower {
+        client,
+        arguments,
+        file: arguments.cursor_file.as_deref().map(CursorFile::open).transpose()?,
+        lines: KeyLines::new(arguments.format),
+        missing: 0,
+        has_begun: false,
+    };
+    let ended = tokio::select! {
+        ended = follower.run() => ended,
+        error = closed_stdout(), if arguments.follow => Err(error.into()),
+        signal = signals.next() => {
+            if arguments.follow && follower.has_begun {
+                return Ok(ExitCode::SUCCESS);
+            }
+            bail!("{} before all keys were printed; repeat the command", signal.verb)
+        }
+    };
+    ended.map_or_else(|error| conclude(error, arguments), |()| Ok(ExitCode::SUCCESS))
+}
+
+struct Follower<'a> {
+    client: &'a Client,
+    arguments: &'a ChangesArguments,
+    file: Option<CursorFile>,
+    lines: KeyLines,
+    /// [`FeedPage::missing`] of the last page, so that a lasting outage causes one warning.
+    missing: u32,
+    /// Whether the first page, and the listing of `--all`, are printed.
+    has_begun: bool,
+}
+
+impl Follower<'_> {
+    async fn run(&mut self) -> anyhow::Result<()> {
+        let ChangesArguments { bucket, follow, all, prefix, .. } = self.arguments;
+        let mut feed = self.client.changes(bucket).prefix(prefix.clone());
+        let saved = self.file.as_ref().and_then(CursorFile::cursor);
+        let is_new = saved.is_none();
+        if let Some(cursor) = saved {
+            feed = feed.after(cursor);
+        }
+        let mut page = self.next_page(&mut feed).await?;
+        // The cursor is taken before the listing, and saved after it. So neither a concurrent write
+        // nor an interruption can hide a key.
+        if is_new && *all {
+            self.list().await.with_context(|| format!("cannot list the keys of {bucket}"))?;
+        } else if is_new && !follow {
+            output::note(
+                "there is no cursor yet; the next run prints the keys that change from now on",
+            );
+        }
+        if *follow {
+            feed = feed.wait(FOLLOW_WAIT);
+        }
+        loop {
+            self.print(&page.keys).await?;
+            self.has_begun = true;
+            if let Some(file) = &mut self.file {
+                file.save(page.cursor)?;
+            }
+            if !page.more && !follow {
+                return Ok(());
+            }
+            page = self.next_page(&mut feed).await?;
+        }
+    }
+
+    async fn next_page(&mut self, feed: &mut Changes) -> Result<FeedPage, ChangesError> {
+        let follows = self.arguments.follow;
+        let mut retries = Retries::new(if follows { Duration::MAX } else { SHORT_PATIENCE });
+        let mut has_warned = false;
+        let page = loop {
+            let error = match feed.next_page().await {
+                Ok(page) => break page,
+                // No node will accept this client again.
+                Err(error) if self.client.certificate_problem().is_some() => return Err(error),
+                Err(error) => error,
+            };
+            if follows && !error.is_refusal() && !std::mem::replace(&mut has_warned, true) {
+                output::note(&format!("warning: cannot read the changes: {error}; still trying"));
+            }
+            retries.after(error).await?;
+        };
+        if std::mem::replace(&mut self.missing, page.missing) != page.missing && page.missing > 0 {
+            output::note(&format!(
+                "warning: {} missing, so some keys may come later; see `dynamo cluster health`",
+                counted_as(page.missing, "node's log is", "nodes' logs are")
+            ));
+        }
+        Ok(page)
+    }
+
+    /// Prints all keys. The bucket's r may be 1, and only a majority is sure to know the writes before
+    /// the cursor.
+    async fn list(&mut self) -> anyhow::Result<()> {
+        let ChangesArguments { bucket, prefix, .. } = self.arguments;
+        let n = repeat(LONG_PATIENCE, || self.client.cluster()).await?.replication;
+        let r = (!bucket.is_linearizable()).then(|| n.majority());
+        let mut list = listing(self.client, bucket, None, r).prefix(prefix.clone());
+        while let Some((keys, rest)) = next_page(list, LONG_PATIENCE).await? {
+            self.print(&keys).await?;
+            list = rest;
+        }
+        Ok(())
+    }
+
+    /// Returns once stdout is flushed. Another thread writes, so that a slow reader stalls neither the
+    /// connections nor the signals.
+    async fn print(&mut self, keys: &[Key]) -> anyhow::Result<()> {
+        let lines = self.lines.of(keys);
+        let written = tokio::task::spawn_blocking(move || output::bytes(&lines, false)).await?;
+        self.lines.warn_of_escapes();
+        written.context("cannot print the keys")
+    }
+}
+
+/// Returns once the reader of stdout has ended. A write would notice that only at the next change.
+async fn closed_stdout() -> io::Error {
+    // The checked constructor would make stdout non-blocking. A regular file cannot be watched, and
+    // has no reader that could end.
+    let stdout = io::stdout().as_fd().try_clone_to_owned();
+    if let Ok(stdout) = stdout.and_then(pipe::Sender::from_owned_fd_unchecked)
+        && stdout.ready(Interest::ERROR).await.is_ok()
+    {
+        return ErrorKind::BrokenPipe.into();
+    }
+    std::future::pending().await
+}
+
+/// Adds the remedy to an error of the feed, and gives lost changes their exit code.
+fn conclude(error: anyhow::Error, arguments: &ChangesArguments) -> anyhow::Result<ExitCode> {
+    let bucket = &arguments.bucket;
+    let remedy = match &arguments.cursor_file {
+        Some(path) => format!("remove {}, and begin again with --all", path.display()),
+        None => "begin again with --all".to_owned(),
+    };
+    match error.downcast_ref() {
+        Some(ChangesError::Lost { detail }) => {
+            output::note(&format!("error: {detail}\nTo do both, {remedy}."));
+            Ok(ExitCode::from(output::CHANGES_LOST))
+        }
+        Some(ChangesError::InvalidCursor { detail }) => {
+            Err(anyhow!("{detail}; check the bucket's name, or {remedy}"))
+        }
+        Some(ChangesError::Off { .. }) => Err(anyhow!(
+            "{bucket} has no feed of changes; turn it on with `dynamo bucket set {} --changes-seconds 86400`",
+            shell_word(&bucket.to_string())
+        )),
+        Some(_) => Err(error.context(format!("cannot read the changes of {bucket}"))),
+        None => Err(error),
+    }
+}
