@@ -5,6 +5,7 @@
 mod changes;
 mod fake_cluster;
 mod fake_node;
+mod feeds;
 mod large;
 mod linearizable;
 mod outcomes;
