@@ -10,6 +10,7 @@ mod change_messages;
 mod clock_messages;
 mod comparison_messages;
 mod extended_messages;
+mod feed_messages;
 mod golden;
 mod junk;
 mod linearizable_messages;

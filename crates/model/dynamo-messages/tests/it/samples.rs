@@ -227,6 +227,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(patch_messages::peer());
     messages.extend(crate::revocation_messages::peer());
     messages.extend(extended_messages::peer());
+    messages.extend(crate::feed_messages::peer());
     messages
 }
 
@@ -260,6 +261,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     requests.extend(renewal_messages::requests());
     requests.extend(linearizable_messages::requests());
     requests.extend(extended_messages::requests());
+    requests.extend(crate::feed_messages::requests());
     requests
 }
 
@@ -338,6 +340,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     ];
     replies.extend(crate::update_messages::replies());
     replies.extend(listing_messages::replies());
+    replies.extend(crate::feed_messages::replies());
     replies.extend(crate::revocation_messages::replies());
     replies.extend(change_messages::replies());
     replies.extend(renewal_messages::replies());
