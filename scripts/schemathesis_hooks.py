@@ -8,6 +8,8 @@ import schemathesis
 
 # A node that runs out of time rightly answers 503 or 504, which schemathesis takes for a bug.
 TIMEOUT_MS_MIN = 10_000
+# A feed rightly stays silent for the whole wait, which schemathesis takes for a timeout.
+WAIT_MS_MAX = 50_000
 # Only an authority can make a certificate. schemathesis runs in the directory of the cluster.
 CERTIFICATE = Path("client/identity/certificate.pem")
 
@@ -19,10 +21,14 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
     timeout = str(query.get("timeout_ms"))
     if timeout.isascii() and timeout.isdigit() and 1 <= int(timeout) < TIMEOUT_MS_MIN:
         query["timeout_ms"] = TIMEOUT_MS_MIN
+    wait = str(query.get("wait_ms"))
+    if wait.isascii() and wait.isdigit() and 1 <= int(wait) <= WAIT_MS_MAX:
+        query["wait_ms"] = 1
     if case.meta is None or not case.meta.generation.mode.is_positive:
         return
 
-    # Only a node can make a context.
+    # Only a node can make a cursor or a context.
+    query.pop("cursor", None)
     if headers.get("Dynamo-Context"):
         headers["Dynamo-Context"] = ""
     if "If-Match" in headers:

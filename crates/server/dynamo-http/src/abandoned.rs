@@ -23,7 +23,7 @@ impl Abandoned {
 
 /// A future that goes on in a task of its own if it is dropped early.
 ///
-/// `http.requests_max` bounds these tasks, because each request holds a place.
+/// Each request holds a place, of `http.requests_max` or of the followers, which bounds these tasks.
 pub(crate) struct RunToEnd<T: Send + 'static> {
     rest: Option<Pin<Box<dyn Future<Output = T> + Send>>>,
     abandoned: Option<Abandoned>,

@@ -11,8 +11,9 @@ use axum::body::Body;
 use axum::extract::State;
 use dynamo_json::measurements::Measurements;
 use dynamo_json::{SizeBody, SlaBody, fields};
+use dynamo_messages::feed::FeedSetting;
 use dynamo_messages::{Reply, Request as StoreRequest, RequestExtras};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Quorum, QuorumScope, Sla};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Quorum, QuorumScope, Retention, Sla};
 use http::{Request, Response, Uri};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::{RefOr, Schema};
@@ -21,7 +22,9 @@ use utoipa::{PartialSchema as _, ToSchema};
 use crate::access::Client;
 use crate::body;
 use crate::openapi::parameters::{AllBuckets, InBucket, QuorumSizes, StrictQuorum, Timeout};
-use crate::openapi::schemas::{OwnLimits, OwnReplication, QuorumSize, optional_u64};
+use crate::openapi::schemas::{
+    OwnLimits, OwnReplication, QuorumSize, optional_retention, optional_u64,
+};
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, json_response, unexpected};
 use crate::state::{HttpFacts, HttpState};
@@ -68,6 +71,10 @@ impl<'a> BucketBody<'a> {
             },
         }
     }
+
+    fn with_retention(self, retention: Option<Retention>) -> Self {
+        Self { bucket: self.bucket.with_retention(retention), ..self }
+    }
 }
 
 /// A list of buckets. It has pages only with `all=true`.
@@ -101,7 +108,7 @@ fn optional_size() -> RefOr<Schema> {
     size
 }
 
-/// The body of a change. Missing fields take the defaults of the profile, except `sla`.
+/// The body of a change. Missing fields take the defaults of the profile, except `sla` and `changes_ms`.
 #[derive(Deserialize, ToSchema)]
 #[schema(as = NewBucketSettings)]
 #[serde(deny_unknown_fields, expecting = "an object with bucket settings")]
@@ -134,6 +141,9 @@ struct ChangeBody {
     #[serde(default, deserialize_with = "SlaChange::given")]
     #[schema(value_type = Option<SlaBody>)]
     sla: SlaChange,
+    #[serde(default, deserialize_with = "given_feed")]
+    #[schema(schema_with = optional_retention)]
+    changes_ms: Option<FeedSetting>,
     // A client may send back the body of an answer, which also has the fields below.
     #[serde(default, deserialize_with = "fields::bucket")]
     #[schema(read_only)]
@@ -165,6 +175,15 @@ impl SlaChange {
     fn given<'de, D: serde::Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
         Ok(Self::Set(Option::<SlaBody>::deserialize(json)?.map(|sla| sla.0)))
     }
+}
+
+/// Reads a `changes_ms` that is present: null turns the feed off.
+fn given_feed<'de, D: serde::Deserializer<'de>>(json: D) -> Result<Option<FeedSetting>, D::Error> {
+    let milliseconds: Option<u64> = fields::changes_ms(json)?;
+    let retention = milliseconds.map(Retention::of_milliseconds).transpose().map_err(|error| {
+        serde::de::Error::custom(format!("`changes_ms`: {error}; null turns the feed off"))
+    })?;
+    Ok(Some(FeedSetting::new(retention)))
 }
 
 impl ChangeBody {
@@ -244,7 +263,7 @@ pub(crate) async fn put(
     Query::parse(request.uri().query())?.finish()?;
     let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
     let facts = state.present_facts();
-    let (settings, mut policy, sla) = parse_settings(&bytes, &bucket, &facts)
+    let (settings, mut policy, feed, sla) = parse_settings(&bytes, &bucket, &facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
     policy.sla = match sla {
         SlaChange::Keep => current_sla(&state, bucket.clone()).await?,
@@ -259,6 +278,7 @@ pub(crate) async fn put(
     }
     let mut extras = RequestExtras::default();
     (extras.policy, extras.replication) = (Some(policy), Some(facts.replication));
+    extras.feed = feed;
     let change = StoreRequest::PutBucket { bucket, settings }.with(extras);
     bucket_response(&facts, state.ask(change).await?, warning)
 }
@@ -274,7 +294,7 @@ fn parse_settings(
     bytes: &[u8],
     bucket: &Bucket,
     facts: &HttpFacts,
-) -> Result<(BucketSettings, BucketPolicy, SlaChange), String> {
+) -> Result<(BucketSettings, BucketPolicy, Option<FeedSetting>, SlaChange), String> {
     let body: ChangeBody = body::parse_json(bytes)?;
     body.check_fixed_fields(bucket, facts)?;
     let profile = match body.profile.as_deref() {
@@ -300,7 +320,7 @@ fn parse_settings(
     settings.expiry = body.expiry_ms.map(Duration::from_millis);
     let (quorum, degraded) = (body.quorum.as_deref(), body.degraded.as_deref());
     let policy = fields::policy(BucketPolicy::default_for(bucket), quorum, degraded)?;
-    Ok((settings, policy, body.sla))
+    Ok((settings, policy, body.changes_ms, body.sla))
 }
 
 fn bucket_response(
@@ -312,7 +332,7 @@ fn bucket_response(
     match reply {
         Reply::Bucket { bucket, settings, version } => {
             let body = BucketBody::new(facts, &bucket, &settings, extras.policy(0), version);
-            Ok(json(&BucketBody { warning, ..body }))
+            Ok(json(&BucketBody { warning, ..body.with_retention(extras.retention(0)) }))
         }
         other => Err(unexpected(other)),
     }
@@ -346,7 +366,10 @@ pub(crate) async fn list(
             let bodies = known.map(|(index, (bucket, settings, version))| {
                 let policy = extras.policy(index);
                 let bucket = BucketBody::new(&facts, bucket, settings, policy, *version);
-                ListedBucketBody { bucket, size: None }
+                ListedBucketBody {
+                    bucket: bucket.with_retention(extras.retention(index)),
+                    size: None,
+                }
             });
             Ok(json(&BucketsBody { buckets: bodies.collect(), more: None, next: None }))
         }
@@ -443,6 +466,12 @@ mod tests {
             (r#"{"quorum":"strict"}"#, "no quorum `strict`; use one of any, local"),
             (r#"{"degraded":true}"#, "`degraded` must be one of refuse, serve"),
             (r#"{"expiry_ms":0}"#, "expiry_ms must be at least 1, or null"),
+            (r#"{"changes_ms":0}"#, "`changes_ms`: changes are kept for at least one second"),
+            (r#"{"changes_ms":2592000001}"#, "at most 30 days"),
+            (
+                r#"{"changes_ms":"1h"}"#,
+                "`changes_ms` must be a whole number of milliseconds from 1000",
+            ),
             (r#"{"sla":300}"#, "`sla` must be an object such as"),
             (r#"{"sla":{"percentile":99}}"#, "`sla` needs a number as `within_ms`"),
             (r#"{"sla":{"percentile":"99","within_ms":1}}"#, "needs a number as `percentile`"),

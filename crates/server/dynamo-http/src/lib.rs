@@ -1,8 +1,8 @@
 //! The HTTP/1.1 interface, for programs that do not use the native client.
 //!
 //! - Start with `routes`, which lists the routes and their permissions. `objects`, `buckets`,
-//!   `cluster`, `changes`, `explain` and `health` serve them, and `openapi` describes them. `page`
-//!   serves the page for people.
+//!   `feed`, `cluster`, `changes` (of members), `explain` and `health` serve them, and `openapi`
+//!   describes them. `page` serves the page for people.
 //! - `router` takes each request through the common checks. `access` checks its token, and `audit`
 //!   writes its line of the audit log.
 //! - `problem` defines all errors and their bodies. `target` parses paths and queries, `body`
@@ -27,6 +27,7 @@ mod changes;
 mod cluster;
 mod conditions;
 mod explain;
+mod feed;
 mod health;
 mod limits;
 mod metrics;

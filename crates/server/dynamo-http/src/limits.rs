@@ -7,6 +7,9 @@ use crate::problem::{Problem, ProblemKind};
 /// When a refused client should try again, in milliseconds: a few requests take this long.
 const RETRY_AFTER_MS: u32 = 50;
 
+/// Requests for feeds in progress: the 256 that the state machine lets wait, and as many that do not wait.
+pub(crate) const FOLLOWERS_MAX: usize = 512;
+
 impl From<NoRoom> for Problem {
     fn from(full: NoRoom) -> Self {
         let (what, setting) = match full {
@@ -19,6 +22,14 @@ impl From<NoRoom> for Problem {
         );
         Self::retry(ProblemKind::Overloaded, detail, RETRY_AFTER_MS)
     }
+}
+
+/// The answer to a request beyond [`FOLLOWERS_MAX`].
+pub(crate) fn too_many_followers() -> Problem {
+    let detail = format!(
+        "{FOLLOWERS_MAX} requests for feeds are in progress; try again, or ask another node"
+    );
+    Problem::retry(ProblemKind::Overloaded, detail, RETRY_AFTER_MS)
 }
 
 /// The answer to a connection beyond `http.connections_max`. Connections last longer than requests,

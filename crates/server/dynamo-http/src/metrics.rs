@@ -7,6 +7,8 @@ use std::time::Duration;
 use dynamo_service::metrics::{Histogram, Route, TextFormat};
 use http::{Method, StatusCode};
 
+use crate::target;
+
 /// The route under which the metrics count a request.
 pub(crate) fn route_of(method: &Method, path: &str) -> Route {
     if let Some(rest) = path.strip_prefix("/v1/kv/") {
@@ -22,6 +24,9 @@ pub(crate) fn route_of(method: &Method, path: &str) -> Route {
     }
     if path.starts_with("/v1/explain/") {
         return Route::Explain;
+    }
+    if path.starts_with(target::CHANGES) {
+        return Route::Changes;
     }
     match path {
         "/v1/cluster" | "/v1/ring" | "/v1/transfers" | "/v1/overview" => Route::Cluster,
@@ -58,7 +63,10 @@ impl HttpMetrics {
             *counts.problems.entry(problem).or_default() += 1;
         }
         *counts.requests.entry((route, status.as_u16())).or_default() += 1;
-        counts.latencies.entry(route).or_default().record(took);
+        // A follower chooses how long it waits, so its time says nothing about the node.
+        if route != Route::Changes {
+            counts.latencies.entry(route).or_default().record(took);
+        }
     }
 
     pub(crate) fn connection_error(&self, error: &hyper::Error, timed_out: bool) {

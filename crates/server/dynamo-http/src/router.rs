@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::abandoned::{Abandoned, RunToEnd};
 use crate::access::Client;
-use crate::limits::too_many_connections;
+use crate::limits::{too_many_connections, too_many_followers};
 use crate::metrics::route_of;
 use crate::problem::{Problem, ProblemKind};
 use crate::routes::{self, Routes, Shortcut};
@@ -127,8 +127,12 @@ fn admit(
     if !request.method().is_safe() {
         write_headers::check(request.uri().path(), request.headers())?;
     }
-    // Monitoring matters most when the node is overloaded.
-    if is_health { Ok(()) } else { Ok(ticket.take_place(&state.places)?) }
+    match ticket.route() {
+        // Monitoring matters most when the node is overloaded.
+        Route::Health => Ok(()),
+        Route::Changes => ticket.take_place(&state.followers).map_err(|_| too_many_followers()),
+        _ => Ok(ticket.take_place(&state.places)?),
+    }
 }
 
 /// Lets a handler return its problems with `?`.

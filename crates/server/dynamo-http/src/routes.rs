@@ -21,7 +21,8 @@ use crate::access::{Client, Rule};
 use crate::problem::{Problem, ProblemKind};
 use crate::state::HttpState;
 use crate::{
-    audit, buckets, changes, cluster, explain, health, objects, openapi, page, revocations, target,
+    audit, buckets, changes, cluster, explain, feed, health, objects, openapi, page, revocations,
+    target,
 };
 
 const OBJECT: &str = "/v1/kv/{bucket}/{key}";
@@ -50,6 +51,7 @@ routes! {
     // Commands that change the value also need `Write`.
     objects::typed::update => Some(Read),
     explain::explain => Some(Read),
+    feed::page => Some(Read),
     buckets::list => Some(Read),
     buckets::get => Some(Read),
     buckets::put => Some(Admin),

@@ -1,6 +1,6 @@
 //! The state that all HTTP requests share.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -13,11 +13,14 @@ use dynamo_service::input::{NodeHandle, NodeStatus};
 use dynamo_service::metrics::{NodeSources, Protocol};
 use dynamo_service::permissions::Operation;
 use dynamo_service::quota::Quota;
+use dynamo_service::sockets::stop_requested;
 use dynamo_service::{Door, MemberNames};
 use dynamo_tls::Acceptor;
 use dynamo_types::{Limits, NodeId, Replication};
+use tokio::sync::watch;
 
 use crate::audit;
+use crate::limits::FOLLOWERS_MAX;
 use crate::metrics::HttpMetrics;
 use crate::page::LastCensus;
 use crate::problem::Problem;
@@ -49,6 +52,8 @@ pub struct HttpState {
     pub(crate) door: Door,
     /// The places of `http.requests_max`, which all connections share.
     pub(crate) places: Quota,
+    /// Requests for feeds have their own places, because they may wait for most of a minute.
+    pub(crate) followers: Quota,
     pub(crate) settings: Settings,
     pub(crate) metrics: HttpMetrics,
     pub(crate) sources: NodeSources,
@@ -59,7 +64,7 @@ pub struct HttpState {
     pub(crate) was_ready: AtomicBool,
     /// Set by the first `/readyz` that found the node ready and caught up.
     pub(crate) has_settled: AtomicBool,
-    stopping: AtomicBool,
+    stopping: watch::Sender<bool>,
 }
 
 impl HttpState {
@@ -94,6 +99,7 @@ impl HttpState {
             access: tokens,
             tls: OnceLock::new(),
             places: Quota::new(settings.http.requests_max),
+            followers: Quota::new(FOLLOWERS_MAX),
             metrics: HttpMetrics::default(),
             sources,
             last_census: LastCensus::default(),
@@ -102,7 +108,7 @@ impl HttpState {
             settings: settings.clone(),
             was_ready: AtomicBool::new(false),
             has_settled: AtomicBool::new(false),
-            stopping: AtomicBool::new(false),
+            stopping: watch::Sender::new(false),
         })
     }
 
@@ -123,9 +129,9 @@ impl HttpState {
         self.access.replace(credentials)
     }
 
-    /// From now on `/readyz` says 503.
+    /// From now on `/readyz` says 503, and no request waits for changes.
     pub fn begin_stopping(&self) {
-        self.stopping.store(true, Ordering::Relaxed);
+        self.stopping.send_replace(true);
     }
 
     /// Asks the node. If it stops before it answers, the outcome of a change is unknown.
@@ -160,6 +166,11 @@ impl HttpState {
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Relaxed)
+        *self.stopping.borrow()
+    }
+
+    /// Waits for [`begin_stopping`](Self::begin_stopping).
+    pub(crate) async fn stop_begun(&self) {
+        stop_requested(&mut self.stopping.subscribe()).await;
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::Options;
+use dynamo_messages::feed::FEED_WAIT_MS_MAX;
 use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX, TIMEOUT_MS_MAX};
 use dynamo_types::{Bucket, Expiry, Key, ObjectName, QuorumScope, Replication};
 
@@ -25,6 +26,8 @@ const BROKEN_ESCAPE: &str = "`%` needs two hexadecimal digits; write a percent s
 pub(crate) const OBJECTS: &str = "/v1/kv/";
 /// Path prefix of explanations, which show what each replica of an object holds.
 pub(crate) const EXPLAIN: &str = "/v1/explain/";
+/// Path prefix of the feeds of changed keys.
+pub(crate) const CHANGES: &str = "/v1/changes/";
 
 /// The object that a path names after the prefix.
 pub(crate) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
@@ -167,6 +170,16 @@ impl Query {
             )));
         }
         Ok(prefix)
+    }
+
+    /// The only key that a follower wants.
+    pub(crate) fn key(&mut self) -> Result<Option<Key>, Problem> {
+        self.take("key").map(Key::new).transpose().map_err(|why| invalid(format!("`key`: {why}")))
+    }
+
+    /// How long a follower waits for a first key.
+    pub(crate) fn wait_ms(&mut self) -> Result<u32, Problem> {
+        Ok(self.number("wait_ms", 0, FEED_WAIT_MS_MAX)?.unwrap_or(0))
     }
 
     /// A parameter that is `true` or `false`, and false if it is missing.

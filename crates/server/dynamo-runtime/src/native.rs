@@ -166,7 +166,7 @@ impl NativeServer {
             forbidden(&request)
         } else if matches!(request.plain(), Request::Revoke { key, .. } if *key == client.key) {
             own_revocation()
-        } else if call.ticket.take_place(&client.places).is_err() {
+        } else if !may_wait(&request) && call.ticket.take_place(&client.places).is_err() {
             links.counters.client_requests_over_cap += 1;
             overloaded()
         } else if !has_room {
@@ -177,6 +177,11 @@ impl NativeServer {
         self.reply(links, call, refusal);
         None
     }
+}
+
+/// A follower that waits takes no place from its client's other requests. The state machine bounds such waits.
+fn may_wait(request: &Request) -> bool {
+    matches!(request.plain(), Request::Changes(follower) if follower.wait_ms > 0)
 }
 
 /// An update's size is about its frame plus twelve bytes for each element of a list. Decoded, such an

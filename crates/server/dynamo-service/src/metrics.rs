@@ -46,6 +46,7 @@ pub enum Route {
     Put,
     Delete,
     List,
+    Changes,
     Buckets,
     Cluster,
     Explain,
@@ -54,7 +55,8 @@ pub enum Route {
 }
 
 impl Route {
-    /// Of native requests, metrics distinguish only those that read or write objects.
+    /// Of native requests, metrics distinguish only those that read or write objects. Feeds have a
+    /// route too, because their replies need memory.
     pub fn of_native(request: &Request) -> Self {
         match request.plain() {
             Request::Get { .. } => Self::Get,
@@ -63,6 +65,7 @@ impl Route {
             Request::Update(update) if update.is_read() => Self::Get,
             Request::Update(_) => Self::Put,
             Request::List { .. } | Request::ListFrom { .. } => Self::List,
+            Request::Changes(_) => Self::Changes,
             _ => Self::Other,
         }
     }
@@ -74,6 +77,7 @@ impl Route {
             Self::Put => "put",
             Self::Delete => "delete",
             Self::List => "list",
+            Self::Changes => "changes",
             Self::Buckets => "buckets",
             Self::Cluster => "cluster",
             Self::Explain => "explain",

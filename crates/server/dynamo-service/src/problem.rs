@@ -3,6 +3,7 @@
 //! `docs/use/errors.md` documents them, and a test compares it with [`ProblemKind::ALL`].
 
 use dynamo_messages::datatypes::CommandError;
+use dynamo_messages::feed::FeedRefusal;
 use dynamo_messages::{Failure, Invalid};
 use http::StatusCode;
 
@@ -60,6 +61,8 @@ problems! {
     HttpsRequired = BAD_REQUEST, "https-required", "This port serves only HTTPS";
     /// Malformed commands for a typed value.
     InvalidCommand = BAD_REQUEST, "invalid-command", "A command is malformed";
+    /// A feed's cursor that is damaged, or belongs to another bucket or cluster.
+    InvalidCursor = BAD_REQUEST, "invalid-cursor", "The cursor is invalid";
     /// No credential, or an unknown one.
     Unauthorized = UNAUTHORIZED, "unauthorized", "A valid credential is needed";
     /// A credential that does not allow this.
@@ -84,6 +87,10 @@ problems! {
     CommandRefused = CONFLICT, "command-refused", "A command does not fit the value";
     /// A membership change that is not possible, or a plan made before the cluster changed.
     ChangeRefused = CONFLICT, "change-refused", "This membership change is not possible";
+    /// A request for the feed of a bucket that has none.
+    ChangesOff = CONFLICT, "changes-off", "The bucket has no feed of changes";
+    /// A cursor after which the feed may lack changes.
+    ChangesLost = GONE, "changes-lost", "Changes since the cursor may be missing";
     /// A key of a linearizable bucket that is not as the request demands; nothing was applied.
     ConditionFailed = PRECONDITION_FAILED, "condition-failed", "The condition does not hold";
     /// A value over the limit.
@@ -131,6 +138,17 @@ impl ProblemKind {
             Failure::Overloaded { .. } => Self::Overloaded,
             Failure::StorageFull => Self::StorageFull,
             Failure::StorageFailed => Self::StorageFailed,
+        }
+    }
+
+    /// The kind of a feed's refusal.
+    #[must_use]
+    pub fn of_feed_refusal(reason: FeedRefusal) -> Self {
+        match reason {
+            FeedRefusal::InvalidCursor => Self::InvalidCursor,
+            FeedRefusal::Off => Self::ChangesOff,
+            // Beginning again is the safe answer to any other reason.
+            _ => Self::ChangesLost,
         }
     }
 

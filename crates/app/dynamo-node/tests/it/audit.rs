@@ -22,7 +22,7 @@ async fn administration_refusals_sign_ins_and_reloads_are_logged_and_nothing_els
     let mut cluster = Cluster::create_alone(settings, &PRINCIPALS).run_all();
     let address = cluster.http(1);
     let ask = |name, route, body: &str| request_as(&token(name), address, route, body);
-    ask("ops", ("PUT", "/v1/buckets/carts"), r#"{"expiry_ms": 7}"#);
+    ask("ops", ("PUT", "/v1/buckets/carts"), r#"{"expiry_ms": 7, "changes_ms": 8000}"#);
     ask("ops", ("POST", "/v1/cluster/plan"), r#"{"changes": [{"leave": "x"}]}"#);
     ask("ops", ("POST", "/v1/cluster/force"), &token("ops"));
     ask("shop", ("GET", "/v1/kv/carts/secret-key"), "");
@@ -66,9 +66,13 @@ async fn administration_refusals_sign_ins_and_reloads_are_logged_and_nothing_els
             "administration | system | signal | reload | failed",
         ]
     );
-    for (line, expected) in
-        [(0, "expiry 7 ms"), (1, "leave x"), (10, "set bucket s:"), (11, "changed shop")]
-    {
+    for (line, expected) in [
+        (0, "expiry 7 ms"),
+        (0, "changes 8000 ms"),
+        (1, "leave x"),
+        (10, "set bucket s:"),
+        (11, "changed shop"),
+    ] {
         assert!(entries[line]["details"].as_str().unwrap().contains(expected), "{expected}");
     }
     assert!(!cluster.log(1).contains("secret-"));

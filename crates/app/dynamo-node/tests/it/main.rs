@@ -19,6 +19,7 @@ mod commands;
 mod copies;
 mod costs;
 mod environment;
+mod feeds;
 mod full_disks;
 mod fuzz;
 mod hints;

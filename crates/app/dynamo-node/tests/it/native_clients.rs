@@ -70,13 +70,13 @@ impl NativeClient {
         Self { _endpoint: endpoint, events, link, unread: VecDeque::new() }
     }
 
-    fn send(&self, id: u64, request: Request) {
+    pub(crate) fn send(&self, id: u64, request: Request) {
         let frame = encode_client(&ClientFrame::Request { id, request });
         self.link.sender.send(Lane::Foreground(0), frame).unwrap();
     }
 
     /// The next reply; `None` once the link is gone.
-    async fn reply(&mut self) -> Option<(u64, Reply)> {
+    pub(crate) async fn reply(&mut self) -> Option<(u64, Reply)> {
         loop {
             if let Some(frame) = self.unread.pop_front() {
                 match decode_client(frame).unwrap() {

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use dynamo_messages::datatypes::Command;
+use dynamo_messages::feed::FeedRequest;
 use dynamo_messages::{Failure, Options, Reply, Request, Update};
 use dynamo_service::permissions::Operation;
 use dynamo_types::{Bucket, Expiry, ObjectName, RequestId};
@@ -143,6 +144,7 @@ fn samples() -> Vec<Request> {
             limit: 1,
             options,
         },
+        Request::Changes(FeedRequest::new(bucket(), None)),
         Request::Explain { name: name("k"), timeout_ms: None },
         put("k"),
         Request::Renew { name: name("k"), expiry: Expiry::Never, options },

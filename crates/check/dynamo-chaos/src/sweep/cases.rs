@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use dynamo_messages::datatypes::{Command, Kind, Script};
+use dynamo_messages::feed::FeedRequest;
 use dynamo_messages::{ClusterChange, Mutation, Options, Request, Update};
 use dynamo_types::{BucketSettings, Expiry, Profile, Replication, RequestId};
 use dynamo_versioning::Content;
@@ -67,6 +68,11 @@ impl Case {
             ("del", Form::Redis("NAMES")) => Aftermath::DeletedKeys,
             _ => Aftermath::None,
         }
+    }
+
+    /// Whether the case reads a feed, and so needs [`Target::cursor`].
+    pub(super) fn follows(&self) -> bool {
+        matches!(self.name, "list_changes" | "Changes")
     }
 
     pub(super) fn can_go(&self, way: Way) -> bool {
@@ -185,6 +191,8 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (ANY, "explain_key", "GET /v1/explain/BUCKET/KEY", ""),
     (ANY, "list_keys", "GET /v1/kv/BUCKET", ""),
     (&[Value::ManyKeys], "list_keys", "GET /v1/kv/BUCKET", ""),
+    (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&limit=1000", ""),
+    (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&key=none&wait_ms=1", ""),
     (HASH, "delete_bucket", "DELETE /v1/buckets/BUCKET", ""),
     (HASH, "list_buckets", "GET /v1/buckets", ""),
     (NONE, "get_bucket", "GET /v1/buckets/other", ""),
@@ -228,6 +236,7 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
     (ANY, "Explain", |to, _| Request::Explain { name: to.name.clone(), timeout_ms: None }),
     (OBJECT, "List", |to, _| Request::List { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
     (LISTED, "ListFrom", |to, _| Request::ListFrom { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
+    (&[Value::ManyKeys], "Changes", |to, _| Request::Changes(FeedRequest::new(to.name.bucket.clone(), to.cursor.clone()))),
     (HASH, "BucketSizes", |_, _| Request::BucketSizes { after: None, options: Options::default() }),
     (HASH, "DeleteKeys", |to, _| Request::DeleteKeys { bucket: to.name.bucket.clone(), after: None, options: Options::default() }),
     (NONE, "GetBucket", |to, _| Request::GetBucket { bucket: to.name.bucket.clone() }),

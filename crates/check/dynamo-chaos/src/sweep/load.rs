@@ -235,7 +235,8 @@ fn redis_requests(
 fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Vec<u8> {
     let line = line
         .replace("BUCKET", target.name.bucket.as_str())
-        .replace("KEY", &target.name.key.to_string());
+        .replace("KEY", &target.name.key.to_string())
+        .replace("CURSOR", target.cursor.as_deref().unwrap_or_default());
     let members = || {
         Vec::from_iter(target.members.iter().map(|it| format!("\"{}\"", it.escape_ascii())))
             .join(",")

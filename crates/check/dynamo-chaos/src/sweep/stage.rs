@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dynamo_testbed::{Cluster, NodeProgram};
 use dynamo_transport::{EndpointConfig, HelloConfig, Limits};
 use dynamo_types::{Bucket, Format, Key, ObjectName};
+use serde_json::json;
 
 use super::cases::{Case, Value};
 use super::options::{State, SweepOptions};
@@ -48,6 +49,8 @@ pub(super) struct Stage {
     generation: usize,
     /// Whether the deleted hash is known to have its shares still.
     deleted_at: Option<tokio::time::Instant>,
+    /// The cursor of all trials that read a feed.
+    cursor: Option<String>,
 }
 
 /// The key of a trial, and the largest arguments for it.
@@ -58,6 +61,8 @@ pub(super) struct Target {
     pub(super) database: u32,
     pub(super) value: Bytes,
     pub(super) members: Vec<Bytes>,
+    /// For a case that reads a feed: a cursor after which all keys of the bucket have changed.
+    pub(super) cursor: Option<String>,
     pub(super) shrink: usize,
 }
 
@@ -73,7 +78,14 @@ impl Target {
             key: Key::new(key.to_owned())?,
         };
         let members = (0..members).map(|number| member(number).into()).collect();
-        Ok(Self { name, database: 0, value: vec![b'v'; value_bytes].into(), members, shrink })
+        Ok(Self {
+            name,
+            database: 0,
+            value: vec![b'v'; value_bytes].into(),
+            members,
+            cursor: None,
+            shrink,
+        })
     }
 }
 
@@ -115,6 +127,7 @@ impl Stage {
             counts_heap,
             generation: 0,
             deleted_at: None,
+            cursor: None,
         };
         stage.launch(stage.cluster.numbers()).await?;
         stage.put(&super::probe::name(), "small".into()).await?;
@@ -229,7 +242,34 @@ impl Stage {
             }
             (Some(value), _) => self.fill(value, &target).await?,
         }
+        if case.follows() {
+            if self.cursor.is_none() {
+                self.cursor = Some(self.fill_feed(&target).await?);
+            }
+            target.cursor.clone_from(&self.cursor);
+        }
         Ok(target)
+    }
+
+    /// Turns on the feed of the target's bucket, and changes all its keys. Returns a cursor from before that.
+    async fn fill_feed(&self, target: &Target) -> Result<String> {
+        let (address, bucket) = (self.http_address(), &target.name.bucket);
+        self.http.put_bucket(address, bucket, json!({ "changes_ms": 86_400_000 })).await?;
+        let (path, until) = (format!("/v1/changes/{bucket}"), now() + PATIENCE);
+        let page = loop {
+            match self.http.get_json::<serde_json::Value>(address, &path).await {
+                Ok(page) if page["missing"] == 0 => break page,
+                other => ensure!(now() < until, "cannot get a cursor for {bucket}: {other:?}"),
+            }
+            pause().await;
+        };
+        let mut redis = self.redis().await?;
+        redis.call(command(("SELECT", target.database))).await?.extract_error()?;
+        let entries = Vec::from_iter(target.members.iter().map(|key| (&key[..], 2)));
+        while let Err(error) = redis.call(command(("MSET", &entries))).await?.extract_error() {
+            ensure!(now() < until, "cannot change the keys of {bucket}: {error}");
+        }
+        Ok(page["cursor"].as_str().context("the page has no cursor")?.to_owned())
     }
 
     /// Makes a typed value as large as it may be. A node that is still busy may refuse some commands.

@@ -72,7 +72,8 @@ pub(super) async fn list_all(
         let is_on_page =
             Some(bucket) > after.as_ref() && next.as_ref().is_none_or(|last| bucket <= last);
         if is_on_page && scope.contains(bucket.as_str()) {
-            let body = BucketBody::new(&facts, bucket, settings, extras.policy(index), *version);
+            let body = BucketBody::new(&facts, bucket, settings, extras.policy(index), *version)
+                .with_retention(extras.retention(index));
             buckets.insert(bucket, ListedBucketBody { bucket: body, size: Some(SizeBody::EMPTY) });
         }
     }

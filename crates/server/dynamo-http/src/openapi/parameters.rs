@@ -1,5 +1,6 @@
 //! The parameters that routes share. `target` and `objects` parse them.
 
+use dynamo_messages::feed::FEED_WAIT_MS_MAX;
 use dynamo_types::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX, LIST_LIMIT_MAX, TIMEOUT_MS_MAX};
 use utoipa::openapi::path::ParameterIn::{self, Header, Path, Query};
 use utoipa::openapi::path::{Parameter, ParameterBuilder};
@@ -59,6 +60,12 @@ groups! {
     PageOfKeys {
         Query "prefix": text().max_length(Some(KEY_BYTES_MAX)), "Only keys that begin with it.";
         Query "limit": number(1, LIST_LIMIT_MAX.into()), "Keys in a page; 100 by default.";
+    }
+    Following {
+        Query "cursor": text(), "The `cursor` of the page before. Without it, the feed begins now.";
+        Query "wait_ms": number(0, FEED_WAIT_MS_MAX.into()),
+            "How long to wait for a first key; 0 by default.";
+        Query "key": key(), "Only this key.";
     }
     AllBuckets {
         Query "all": ObjectBuilder::new().schema_type(Type::Boolean),

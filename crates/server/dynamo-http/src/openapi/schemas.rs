@@ -1,5 +1,6 @@
 //! Schemas that no type of a body can derive.
 
+use dynamo_types::Retention;
 use serde_json::json;
 use utoipa::openapi::schema::{AdditionalProperties, SchemaType};
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
@@ -37,7 +38,19 @@ pub(super) fn of_node(facts: &HttpFacts) -> [(String, ObjectBuilder); 3] {
 
 /// A `u64` or null. The derived schema would end at the largest `i64`.
 pub(crate) fn optional_u64<const FROM: u64>() -> ObjectBuilder {
-    number(FROM, u64::MAX).schema_type(SchemaType::from_iter([Type::Integer, Type::Null]))
+    optional_number(FROM, u64::MAX)
+}
+
+/// The field `changes_ms` of new settings.
+pub(crate) fn optional_retention() -> ObjectBuilder {
+    let [from, to] = [Retention::MIN, Retention::MAX].map(|time| time.as_secs() * 1000);
+    let about = "How long the feed keeps changed keys. Without this field the bucket keeps its feed; \
+                 null turns it off.";
+    optional_number(from, to).description(Some(about))
+}
+
+fn optional_number(from: u64, to: u64) -> ObjectBuilder {
+    number(from, to).schema_type(SchemaType::from_iter([Type::Integer, Type::Null]))
 }
 
 /// Serde writes a variant of an enum as an object with one field, and reads no other object. The

@@ -131,7 +131,8 @@ fn value_bytes(reply: &Reply) -> usize {
 fn without_room(call: &Call, reply: &Reply) -> Option<Reply> {
     match reply.plain() {
         Reply::Updated(updated) => Some(without_results(updated)),
-        _ => matches!(call.ticket.route(), Route::Get | Route::List).then(overloaded),
+        _ => matches!(call.ticket.route(), Route::Get | Route::List | Route::Changes)
+            .then(overloaded),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Says what an administrative request changes.
 
 use dynamo_config::access::Permission;
+use dynamo_messages::feed::FeedSetting;
 use dynamo_messages::{ClusterChange, Request};
 use dynamo_types::{BucketPolicy, BucketSettings};
 
@@ -11,14 +12,14 @@ pub fn details(request: &Request) -> Option<String> {
     if Operation::of(request).needs != Permission::Admin {
         return None;
     }
-    let (policy, n) = match request {
-        Request::Extended { extras, .. } => (extras.policy, extras.replication),
-        _ => (None, None),
+    let (policy, feed, n) = match request {
+        Request::Extended { extras, .. } => (extras.policy, extras.feed, extras.replication),
+        _ => (None, None, None),
     };
     let new_n = n.map(|n| format!("; replication {}", n.get())).unwrap_or_default();
     Some(match request.plain() {
         Request::PutBucket { bucket, settings } => {
-            format!("set bucket {bucket}: {}", settings_text(settings, policy))
+            format!("set bucket {bucket}: {}", settings_text(settings, policy, feed))
         }
         Request::DeleteKeys { bucket, .. } => format!("delete keys of bucket {bucket}"),
         Request::RemoveBucket { bucket } => format!("remove the settings of bucket {bucket}"),
@@ -40,7 +41,11 @@ pub fn details(request: &Request) -> Option<String> {
     })
 }
 
-fn settings_text(settings: &BucketSettings, policy: Option<BucketPolicy>) -> String {
+fn settings_text(
+    settings: &BucketSettings,
+    policy: Option<BucketPolicy>,
+    feed: Option<FeedSetting>,
+) -> String {
     let BucketSettings { profile, reconciliation, r, w, durability, expiry } = *settings;
     let mut parts = vec![
         format!("profile {}", profile.name()),
@@ -52,6 +57,10 @@ fn settings_text(settings: &BucketSettings, policy: Option<BucketPolicy>) -> Str
     parts.extend(policy.map(|policy| format!("quorum {}", policy.quorum.name())));
     parts.extend(policy.map(|policy| format!("degraded {}", policy.degraded.name())));
     parts.extend(policy.and_then(|policy| policy.sla).map(|sla| format!("SLA {sla}")));
+    parts.extend(feed.map(|feed| match feed.retention() {
+        Some(retention) => format!("changes {} ms", retention.milliseconds()),
+        None => "changes off".to_owned(),
+    }));
     parts.join(", ")
 }
 

@@ -1,0 +1,91 @@
+//! Serves the feed of a bucket's changed keys.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use bytes::Bytes;
+use dynamo_json::KeyBody;
+use dynamo_messages::feed::{FeedPage, FeedRequest};
+use dynamo_messages::{Reply, Request};
+use dynamo_service::input::AskError;
+use http::{Response, Uri};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::openapi::parameters::{Following, InBucket, PageOfKeys, Timeout};
+use crate::problem::{Problem, ProblemKind};
+use crate::router::{json_response, unexpected};
+use crate::state::HttpState;
+use crate::target::{self, Query};
+
+/// A page of changed keys.
+#[derive(Serialize, ToSchema)]
+#[schema(as = PageOfChanges)]
+struct PageBody<'a> {
+    /// In no order. Later pages may name a key again for the same change.
+    keys: Vec<KeyBody<'a>>,
+    /// The `cursor` parameter of the next page, at any node. It needs no percent-encoding.
+    cursor: &'a str,
+    /// Whether further entries are ready.
+    more: bool,
+    /// The members that did not answer, or whose log counts as lost.
+    missing: u32,
+}
+
+/// Follow changed keys
+///
+/// Take a cursor, then list the bucket. For each page, get its keys from a majority with
+/// `quorum=strict`, then save its cursor. `timeout_ms` counts from the end of the wait.
+#[utoipa::path(
+    get, path = "/v1/changes/{bucket}", operation_id = "list_changes",
+    params(InBucket, Following, PageOfKeys, Timeout),
+    responses(
+        (status = 200, description = "The keys that have changed since the cursor.", body = PageBody<'_>),
+        (status = 409, description = "Problem `changes-off`: the bucket has no `changes_ms`."),
+        (status = 410, description = "Problem `changes-lost`: take a new cursor, then list the bucket."),
+        (status = 501, description = "Problem `unsupported`: the cluster's format has no feeds."),
+    ),
+)]
+pub(crate) async fn page(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let request = parse(&uri)?;
+    let may_wait = request.wait_ms > 0;
+    // The state machine hears of a stop only after this listener has ended, so the wait ends here.
+    let reply = tokio::select! {
+        biased;
+        reply = state.ask(Request::Changes(request)) => reply?,
+        () = state.stop_begun(), if may_wait => return Err(Problem::of_ask(AskError::Stopping, false)),
+    };
+    let body = match reply {
+        Reply::Changes(page) => page_body(&page),
+        Reply::ChangesRefused { reason, detail } => {
+            return Err(Problem::new(ProblemKind::of_feed_refusal(reason), detail));
+        }
+        other => return Err(unexpected(other)),
+    };
+    Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
+}
+
+fn parse(uri: &Uri) -> Result<FeedRequest, Problem> {
+    let bucket = target::bucket(uri.path(), target::CHANGES)?;
+    let mut query = Query::parse(uri.query())?;
+    // The state machine refuses any text that is no cursor.
+    let cursor = query.take("cursor").map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let mut request = FeedRequest::new(bucket, cursor);
+    request.filter.prefix = query.prefix()?;
+    request.filter.key = query.key()?;
+    request.limit = query.limit()?;
+    request.wait_ms = query.wait_ms()?;
+    request.options.timeout_ms = query.timeout_ms()?;
+    query.finish().map(|()| request)
+}
+
+fn page_body(FeedPage { keys, cursor, more, missing, .. }: &FeedPage) -> Bytes {
+    let keys = keys.iter().map(KeyBody::of).collect();
+    let body = serde_json::to_vec(&PageBody { keys, cursor, more: *more, missing: *missing });
+    // Give spare capacity back, because a response counts by its length.
+    body.expect("strings can be written").into_boxed_slice().into()
+}
