@@ -185,7 +185,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
 
     let mut shown = inputs(
         &[NODE, COMMAND, CHAOS],
-        &["docs/clients", examples::TUNING_PAGE, examples::CONDITIONS_PAGE],
+        &["docs/clients", examples::TUNING_PAGE, examples::CONDITIONS_PAGE, examples::CHANGES_PAGE],
     );
     shown.push(Input::code("dynamo-client"));
     Ok(vec![

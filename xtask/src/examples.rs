@@ -3,9 +3,9 @@
 //! One of the three nodes is dead, and every program asks that one first: so each must fail over
 //! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS. Two more
 //! clusters play the examples of docs/operate/sites.md and docs/use/tune.md. Those of
-//! docs/use/conditions.md run on the first cluster, before its node dies.
+//! docs/use/conditions.md and docs/use/changes.md run on the first cluster, before its node dies.
 
-mod conditions;
+mod pages;
 mod sites;
 mod tuning;
 
@@ -20,7 +20,7 @@ use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::find_program;
 use crate::workspace::{Workspace, output_of, written};
-pub(crate) use conditions::PAGE as CONDITIONS_PAGE;
+pub(crate) use pages::{CHANGES_PAGE, CONDITIONS_PAGE};
 pub(crate) use tuning::PAGE as TUNING_PAGE;
 
 const NODES: [u16; 3] = [1, 2, 3];
@@ -126,7 +126,12 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let programs = programs::build(workspace, &[NODE, COMMAND, CHAOS], DEV)?;
 
     Cluster::with(workspace, &programs, &["--nodes=3"], |cluster| {
-        conditions::run(workspace, cluster)?;
+        pages::run(workspace, cluster, CONDITIONS_PAGE)?;
+        say("Conditions: the unique name, the compare-and-set loop and the lock work");
+        if find_program("python3").is_some() {
+            pages::run(workspace, cluster, CHANGES_PAGE)?;
+            say("Changes: the search index follows its bucket, and begins again after 410");
+        }
         run_carts(workspace, &programs, cluster, &installed, Scheme::Http)?;
         run_rust(&programs, cluster)
     })?;
