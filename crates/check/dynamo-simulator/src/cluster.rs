@@ -10,6 +10,7 @@ mod changes;
 mod changing;
 mod clients;
 mod faults;
+mod followers;
 mod formats;
 mod genesis;
 mod linearizable;
@@ -186,6 +187,13 @@ pub enum Happening {
         /// Its last attempt; the event is ignored if it has made another one since.
         after: u64,
     },
+    /// A follower of a feed sends its next request.
+    FollowerWakes {
+        /// The follower's index.
+        follower: usize,
+        /// The event is ignored if the follower has planned another step since.
+        serial: u64,
+    },
     /// A node's shell asks which nodes listen at its `seeds`.
     SeedsAsked {
         /// The node.
@@ -315,6 +323,7 @@ pub struct Cluster {
     /// The bucket whose settings all change, if the seed has one.
     changing: Option<changing::Changing>,
     linearizable: linearizable::Linearizable,
+    followers: followers::Followers,
     healed_at: Instant,
     /// The node whose `meta` rows were damaged.
     meta_damaged_at: Option<HostIndex>,
@@ -354,9 +363,12 @@ impl Cluster {
         self.advance_to(Instant(2_000_000_000));
         self.declare_buckets();
         self.declare_typed_keys();
+        self.declare_linearizable_keys();
+        self.begin_followers(self.followed_keys());
         let ends = self.now + self.options.duration;
         self.begin_storm();
         self.advance_to(ends);
+        self.followers.are_working = false;
         self.heal();
         self.audit();
     }
@@ -464,6 +476,7 @@ impl Cluster {
             Happening::LinearizableClientWakes { client, after } => {
                 self.linearizable_client_wakes(client, after);
             }
+            Happening::FollowerWakes { follower, serial } => self.follower_wakes(follower, serial),
             Happening::SeedsAsked { host, process } => {
                 if self.is_current(host, process) {
                     self.ask_seeds(host, process);

@@ -164,6 +164,9 @@ pub struct ExpiryKnobs {
     pub offset_microseconds: i64,
 }
 
+/// Later seeds have feeds and followers. The followers' reads repair replicas, and so would hide other bugs.
+pub const SEEDS_WITHOUT_FOLLOWERS: u64 = 1_000_000;
+
 /// Everything that a seed decides before its run begins.
 #[derive(Debug, Clone)]
 pub struct SeedOptions {
@@ -246,6 +249,12 @@ impl SeedOptions {
     #[must_use]
     pub fn of_seed(seed: u64, duration: Duration) -> Self {
         Self::with_theme(seed, duration, Theme::of_seed(seed))
+    }
+
+    /// Whether the buckets have feeds, and followers that mirror them.
+    #[must_use]
+    pub fn has_followers(&self) -> bool {
+        self.seed > SEEDS_WITHOUT_FOLLOWERS
     }
 
     /// Like [`SeedOptions::of_seed`], with this theme in place of the seed's own.

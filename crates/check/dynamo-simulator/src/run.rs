@@ -92,6 +92,10 @@ pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
     };
     let invariants = if verdict.is_some() { &[][..] } else { &invariants::ALL[..] };
     let verdict = verdict.unwrap_or_else(|| cluster.judge_linearizable_keys());
+    let verdict = verdict.and_then(|mut checked| {
+        checked.extend(cluster.judge_followers()?);
+        Ok(checked)
+    });
     let (evidence, markers, machine_counters) = cluster.into_evidence();
     report.trace_hash = with_counters(report.trace_hash, &machine_counters);
     report.markers = markers;

@@ -28,6 +28,10 @@ pub enum Finder {
     RegisterModel,
     /// The random histories of dynamo-datatypes.
     DatatypeTests,
+    /// The simulator's long lives.
+    LongLives,
+    /// The simulator's seeds that have followers of feeds.
+    Followers,
 }
 
 macro_rules! planted_bugs {
@@ -246,17 +250,17 @@ planted_bugs! {
     /// A replica set shrinks although the members that stay have copied nothing.
     ShrinksWithoutCopying = "shrinks_without_copying" by Simulator,
     /// A node that has lost its disk believes the genesis, in which it is the only replica.
-    LoneReplicaAsksNoMember = "lone_replica_asks_no_member" by Simulator,
+    LoneReplicaAsksNoMember = "lone_replica_asks_no_member" by LongLives,
     /// A replica does not log the versions that hints and repairs bring.
-    FeedOmitsRepairs = "feed_omits_repairs" by Simulator,
+    FeedOmitsRepairs = "feed_omits_repairs" by Followers,
     /// Only the coordinator of a put logs its key.
-    FeedLogsAtCoordinator = "feed_logs_at_coordinator" by Simulator,
+    FeedLogsAtCoordinator = "feed_logs_at_coordinator" by Followers,
     /// A log keeps its epochs although its node has lost data.
-    FeedSurvivesLoss = "feed_survives_loss" by Simulator,
+    FeedSurvivesLoss = "feed_survives_loss" by Followers,
     /// A cursor goes on after it has lost the logs of a majority.
-    FeedToleratesMajority = "feed_tolerates_majority" by Simulator,
+    FeedToleratesMajority = "feed_tolerates_majority" by Followers,
     /// A cursor forgives its losses before anti-entropy has made up for them.
-    FeedForgivesUnverified = "feed_forgives_unverified" by Simulator,
+    FeedForgivesUnverified = "feed_forgives_unverified" by Followers,
 }
 
 #[cfg(planted_bugs)]

@@ -99,6 +99,7 @@ impl Cluster {
         }
         self.compare_listings();
         self.inspect_disks();
+        self.audit_followers();
         self.write_everywhere();
         self.audit_typed_keys();
         self.race_at_rest();

@@ -411,6 +411,7 @@ impl Cluster {
         if self.attempts.get(&attempt).is_some_and(|waiting| waiting.client.is_none()) {
             self.changing_put_answered(attempt, &answer);
             self.linearizable_call_answered(attempt, &answer);
+            self.follower_answered(attempt, &answer);
             self.audit_answers.insert(attempt, answer);
             return;
         }

@@ -364,10 +364,12 @@ impl Cluster {
         (state.process, state.seed) = (process, seed);
         state.addresses.clear();
         state.monotonic_base = monotonic_base;
-        let meta = state
-            .disk
-            .rows(Column::Meta)
-            .filter(|(key, _)| key.first() != Some(&dynamo_protocol::rows::INDEX));
+        let meta = state.disk.rows(Column::Meta).filter(|(key, _)| {
+            !matches!(
+                key[..],
+                [dynamo_protocol::rows::INDEX | dynamo_protocol::rows::LOG_ENTRIES, ..]
+            )
+        });
         let meta = meta.map(|(key, value)| (key.clone(), value.cloned())).collect();
         if state.disk_lost || state.has_lost_marker {
             state.settings_unknown_until = now + LEARNS_SETTINGS_WITHIN;

@@ -98,6 +98,7 @@ impl Cluster {
                 .changes_settings
                 .then(|| Changing::new(seed, options.possible_sizes())),
             linearizable: Default::default(),
+            followers: Default::default(),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,
             rows_damaged_in: BTreeMap::new(),

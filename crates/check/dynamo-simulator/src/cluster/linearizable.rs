@@ -87,6 +87,10 @@ struct Pending {
 }
 
 impl Linearizable {
+    pub(super) fn names(&self) -> impl Iterator<Item = ObjectName> {
+        self.keys.iter().map(|key| key.name.clone())
+    }
+
     pub(super) fn is_of_client(&self, attempt: u64) -> bool {
         self.pending.get(&attempt).is_some_and(|pending| pending.client.is_some())
     }
@@ -101,13 +105,11 @@ impl Cluster {
         self.options.theme == Some(Theme::Linearizable)
     }
 
-    pub(super) fn begin_linearizable_clients(&mut self) {
+    pub(super) fn declare_linearizable_keys(&mut self) {
         if !self.has_linearizable_theme() {
             return;
         }
-        self.markers.hit(Marker::LinearizableSeed);
-        let seed = self.options.seed;
-        let mut random = Stream::new(seed, "linearizable");
+        let mut random = Stream::new(self.options.seed, "linearizable");
         let mut sorts = SORTS;
         sorts.rotate_left(random.index(SORTS.len()));
         for (number, sort) in sorts.into_iter().enumerate() {
@@ -119,6 +121,17 @@ impl Cluster {
             let partition = self.options.partitions.partition_of(Position::of_object(&name));
             self.linearizable.keys.push(KeyHistory { name, partition, sort, calls: Vec::new() });
         }
+    }
+
+    pub(super) fn begin_linearizable_clients(&mut self) {
+        if !self.has_linearizable_theme() {
+            return;
+        }
+        self.markers.hit(Marker::LinearizableSeed);
+        let seed = self.options.seed;
+        let mut random = Stream::new(seed, "linearizable");
+        // The keys have taken the first draw.
+        random.index(SORTS.len());
         let think_max = Duration::from_millis(random.magnitude(150, 1_000));
         let hosts: Vec<HostIndex> = self.host_indices().collect();
         for client in 0..4 + random.index(3) {

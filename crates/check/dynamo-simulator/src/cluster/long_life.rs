@@ -36,6 +36,9 @@ pub(crate) const GENERATIONS_MAX: u8 = 3;
 /// In the other seeds, nothing happens while the cluster heals.
 const SEEDS_PER_DISTURBED: u64 = 3;
 
+/// One loss at a time makes no follower begin anew.
+const FEEDS_CONTINUE: &str = "feeds_survive_one_loss";
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the operator waits for anything: dozens of rounds of anti-entropy.
 const WAIT_MAX: Duration = Duration::from_secs(90);
@@ -127,6 +130,9 @@ impl Life<'_> {
         }
         self.await_rest()?;
         self.use_keys(&self.all_keys(), None)?;
+        self.cluster.followers.hosts = Some(self.members.clone());
+        self.cluster.begin_followers(self.names());
+        self.audit_followers(true)?;
         self.pass_up_to(Duration::from_secs(5));
         self.take_images();
         if self.members.len() == 1 {
@@ -202,7 +208,7 @@ impl Life<'_> {
         if kinds.is_empty() {
             return Ok(());
         }
-        let episode = *self.random.pick(kinds);
+        let (episode, could_spare_a_copy) = (*self.random.pick(kinds), self.can_spare_a_copy());
         self.tell(format!("EPISODE {episode:?} at {host}, members {:?}", self.members));
         match episode {
             Episode::Grow => self.grow()?,
@@ -222,12 +228,18 @@ impl Life<'_> {
             Episode::ChangeSettings => self.change_settings(host)?,
             Episode::Idle => self.pass_up_to(Duration::from_secs(10)),
         }
-        self.disturb()?;
+        let is_disturbed = self.disturb()?;
         self.use_busy_keys()?;
         self.await_rest()?;
         self.check_members()?;
         self.check_settings()?;
         self.read_every_key()?;
+        let loses_no_log = {
+            use Episode::*;
+            matches!(episode, Grow | Resize | Move | PowerCut | Idle | RemovedNodeReturns)
+        };
+        let is_one_loss = could_spare_a_copy && episode != Episode::ChangeSettings;
+        self.audit_followers(!is_disturbed && (loses_no_log || is_one_loss))?;
         self.take_images();
         if let Some(returned) = self.returned.take_if(|_| self.random.chance(250)) {
             self.stop(returned);
@@ -236,11 +248,31 @@ impl Life<'_> {
         Ok(())
     }
 
+    /// Judges the mirrors at rest. `must_continue` says that no follower may have had to begin anew.
+    fn audit_followers(&mut self, must_continue: bool) -> Result<(), Failure> {
+        self.cluster.followers.hosts = Some(self.members.clone());
+        self.cluster.audit_followers();
+        for (check, facts) in self.cluster.judge_followers()? {
+            self.count(check, facts);
+        }
+        let losses = core::mem::take(&mut self.cluster.followers.losses);
+        if let Some(loss) = losses.into_iter().next().filter(|_| must_continue) {
+            return Err(failure(FEEDS_CONTINUE, loss));
+        }
+        self.count(
+            FEEDS_CONTINUE,
+            u64::from(must_continue && self.cluster.options.has_followers()),
+        );
+        self.cluster.resume_followers();
+        Ok(())
+    }
+
     /// In some seeds, refills and transfers meet faults that harm no disk: the network is harsh, and a
-    /// member loses power. Disks are copied in the middle of that work too.
-    fn disturb(&mut self) -> Result<(), Failure> {
+    /// member loses power. Disks are copied in the middle of that work too. Returns whether that has
+    /// happened.
+    fn disturb(&mut self) -> Result<bool, Failure> {
         if self.cluster.options.seed % SEEDS_PER_DISTURBED != 1 || self.random.chance(400) {
-            return Ok(());
+            return Ok(false);
         }
         self.cluster.markers.hit(Marker::HealingDisturbed);
         self.cluster.network.begin_storm();
@@ -251,11 +283,12 @@ impl Life<'_> {
         self.start(host);
         self.pass_up_to(Duration::from_secs(1));
         self.cluster.network.heal(self.cluster.now, &mut self.cluster.queue);
-        Ok(())
+        Ok(true)
     }
 
     fn tell(&mut self, what: String) {
         let now = self.cluster.now;
+        self.cluster.followers.hosts = Some(self.members.clone());
         self.story.push(format!("  {} {what}", dynamo_checker::history::seconds(now)));
         self.cluster.trace.line(now, || what);
     }

@@ -2,9 +2,11 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use dynamo_membership::{BucketTable, ClockOffset, ClusterTime, Liveness, Members};
+use dynamo_messages::feed::{LogPage, LogStart};
 use dynamo_messages::samples::Samples;
 use dynamo_messages::{ClusterView, MemberView, RingView, TransfersView};
 use dynamo_register::Register;
@@ -275,6 +277,18 @@ impl Node {
     #[must_use]
     pub fn loads_for_background(&self, load: LoadId) -> bool {
         self.base.replica.loads_for_background(load)
+    }
+
+    /// For a checker: what this node would say of a bucket's log from a cursor's start on, without the entries,
+    /// and the numbers of these. `None` if it cannot answer for that feed.
+    #[must_use]
+    pub fn unread_log(
+        &self,
+        bucket: &Bucket,
+        feed: u64,
+        start: LogStart,
+    ) -> Option<(LogPage, Range<u64>)> {
+        self.base.replica.logs.unread(bucket, feed, start)
     }
 
     /// Whether a scan may yield the processors to requests. The scrub may not: after a start, reads wait for it.

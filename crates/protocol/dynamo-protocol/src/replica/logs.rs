@@ -7,9 +7,10 @@ mod log;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use dynamo_membership::BucketRow;
-use dynamo_messages::feed::{LOGS_MAX, LogPosition, LogStart};
+use dynamo_messages::feed::{LOGS_MAX, LogPage, LogPosition, LogStart};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, Bucket, Instant, Now, ObjectName, WallTime};
 use dynamo_versioning::{Record, Sibling};
@@ -22,7 +23,6 @@ use crate::rows::{self, LogHeader};
 use log::Log;
 
 pub(super) use log::LogStore;
-use log::Span;
 
 /// Whether a turn logs its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -177,9 +177,14 @@ impl Logs {
         Some(self.doubted_at?.max(self.by_bucket.get(bucket)?.trimmed_at()))
     }
 
-    /// The entries that follow a cursor's start. `None` if this node cannot answer for that feed now.
-    pub(crate) fn span(&self, bucket: &Bucket, feed: u64, start: LogStart) -> Option<Span> {
-        self.by_bucket.get(bucket)?.span(feed, start)
+    /// A page as if no entry followed a cursor's start, and the numbers of those that do. `None` if this node cannot answer for that feed now.
+    pub(crate) fn unread(
+        &self,
+        bucket: &Bucket,
+        feed: u64,
+        start: LogStart,
+    ) -> Option<(LogPage, Range<u64>)> {
+        self.by_bucket.get(bucket)?.unread(feed, start)
     }
 
     /// The ends of all logs that can be read.

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use dynamo_simulator::options::SEEDS_WITHOUT_FOLLOWERS;
 use dynamo_simulator::theme::Theme;
 use dynamo_types::planted::{Finder, PlantedBug};
 
@@ -41,7 +42,9 @@ fn plant(bug: PlantedBug) -> Result<(), String> {
 pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
     let name = arguments.planted.as_deref().unwrap_or("all");
     let bugs = if name == "all" {
-        let found_here = |bug: &&PlantedBug| bug.finder() == Finder::Simulator;
+        let found_here = |bug: &&PlantedBug| {
+            matches!(bug.finder(), Finder::Simulator | Finder::LongLives | Finder::Followers)
+        };
         PlantedBug::ALL.iter().filter(found_here).copied().collect()
     } else {
         match by_name(name) {
@@ -67,16 +70,17 @@ fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
     use dynamo_simulator::batch::{BatchPlan, run_batch};
     let watch = crate::clock::Stopwatch::start();
     let mut plan = BatchPlan { runs: arguments.expect_found_within, ..arguments.plan() };
-    if bug == PlantedBug::LoneReplicaAsksNoMember {
-        // Only a long life starts a lone replica without its disk, and then asks that node for its keys.
-        plan.theme = plan.theme.or(Some(Theme::LongLife));
+    match bug.finder() {
+        Finder::LongLives => plan.theme = plan.theme.or(Some(Theme::LongLife)),
+        Finder::Followers => plan.first_seed += SEEDS_WITHOUT_FOLLOWERS,
+        _ => {}
     }
     let report = run_batch(plan, |_| {});
     let took = watch.elapsed().as_secs();
     let name = bug.name();
     match report.failures.first_key_value() {
         Some((seed, failure)) => {
-            let number = seed - arguments.first_seed + 1;
+            let number = seed - plan.first_seed + 1;
             crate::console::say(&format!(
                 "{name}: found by seed {seed} (number {number}) through {}; {} of {} seeds, {took} s",
                 failure.invariant, report.failed_runs, report.runs

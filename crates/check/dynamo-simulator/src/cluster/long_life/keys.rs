@@ -72,6 +72,12 @@ impl Life<'_> {
         (0..self.keys.plain.len()).collect()
     }
 
+    /// The names of the plain keys and the locks.
+    pub(super) fn names(&self) -> Vec<ObjectName> {
+        let plain = self.keys.plain.iter().map(|(name, _)| name.clone());
+        plain.chain(self.cluster.linearizable.names()).collect()
+    }
+
     /// The first key is always busy. Any other one is written once in a while.
     fn draw_busy_keys(&mut self) -> Vec<usize> {
         let mut keys = self.all_keys();

@@ -100,14 +100,11 @@ impl Feeds<'_> {
 
     /// All of the answer but its entries, and the numbers that these may have.
     fn empty_page(&self, question: &LogQuestion) -> Option<(LogPage, Range<u64>)> {
-        let span = self.base.replica.logs.span(&question.bucket, question.feed, question.start)?;
-        let mut page = LogPage::default();
-        page.reached = LogPosition::new(span.epoch, span.numbers.end);
-        (page.is_lost, page.is_trimmed, page.tolerated) =
-            (span.is_lost, span.is_trimmed, span.tolerated);
+        let (mut page, numbers) =
+            self.base.replica.logs.unread(&question.bucket, question.feed, question.start)?;
         page.is_verified = question.asks_verified && self.is_verified(&question.bucket);
         page.is_closed = self.transfers.is_retiring();
-        Some((page, span.numbers))
+        Some((page, numbers))
     }
 
     /// Whether every copy is complete, and has been compared with all other replicas since the log's last loss.
@@ -139,7 +136,7 @@ impl Feeds<'_> {
         let LogQuestion { bucket, feed, .. } = &reading.question;
         let logs = &mut self.base.replica.logs;
         let start = LogStart::At(LogPosition::new(page.reached.epoch, numbers.start));
-        if logs.span(bucket, *feed, start).is_none_or(|span| span.is_lost) {
+        if logs.unread(bucket, *feed, start).is_none_or(|(page, _)| page.is_lost) {
             // The log has broken meanwhile, or some of these rows may have been trimmed.
             return self.state.held.push(reading);
         }

@@ -6,7 +6,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_messages::feed::{LogPosition, LogStart};
+use dynamo_messages::feed::{LogPage, LogPosition, LogStart};
 use dynamo_types::{Bucket, Durability, Instant, Key, Now, Retention, WallTime};
 
 use crate::counters::Counters;
@@ -80,17 +80,6 @@ pub(in crate::replica) struct LogStore {
     /// The revision of the batch's header, and the number up to which it deletes rows.
     header: Option<(u64, u64)>,
     has_differences: bool,
-}
-
-/// The part of a log that a cursor has yet to read.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) epoch: u64,
-    pub(crate) numbers: Range<u64>,
-    pub(crate) is_lost: bool,
-    pub(crate) is_trimmed: bool,
-    /// The smallest F of the epochs since the cursor's start.
-    pub(crate) tolerated: u8,
 }
 
 impl Log {
@@ -302,7 +291,7 @@ impl Log {
         Some(LogPosition::new(epoch.id, self.applied))
     }
 
-    pub(super) fn span(&self, feed: u64, start: LogStart) -> Option<Span> {
+    pub(super) fn unread(&self, feed: u64, start: LogStart) -> Option<(LogPage, Range<u64>)> {
         let end = self.end().filter(|_| self.header.feed == feed)?;
         let LogHeader { epochs, is_original, trimmed, .. } = &self.header;
         let present = epochs.len() - 1;
@@ -319,13 +308,11 @@ impl Log {
             _ => None,
         };
         let (place, first) = found.unwrap_or((0, epochs[present].first));
-        let is_trimmed = found.is_some() && first < *trimmed;
-        Some(Span {
-            epoch: end.epoch,
-            numbers: first.max(*trimmed)..end.number,
-            is_lost: found.is_none() || is_trimmed,
-            is_trimmed,
-            tolerated: epochs.range(place..).map(|epoch| epoch.tolerated).min()?,
-        })
+        let mut page = LogPage::default();
+        page.reached = end;
+        page.is_trimmed = found.is_some() && first < *trimmed;
+        page.is_lost = found.is_none() || page.is_trimmed;
+        page.tolerated = epochs.range(place..).map(|epoch| epoch.tolerated).min()?;
+        Some((page, first.max(*trimmed)..end.number))
     }
 }
