@@ -27,8 +27,10 @@ pub(crate) use inputs::{Input, named_paths};
 pub(crate) use records::forget_passed;
 pub(crate) use report::journal;
 
-/// Seeds of a full run, which take about six minutes on two idle processors, and of a quick one.
-const RUNS: u64 = 3_000;
+/// The first seed of each check of a full run. They take about twelve minutes on two idle processors. Seeds above
+/// a million have followers of feeds.
+const FIRST_SEEDS: [u64; 3] = [1, 1_000_001, 1_001];
+/// The seeds of a quick run.
 const RUNS_QUICK: u64 = 200;
 /// The seeds of one check. A fifth of them have a long life, and the rest must suffice to judge how often
 /// rare paths occur. Even a machine that has no time left plays the first of these checks.
@@ -297,7 +299,7 @@ fn planted_bugs(workspace: &Workspace) -> Result<()> {
 
 /// Plays all seeds, or those that can begin before `end`.
 fn play_until(workspace: &Workspace, checks: &Checks, end: Option<Instant>) {
-    for first in (0..RUNS / RUNS_AT_ONCE).map(|batch| batch * RUNS_AT_ONCE + 1) {
+    for first in FIRST_SEEDS {
         play(checks, first, RUNS_AT_ONCE, |seeds| {
             if first > 1 && has_passed(end) {
                 return Ok(no_time_for(&format!(

@@ -214,6 +214,8 @@ pub struct LogPage {
     pub is_lost: bool,
     /// Whether the reason is that they were trimmed.
     pub is_trimmed: bool,
+    /// Whether the member has voted for linearizable writes that it has not logged yet.
+    pub awaits_publication: bool,
     /// Whether anti-entropy has compared all of the member's copies since its last loss.
     pub is_verified: bool,
     /// Whether the member is leaving and holds nothing, so that it will log no more.

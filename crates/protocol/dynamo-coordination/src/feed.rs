@@ -33,7 +33,7 @@ pub struct Merged {
     pub keys: Vec<Key>,
     /// Whether some log has entries that the cursor has not passed.
     pub more: bool,
-    /// The members that were silent or count as lost, and the removed ones that count as lost.
+    /// The members that were silent, await a publication or count as lost, and the removed ones that count as lost.
     pub missing: u32,
 }
 
@@ -139,7 +139,9 @@ impl Cursor {
             let (lost, tolerated) = (self.lost_count(), self.tolerated);
             return Err(TooManyLosses { lost, tolerated, is_trimmed });
         }
-        let is_whole = roster.members.iter().all(|member| answers.contains_key(member));
+        let has_told_all =
+            |member: &NodeId| answers.get(member).is_some_and(|it| !it.awaits_publication);
+        let is_whole = roster.members.iter().all(has_told_all);
         let mut is_verified = is_whole && answers.values().all(|answer| answer.is_verified);
         if planted(PlantedBug::FeedForgivesUnverified) {
             is_verified = is_whole;
@@ -151,7 +153,7 @@ impl Cursor {
             Some(_) | None => {}
         }
         let is_missing = |member: &&NodeId| {
-            !answers.contains_key(member) || self.tracks.get(member).is_some_and(|it| it.is_lost)
+            !has_told_all(member) || self.tracks.get(member).is_some_and(|it| it.is_lost)
         };
         let missing = roster.members.iter().filter(is_missing).count() + usize::from(self.departed);
         Ok(Merged { keys, more, missing: u32::try_from(missing).unwrap_or(u32::MAX) })

@@ -161,7 +161,6 @@ impl Node {
             upkeep: UpkeepState::new(&config, now.monotonic),
             base: Base::new(config, now, counters, replica, next_operation),
         };
-        node.base.replica.logs.start(node.registers.least_spare_replicas());
         node.membership().start().map_err(StartError::Announcement)?;
         node.spread_members();
         node.bucket_settings().recover_buckets(recovered);
@@ -225,7 +224,7 @@ impl Node {
         self.end_start_if_due();
         if self.upkeep.take_checkpoint_turn(&self.base) {
             self.bucket_settings().store_refused_buckets();
-            self.base.replica.logs.set_tolerated(self.registers.least_spare_replicas());
+            self.feeds().note_replica_sets();
             self.base.replica.checkpoint(&mut self.base.counters);
             self.reports().resend_reports();
         }
@@ -518,7 +517,7 @@ impl Node {
         transfers: Transfers {
             transfers; base, membership, registers, placement, handoff, reports, exchanges
         }
-        feeds: Feeds { feeds; base, membership, buckets, exchanges, transfers }
+        feeds: Feeds { feeds; base, membership, registers, buckets, exchanges, transfers }
         upkeep: Upkeep { upkeep; base, membership, registers, reports, exchanges }
     }
 

@@ -81,7 +81,7 @@ mod time;
 
 pub use checkpoint::Checkpoint;
 pub use checkpoint_names::{CheckpointNames, GENERATIONS_FROM};
-pub(crate) use checkpoint_names::{first_generation, generation_of};
+pub(crate) use checkpoint_names::{generation_of, least_generation};
 pub use formats::{bucket_of, format_of, is_of_typed_bucket};
 pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};

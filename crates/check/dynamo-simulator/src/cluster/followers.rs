@@ -10,10 +10,12 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_checker::history::HostIndex;
+use dynamo_datatypes::{Command, Outcome, Snapshot};
 use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
-use dynamo_messages::{Failure as Refusal, ObjectReply, Options, Reply, Request, RequestExtras};
-use dynamo_types::{Bucket, Instant, Key, ObjectName, Replication, Retention, WallTime};
-use dynamo_versioning::{ClientContext, Dot, DotSet};
+use dynamo_messages::{Failure as Refusal, Options, Reply, Request, RequestExtras, Update};
+use dynamo_protocol::{Column, rows};
+use dynamo_types::{Bucket, Instant, Key, ObjectName, Replication, RequestId, Retention, WallTime};
+use dynamo_versioning::{ClientContext, Dot, DotSet, StoredRecord};
 
 use super::{Answer, Cluster, Happening};
 use crate::options::Programs;
@@ -73,6 +75,8 @@ struct Asked {
 #[derive(Debug, Clone)]
 struct Mirrored {
     values: BTreeMap<Dot, Option<WallTime>>,
+    /// Takes the place of `values` in a typed bucket.
+    typed: Option<Snapshot>,
     context: DotSet,
     /// Versions that all replicas had by the end of the get, so that a context may leave them out.
     everywhere: DotSet,
@@ -224,7 +228,7 @@ impl Cluster {
     fn take_reply(&mut self, follower: usize, asked: Asked, reply: &Reply) -> bool {
         let Asked { at, host, n, key, .. } = asked;
         match (reply, key) {
-            (Reply::Object(object), Some(key)) => {
+            (Reply::Object(_) | Reply::Updated(_), Some(key)) => {
                 // r refers to the N that the node shows, and a node without settings shows all siblings.
                 if n != self.replication_at(host)
                     || at < self.hosts[host.index()].settings_unknown_until
@@ -232,7 +236,7 @@ impl Cluster {
                     return false;
                 }
                 let name = ObjectName { bucket: self.followers.all[follower].bucket.clone(), key };
-                let mirrored = self.mirrored(&name, object, at);
+                let mirrored = self.mirrored(&name, reply, at);
                 let of = &mut self.followers.all[follower];
                 of.unread.remove(&name.key);
                 of.mirror.insert(name.key, mirrored);
@@ -263,16 +267,36 @@ impl Cluster {
         true
     }
 
-    fn mirrored(&mut self, name: &ObjectName, object: &ObjectReply, read_at: Instant) -> Mirrored {
-        let opened = ClientContext::open(&object.context, &self.context_key, self.cluster_id, name);
-        let context = opened.map(|context| context.dots).unwrap_or_else(|error| {
-            self.report_anomaly(format!("a follower's context of {name} does not open: {error}"));
-            DotSet::new()
-        });
-        let values =
-            object.siblings.iter().map(|sibling| (sibling.dot, sibling.expires_at)).collect();
+    /// What the successful answer to a [`majority_get`] shows.
+    fn mirrored(&mut self, name: &ObjectName, reply: &Reply, read_at: Instant) -> Mirrored {
+        let (mut values, mut typed, mut context) = (BTreeMap::new(), None, DotSet::new());
+        match reply {
+            Reply::Object(object) => {
+                values.extend(object.siblings.iter().map(|it| (it.dot, it.expires_at)));
+                match ClientContext::open(&object.context, &self.context_key, self.cluster_id, name)
+                {
+                    Ok(opened) => context = opened.dots,
+                    Err(error) => {
+                        self.report_anomaly(format!("a context of {name} does not open: {error}"))
+                    }
+                }
+            }
+            Reply::Updated(updated)
+                if let [Outcome::Snapshot(snapshot)] = &updated.outcomes[..] =>
+            {
+                typed.clone_from(snapshot);
+                // The answer has no context. It can have seen only the versions on the disks.
+                let row = rows::object_key(name);
+                let stored =
+                    self.hosts.iter().filter_map(|host| host.disk.peek(Column::Objects, &row));
+                for stored in stored.filter_map(|row| StoredRecord::decode(row).ok()) {
+                    context.union_with(stored.record.context());
+                }
+            }
+            other => self.report_anomaly(format!("a follower reads {other:?} in {name}")),
+        }
         let everywhere = self.versions_everywhere(name, &context);
-        Mirrored { values, context, everywhere, read_at }
+        Mirrored { values, typed, context, everywhere, read_at }
     }
 }
 
@@ -280,5 +304,10 @@ fn majority_get(name: ObjectName, n: Replication) -> Request {
     let r = (!name.bucket.is_linearizable()).then(|| n.majority());
     let options =
         Options { r, strict: true, timeout_ms: Some(GET_TIMEOUT_MS), ..Options::default() };
-    Request::Get { name, options }
+    if !name.bucket.is_typed() {
+        return Request::Get { name, options };
+    }
+    let mut read = Update::new(name, vec![Command::Read], RequestId(0));
+    read.options = options;
+    Request::Update(read)
 }

@@ -10,6 +10,7 @@ mod collection;
 mod divergence;
 mod expiry;
 mod explains;
+mod feeds;
 mod gets;
 mod hints;
 mod journal_histories;

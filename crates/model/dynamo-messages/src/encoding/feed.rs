@@ -47,6 +47,7 @@ structures! {
         more: bool,
         is_lost: bool,
         is_trimmed: bool,
+        awaits_publication: bool,
         is_verified: bool,
         is_closed: bool,
         tolerated: u8,

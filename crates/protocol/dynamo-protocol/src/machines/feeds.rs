@@ -28,6 +28,7 @@ use crate::machines::buckets::BucketsState;
 use crate::machines::exchanges::ExchangesState;
 use crate::machines::membership::MembershipState;
 use crate::machines::transfers::TransfersState;
+use crate::registers::Registers;
 use followers::Follower;
 use readings::{Reading, Scan};
 
@@ -52,6 +53,7 @@ pub(crate) struct Feeds<'a> {
     pub(crate) state: &'a mut FeedsState,
     pub(crate) base: &'a mut Base,
     pub(crate) membership: &'a MembershipState,
+    pub(crate) registers: &'a Registers,
     pub(crate) buckets: &'a BucketsState,
     pub(crate) exchanges: &'a ExchangesState,
     pub(crate) transfers: &'a TransfersState,
@@ -101,6 +103,17 @@ impl Feeds<'_> {
             self.review_waits();
             self.state.has_news = true;
         }
+    }
+
+    /// Tells the logs how many losses the smallest replica set tolerates, once the node has tried its peers.
+    pub(crate) fn note_replica_sets(&mut self) {
+        if !self.base.is_starting {
+            self.base.replica.logs.set_tolerated(self.registers.least_spare_replicas());
+        }
+    }
+
+    fn tolerated(&self) -> u8 {
+        self.base.replica.logs.tolerated().unwrap_or_else(|| self.registers.least_spare_replicas())
     }
 
     fn roster(&self) -> Roster {

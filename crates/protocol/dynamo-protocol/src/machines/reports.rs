@@ -207,6 +207,7 @@ impl Reports<'_> {
     /// Ends the recovery from the loss of a disk, if all copies are refilled.
     pub(crate) fn end_recovery(&mut self) {
         let (copies, format) = (&mut self.base.replica.copies, self.membership.format());
+        copies.note_witnesses();
         // The disk must have recorded which promises the node has forgotten.
         if copies.is_recovery_open(format) && self.registers.are_all_synced() {
             copies.end_recovery(format, || self.registers.reconfigurations());

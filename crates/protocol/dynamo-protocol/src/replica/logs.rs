@@ -40,8 +40,9 @@ pub(crate) struct Logs {
     by_bucket: BTreeMap<Bucket, Log>,
     /// Begins at this process's actor, which is random.
     next_epoch: u64,
-    /// How many lost logs the cluster's smallest replica set tolerates.
-    tolerated: u8,
+    /// How many lost logs the cluster's smallest replica set tolerates. `None` until the node knows the
+    /// present sets: the genesis or an old disk may show smaller ones.
+    tolerated: Option<u8>,
     /// Whether this node's status is still that of a joining one.
     is_joining: bool,
     /// Only later exchanges verify this node. `None` stands for the present turn.
@@ -81,7 +82,7 @@ impl Logs {
         let mut logs = Self {
             by_bucket,
             next_epoch: actor.0,
-            tolerated: 0,
+            tolerated: None,
             is_joining: false,
             doubted_at: None,
         };
@@ -104,7 +105,7 @@ impl Logs {
         self.is_joining = is_joining;
     }
 
-    pub(crate) fn tolerated(&self) -> u8 {
+    pub(crate) fn tolerated(&self) -> Option<u8> {
         self.tolerated
     }
 
@@ -112,15 +113,20 @@ impl Logs {
     /// has grown again before its next page, so each value gets an epoch.
     pub(crate) fn set_tolerated(&mut self, tolerated: u8) {
         let is_recorded = || self.by_bucket.values().all(Log::has_settled_epoch);
-        if tolerated < self.tolerated || tolerated > self.tolerated && is_recorded() {
-            self.tolerated = tolerated;
+        if self
+            .tolerated
+            .is_none_or(|before| tolerated < before || tolerated > before && is_recorded())
+        {
+            self.tolerated = Some(tolerated);
             self.by_bucket.values_mut().for_each(Log::begin_epoch);
         }
     }
 
-    /// Like [`set_tolerated`](Self::set_tolerated), before the first batch.
-    pub(crate) fn start(&mut self, tolerated: u8) {
-        self.tolerated = tolerated;
+    /// Takes the F of one partition's new configuration.
+    pub(crate) fn note_configuration(&mut self, tolerated: u8) {
+        if self.tolerated.is_some_and(|before| tolerated < before) {
+            self.set_tolerated(tolerated);
+        }
     }
 
     /// Logs a key with the next batch, if the bucket has a feed and the change calls for it. Returns
@@ -141,13 +147,13 @@ impl Logs {
             Mention::IfChanged => !before.same_versions(after),
             Mention::Always => true,
         };
-        is_due && log.append(&name.key, false)
+        is_due && log.append(&name.key)
     }
 
     /// Logs a key in which a leaving node differs. That node takes no records, so it would never log it.
     pub(crate) fn mention_difference(&mut self, name: &ObjectName) {
         if let Some(log) = self.by_bucket.get_mut(&name.bucket) {
-            log.append(&name.key, true);
+            log.append_difference(&name.key);
         }
     }
 
@@ -194,9 +200,9 @@ impl Logs {
         ends.collect()
     }
 
-    /// Whether the disk has recorded every break.
+    /// Whether the disk has recorded every break, and has refused no difference that it still lacks.
     pub(super) fn are_settled(&self) -> bool {
-        self.by_bucket.values().all(Log::has_settled_epoch)
+        self.by_bucket.values().all(|log| log.has_settled_epoch() && !log.owes_differences())
     }
 
     /// Trims the logs, and asks again for the stores that the disk has refused. `earliest` is the earliest
@@ -212,7 +218,7 @@ impl Logs {
         }
         let has_batch = !stores.is_batch_empty() || self.by_bucket.values().any(Log::needs_batch);
         for (bucket, log) in self.by_bucket.iter_mut().filter(|_| has_batch) {
-            if log.take_epoch(self.next_epoch, self.tolerated) {
+            if log.take_epoch(self.next_epoch, self.tolerated.unwrap_or(u8::MAX)) {
                 self.next_epoch = self.next_epoch.wrapping_add(1);
                 self.doubted_at = None;
             }
@@ -224,15 +230,16 @@ impl Logs {
     /// Notes the end of a batch that had rows of logs.
     pub(super) fn stored(
         &mut self,
-        stores: &[LogStore],
+        stores: Vec<LogStore>,
         is_applied: bool,
         counters: &mut Counters,
     ) {
         for store in stores {
-            let Some(log) = self.by_bucket.get_mut(&store.bucket) else { continue };
+            let bucket = store.bucket.clone();
+            let Some(log) = self.by_bucket.get_mut(&bucket) else { continue };
             log.stored(store, is_applied, counters);
             if log.is_deleted() {
-                self.by_bucket.remove(&store.bucket);
+                self.by_bucket.remove(&bucket);
             }
         }
     }

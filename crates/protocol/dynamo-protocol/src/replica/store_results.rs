@@ -48,7 +48,7 @@ impl Replica {
             let put = known_request(entry);
             self.retries.remember_stored(until, entry.position, put);
         }
-        self.logs.stored(&ended.logs, true, counters);
+        self.logs.stored(ended.logs, true, counters);
         self.copies.journal_applied(&ended.journal);
         if synced {
             self.copies.checkpoints_synced(ended.checkpoints, &mut self.effects);
@@ -80,7 +80,7 @@ impl Replica {
         for entry in &ended.journal.entries {
             self.retries.forget(entry.position, &known_request(entry));
         }
-        self.logs.stored(&ended.logs, false, counters);
+        self.logs.stored(ended.logs, false, counters);
         self.copies.journal_not_applied(&ended.journal);
         self.copies.checkpoints_not_applied(&ended.checkpoints);
         self.copies.records_at_rest(&ended.slots, false);

@@ -28,9 +28,9 @@ pub(crate) fn generation_of(name: CheckpointName) -> u64 {
     name.number >> COUNT_BITS
 }
 
-/// The first generation of a disk, after so many reconfigurations in its cluster. Half of all generations
+/// The least generation that a disk with witnesses begins after so many reconfigurations in its cluster. Half of all generations
 /// stay free for later losses.
-pub(crate) fn first_generation(reconfigurations: u64) -> u64 {
+pub(crate) fn least_generation(reconfigurations: u64) -> u64 {
     1 + reconfigurations.min(GENERATION_MAX / 2)
 }
 

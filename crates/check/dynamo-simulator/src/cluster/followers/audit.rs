@@ -165,7 +165,7 @@ impl Cluster {
             if idle_pages > 3
                 || !matches!(
                     reply.as_ref().map(Reply::plain),
-                    Some(Reply::Object(_) | Reply::Changes(_))
+                    Some(Reply::Object(_) | Reply::Updated(_) | Reply::Changes(_))
                 )
             {
                 self.advance_to(self.now + Duration::from_millis(500));
@@ -187,7 +187,9 @@ impl Cluster {
         for (key, mirrored) in mirror.unwrap_or_default() {
             let name = ObjectName { bucket: bucket.clone(), key };
             let reply = self.ask_one(host, majority_get(name.clone(), self.replication_at(host)));
-            let Some(Reply::Object(object)) = reply.as_ref().map(Reply::plain) else {
+            let Some(object @ (Reply::Object(_) | Reply::Updated(_))) =
+                reply.as_ref().map(Reply::plain)
+            else {
                 self.judge(MIRRORS, Some(format!("{host} answers a get of {name}: {reply:?}")));
                 continue;
             };
@@ -263,6 +265,9 @@ impl Cluster {
 /// Expiry is no change, so a mirror may keep values that have expired.
 fn differs(mirrored: &Mirrored, truth: &Mirrored, now: WallTime) -> bool {
     let is_living = |expires_at: &Option<WallTime>| expires_at.is_none_or(|at| at > now);
-    truth.values.iter().any(|(dot, expires_at)| mirrored.values.get(dot) != Some(expires_at))
+    let has_expired = truth.typed.is_none()
+        && mirrored.typed.as_ref().is_some_and(|it| !is_living(&it.expires_at));
+    mirrored.typed != truth.typed && !has_expired
+        || truth.values.iter().any(|(dot, expires_at)| mirrored.values.get(dot) != Some(expires_at))
         || mirrored.values.iter().any(|(dot, at)| is_living(at) && !truth.values.contains_key(dot))
 }

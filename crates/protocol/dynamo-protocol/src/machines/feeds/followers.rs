@@ -168,7 +168,7 @@ impl Feeds<'_> {
         let members = u32::try_from(roster.members().len()).unwrap_or(u32::MAX).max(1);
         question.limit =
             (request.limit * ENTRIES_PER_KEY / members).max(ENTRIES_MIN).min(request.limit);
-        question.asks_verified = cursor.awaits_verification(self.base.replica.logs.tolerated());
+        question.asks_verified = cursor.awaits_verification(self.tolerated());
         let reachable =
             roster.members().iter().copied().filter(|node| self.base.is_reachable(*node));
         let awaited: BTreeSet<NodeId> = reachable.collect();
@@ -216,7 +216,7 @@ impl Feeds<'_> {
             unreachable!("a round has a cursor");
         };
         let is_new = cursor.is_new();
-        let (tolerated, limit) = (self.base.replica.logs.tolerated(), follower.request.limit);
+        let (tolerated, limit) = (self.tolerated(), follower.request.limit);
         let merged = match cursor.advance(&round.roster, &round.answers, tolerated, limit as usize)
         {
             Ok(merged) => merged,

@@ -76,15 +76,17 @@ impl Feeds<'_> {
         let may_be_set_back =
             self.base.is_starting && copies.own_partitions().iter().any(is_unchecked);
         for mut reading in core::mem::take(&mut self.state.held) {
+            let (is_late, has_publications) = (
+                self.base.now.monotonic >= reading.holds_until,
+                self.has_publications(&mut reading),
+            );
             let is_fit = !may_be_set_back
                 && reading.question.members == members
-                && self.has_publications(&mut reading);
-            match is_fit.then(|| self.empty_page(&reading.question)).flatten() {
+                && (has_publications || is_late);
+            match is_fit.then(|| self.empty_page(&reading.question, has_publications)).flatten() {
                 Some((page, numbers)) if numbers.is_empty() => self.answer(&reading, Some(page)),
                 Some((page, numbers)) => self.begin_scan(Scan { reading, numbers, page }),
-                None if self.base.now.monotonic >= reading.holds_until => {
-                    self.answer(&reading, None)
-                }
+                None if is_late => self.answer(&reading, None),
                 None => self.state.held.push(reading),
             }
         }
@@ -99,9 +101,14 @@ impl Feeds<'_> {
     }
 
     /// All of the answer but its entries, and the numbers that these may have.
-    fn empty_page(&self, question: &LogQuestion) -> Option<(LogPage, Range<u64>)> {
+    fn empty_page(
+        &self,
+        question: &LogQuestion,
+        has_publications: bool,
+    ) -> Option<(LogPage, Range<u64>)> {
         let (mut page, numbers) =
             self.base.replica.logs.unread(&question.bucket, question.feed, question.start)?;
+        page.awaits_publication = !has_publications;
         page.is_verified = question.asks_verified && self.is_verified(&question.bucket);
         page.is_closed = self.transfers.is_retiring();
         Some((page, numbers))

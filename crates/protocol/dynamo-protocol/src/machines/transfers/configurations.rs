@@ -159,9 +159,9 @@ impl Transfers<'_> {
         self.base.counters.registers_changed += 1;
         self.state.needs_review = true;
         self.state.changed.insert(id);
-        let is_uncompared = self.facts().ends_join_uncompared(id, before, &after);
+        let is_uncompared = self.facts().ends_uncompared(id, before, &after);
         let logs = &mut self.base.replica.logs;
-        logs.set_tolerated(logs.tolerated().min(spare_replicas(&after)));
+        logs.note_configuration(spare_replicas(&after));
         if is_uncompared {
             logs.break_all(&mut self.base.counters);
         }

@@ -46,25 +46,26 @@ impl TransferFacts<'_> {
         awaited.filter(|_| involved).collect()
     }
 
-    /// Whether this node's join has ended without its comparison with a leaving node that is still a member.
+    /// Whether a transfer to this node has ended without its comparison with a leaving node that is not removed.
     /// No log then names what that node had missed (protocol rule 18).
-    pub(super) fn ends_join_uncompared(
+    pub(super) fn ends_uncompared(
         &self,
         id: PartitionId,
         before: &Register,
         after: &Register,
     ) -> bool {
         let here = self.base.here;
-        if before.epoch == after.epoch || !before.joiners().contains(&here) {
+        if before.epoch == after.epoch || !before.receivers().contains(&here) {
             return false;
         }
         let was_cancelled = !before.is_decided()
             && after.epoch == before.epoch.next()
-            && !after.current.contains(here);
+            && (!after.current.contains(here) || after.current == before.current);
         let compared = self.state.caught_up_with.get(&id);
         let compared = compared.filter(|_| before.stage() == Some(Stage::Committed));
         let is_uncompared = |node: NodeId| {
-            !self.membership.is_removed(node)
+            node != here
+                && !self.membership.is_removed(node)
                 && compared.is_none_or(|(_, nodes)| !nodes.contains(&node))
         };
         // Under a later ballot, any node of the former set may have left.

@@ -19,7 +19,7 @@ use super::partition::Partition;
 use super::reports::add_names;
 use crate::counters::Counters;
 use crate::replica::{Replica, ReplicaEffect};
-use crate::rows::{GENERATIONS_FROM, first_generation, generation_of};
+use crate::rows::{GENERATIONS_FROM, generation_of, least_generation};
 
 /// What this process knows about the age of its disk.
 #[derive(Debug)]
@@ -32,6 +32,8 @@ pub(super) struct DiskAge {
     /// The generation that follows those of all adopted names. It is at least 1: a disk of generation 0
     /// may have been refilled by a release that counted no generations.
     generation_due: u64,
+    /// Whether this process has been without witnesses, and has begun no generation with any since.
+    has_lacked_witnesses: bool,
     /// The generation that the row of checkpoint names has on disk.
     pub(super) generation_stored: u64,
 }
@@ -42,6 +44,7 @@ impl DiskAge {
             is_recovering: false,
             has_tried_peers: false,
             generation_due: 1,
+            has_lacked_witnesses: false,
             generation_stored: 0,
         }
     }
@@ -125,13 +128,20 @@ impl Copies {
         self.disk.is_recovering || self.is_generation_due(format)
     }
 
+    /// Notes whether no other node knows this disk by its checkpoints, as for a lone replica.
+    pub(crate) fn note_witnesses(&mut self) {
+        self.disk.has_lacked_witnesses = self.disk.has_lacked_witnesses || !self.has_witnesses();
+    }
+
     fn has_witnesses(&self) -> bool {
         let others = |id: &PartitionId| Some(&self.partitions.get(*id)?.standing.others);
         self.own.iter().filter_map(others).any(|others| !others.is_empty())
     }
 
     fn is_generation_due(&self, format: Format) -> bool {
-        format >= GENERATIONS_FROM && self.disk.generation_due > self.names.generation()
+        let has_gained_witnesses = self.disk.has_lacked_witnesses && self.has_witnesses();
+        format >= GENERATIONS_FROM
+            && (self.disk.generation_due > self.names.generation() || has_gained_witnesses)
     }
 
     /// Ends the recovery from a loss, and begins the generation that is due. That waits until every copy
@@ -152,14 +162,14 @@ impl Copies {
         if !self.is_generation_due(format) {
             return;
         }
-        let generation = match self.disk.generation_due {
-            // No member has named a generation, but a disk before this one may have had one. The node has
-            // lost its witnesses since, and that took reconfigurations (history 153).
-            1 if self.has_witnesses() => first_generation(reconfigurations()),
-            // No member would learn this generation, so the next disk could begin below it.
-            1 => return,
-            due => due,
-        };
+        let mut generation = self.disk.generation_due;
+        // An earlier disk may have had a generation that no member names. The node has then lost its
+        // witnesses since, which took reconfigurations (history 153). A disk without witnesses must not
+        // jump: it could outrank the next disk unseen.
+        if self.has_witnesses() {
+            generation = generation.max(least_generation(reconfigurations()));
+            self.disk.has_lacked_witnesses = false;
+        }
         self.names.begin_generation(generation);
         self.disk.generation_due = self.names.generation();
         // The other members must learn the generation, because the disk after this one gets its own

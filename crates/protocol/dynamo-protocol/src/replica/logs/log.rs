@@ -27,6 +27,9 @@ const MARKS_MAX: usize = 64;
 /// The keys of one row. A reader takes whole rows, so the longest one has 64 KiB.
 const ROW_KEYS_MAX: usize = 64;
 
+/// The refused differences that a log keeps: those of 16 sessions of anti-entropy. Beyond that it breaks.
+const REFUSED_MAX: usize = 1 << 16;
+
 /// A changed header goes with every batch until one of them is applied. So the disk never has a record
 /// without the break that came before it, whichever batches it refuses.
 #[derive(Debug)]
@@ -35,8 +38,15 @@ pub(super) struct Log {
     state: State,
     /// The keys for the next batch. The slots and the sessions of anti-entropy bound them.
     pending: Vec<Key>,
-    /// Whether they include differences from a leaving node, which no record accompanies.
-    has_differences: bool,
+    /// Those of them that are differences from a leaving node. No record accompanies these, so the log itself
+    /// must repeat them if the disk refuses them.
+    differences: Vec<Key>,
+    /// The differences that the disk has refused, for the next tick. At most [`REFUSED_MAX`].
+    refused: Vec<Key>,
+    /// The differences that the disk has refused at least once, and still lacks.
+    owed: usize,
+    /// How many of `differences` are owed.
+    repeated: usize,
     /// The number of the next entry.
     next: u64,
     /// Readers see the entries before this number.
@@ -79,7 +89,9 @@ pub(in crate::replica) struct LogStore {
     entries: Range<u64>,
     /// The revision of the batch's header, and the number up to which it deletes rows.
     header: Option<(u64, u64)>,
-    has_differences: bool,
+    differences: Vec<Key>,
+    /// How many of them the disk has refused before.
+    repeated: usize,
 }
 
 impl Log {
@@ -93,7 +105,10 @@ impl Log {
             header: LogHeader::default(),
             state: State::Closed,
             pending: Vec::new(),
-            has_differences: false,
+            differences: Vec::new(),
+            refused: Vec::new(),
+            owed: 0,
+            repeated: 0,
             next: end,
             applied: end,
             deleted: 0,
@@ -130,7 +145,7 @@ impl Log {
 
     pub(super) fn close(&mut self) {
         if self.is_open() {
-            (self.state, self.pending, self.has_differences) = (State::Closed, Vec::new(), false);
+            (self.state, self.pending) = (State::Closed, Vec::new());
             self.header_changed();
         }
     }
@@ -157,12 +172,19 @@ impl Log {
     }
 
     /// Returns whether the log has taken the key.
-    pub(super) fn append(&mut self, key: &Key, is_difference: bool) -> bool {
-        if self.is_open() {
-            self.pending.push(key.clone());
-            self.has_differences |= is_difference;
-        }
+    pub(super) fn append(&mut self, key: &Key) -> bool {
+        self.pending.extend(self.is_open().then(|| key.clone()));
         self.is_open()
+    }
+
+    pub(super) fn append_difference(&mut self, key: &Key) {
+        if self.append(key) {
+            self.differences.push(key.clone());
+        }
+    }
+
+    pub(super) fn owes_differences(&self) -> bool {
+        self.owed > 0
     }
 
     pub(super) fn needs_batch(&self) -> bool {
@@ -222,19 +244,22 @@ impl Log {
             bucket: bucket.clone(),
             entries: first..self.next,
             header: has_header.then_some((self.revision, trimmed)),
-            has_differences: core::mem::take(&mut self.has_differences),
+            differences: core::mem::take(&mut self.differences),
+            repeated: core::mem::take(&mut self.repeated),
         };
         let is_settled = self.has_settled_epoch();
         stores.add_log(store, if is_settled { Durability::Buffered } else { Durability::Synced });
     }
 
-    pub(super) fn stored(&mut self, store: &LogStore, is_applied: bool, counters: &mut Counters) {
+    pub(super) fn stored(&mut self, store: LogStore, is_applied: bool, counters: &mut Counters) {
+        self.owed = self.owed.saturating_sub(store.repeated);
         if !is_applied {
             // Other entries are lost together with their records, or with the answers that wait for them.
-            if store.has_differences {
-                self.forget_epochs(counters);
+            if self.refused.len() + store.differences.len() > REFUSED_MAX {
+                return self.forget_epochs(counters);
             }
-            return;
+            self.owed += store.differences.len();
+            return self.refused.extend(store.differences);
         }
         counters.feed_entries_logged += store.entries.end - store.entries.start;
         self.applied = store.entries.end;
@@ -247,6 +272,10 @@ impl Log {
     pub(super) fn tick(&mut self, now: Now, earliest: WallTime) {
         self.is_urgent |= self.stored_revision < self.revision;
         let State::Open(retention) = self.state else { return };
+        for key in core::mem::take(&mut self.refused) {
+            self.append_difference(&key);
+            self.repeated += 1;
+        }
         let age =
             |mark: &LogMark, at: WallTime| Duration::from_micros(at.0.saturating_sub(mark.time.0));
         // A clock that was ahead must not keep its entries until then.
@@ -307,7 +336,7 @@ impl Log {
             }
             _ => None,
         };
-        let (place, first) = found.unwrap_or((0, epochs[present].first));
+        let (place, first) = found.unwrap_or((present, epochs[present].first));
         let mut page = LogPage::default();
         page.reached = end;
         page.is_trimmed = found.is_some() && first < *trimmed;

@@ -1,0 +1,338 @@
+//! Feeds of changed keys (protocol rule 18): what a follower hears, and when it must begin anew.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
+use dynamo_messages::{Failure, Reply, Request, RequestExtras};
+use dynamo_protocol::{Column, StoreWrite, rows};
+use dynamo_simulator::script::{self, Script, Traffic};
+use dynamo_types::{Bucket, BucketSettings, Key, Profile, Retention};
+
+use super::{DAY, MINUTE, SECOND, bucket, is_stored, leave, node, put_with_w, set, with_spares};
+use crate::steps::{AT_REST, committed, keys, milliseconds, put_all};
+
+/// Sends a request, and lets time pass until its answer.
+fn await_reply(script: &mut Script, at: HostIndex, request: Request) -> Reply {
+    let asked = script.ask(at, request);
+    script.wait_for(3 * SECOND, milliseconds(10), |script| script.answer(asked).is_some());
+    script.answer(asked).expect("every request is answered").clone()
+}
+
+fn keep_changes_of(script: &mut Script, bucket: Bucket, time: Option<Duration>) {
+    let n = script.node(node(1)).replication();
+    let settings = BucketSettings::of_profile(Profile::default(), n);
+    let mut extras = RequestExtras::default();
+    extras.feed = Some(FeedSetting::new(time.map(|time| Retention::new(time).unwrap())));
+    let reply = await_reply(script, node(1), Request::PutBucket { bucket, settings }.with(extras));
+    assert!(matches!(reply.plain(), Reply::Bucket { .. }), "{reply:?}");
+}
+
+#[derive(Clone)]
+struct Follower(FeedRequest);
+
+impl Follower {
+    /// Turns the feed on, and takes a cursor.
+    fn of(script: &mut Script, bucket: Bucket, retention: Duration) -> Self {
+        keep_changes_of(script, bucket.clone(), Some(retention));
+        let mut follower = Self(FeedRequest::new(bucket, None));
+        assert_eq!(follower.read(script, node(1)), (named([]), 0));
+        follower
+    }
+
+    fn new(script: &mut Script) -> Self {
+        Self::of(script, bucket(), DAY)
+    }
+
+    fn page(&mut self, script: &mut Script, at: HostIndex) -> Result<FeedPage, Box<Reply>> {
+        match await_reply(script, at, Request::Changes(self.0.clone())) {
+            Reply::Changes(page) => {
+                self.0.cursor = Some(page.cursor.clone());
+                Ok(page)
+            }
+            other => Err(Box::new(other)),
+        }
+    }
+
+    /// The keys up to the end of all logs, and `missing` of the last page.
+    fn read(&mut self, script: &mut Script, at: HostIndex) -> (BTreeSet<String>, u32) {
+        let mut keys = BTreeSet::new();
+        loop {
+            let page = self.page(script, at).unwrap();
+            keys.extend(page.keys.iter().map(|key| String::from_utf8(key.as_bytes().to_vec()).unwrap()));
+            if !page.more {
+                return (keys, page.missing);
+            }
+        }
+    }
+
+    fn refusal(&mut self, script: &mut Script) -> FeedRefusal {
+        match self.page(script, node(1)).map_err(|reply| *reply) {
+            Err(Reply::ChangesRefused { reason, .. }) => reason,
+            other => panic!("not refused: {other:?}"),
+        }
+    }
+
+    /// Reads on until no loss counts any more. Returns the keys.
+    fn forgive(&mut self, script: &mut Script, at: HostIndex) -> BTreeSet<String> {
+        script.wait(MINUTE);
+        let pages = [(); 3].map(|()| self.read(script, at));
+        assert_eq!(pages[2].1, 0);
+        pages.into_iter().flat_map(|(keys, _)| keys).collect()
+    }
+}
+
+fn named<const N: usize>(keys: [&str; N]) -> BTreeSet<String> {
+    keys.map(String::from).into()
+}
+
+fn log_rows(script: &Script, host: HostIndex) -> Vec<bytes::Bytes> {
+    let keys = script.disk(host).rows(Column::Meta).map(|(key, _)| key.clone());
+    keys.filter(|key| key[0] == rows::LOG_ENTRIES).collect()
+}
+
+fn wipe(script: &mut Script, host: HostIndex) {
+    script.lose_disks(&[host]);
+    script.wait(10 * SECOND);
+    script.await_rest(AT_REST);
+}
+
+#[test]
+fn any_node_continues_and_a_delete_is_named_after_its_collection() {
+    let mut script = Script::lockstep(3, 3);
+    let context = script.write(node(1), "old", "value", &[]);
+    let mut follower = Follower::new(&mut script);
+    script.write(node(2), "new", "value", &[]);
+    script.delete(node(3), "old", &[&context]);
+    script.wait(2 * MINUTE);
+    assert!(script.holders("old").is_empty());
+    script.restart(node(1));
+    follower.0.limit = 1;
+    assert_eq!(follower.read(&mut script, node(2)), (named(["new", "old"]), 0));
+    assert_eq!(follower.read(&mut script, node(3)), (named([]), 0));
+}
+
+#[test]
+fn a_bucket_without_a_feed_logs_nothing() {
+    let mut script = Script::lockstep(3, 3);
+    keep_changes_of(&mut script, Bucket::new("other").unwrap(), Some(DAY));
+    script.write(node(1), "k", "value", &[]);
+    assert_eq!(Follower(FeedRequest::new(bucket(), None)).refusal(&mut script), FeedRefusal::Off);
+    for host in script.hosts() {
+        assert_eq!((log_rows(&script, host).len(), script.counters(host).feed_entries_logged), (0, 0));
+    }
+}
+
+#[test]
+fn a_key_is_named_again_when_a_majority_gets_it() {
+    let mut script = Script::lockstep(3, 3);
+    let mut follower = Follower::new(&mut script);
+    script.isolate(node(1), true);
+    assert!(is_stored(&put_with_w(&mut script, node(1), "k", "value", 1)));
+    assert_eq!(follower.read(&mut script, node(1)), (named(["k"]), 2));
+    script.isolate(node(1), false);
+    script.wait(MINUTE);
+    assert_eq!(follower.read(&mut script, node(2)), (named(["k"]), 0));
+}
+
+#[test]
+fn a_waiting_follower_hears_of_its_key_within_a_tick() {
+    let mut script = Script::lockstep(4, 3);
+    let (replicas, others) = script.replicas_of("mine");
+    let Follower(mut request) = Follower::new(&mut script);
+    (request.wait_ms, request.filter.key) = (20_000, Some(Key::new("mine").unwrap()));
+    let asked = script.ask(others[0], Request::Changes(request.clone()));
+    script.write(node(1), "other", "value", &[]);
+    script.wait(5 * SECOND);
+    assert_eq!(script.answer(asked), None);
+    script.write(replicas[0], "mine", "value", &[]);
+    script.wait(milliseconds(50));
+    let Some(Reply::Changes(page)) = script.answer(asked).cloned() else { panic!("no page") };
+    assert_eq!(page.keys, [Key::new("mine").unwrap()]);
+    request.cursor = Some(page.cursor);
+    let asked = script.ask(others[0], Request::Changes(request));
+    script.wait(milliseconds(20_050));
+    assert!(matches!(script.answer(asked), Some(Reply::Changes(page)) if page.keys.is_empty()));
+}
+
+#[test]
+fn further_waits_are_refused_and_other_requests_are_not() {
+    let mut script = Script::lockstep_with(3, 3, |options| options.requests_max = 1000);
+    let mut follower = Follower::new(&mut script);
+    let mut request = follower.0.clone();
+    request.wait_ms = 10_000;
+    let asked = Vec::from_iter((0..=256).map(|_| script.ask(node(1), Request::Changes(request.clone()))));
+    assert!(matches!(script.answer(asked[256]), Some(Reply::Failed(Failure::Overloaded { .. }))));
+    assert_eq!(follower.read(&mut script, node(1)), (named([]), 0));
+    script.write(node(2), "k", "value", &[]);
+    script.wait(milliseconds(50));
+    let has_key = |asked| matches!(script.answer(asked), Some(Reply::Changes(page)) if page.keys.len() == 1);
+    assert!(asked[..256].iter().copied().all(has_key));
+}
+
+#[test]
+fn a_join_a_leave_and_lost_disks_in_turn_replay_nothing() {
+    let mut script = with_spares(1);
+    put_all(&mut script, &[node(1)], &keys("cold", 40));
+    let mut follower = Follower::new(&mut script);
+    committed(&script.change(node(1), &[script::join(node(4))]));
+    script.write(node(1), "joined", "value", &[]);
+    script.await_rest(AT_REST);
+    assert_eq!(follower.read(&mut script, node(4)), (named(["joined"]), 0));
+    for (host, key) in [(node(2), "first"), (node(3), "second")] {
+        script.write(node(1), key, "value", &[]);
+        wipe(&mut script, host);
+        assert_eq!(follower.read(&mut script, node(1)), (named([key]), 1));
+        assert_eq!(follower.forgive(&mut script, node(1)), named([]));
+    }
+    leave(&mut script, node(2));
+    script.wait(2 * MINUTE);
+    assert_eq!(follower.forgive(&mut script, node(1)), named([]));
+}
+
+#[test]
+fn two_lost_logs_end_a_cursor_that_has_not_caught_up_between_them() {
+    let mut script = Script::lockstep(3, 3);
+    let mut follower = Follower::new(&mut script);
+    script.back_up(node(2));
+    script.write(node(1), "k", "value", &[]);
+    script.wait(MINUTE);
+    script.restore(node(2));
+    script.await_rest(AT_REST);
+    assert_eq!(follower.clone().read(&mut script, node(1)), (named(["k"]), 1));
+    wipe(&mut script, node(3));
+    assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
+}
+
+#[test]
+fn a_damaged_row_breaks_its_log() {
+    let mut script = Script::lockstep(3, 3);
+    let mut follower = Follower::new(&mut script);
+    script.write(node(1), "k", "value", &[]);
+    let row = log_rows(&script, node(2)).remove(0);
+    assert!(script.damage_row(node(2), Column::Meta, row));
+    assert_eq!(follower.read(&mut script, node(1)), (named(["k"]), 1));
+    assert_eq!(follower.forgive(&mut script, node(1)), named([]));
+}
+
+#[test]
+fn a_power_cut_that_reuses_numbers_hides_no_later_entry() {
+    let mut script = Script::lockstep(1, 1);
+    let mut follower = Follower::new(&mut script);
+    script.buffer_writes();
+    put_all(&mut script, &[node(1)], &keys("unsynced", 5));
+    assert_eq!(follower.read(&mut script, node(1)).0.len(), 5);
+    script.power_cut();
+    script.wait(10 * SECOND);
+    script.write(node(1), "later", "value", &[]);
+    assert_eq!(follower.read(&mut script, node(1)), (named(["later"]), 0));
+}
+
+#[test]
+fn old_entries_go_and_only_a_cursor_that_has_not_read_them_is_lost() {
+    let mut script = Script::lockstep(3, 3);
+    let mut behind = Follower::of(&mut script, bucket(), 10 * SECOND);
+    script.write(node(1), "k", "value", &[]);
+    script.wait(9 * SECOND);
+    let mut current = behind.clone();
+    assert_eq!(current.read(&mut script, node(1)), (named(["k"]), 0));
+    script.restart(node(2));
+    script.wait(MINUTE);
+    assert!(script.hosts().iter().all(|host| log_rows(&script, *host).is_empty()));
+    assert_eq!(current.read(&mut script, node(1)), (named([]), 0));
+    assert_eq!(behind.refusal(&mut script), FeedRefusal::Lost);
+}
+
+#[test]
+fn a_feed_outlasts_other_settings_but_no_pause_and_no_other_reconciliation() {
+    let mut script = Script::lockstep(3, 3);
+    let mut follower = Follower::new(&mut script);
+    script.request(node(2), set(Profile::ReadEngine));
+    script.write(node(1), "k", "value", &[]);
+    assert_eq!(follower.read(&mut script, node(3)), (named(["k"]), 0));
+    script.request(node(2), set(Profile::Timestamp));
+    assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
+    let mut follower = Follower::new(&mut script);
+    script.write(node(1), "k", "value", &[]);
+    keep_changes_of(&mut script, bucket(), None);
+    assert_eq!(follower.refusal(&mut script), FeedRefusal::Off);
+    let is_of_log = |key: &bytes::Bytes| [rows::LOG_END, rows::LOG_ENTRIES, rows::LOG_HEADER].contains(&key[0]);
+    assert!(!script.disk(node(3)).rows(Column::Meta).any(|(key, _)| is_of_log(key)));
+    keep_changes_of(&mut script, bucket(), Some(DAY));
+    assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
+}
+
+/// The joining node copies the put without logging it, and the leaving one has never seen it.
+#[test]
+fn a_put_that_a_leaving_node_has_missed_is_logged_by_its_successor() {
+    for refuses_at_first in [false, true] {
+        let mut script = with_spares(1);
+        let mut follower = Follower::new(&mut script);
+        script.faults().refused_writes.insert(node(1), |write| {
+            matches!(write, StoreWrite::Put { column: Column::Objects, .. })
+        });
+        script.write(node(2), "k", "value", &[]);
+        if refuses_at_first {
+            script.faults().refused_writes.insert(node(4), |write| {
+                matches!(write, StoreWrite::Put { column: Column::Meta, key, .. } if key[0] == rows::LOG_ENTRIES)
+            });
+        }
+        committed(&script.change(node(2), &[script::join(node(4)), script::leave(node(1))]));
+        script.wait(20 * SECOND);
+        script.faults().refused_writes.remove(&node(4));
+        script.wait(2 * MINUTE);
+        let counters = script.counters(node(4));
+        assert!(counters.feed_entries_logged > 0 && counters.feed_logs_broken == 0);
+        assert_eq!(follower.forgive(&mut script, node(2)), named(["k"]));
+    }
+}
+
+#[test]
+fn a_cursor_crosses_changes_of_n_and_counts_the_smallest_set_that_it_has_not_seen() {
+    let mut script = Script::lockstep(3, 3);
+    let mut asleep = Follower::new(&mut script);
+    for (n, key) in [(1, "alone"), (3, "grown")] {
+        committed(&script.resize(node(1), &[], n));
+        script.await_rest(AT_REST);
+        script.write(node(1), key, "value", &[]);
+    }
+    let mut awake = asleep.clone();
+    assert_eq!(awake.forgive(&mut script, node(2)), named(["alone", "grown"]));
+    wipe(&mut script, node(2));
+    assert_eq!(awake.forgive(&mut script, node(2)), named([]));
+    assert_eq!(asleep.refusal(&mut script), FeedRefusal::Lost);
+}
+
+#[test]
+fn after_a_growth_from_one_node_a_lost_disk_ends_no_cursor() {
+    let mut script = Script::lockstep(3, 1);
+    let mut follower = Follower::new(&mut script);
+    committed(&script.resize(node(1), &[], 3));
+    script.await_rest(AT_REST);
+    follower.forgive(&mut script, node(1));
+    wipe(&mut script, node(3));
+    assert_eq!(follower.read(&mut script, node(3)), (named([]), 1));
+}
+
+#[test]
+fn no_page_is_whole_while_an_acknowledged_linearizable_write_is_unpublished() {
+    let mut script = Script::lockstep(3, 3);
+    let locks = Bucket::parse(":locks").unwrap();
+    let mut follower = Follower::of(&mut script, locks.clone(), DAY);
+    for host in script.hosts() {
+        let others = script.hosts().into_iter().map(|other| (host, other, Traffic::Writes));
+        let others = Vec::from_iter(others);
+        script.faults().lost_messages.extend(others);
+        script.faults().refused_writes.insert(host, |write| {
+            matches!(write, StoreWrite::Put { key, .. } if key.ends_with(b":locksk"))
+        });
+    }
+    let mut put = script.mutation("k", Some("value"), &[]);
+    put.name.bucket = locks;
+    assert!(is_stored(await_reply(&mut script, node(1), Request::Mutate(put)).plain()));
+    let (keys, missing) = follower.read(&mut script, node(1));
+    assert!(keys.is_empty() && missing >= 2, "{keys:?}, {missing}");
+    *script.faults() = Default::default();
+    assert_eq!(follower.forgive(&mut script, node(1)), named(["k"]));
+}
