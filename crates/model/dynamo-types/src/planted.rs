@@ -256,11 +256,11 @@ planted_bugs! {
     /// Only the coordinator of a put logs its key.
     FeedLogsAtCoordinator = "feed_logs_at_coordinator" by Followers,
     /// A log keeps its epochs although its node has lost data.
-    FeedSurvivesLoss = "feed_survives_loss" by Followers,
+    FeedSurvivesLoss = "feed_survives_loss" by Scripts,
     /// A cursor goes on after it has lost the logs of a majority.
     FeedToleratesMajority = "feed_tolerates_majority" by Followers,
     /// A cursor forgives its losses before anti-entropy has made up for them.
-    FeedForgivesUnverified = "feed_forgives_unverified" by Followers,
+    FeedForgivesUnverified = "feed_forgives_unverified" by Scripts,
 }
 
 #[cfg(planted_bugs)]

@@ -10,7 +10,7 @@ mod collection;
 mod divergence;
 mod expiry;
 mod explains;
-mod feeds;
+pub(crate) mod feeds;
 mod gets;
 mod hints;
 mod journal_histories;

@@ -6,6 +6,7 @@ use dynamo_types::planted::PlantedBug::*;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
 use crate::collected::history_2_a_tombstone_stays_while_what_it_replaced_is_on_its_way;
+use crate::lockstep::feeds;
 use crate::lockstep::linearizable::{rivals::*, takeovers::*, transfers::*};
 use crate::lockstep::old_settings::seed_5618_two_empty_disks_acknowledge_no_put_with_the_default_quorum;
 use crate::lockstep::updates::entry_answers::history_140_a_late_set_does_not_run_on_an_old_answer;
@@ -24,10 +25,19 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (OneSetSuffices, a_round_during_a_transfer_needs_a_majority_of_both_sets),
     (EntryAnswerNeverAges, history_140_a_late_set_does_not_run_on_an_old_answer),
     (StartAnswersAlone, || {
-        catch_unwind(seed_5618_two_empty_disks_acknowledge_no_put_with_the_default_quorum)
-            .map_err(|_| "see the panic above".to_owned())
+        outcome_of(seed_5618_two_empty_disks_acknowledge_no_put_with_the_default_quorum)
+    }),
+    (FeedSurvivesLoss, || {
+        outcome_of(feeds::two_lost_logs_end_a_cursor_that_has_not_caught_up_between_them)
+    }),
+    (FeedForgivesUnverified, || {
+        outcome_of(feeds::a_damaged_row_counts_as_a_loss_until_the_copies_are_compared)
     }),
 ];
+
+fn outcome_of(test: fn()) -> Result<(), String> {
+    catch_unwind(test).map_err(|_| "see the panic above".to_owned())
+}
 
 /// This is one test because a planted bug is on for the whole process.
 #[test]

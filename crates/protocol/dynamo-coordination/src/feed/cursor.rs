@@ -103,6 +103,12 @@ impl Cursor {
         self.tracks.values().any(|track| track.start == LogStart::Now)
     }
 
+    /// Whether a page has found all members verified, so that the next whole one forgives the losses.
+    #[must_use]
+    pub fn is_mended(&self) -> bool {
+        self.mended.is_some()
+    }
+
     /// Where to continue in a member's log.
     #[must_use]
     pub fn start_of(&self, member: NodeId) -> LogStart {

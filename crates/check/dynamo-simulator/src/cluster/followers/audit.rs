@@ -25,7 +25,7 @@ const MIRRORS: &str = "mirrors_equal_their_buckets";
 const WITNESSES: &str = "stale_keys_have_enough_logs";
 /// After `more: false` and `missing: 0`, a mirror has all writes that a majority had acknowledged.
 const PROMISE: &str = "whole_pages_name_acknowledged_writes";
-/// At rest, a follower comes to `missing: 0`.
+/// At rest, a follower comes to `missing: 0`, and its cursor to the F of the present N.
 const CATCHES_UP: &str = "followers_catch_up";
 
 /// Dozens of rounds of anti-entropy, which a cursor needs to forgive a loss.
@@ -132,7 +132,13 @@ impl Cluster {
             let promises = |cluster: &Self| cluster.followers.checked.get(PROMISE).copied();
             let before = promises(self);
             self.followers.all[follower].promised_at = None;
-            caught_up &= self.follow_until(follower, host, |cluster| promises(cluster) > before);
+            let n = self.replication_at(host);
+            let is_whole = |cursor: Cursor| !cursor.awaits_verification(n.get() - n.majority());
+            caught_up &= self.follow_until(follower, host, |cluster| {
+                promises(cluster) > before
+                    && cluster.followers.all[follower].unread.is_empty()
+                    && cluster.cursor_of(follower).is_some_and(is_whole)
+            });
             let of = &self.followers.all[follower];
             let stuck = (!caught_up).then(|| {
                 format!(

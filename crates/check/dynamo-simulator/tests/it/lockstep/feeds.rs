@@ -60,7 +60,9 @@ impl Follower {
         let mut keys = BTreeSet::new();
         loop {
             let page = self.page(script, at).unwrap();
-            keys.extend(page.keys.iter().map(|key| String::from_utf8(key.as_bytes().to_vec()).unwrap()));
+            keys.extend(
+                page.keys.iter().map(|key| String::from_utf8(key.as_bytes().to_vec()).unwrap()),
+            );
             if !page.more {
                 return (keys, page.missing);
             }
@@ -120,7 +122,10 @@ fn a_bucket_without_a_feed_logs_nothing() {
     script.write(node(1), "k", "value", &[]);
     assert_eq!(Follower(FeedRequest::new(bucket(), None)).refusal(&mut script), FeedRefusal::Off);
     for host in script.hosts() {
-        assert_eq!((log_rows(&script, host).len(), script.counters(host).feed_entries_logged), (0, 0));
+        assert_eq!(
+            (log_rows(&script, host).len(), script.counters(host).feed_entries_logged),
+            (0, 0)
+        );
     }
 }
 
@@ -162,12 +167,14 @@ fn further_waits_are_refused_and_other_requests_are_not() {
     let mut follower = Follower::new(&mut script);
     let mut request = follower.0.clone();
     request.wait_ms = 10_000;
-    let asked = Vec::from_iter((0..=256).map(|_| script.ask(node(1), Request::Changes(request.clone()))));
+    let asked =
+        Vec::from_iter((0..=256).map(|_| script.ask(node(1), Request::Changes(request.clone()))));
     assert!(matches!(script.answer(asked[256]), Some(Reply::Failed(Failure::Overloaded { .. }))));
     assert_eq!(follower.read(&mut script, node(1)), (named([]), 0));
     script.write(node(2), "k", "value", &[]);
     script.wait(milliseconds(50));
-    let has_key = |asked| matches!(script.answer(asked), Some(Reply::Changes(page)) if page.keys.len() == 1);
+    let has_key =
+        |asked| matches!(script.answer(asked), Some(Reply::Changes(page)) if page.keys.len() == 1);
     assert!(asked[..256].iter().copied().all(has_key));
 }
 
@@ -192,7 +199,7 @@ fn a_join_a_leave_and_lost_disks_in_turn_replay_nothing() {
 }
 
 #[test]
-fn two_lost_logs_end_a_cursor_that_has_not_caught_up_between_them() {
+pub(crate) fn two_lost_logs_end_a_cursor_that_has_not_caught_up_between_them() {
     let mut script = Script::lockstep(3, 3);
     let mut follower = Follower::new(&mut script);
     script.back_up(node(2));
@@ -206,13 +213,16 @@ fn two_lost_logs_end_a_cursor_that_has_not_caught_up_between_them() {
 }
 
 #[test]
-fn a_damaged_row_breaks_its_log() {
+pub(crate) fn a_damaged_row_counts_as_a_loss_until_the_copies_are_compared() {
     let mut script = Script::lockstep(3, 3);
     let mut follower = Follower::new(&mut script);
     script.write(node(1), "k", "value", &[]);
     let row = log_rows(&script, node(2)).remove(0);
     assert!(script.damage_row(node(2), Column::Meta, row));
     assert_eq!(follower.read(&mut script, node(1)), (named(["k"]), 1));
+    for _ in 0..3 {
+        assert_eq!(follower.read(&mut script, node(1)), (named([]), 1));
+    }
     assert_eq!(follower.forgive(&mut script, node(1)), named([]));
 }
 
@@ -257,7 +267,8 @@ fn a_feed_outlasts_other_settings_but_no_pause_and_no_other_reconciliation() {
     script.write(node(1), "k", "value", &[]);
     keep_changes_of(&mut script, bucket(), None);
     assert_eq!(follower.refusal(&mut script), FeedRefusal::Off);
-    let is_of_log = |key: &bytes::Bytes| [rows::LOG_END, rows::LOG_ENTRIES, rows::LOG_HEADER].contains(&key[0]);
+    let is_of_log =
+        |key: &bytes::Bytes| [rows::LOG_END, rows::LOG_ENTRIES, rows::LOG_HEADER].contains(&key[0]);
     assert!(!script.disk(node(3)).rows(Column::Meta).any(|(key, _)| is_of_log(key)));
     keep_changes_of(&mut script, bucket(), Some(DAY));
     assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
@@ -324,9 +335,10 @@ fn no_page_is_whole_while_an_acknowledged_linearizable_write_is_unpublished() {
         let others = script.hosts().into_iter().map(|other| (host, other, Traffic::Writes));
         let others = Vec::from_iter(others);
         script.faults().lost_messages.extend(others);
-        script.faults().refused_writes.insert(host, |write| {
-            matches!(write, StoreWrite::Put { key, .. } if key.ends_with(b":locksk"))
-        });
+        script.faults().refused_writes.insert(
+            host,
+            |write| matches!(write, StoreWrite::Put { key, .. } if key.ends_with(b":locksk")),
+        );
     }
     let mut put = script.mutation("k", Some("value"), &[]);
     put.name.bucket = locks;

@@ -215,7 +215,7 @@ impl Feeds<'_> {
         let (Stage::Asking(round), Some(cursor)) = (&follower.stage, &mut follower.cursor) else {
             unreachable!("a round has a cursor");
         };
-        let is_new = cursor.is_new();
+        let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
         let (tolerated, limit) = (self.tolerated(), follower.request.limit);
         let merged = match cursor.advance(&round.roster, &round.answers, tolerated, limit as usize)
         {
@@ -229,15 +229,18 @@ impl Feeds<'_> {
             }
             Err(losses) => return self.reply(follower.client, lost(&reason_of(losses))),
         };
-        if !merged.keys.is_empty()
-            || self.base.now.monotonic >= follower.waits_until
-            || self.must_end_waits()
-        {
+        // A follower that asks seldom should not carry its losses for one more request.
+        let may_forgive = cursor.is_mended() && !was_mended;
+        let is_time_over = self.base.now.monotonic >= follower.waits_until && !may_forgive;
+        if !merged.keys.is_empty() || is_time_over || self.must_end_waits() {
             return self.reply_page(&follower, merged);
         }
         follower.last = Some((merged.more, merged.missing));
-        follower.stage =
-            if merged.more { Stage::Due } else { Stage::Waiting(round.roster.digest()) };
+        follower.stage = if merged.more || may_forgive {
+            Stage::Due
+        } else {
+            Stage::Waiting(round.roster.digest())
+        };
         self.state.followers.insert(id, follower);
     }
 
