@@ -1,3 +1,5 @@
+//! The merging of logs into a page, and the counting of losses.
+
 use alloc::string::String;
 
 use dynamo_messages::feed::LogEntry;
