@@ -31,6 +31,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         page.entries = vec![LogEntry::new(0x0303, WallTime(1_700_000_000_000_000), name().key)];
         (page.reached, page.tolerated) = (position, 2);
         [page.more, page.is_lost, page.is_trimmed, page.is_verified, page.is_closed] = flags;
+        page.awaits_publication = page.is_closed || page.is_verified;
         PeerMessage::LogRead { operation, page: Some(page) }
     };
     let ends = vec![(name().bucket, position)];

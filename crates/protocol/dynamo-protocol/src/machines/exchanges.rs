@@ -257,7 +257,9 @@ impl Exchanges<'_> {
 
     fn take_effects(&mut self) {
         for name in self.state.machine.take_handover_differences() {
-            self.base.replica.logs.mention_difference(&name);
+            if self.base.replica.copies.logs_exchanges(self.registers.partition_of_object(&name)) {
+                self.base.replica.logs.mention_difference(&name);
+            }
         }
         while let Some(effect) = self.state.machine.poll_effect() {
             match effect {

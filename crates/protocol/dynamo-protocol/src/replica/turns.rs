@@ -233,7 +233,7 @@ impl<'a> Turn<'a> {
         let mut mention = match job {
             Job::Write(IncomingWrite { register: Some(_), .. }) => Mention::Always,
             Job::Put(_) | Job::Write(IncomingWrite { state_of: None, .. }) => Mention::IfChanged,
-            _ if self.copies.is_complete(self.partition) => Mention::IfChanged,
+            _ if self.copies.logs_exchanges(self.partition) => Mention::IfChanged,
             _ => Mention::Never,
         };
         if planted(PlantedBug::FeedOmitsRepairs) {

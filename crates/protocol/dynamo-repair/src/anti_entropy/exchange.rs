@@ -187,9 +187,9 @@ impl Exchange {
         self.there_incomplete
     }
 
-    /// Whether this side is a member and the other a former one, and both copies are complete.
+    /// Whether this side is a member and the other a former one, whose copy is complete.
     pub(super) fn takes_over_complete_copy(&self) -> bool {
-        self.sends_lists() && !self.there_incomplete
+        self.sides.there_left && !self.sides.here_left && !self.there_incomplete
     }
 
     /// Adds records that differ.

@@ -8,7 +8,7 @@ use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
 use dynamo_messages::{Failure, Reply, Request, RequestExtras};
 use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::script::{self, Script, Traffic};
-use dynamo_types::{Bucket, BucketSettings, Key, Profile, Retention};
+use dynamo_types::{Bucket, Key, Profile, Retention};
 
 use super::{DAY, MINUTE, SECOND, bucket, is_stored, leave, node, put_with_w, set, with_spares};
 use crate::steps::{AT_REST, committed, keys, milliseconds, put_all};
@@ -21,8 +21,7 @@ fn await_reply(script: &mut Script, at: HostIndex, request: Request) -> Reply {
 }
 
 fn keep_changes_of(script: &mut Script, bucket: Bucket, time: Option<Duration>) {
-    let n = script.node(node(1)).replication();
-    let settings = BucketSettings::of_profile(Profile::default(), n);
+    let settings = script.node(node(1)).buckets().get(&bucket).settings;
     let mut extras = RequestExtras::default();
     extras.feed = Some(FeedSetting::new(time.map(|time| Retention::new(time).unwrap())));
     let reply = await_reply(script, node(1), Request::PutBucket { bucket, settings }.with(extras));
@@ -229,8 +228,8 @@ pub(crate) fn a_damaged_row_counts_as_a_loss_until_the_copies_are_compared() {
 #[test]
 fn a_power_cut_that_reuses_numbers_hides_no_later_entry() {
     let mut script = Script::lockstep(1, 1);
-    let mut follower = Follower::new(&mut script);
     script.buffer_writes();
+    let mut follower = Follower::new(&mut script);
     put_all(&mut script, &[node(1)], &keys("unsynced", 5));
     assert_eq!(follower.read(&mut script, node(1)).0.len(), 5);
     script.power_cut();

@@ -27,6 +27,13 @@ impl Copies {
         self.is_own(partition) && self.partitions.get(partition).is_some_and(Partition::is_complete)
     }
 
+    /// Whether what exchanges bring to this copy is logged for feeds. A refill is not (protocol rule 18).
+    pub(crate) fn logs_exchanges(&self, partition: PartitionId) -> bool {
+        let partition = self.partitions.get(partition).filter(|_| self.is_own(partition));
+        partition
+            .is_some_and(|it| it.incomplete.as_ref().is_none_or(|incomplete| incomplete.has_joined))
+    }
+
     /// The number of this node's copies that are incomplete.
     pub(crate) fn incomplete_count(&self) -> usize {
         self.partitions.iter().filter(|(_, partition)| !partition.is_complete()).count()

@@ -231,8 +231,8 @@ impl Replica {
         }
         let before = core::mem::replace(&mut partition.standing, standing);
         let is_admitted = before.role != Role::Member && partition.standing.role == Role::Member;
-        if is_admitted && !partition.is_complete() {
-            self.logs.break_all(counters);
+        if let Some(incomplete) = &mut partition.incomplete {
+            incomplete.has_joined |= is_admitted;
         }
         if !forgotten.is_empty() {
             // If such a member joins again, a restart would bring the names of its former disk back (history 152).
