@@ -21,7 +21,7 @@ use dynamo_client::{
 
 pub use crate::backup::folder::Location;
 pub use crate::s3::S3Url;
-pub use backups::{BackupArguments, ReadArguments, RestoreArguments};
+pub use backups::{BackupArguments, BackupsArguments, ReadArguments, RestoreArguments};
 pub use conditions::ConditionArguments;
 pub use imports::{
     ExportArguments, ImportArguments, Origin, SourceArguments, TableArguments, VerifyArguments,
@@ -112,6 +112,10 @@ pub enum Command {
     /// The cluster serves meanwhile, so a backup is not a snapshot: it has each key as it was when
     /// it was read. After an interruption, the same command goes on where it stopped.
     Backup(BackupArguments),
+    /// Lists the backups of a directory, which needs no cluster.
+    ///
+    /// It reads only their manifests. `restore --check` reads all files of a backup.
+    Backups(BackupsArguments),
     /// Writes a backup into this cluster, whatever its nodes and its N.
     ///
     /// Each key of the backup ends up with the saved values and no others. Other keys stay. An

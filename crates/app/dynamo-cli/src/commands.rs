@@ -1,6 +1,7 @@
 //! The commands, one module for each kind.
 
 mod backup;
+mod backups;
 mod bucket;
 mod change;
 mod changes;
@@ -60,6 +61,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
             help::man(dir)?;
             return Ok(ExitCode::SUCCESS);
         }
+        Command::Backups(arguments) => return backups::list(arguments).await,
         Command::Restore(arguments) if arguments.check => return restore::check(arguments).await,
         _ => {}
     }
@@ -129,7 +131,10 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Verify(arguments) => verify::verify(&client, arguments).await,
         Command::Backup(arguments) => backup::backup(&client, arguments).await,
         Command::Restore(arguments) => restore::restore(&client, &arguments).await,
-        Command::Bench(_) | Command::Completions { .. } | Command::Man { .. } => {
+        Command::Backups(_)
+        | Command::Bench(_)
+        | Command::Completions { .. }
+        | Command::Man { .. } => {
             unreachable!("answered above")
         }
     };

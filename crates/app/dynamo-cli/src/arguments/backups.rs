@@ -1,4 +1,4 @@
-//! The arguments of `backup` and `restore`, and those of all commands that read whole buckets.
+//! The arguments of `backup`, `backups` and `restore`, and those of all commands that read whole buckets.
 
 use std::time::Duration;
 
@@ -35,6 +35,18 @@ pub struct BackupArguments {
     /// Saves only this bucket. Can be repeated.
     #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket)]
     pub buckets: Vec<Bucket>,
+    /// Adds a numbered backup to DIR, with only the keys that have changed since the last one.
+    ///
+    /// A bucket needs a feed for that, which `bucket set --changes-seconds` turns on. Any other
+    /// bucket is saved in full, with a warning.
+    #[arg(long)]
+    pub incremental: bool,
+    /// Begins a new chain with a full backup once the last one is this old.
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = humantime::parse_duration, requires = "incremental")]
+    pub full_every: Duration,
+    /// After a success, removes each earlier chain whose newest backup is older than this, such as 30d.
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, requires = "incremental")]
+    pub keep: Option<Duration>,
     /// Objects to read at once. Fewer leave more of the cluster's time to its clients.
     #[arg(long, value_name = "COUNT", default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
@@ -43,10 +55,34 @@ pub struct BackupArguments {
     pub read: ReadArguments,
 }
 
+impl BackupArguments {
+    /// How long a failing request is repeated.
+    pub(crate) fn patience(&self) -> Duration {
+        self.read.timeout.unwrap_or(LONG_PATIENCE)
+    }
+}
+
+/// `dynamo backups`.
+#[derive(Debug, Args)]
+pub struct BackupsArguments {
+    /// The directory of `backup --incremental`, or `s3://BUCKET/PATH`.
+    #[arg(value_name = "DIR", value_parser = location())]
+    pub location: Location,
+    /// Prints a line of JSON for each backup.
+    #[arg(long)]
+    pub json: bool,
+    /// How long to try each request to S3, such as 500ms or 3s.
+    #[arg(long, value_parser = humantime::parse_duration)]
+    pub timeout: Option<Duration>,
+}
+
 /// `dynamo restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArguments {
     /// The directory of a backup, or `s3://BUCKET/PATH` as for `backup`. It is only read.
+    ///
+    /// The directory of `backup --incremental` stands for its newest finished backup, and DIR/000017
+    /// for any other.
     #[arg(value_name = "DIR", value_parser = location())]
     pub location: Location,
     /// Restores only this bucket. Can be repeated.
@@ -64,7 +100,7 @@ pub struct RestoreArguments {
     /// Changes nothing, and counts the objects that would be created and replaced.
     #[arg(long)]
     pub dry_run: bool,
-    /// Only checks that the backup is whole, which needs no cluster.
+    /// Only checks that the backup and its chain are whole, which needs no cluster.
     #[arg(long, conflicts_with_all = ["salvage", "keep_settings", "prefix", "missing", "into", "dry_run"])]
     pub check: bool,
     /// Compares all files in S3 with their checksums before it writes, and so downloads them twice.

@@ -22,7 +22,7 @@ pub enum Location {
 }
 
 /// The files of a backup. All calls block.
-pub(crate) trait Folder: Send {
+pub(crate) trait Folder: Send + Sync {
     /// The path or URL of a file, for messages.
     fn name_of(&self, file: &str) -> String;
     /// Returns the first `bytes_max` bytes of a file. The inner error says that this file is absent
@@ -32,7 +32,15 @@ pub(crate) trait Folder: Send {
     fn list(&self, each: &mut dyn FnMut(&str, u64) -> anyhow::Result<()>) -> anyhow::Result<()>;
     /// Stores a new file durably.
     fn create(&self, file: &str, bytes: Bytes) -> anyhow::Result<()>;
+    /// Succeeds if the file is absent.
     fn remove(&self, file: &str) -> anyhow::Result<()>;
+    /// A folder in this one, which need not exist.
+    fn inside(&self, name: &str) -> Box<dyn Folder>;
+    /// The folder that holds this one.
+    fn parent(&self) -> Box<dyn Folder>;
+    /// Creates the folder durably, unless it exists.
+    fn make(&self) -> anyhow::Result<()>;
+    fn remove_if_empty(&self) -> anyhow::Result<()>;
     /// Returns the manifest's text, and the means to change it. Without a manifest, the folder must
     /// be empty or absent.
     fn open_manifest(&self) -> anyhow::Result<(Vec<u8>, Box<dyn ManifestFile>)>;
@@ -79,6 +87,14 @@ impl fmt::Display for Location {
             Self::S3(url) => url.fmt(f),
         }
     }
+}
+
+/// The folder of a URL at a test's server.
+#[cfg(test)]
+pub(super) fn at_server(url: &str, server: &crate::s3::test_server::TestServer) -> Box<dyn Folder> {
+    let (url, variables) = (S3Url::parse(url).unwrap().unwrap(), server.variables());
+    let variables = Variables(&|name| crate::s3::test_server::variable_in(&variables, name));
+    Box::new(s3::S3Folder::new(&url, &variables, Duration::ZERO).unwrap())
 }
 
 fn ensure_empty(folder: &dyn Folder) -> anyhow::Result<()> {

@@ -5,19 +5,26 @@
 use bytes::BufMut as _;
 use serde::{Deserialize, Serialize};
 
+use super::manifest::Link;
 use super::part::Summary;
 use crate::saved_settings::SavedSettings;
 
 /// The first of the numbers that LZ4 reserves for skippable frames.
 const SKIPPABLE_FRAME: u32 = 0x184D_2A50;
 
-/// Holds no time, so that equal buckets give equal parts.
+/// Holds no time, so that equal buckets give equal parts in backups without a parent.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Label {
     pub(super) format: u16,
     pub(super) cluster: String,
     pub(super) bucket: String,
     pub(super) settings: Option<SavedSettings>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) changes_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) full: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) chain: Option<Link>,
     pub(super) part: Summary,
 }
 

@@ -1,7 +1,7 @@
 //! The manifest: one entry a line, each with a checksum that also covers all lines before it.
 
 use anyhow::{Context as _, ensure};
-use dynamo_client::Revocation;
+use dynamo_client::{Bucket, Revocation};
 use dynamo_types::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -10,9 +10,12 @@ use super::part::Part;
 use crate::saved_settings::SavedSettings;
 
 pub(super) const FILE_NAME: &str = "manifest.ndjson";
-/// The format that backups are written in, and the latest that can be read. It rises only when the
-/// files of a backup change, so that earlier releases can restore them until then.
-pub(super) const FORMAT: Format = Format(3);
+/// The format of a backup without a parent. It rises only when the files of such a backup change, so
+/// that earlier releases can restore them until then.
+const FULL_FORMAT: Format = Format(3);
+/// The format of an increment, and the latest that can be read. Earlier releases refuse it, and so
+/// never take an increment for a whole backup.
+pub(super) const INCREMENT_FORMAT: Format = Format(5);
 /// Commands hold the manifest in memory. It takes about 40 kB for each GB of objects, so this is
 /// enough for 25 TB.
 pub(super) const BYTES_MAX: u64 = 1 << 30;
@@ -22,23 +25,59 @@ pub(super) const TOO_NEW: &str = "a later release made the backup; use that rele
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Entry {
     Start(Start),
-    /// Precedes the parts of a bucket. `settings` is `None` if the bucket has none of its own.
-    Bucket {
-        name: String,
-        settings: Option<SavedSettings>,
-    },
+    Bucket(Heading),
     /// Release 0.1.2 does not know this entry, so it refuses the backup before it writes anything. The
     /// format in the first line cannot do that: a resumed backup may meet its first such bucket later.
-    LinearizableBucket {
-        name: String,
-        settings: Option<SavedSettings>,
-    },
+    LinearizableBucket(Heading),
     Part(Part),
     End {
         at: String,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         revocations: Vec<SavedRevocation>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        chain: Option<Link>,
     },
+}
+
+/// Precedes the parts of a bucket. Released programs refuse unknown fields in `settings`, but not beside it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Heading {
+    pub(crate) name: String,
+    /// `None` if the bucket has none of its own.
+    pub(crate) settings: Option<SavedSettings>,
+    /// The retention of the bucket's feed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) changes_ms: Option<u64>,
+    /// Where the next backup continues in the feed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cursor: Option<String>,
+    /// Why an increment has the whole bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) full: Option<String>,
+}
+
+impl Heading {
+    pub(crate) fn of(bucket: &Bucket) -> Self {
+        Self { name: bucket.to_string(), ..Self::default() }
+    }
+
+    /// Whether the parts have only the keys that have changed since the parent of this backup.
+    pub(super) fn is_of_changes(&self, link: Option<&Link>) -> bool {
+        self.full.is_none() && link.is_some_and(|link| link.parent.is_some())
+    }
+}
+
+/// A backup's place in its series. Its chain has all numbers from `first` to `number`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Link {
+    pub(crate) number: u64,
+    pub(crate) first: u64,
+    /// The last checksum in the manifest of the backup before, unless this one is the first.
+    pub(crate) parent: Option<String>,
+}
+
+pub(super) fn format_of(link: Option<&Link>) -> u16 {
+    if link.is_some_and(|link| link.parent.is_some()) { INCREMENT_FORMAT.0 } else { FULL_FORMAT.0 }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -50,6 +89,9 @@ pub(crate) struct Start {
     pub(crate) only: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) revocations: Vec<SavedRevocation>,
+    /// `None` without `--incremental`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) chain: Option<Link>,
 }
 
 /// A certificate that the cluster refused.
@@ -79,7 +121,7 @@ struct Line<'a> {
 pub(super) struct Place {
     pub(super) offset: u64,
     /// The checksum of the line before.
-    check: String,
+    pub(super) check: String,
 }
 
 impl Place {
@@ -151,7 +193,7 @@ impl<'a> Reader<'a> {
         // The checksum is right, so the line is as some release wrote it.
         let entry = serde_json::from_str(entry.get()).context(TOO_NEW)?;
         if let Entry::Start(start) = &entry {
-            ensure!(start.format <= FORMAT.0, TOO_NEW);
+            ensure!(start.format <= INCREMENT_FORMAT.0, TOO_NEW);
         }
         Ok(Some(Ok(entry)))
     }

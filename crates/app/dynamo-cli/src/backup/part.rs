@@ -17,6 +17,8 @@ use crate::ndjson::Value;
 /// A part is closed at this size before compression. An interruption costs two parts at most, and
 /// both commands hold only a few in memory.
 const FULL_BYTES: usize = 8 << 20;
+/// The same for a part of changed keys. A restore holds one such part of each backup of a chain.
+const FULL_OF_CHANGES_BYTES: usize = 1 << 20;
 /// No part is larger, compressed or not: a nearly full part, the largest object, and a margin.
 const BYTES_MAX: u64 = (FULL_BYTES + 2 * OBJECT_BYTES_MAX) as u64;
 /// Stands in the place of an expiry time. No saved version expired at the start of 1970.
@@ -27,6 +29,17 @@ const NEVER: u64 = 0;
 pub(crate) struct SavedObject {
     pub(crate) key: Key,
     pub(crate) versions: Vec<(Value, Option<WallTime>)>,
+}
+
+impl SavedObject {
+    /// Says in an increment that the key has no value.
+    pub(crate) fn deleted(key: Key) -> Self {
+        Self { key, versions: Vec::new() }
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        self.versions.is_empty()
+    }
 }
 
 /// The objects of a part that is not written yet.
@@ -60,6 +73,15 @@ impl Draft {
 
     pub(crate) fn is_full(&self) -> bool {
         self.bytes.len() >= FULL_BYTES
+    }
+
+    pub(crate) fn is_full_of_changes(&self) -> bool {
+        self.bytes.len() >= FULL_OF_CHANGES_BYTES
+    }
+
+    /// Returns `None` if the draft has no object.
+    pub(super) fn into_objects(self) -> Option<Objects> {
+        (self.objects > 0).then(|| Objects { rest: self.bytes.into(), left: self.objects })
     }
 
     /// Returns the objects as an LZ4 frame, or `None` for an empty draft, which needs no file.
@@ -141,6 +163,10 @@ impl Part {
     pub(super) fn unpack(&self, file: &[u8]) -> anyhow::Result<Objects> {
         let mut bytes = Vec::with_capacity(FULL_BYTES + FULL_BYTES / 8);
         lz4::Decoder::new(file)?.take(BYTES_MAX).read_to_end(&mut bytes)?;
+        // A restore holds the small parts of many increments at once.
+        if bytes.len() < FULL_BYTES {
+            bytes.shrink_to_fit();
+        }
         Ok(Objects { rest: bytes.into(), left: self.objects })
     }
 }

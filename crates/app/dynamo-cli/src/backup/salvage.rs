@@ -7,13 +7,14 @@ use dynamo_types::Position;
 use super::check::{Report, SavedBucket};
 use super::folder::Folder;
 use super::label::Label;
-use super::manifest::{FORMAT, TOO_NEW};
+use super::manifest::{Heading, INCREMENT_FORMAT, TOO_NEW};
 use super::part::{self, Damage, Part};
 
 /// This many keys are in the order of a wrong bucket once in 12! or 479 million times.
 const TELLING_KEYS_MIN: u64 = 12;
 
 /// A part whose line is intact, but stands behind a damaged line.
+#[derive(Debug)]
 pub(super) struct Orphan {
     pub(super) part: Part,
     /// The last bucket before the damage.
@@ -35,13 +36,21 @@ pub(super) fn adopt(
     if orphan.is_some_and(|orphan| !orphan.part.is(&file)) {
         return unusable("is damaged: it does not match its checksum");
     }
-    if let Some(Label { format, cluster, bucket, settings, part }) = Label::of(&file) {
-        ensure!(format <= FORMAT.0, TOO_NEW);
-        if part.number != number || *report.cluster.get_or_insert(cluster.clone()) != cluster {
+    if let Some(label) = Label::of(&file) {
+        let Label { format, cluster, bucket, settings, changes_ms, full, chain, part } = label;
+        ensure!(format <= INCREMENT_FORMAT.0, TOO_NEW);
+        if report.cluster.is_none() && report.link.is_none() {
+            report.link.clone_from(&chain);
+        }
+        if part.number != number
+            || *report.cluster.get_or_insert(cluster.clone()) != cluster
+            || chain.is_some() && chain != report.link
+        {
             return unusable("belongs to another backup");
         }
-        let saved = report.buckets.entry(Bucket::parse(bucket)?);
-        let saved = saved.or_insert(SavedBucket { settings, ..SavedBucket::default() });
+        let saved = report.buckets.entry(Bucket::parse(bucket.clone())?);
+        let heading = Heading { name: bucket, settings, changes_ms, cursor: None, full };
+        let saved = saved.or_insert(SavedBucket { heading, ..SavedBucket::default() });
         saved.parts.insert(number, Part::new(part, file.len(), blake3::hash(&file)));
         return Ok(Ok(()));
     }

@@ -1,5 +1,7 @@
 //! The files of a backup: what is written reads back, and no damage goes unnoticed.
 
+mod chains;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +12,7 @@ use tempfile::{TempDir, tempdir};
 
 use super::check::{Depth, Report};
 use super::folder::{Folder, Location};
-use super::manifest::{self, Entry, Place, Start};
+use super::manifest::{self, Entry, Heading, Place, Start};
 use super::part::{self, Draft, SavedObject};
 use super::writer::Writer;
 use crate::ndjson::Value;
@@ -31,7 +33,7 @@ fn draft(objects: impl IntoIterator<Item = SavedObject>) -> Draft {
 }
 
 fn open(directory: &Path) -> anyhow::Result<Writer> {
-    Writer::open(folder(directory), ClusterId(1), &[], Vec::new())
+    Writer::open(folder(directory), ClusterId(1), &[], Vec::new(), None)
 }
 
 fn folder(directory: &Path) -> Box<dyn Folder> {
@@ -51,7 +53,7 @@ fn unfinished() -> (TempDir, Writer) {
     let directory = tempdir().unwrap();
     let mut writer = open(directory.path()).unwrap();
     for (name, keys) in [("a", &["1", "2"][..]), ("b", &["3"])] {
-        writer.begin_bucket(&bucket(name), None).unwrap();
+        writer.begin_bucket(Heading::of(&bucket(name))).unwrap();
         keys.iter().for_each(|key| writer.add_part(draft([object(key)])).unwrap());
     }
     (directory, writer)
@@ -108,7 +110,7 @@ proptest! {
     fn objects_read_back_exactly(saved in prop::collection::vec(any_object(), 0..20)) {
         let directory = tempdir().unwrap();
         let mut writer = open(directory.path()).unwrap();
-        writer.begin_bucket(&bucket("a"), None).unwrap();
+        writer.begin_bucket(Heading::of(&bucket("a"))).unwrap();
         writer.add_part(draft(saved.clone())).unwrap();
         prop_assert_eq!(objects(directory.path(), &[]), saved);
     }
@@ -202,11 +204,11 @@ fn a_backup_never_writes_into_a_directory_that_holds_something_else() {
     assert_refused(open(directory.path()), "another backup is writing");
     drop(writer);
     assert_refused(
-        Writer::open(folder(directory.path()), ClusterId(2), &[], vec![]),
+        Writer::open(folder(directory.path()), ClusterId(2), &[], vec![], None),
         "another cluster",
     );
     assert_refused(
-        Writer::open(folder(directory.path()), ClusterId(1), &[bucket("a")], vec![]),
+        Writer::open(folder(directory.path()), ClusterId(1), &[bucket("a")], vec![], None),
         "other buckets",
     );
 
@@ -224,7 +226,7 @@ fn a_backup_never_writes_into_a_directory_that_holds_something_else() {
 #[test]
 fn a_linearizable_bucket_has_an_entry_of_its_own_and_is_resumed_and_salvaged() {
     let (directory, mut writer) = unfinished();
-    writer.begin_bucket(&bucket(":c"), None).unwrap();
+    writer.begin_bucket(Heading::of(&bucket(":c"))).unwrap();
     writer.add_part(draft([object("4")])).unwrap();
     drop(writer);
     let mut writer = open(directory.path()).unwrap();
@@ -245,13 +247,14 @@ fn a_linearizable_bucket_has_an_entry_of_its_own_and_is_resumed_and_salvaged() {
 #[test]
 fn a_backup_of_a_later_format_is_refused() {
     let directory = tempdir().unwrap();
-    let format = manifest::FORMAT.next().0;
+    let format = manifest::INCREMENT_FORMAT.next().0;
     let start = Start {
         format,
         cluster: String::new(),
         at: String::new(),
         only: vec![],
         revocations: vec![],
+        chain: None,
     };
     let line = Place::default().encode(&Entry::Start(start)).unwrap();
     fs::write(directory.path().join(manifest::FILE_NAME), line).unwrap();
@@ -276,7 +279,7 @@ fn parts_without_labels_are_salvaged_behind_a_damaged_line_but_never_into_anothe
     let (directory, mut place) = (directory.path(), Place::default());
     let (mut entries, mut number) = (Vec::new(), 0);
     for name in ["a", "b", "c"] {
-        entries.push(Entry::Bucket { name: name.into(), settings: None });
+        entries.push(Entry::Bucket(Heading::of(&bucket(name))));
         let mut keys: Vec<Key> = (0..40).map(|it| Key::new(format!("{it}")).unwrap()).collect();
         keys.sort_by_key(|key| dynamo_types::Position::of(&bucket(name), key));
         for keys in keys.chunks(20) {
@@ -287,7 +290,7 @@ fn parts_without_labels_are_salvaged_behind_a_damaged_line_but_never_into_anothe
             fs::write(part_path(directory, number), file).unwrap();
         }
     }
-    entries.push(Entry::End { at: String::new(), revocations: Vec::new() });
+    entries.push(Entry::End { at: String::new(), revocations: Vec::new(), chain: None });
     let lines: Vec<Vec<u8>> = entries.iter().map(|entry| place.encode(entry).unwrap()).collect();
     // The damage is in the entry or in the checksum of a part's line, or in the line of `b`.
     for (line, from_end, expected) in

@@ -8,9 +8,8 @@ use dynamo_client::{Bucket, ClusterId, Key};
 
 use super::folder::{Folder, ManifestFile};
 use super::label::Label;
-use super::manifest::{self, Entry, Place, Reader, SavedRevocation, Start};
+use super::manifest::{self, Entry, Heading, Link, Place, Reader, SavedRevocation, Start};
 use super::part::{self, Draft, Part};
-use crate::saved_settings::SavedSettings;
 use crate::{clock, output};
 
 /// What a manifest lists so far.
@@ -20,11 +19,12 @@ pub(crate) struct Saved {
     pub(crate) objects: u64,
     /// Objects that the cluster refused to return.
     pub(crate) missing: u64,
-    /// The last bucket, which may be unfinished.
+    /// The last bucket, if it may be unfinished.
     pub(crate) bucket: Option<Bucket>,
     /// The last key of that bucket.
     pub(crate) key: Option<Key>,
-    settings: Option<SavedSettings>,
+    /// The heading of that bucket.
+    pub(crate) heading: Heading,
     /// The size of each part, in the order of their numbers.
     parts: Vec<u64>,
 }
@@ -34,46 +34,65 @@ pub(crate) struct Writer {
     folder: Box<dyn Folder>,
     manifest: Box<dyn ManifestFile>,
     cluster: String,
+    link: Option<Link>,
     place: Place,
     saved: Saved,
 }
 
 impl Writer {
     /// `only` has the buckets that were asked for, in order, and is empty for all buckets.
+    /// `link` is `None` without `--incremental`.
     pub(crate) fn open(
         folder: Box<dyn Folder>,
         cluster: ClusterId,
         only: &[Bucket],
         revocations: Vec<SavedRevocation>,
+        link: Option<Link>,
     ) -> anyhow::Result<Self> {
         let (cluster, only) = (cluster.to_string(), only.iter().map(Bucket::to_string).collect());
         let (text, manifest) = folder.open_manifest()?;
-        let mut writer =
-            Self { folder, manifest, cluster, place: Place::default(), saved: Saved::default() };
+        let (place, saved) = (Place::default(), Saved::default());
+        let mut writer = Self { folder, manifest, cluster, link, place, saved };
         if let Some(earlier) = unfinished_start(&text)? {
             ensure!(
                 earlier.cluster == writer.cluster,
                 "it holds an unfinished backup of another cluster; choose another directory"
             );
             ensure!(
-                earlier.only == only,
+                earlier.chain.is_some() == writer.link.is_some(),
+                "it holds an unfinished backup that began {} --incremental; repeat the command of \
+                 that backup, or choose another directory",
+                if earlier.chain.is_some() { "with" } else { "without" }
+            );
+            let (at, age) = (&earlier.at, age(&earlier.at)?);
+            if earlier.only == only && earlier.chain == writer.link {
+                output::note(&format!("going on with the backup that began at {at}, {age} ago"));
+                writer.keep_intact_parts(&text)?;
+                writer.manifest.begin(writer.place.offset, &[])?;
+                writer.remove_unlisted_parts()?;
+                return Ok(writer);
+            }
+            // A series has no other folder to choose, and the new backup has all that matters.
+            ensure!(
+                writer.link.is_some(),
                 "it holds an unfinished backup of other buckets; repeat the --bucket options of \
                  that backup, or choose another directory"
             );
-            let (at, age) = (&earlier.at, age(&earlier.at)?);
-            output::note(&format!("going on with the backup that began at {at}, {age} ago"));
-            writer.keep_intact_parts(&text)?;
-            writer.manifest.begin(writer.place.offset, &[])?;
+            output::note(&format!("replacing the unfinished backup that began at {at}, {age} ago"));
+            // The parts go before the first line does. Otherwise they would look like a damaged backup.
+            let first_line = text.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+            writer.manifest.begin(first_line.len() as u64, &[])?;
             writer.remove_unlisted_parts()?;
         } else {
             ensure!(
                 part::stored(&*writer.folder)?.is_empty(),
                 "it holds a backup that has lost its manifest; choose another directory"
             );
-            let (format, cluster) = (manifest::FORMAT.0, writer.cluster.clone());
-            let start = Start { format, cluster, at: super::now(), only, revocations };
-            writer.manifest.begin(0, &writer.place.encode(&Entry::Start(start))?)?;
         }
+        let (cluster, chain) = (writer.cluster.clone(), writer.link.clone());
+        let format = manifest::format_of(chain.as_ref());
+        let start = Start { format, cluster, at: super::now(), only, revocations, chain };
+        writer.manifest.begin(0, &writer.place.encode(&Entry::Start(start))?)?;
         Ok(writer)
     }
 
@@ -81,16 +100,11 @@ impl Writer {
         &self.saved
     }
 
-    pub(crate) fn begin_bucket(
-        &mut self,
-        bucket: &Bucket,
-        settings: Option<SavedSettings>,
-    ) -> anyhow::Result<()> {
-        let name = bucket.to_string();
-        let entry = if bucket.is_linearizable() {
-            Entry::LinearizableBucket { name, settings }
+    pub(crate) fn begin_bucket(&mut self, heading: Heading) -> anyhow::Result<()> {
+        let entry = if Bucket::parse(heading.name.clone())?.is_linearizable() {
+            Entry::LinearizableBucket(heading)
         } else {
-            Entry::Bucket { name, settings }
+            Entry::Bucket(heading)
         };
         self.append(&entry, 0)
     }
@@ -100,10 +114,13 @@ impl Writer {
         let number = self.saved.parts.len() as u64 + 1;
         let Some((mut file, summary)) = draft.compress(number)? else { return Ok(()) };
         let label = Label {
-            format: manifest::FORMAT.0,
+            format: manifest::format_of(self.link.as_ref()),
             cluster: self.cluster.clone(),
             bucket: self.saved.bucket.as_ref().context("a part needs a bucket")?.to_string(),
-            settings: self.saved.settings,
+            settings: self.saved.heading.settings,
+            changes_ms: self.saved.heading.changes_ms,
+            full: self.saved.heading.full.clone(),
+            chain: self.link.clone(),
             part: summary,
         };
         let hash = label.append_to(&mut file)?;
@@ -120,14 +137,21 @@ impl Writer {
             let name = part::file_name(number);
             ensure!(stored.get(&number) == Some(bytes), "{name} was removed or changed meanwhile");
         }
-        let line = self.encode(&Entry::End { at: super::now(), revocations })?;
+        let line =
+            self.encode(&Entry::End { at: super::now(), revocations, chain: self.link.clone() })?;
         self.manifest.finish(&line)
     }
 
-    /// Moves behind the last entry that precedes all damaged parts.
+    /// Moves behind the last entry that precedes all damaged parts. If that is in a bucket of changes,
+    /// it moves before the bucket, because the list of its changed keys is gone.
     fn keep_intact_parts(&mut self, text: &[u8]) -> anyhow::Result<()> {
         let mut reader = Reader::new(text);
+        let mut before_changes = None;
         while let Some(entry) = reader.next()?.transpose()? {
+            if let Entry::Bucket(heading) | Entry::LinearizableBucket(heading) = &entry {
+                let before = || (self.place.clone(), Saved { bucket: None, ..self.saved.clone() });
+                before_changes = heading.is_of_changes(self.link.as_ref()).then(before);
+            }
             if let Entry::Part(part) = &entry
                 && let Err(damage) = part.read(&*self.folder)?
             {
@@ -136,6 +160,9 @@ impl Writer {
             }
             self.saved.count(&entry)?;
             self.place = reader.place().clone();
+        }
+        if let Some(before) = before_changes {
+            (self.place, self.saved) = before;
         }
         Ok(())
     }
@@ -170,10 +197,10 @@ impl Saved {
     fn count(&mut self, entry: &Entry) -> anyhow::Result<()> {
         match entry {
             Entry::Start(_) | Entry::End { .. } => {}
-            Entry::Bucket { name, settings } | Entry::LinearizableBucket { name, settings } => {
-                let bucket = Bucket::parse(name.clone())?;
+            Entry::Bucket(heading) | Entry::LinearizableBucket(heading) => {
+                let bucket = Bucket::parse(heading.name.clone())?;
                 self.buckets.insert(bucket.clone());
-                (self.bucket, self.settings, self.key) = (Some(bucket), *settings, None);
+                (self.bucket, self.heading, self.key) = (Some(bucket), heading.clone(), None);
             }
             Entry::Part(part) => {
                 self.parts.push(part.bytes);
@@ -193,7 +220,7 @@ fn unfinished_start(text: &[u8]) -> anyhow::Result<Option<Start>> {
     while let Some(entry) = reader.next()?.transpose()? {
         match entry {
             Entry::Start(start) => first = Some(start),
-            Entry::Bucket { .. } | Entry::LinearizableBucket { .. } | Entry::Part(_) => {}
+            Entry::Bucket(_) | Entry::LinearizableBucket(_) | Entry::Part(_) => {}
             Entry::End { at, .. } => {
                 bail!("it holds a backup that was finished at {at}; choose another directory")
             }
@@ -204,8 +231,7 @@ fn unfinished_start(text: &[u8]) -> anyhow::Result<Option<Start>> {
 
 /// The time since a moment of the manifest, in whole seconds.
 fn age(moment: &str) -> anyhow::Result<humantime::Duration> {
-    let then = humantime::parse_rfc3339(moment)?.duration_since(std::time::UNIX_EPOCH)?;
-    let age = Duration::from_micros(clock::wall().0).saturating_sub(then);
+    let age = Duration::from_micros(clock::wall().0.saturating_sub(super::moment(moment)?.0));
     Ok(Duration::from_secs(age.as_secs()).into())
 }
 

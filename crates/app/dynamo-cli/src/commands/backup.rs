@@ -1,58 +1,107 @@
-//! `backup`.
+//! `backup`: chooses the folder and the buckets, writes what `buckets` reads, and removes old chains.
+
+mod buckets;
+mod feed;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
-use dynamo_client::{Bucket, BucketDetails, Client, Key, Replication, SiblingReply};
+use dynamo_client::{Bucket, Client, ClusterView};
 use indicatif::HumanBytes;
 use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 
-use super::reading::{Found, NextPage, ReadOptions, Reading, listing, next_page};
+use super::reading::{listing, next_page};
 use super::revocations;
 use crate::arguments::{BackupArguments, ReadArguments};
-use crate::backup::manifest::SavedRevocation;
-use crate::backup::part::{Draft, SavedObject};
+use crate::backup::folder::Folder;
+use crate::backup::manifest::{Heading, SavedRevocation};
+use crate::backup::part::Draft;
+use crate::backup::plan::{self, Plan};
 use crate::backup::writer::{Saved, Writer};
-use crate::ndjson::Value;
-use crate::output;
-use crate::output::counted;
+use crate::backup::{prune, series};
+use crate::clock;
+use crate::output::{self, counted};
 use crate::progress::Progress;
-use crate::retries::{LONG_PATIENCE, repeat};
-use crate::saved_settings::SavedSettings;
+use crate::retries::repeat;
+use buckets::Backup;
 
 /// Steps that wait for the disk. One is enough to read and to write at the same time.
 const WAITING_STEPS_MAX: usize = 1;
 
 /// Work for the thread that compresses and writes, so that a slow disk never delays the connections.
 enum Step {
-    Bucket(Bucket, Option<SavedSettings>),
+    Bucket(Heading),
     Part(Draft),
     Finish(Vec<SavedRevocation>),
 }
 
-struct Backup<'a> {
-    client: &'a Client,
-    replication: Replication,
-    r: Option<u8>,
-    concurrency: u16,
-    patience: Duration,
-    steps: mpsc::Sender<Step>,
-    progress: Progress,
-}
-
 pub(super) async fn backup(
     client: &Client,
-    arguments: BackupArguments,
+    mut arguments: BackupArguments,
 ) -> anyhow::Result<ExitCode> {
-    let BackupArguments { location, buckets: mut only, concurrency, read } = arguments;
-    let patience = read.timeout.unwrap_or(LONG_PATIENCE);
-    let failure = format!("cannot back up to {location}");
-    let folder = location.folder(patience).context(failure.clone())?;
-    only.sort();
-    only.dedup();
+    arguments.buckets.sort();
+    arguments.buckets.dedup();
+    let (location, patience) = (&arguments.location, arguments.patience());
+    let folder = location.folder(patience).with_context(|| failure(location))?;
     let cluster = repeat(patience, || client.cluster()).await?;
+    if arguments.incremental {
+        add_to_series(client, &arguments, &cluster, folder.into()).await?;
+    } else {
+        save(client, &arguments, &cluster, (folder, location.to_string()), None).await?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn failure(place: impl std::fmt::Display) -> String {
+    format!("cannot back up to {place}")
+}
+
+async fn add_to_series(
+    client: &Client,
+    arguments: &BackupArguments,
+    cluster: &ClusterView,
+    root: Arc<dyn Folder>,
+) -> anyhow::Result<()> {
+    let BackupArguments { ref location, full_every, keep, read, .. } = *arguments;
+    let (id, majority) = (cluster.cluster, cluster.replication.majority());
+    if let Some(r) = read.r.filter(|r| *r < majority) {
+        bail!(
+            "-r is {r}, but an incremental backup must read a majority of {majority} replicas; \
+             leave out -r, or back up to another directory without --incremental"
+        );
+    }
+    let (shared, only) = (Arc::clone(&root), arguments.buckets.clone());
+    let plan = spawn_blocking(move || plan::plan(&*shared, id, &only, full_every, clock::wall()));
+    let plan = plan.await?.with_context(|| failure(location))?;
+    let folder = series::folder_name(plan.link.number);
+    let name = root.name_of(&folder);
+    let kind = if plan.link.parent.is_some() { "an increment" } else { "a full backup" };
+    output::note(&format!("writing {kind} to {name}"));
+    save(client, arguments, cluster, (root.inside(&folder), name.clone()), Some(&plan)).await?;
+
+    spawn_blocking(move || {
+        plan::ensure_still_linked(&*root, &plan.link)
+            .with_context(|| format!("cannot rely on {name}"))?;
+        keep.map_or(Ok(()), |keep| prune::prune(&*root, &plan.link, id, keep, clock::wall()))
+            .with_context(|| format!("{name} is whole, but --keep cannot remove old backups"))
+    })
+    .await?
+}
+
+/// Writes one backup into a folder of this name. Fails unless the backup is whole.
+async fn save(
+    client: &Client,
+    arguments: &BackupArguments,
+    cluster: &ClusterView,
+    (folder, name): (Box<dyn Folder>, String),
+    plan: Option<&Plan>,
+) -> anyhow::Result<()> {
+    let BackupArguments { concurrency, read, .. } = *arguments;
+    let (only, patience) = (arguments.buckets.clone(), arguments.patience());
     let (mut buckets, estimate) = if only.is_empty() {
         let sizes = all_buckets(client, read, patience).await?;
         (sizes.keys().cloned().collect(), Some(sizes.values().sum::<u64>()))
@@ -65,10 +114,19 @@ pub(super) async fn backup(
     buckets.sort_by_key(Bucket::is_linearizable);
 
     let revocations = revocations::current(client, patience).await?;
-    let open = move || Writer::open(folder, cluster.cluster, &only, revocations);
-    let writer = tokio::task::spawn_blocking(open).await?.context(failure)?;
+    let (id, link) = (cluster.cluster, plan.map(|plan| plan.link.clone()));
+    let is_increment = link.as_ref().is_some_and(|link| link.parent.is_some());
+    let open = move || Writer::open(folder, id, &only, revocations, link);
+    let writer = spawn_blocking(open).await?.with_context(|| failure(&name))?;
+    for gone in plan.iter().flat_map(|plan| plan.cursors.keys()) {
+        if !buckets.contains(gone) {
+            output::note(&format!(
+                "{gone} has neither objects nor settings now, so it is left out"
+            ));
+        }
+    }
     let earlier = writer.saved().clone();
-    let left = estimate.map(|objects| objects.saturating_sub(earlier.objects));
+    let left = estimate.filter(|_| !is_increment).map(|all| all.saturating_sub(earlier.objects));
     if let Some(left) = left {
         output::note(&format!(
             "saving about {} of {}",
@@ -77,7 +135,7 @@ pub(super) async fn backup(
         ));
     }
     let (steps, waiting) = mpsc::channel(WAITING_STEPS_MAX);
-    let writing = tokio::task::spawn_blocking(move || write(writer, waiting));
+    let writing = spawn_blocking(move || write(writer, waiting));
     let progress = Progress::new("objects", left);
     let mut backup = Backup {
         client,
@@ -85,6 +143,7 @@ pub(super) async fn backup(
         r: read.r,
         concurrency,
         patience,
+        plan,
         steps,
         progress,
     };
@@ -93,7 +152,7 @@ pub(super) async fn backup(
     drop(steps);
     progress.finish();
     // If the disk has failed, reading has only stopped for that reason.
-    let written = writing.await?.with_context(|| format!("cannot write to {location}"));
+    let written = writing.await?.with_context(|| format!("cannot write to {name}"));
     let saved = written.and_then(|saved| read.map(|()| saved)).map_err(|error| {
         anyhow!("{error:#}; the backup is unfinished, and the same command goes on with it")
     })?;
@@ -110,7 +169,7 @@ pub(super) async fn backup(
     if *missing > 0 {
         bail!("the backup lacks {} that the cluster refused to return", counted(missing, "object"));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// All buckets with objects or settings, each with an estimate of its keys.
@@ -149,80 +208,10 @@ async fn check_names(
     Ok(())
 }
 
-impl Backup<'_> {
-    /// Ends the last bucket of `earlier`, and then saves those that it lacks, also new ones.
-    async fn save_all(&mut self, buckets: &[Bucket], earlier: Saved) -> anyhow::Result<()> {
-        if let Some(bucket) = &earlier.bucket {
-            self.save_objects(&self.details(bucket).await?, earlier.key).await?;
-        }
-        for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
-            let details = self.details(bucket).await?;
-            super::resizing::check_unchanged(self.client, self.replication).await?;
-            let own = (details.version > 0)
-                .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
-            self.send(Step::Bucket(bucket.clone(), own)).await?;
-            self.save_objects(&details, None).await?;
-        }
-        super::resizing::check_unchanged(self.client, self.replication).await?;
-        self.send(Step::Finish(revocations::current(self.client, self.patience).await?)).await
-    }
-
-    async fn details(&self, bucket: &Bucket) -> anyhow::Result<BucketDetails> {
-        let details = repeat(self.patience, || self.client.bucket_details(bucket)).await;
-        details.with_context(|| format!("cannot read the settings of {bucket}"))
-    }
-
-    async fn save_objects(
-        &mut self,
-        details: &BucketDetails,
-        after: Option<Key>,
-    ) -> anyhow::Result<()> {
-        let r = self.r.unwrap_or(details.settings.r);
-        let options = ReadOptions { r, concurrency: self.concurrency, patience: self.patience };
-        let list = listing(self.client, &details.bucket, after, Some(r));
-        let first_page = NextPage::of(list, self.patience);
-        let mut reading = Reading::new(self.client, &details.bucket, first_page, options);
-        let mut draft = Draft::default();
-        while let Some((key, found)) = reading.next().await? {
-            match found {
-                Found::Object(siblings) => {
-                    draft.add(saved_object(key, siblings));
-                    self.progress.step();
-                }
-                Found::Typed(snapshot) => {
-                    draft.add(SavedObject::of_typed(key, snapshot));
-                    self.progress.step();
-                }
-                Found::Refused(message) => {
-                    draft.add_missing(key);
-                    self.progress.problem(&message);
-                }
-            }
-            if draft.is_full() {
-                self.send(Step::Part(std::mem::take(&mut draft))).await?;
-            }
-        }
-        self.send(Step::Part(draft)).await
-    }
-
-    async fn send(&self, step: Step) -> anyhow::Result<()> {
-        self.steps.send(step).await.ok().context("writing has stopped")
-    }
-}
-
-fn saved_object(key: Key, mut siblings: Vec<SiblingReply>) -> SavedObject {
-    // A restore writes them in this order, so the newest version stays the newest.
-    siblings.sort_by_key(|sibling| sibling.written_at);
-    let version = |SiblingReply { value, content_type, expires_at, .. }| {
-        (Value { bytes: value, content_type }, expires_at)
-    };
-    SavedObject { key, versions: siblings.into_iter().map(version).collect() }
-}
-
 fn write(mut writer: Writer, mut steps: mpsc::Receiver<Step>) -> anyhow::Result<Saved> {
     while let Some(step) = steps.blocking_recv() {
         match step {
-            Step::Bucket(bucket, settings) => writer.begin_bucket(&bucket, settings)?,
+            Step::Bucket(heading) => writer.begin_bucket(heading)?,
             Step::Part(draft) => writer.add_part(draft)?,
             Step::Finish(revocations) => writer.finish(revocations)?,
         }

@@ -41,6 +41,7 @@ pub(super) struct Reading {
     client: Client,
     bucket: Bucket,
     options: ReadOptions,
+    is_strict: bool,
     /// The keys of the current page that are not being read yet.
     keys: std::vec::IntoIter<Key>,
     /// The next page, which is fetched meanwhile.
@@ -71,39 +72,66 @@ impl Reading {
         page: NextPage,
         options: ReadOptions,
     ) -> Self {
+        Self { page: Some(page), ..Self::of_keys(client, bucket, Vec::new(), options) }
+    }
+
+    /// Reads these keys, in their order.
+    pub(super) fn of_keys(
+        client: &Client,
+        bucket: &Bucket,
+        keys: Vec<Key>,
+        options: ReadOptions,
+    ) -> Self {
         Self {
             client: client.clone(),
             bucket: bucket.clone(),
             options,
-            keys: Vec::new().into_iter(),
-            page: Some(page),
+            is_strict: false,
+            keys: keys.into_iter(),
+            page: None,
             reads: VecDeque::new(),
             typical_bytes: FIRST_GUESS_BYTES,
         }
     }
 
+    /// Counts only a key's own replicas, as a linearizable bucket always does.
+    pub(super) fn strict(self) -> Self {
+        Self { is_strict: !self.bucket.is_linearizable(), ..self }
+    }
+
+    /// Passes over the keys that have no value.
     pub(super) async fn next(&mut self) -> anyhow::Result<Option<(Key, Found)>> {
-        loop {
-            self.begin_reads().await?;
-            let Some((key, read)) = self.reads.pop_front() else { return Ok(None) };
-            let mut object = read.await?;
-            // The first large objects after many small ones may be more than the nodes send at
-            // once. So only the oldest read is repeated, and no other begins meanwhile.
-            if object.as_ref().is_err_and(|error| !error.is_refusal()) {
-                object = repeat(self.options.patience, || self.get(&key)).await;
+        while let Some((key, found)) = self.next_key().await? {
+            if let Some(found) = found {
+                return Ok(Some((key, found)));
             }
-            let name = || format!("{}/{}", self.bucket, output::harmless(key.as_bytes()));
-            let found = match object.map_err(|error| error.in_bucket(&self.bucket)) {
-                Ok(None) => continue,
-                Ok(Some(found)) => {
-                    self.typical_bytes = (self.typical_bytes / 2).max(found.bytes());
-                    found
-                }
-                Err(error) if error.is_refusal() => Found::Refused(format!("{}: {error}", name())),
-                Err(error) => return Err(error).context(format!("cannot read {}", name())),
-            };
-            return Ok(Some((key, found)));
         }
+        Ok(None)
+    }
+
+    /// The next key, with `None` if it has no value.
+    pub(super) async fn next_key(&mut self) -> anyhow::Result<Option<(Key, Option<Found>)>> {
+        self.begin_reads().await?;
+        let Some((key, read)) = self.reads.pop_front() else { return Ok(None) };
+        let mut object = read.await?;
+        // The first large objects after many small ones may be more than the nodes send at
+        // once. So only the oldest read is repeated, and no other begins meanwhile.
+        if object.as_ref().is_err_and(|error| !error.is_refusal()) {
+            object = repeat(self.options.patience, || self.get(&key)).await;
+        }
+        let name = || format!("{}/{}", self.bucket, output::harmless(key.as_bytes()));
+        let found = match object.map_err(|error| error.in_bucket(&self.bucket)) {
+            Ok(found) => {
+                let bytes = found.as_ref().map_or(0, Found::bytes);
+                self.typical_bytes = (self.typical_bytes / 2).max(bytes);
+                found
+            }
+            Err(error) if error.is_refusal() => {
+                Some(Found::Refused(format!("{}: {error}", name())))
+            }
+            Err(error) => return Err(error).context(format!("cannot read {}", name())),
+        };
+        Ok(Some((key, found)))
     }
 
     async fn begin_reads(&mut self) -> anyhow::Result<()> {
@@ -132,12 +160,14 @@ impl Reading {
 
     fn get(&self, key: &Key) -> impl Future<Output = ReadResult> + use<> {
         let (client, bucket, key) = (self.client.clone(), self.bucket.clone(), key.clone());
-        let r = self.options.r;
+        let (r, is_strict) = (self.options.r, self.is_strict);
         async move {
             if bucket.is_typed() {
-                return Ok(read_typed(&client, &bucket, &key, r).await?.map(Found::Typed));
+                let read = read_typed(&client, &bucket, &key, r);
+                return Ok(if is_strict { read.strict() } else { read }.await?.map(Found::Typed));
             }
-            let siblings = read_object(&client, &bucket, &key, r).await?.siblings;
+            let get = read_object(&client, &bucket, &key, r);
+            let siblings = if is_strict { get.strict() } else { get }.await?.siblings;
             Ok((!siblings.is_empty()).then_some(Found::Object(siblings)))
         }
     }

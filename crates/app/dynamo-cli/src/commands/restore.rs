@@ -10,12 +10,16 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use dynamo_client::{Bucket, Client};
+use dynamo_types::Retention;
 use tokio::sync::mpsc;
 
 use crate::arguments::RestoreArguments;
-use crate::backup::check::{self, Depth, Report, SavedBucket};
-use crate::backup::folder::{Folder, Location};
+use crate::backup::chain::{self, Chain, ChainedBucket, Scope};
+use crate::backup::check::Depth;
+use crate::backup::folder::Location;
+use crate::backup::merge::Merge;
 use crate::backup::part::{Damage, Objects};
+use crate::backup::series;
 use crate::output::{self, counted};
 use crate::progress::Progress;
 use crate::saved_settings::SavedSettings;
@@ -26,17 +30,27 @@ const WAITING_STEPS_MAX: usize = 1;
 
 /// What the thread that reads the backup hands over.
 enum Step {
-    Bucket(Bucket, Option<SavedSettings>),
+    Bucket(Bucket, Setup),
     Objects(Objects),
     /// A part that has passed the check cannot be used.
     Damage(Damage),
 }
 
+/// How a saved bucket was set up.
+#[derive(Clone, Copy)]
+struct Setup {
+    /// `None` if the bucket had none of its own.
+    settings: Option<SavedSettings>,
+    /// `None` if the bucket had no feed, or if an earlier release made the backup.
+    retention: Option<Retention>,
+}
+
 /// `restore --check`.
 pub(super) async fn check(arguments: &RestoreArguments) -> anyhow::Result<ExitCode> {
-    let (_, report) = open(arguments).await?;
-    output::line(&report.to_string())?;
-    match report.defect() {
+    let chain = open(arguments).await?;
+    output::line(&chain.to_string())?;
+    chain.fallbacks.iter().try_for_each(|fallback| output::line(&output::harmless(fallback)))?;
+    match chain.defect() {
         None => Ok(ExitCode::SUCCESS),
         Some(defect) => bail!("{} is not whole: {defect}", arguments.location),
     }
@@ -52,21 +66,23 @@ pub(super) async fn restore(
     if let Some(w) = arguments.w.filter(|w| *w > n) {
         bail!("-w is {w}, but the cluster has only {n} replicas of a key");
     }
-    let (folder, mut report) = open(arguments).await?;
-    let objects = report.objects();
-    if let Some(defect) = report.defect().filter(|_| !arguments.salvage) {
+    let mut chain = open(arguments).await?;
+    let objects = chain.objects();
+    if let Some(defect) = chain.defect().filter(|_| !arguments.salvage) {
         bail!("nothing was restored from {name}: {defect}; --salvage restores what is intact");
     }
-    output::note(&format!(
-        "{} {report}",
-        if arguments.dry_run { "comparing" } else { "restoring" }
-    ));
+    output::note(&format!("{} {chain}", if arguments.dry_run { "comparing" } else { "restoring" }));
+    if arguments.salvage && chain.is_increment() {
+        output::note(
+            "warning: where an increment is damaged, older values and deleted keys may return",
+        );
+    }
     let failed_revocations =
-        revocations::restore(client, cluster.cluster, &report, arguments).await?;
+        revocations::restore(client, cluster.cluster, &chain.newest, arguments).await?;
 
     let (steps, waiting) = mpsc::channel(WAITING_STEPS_MAX);
-    let buckets = std::mem::take(&mut report.buckets);
-    let reading = tokio::task::spawn_blocking(move || read(&*folder, buckets, &steps));
+    let buckets = std::mem::take(&mut chain.buckets);
+    let reading = tokio::task::spawn_blocking(move || read(buckets, &steps));
     let mut restore = Restore::new(client, arguments, cluster.replication, objects);
     let mut restored = restore.run(waiting).await;
     if restored.is_ok() {
@@ -79,8 +95,8 @@ pub(super) async fn restore(
         .map_err(|error| anyhow!("{error:#}; the restore is unfinished, and can be repeated"))?;
     summarise(&counts, &progress, arguments.dry_run)?;
 
-    report.add_damaged_parts(counts.damaged_parts);
-    if let Some(defect) = report.defect() {
+    chain.newest.add_damaged_parts(counts.damaged_parts);
+    if let Some(defect) = chain.defect() {
         let verb = if arguments.dry_run { "would be" } else { "was" };
         bail!("only a part of {name} {verb} restored: {defect}");
     }
@@ -91,6 +107,11 @@ pub(super) async fn restore(
         counts.refused_buckets == 0,
         "left out {} whose settings were refused; --keep-settings restores the objects",
         counted(counts.refused_buckets, "bucket")
+    );
+    ensure!(
+        counts.refused_feeds == 0,
+        "restored {} without the saved feed",
+        counted(counts.refused_feeds, "bucket")
     );
     ensure!(
         failed_revocations == 0,
@@ -124,42 +145,44 @@ fn unseen_by_redis(bucket: &Bucket) -> Option<String> {
         .then(|| format!("warning: no Redis database shows the bucket {bucket}{advice}"))
 }
 
-async fn open(arguments: &RestoreArguments) -> anyhow::Result<(Box<dyn Folder>, Report)> {
+async fn open(arguments: &RestoreArguments) -> anyhow::Result<Chain> {
     let (location, only) = (arguments.location.clone(), arguments.buckets.clone());
     let patience = arguments.patience();
     // A second reading of a directory is cheap, but a second download takes time and money.
     let reads_once =
         matches!(location, Location::S3(_)) && !(arguments.check || arguments.check_first);
     let depth = if reads_once { Depth::Sizes } else { Depth::Checksums };
+    let scope = if arguments.check { Scope::Whole } else { Scope::Needed };
     let checking = tokio::task::spawn_blocking(move || {
-        let folder = location.folder(patience)?;
+        let folder = series::newest(location.folder(patience)?)?;
         let mut progress = Progress::new("files checked", None);
-        let report = check::check(&*folder, &only, depth, |damage| {
+        let chain = chain::check(folder, &only, depth, scope, |damage| {
             if let Some(error) = damage {
                 progress.problem(&format!("{error:#}"));
             }
             progress.step();
         });
         progress.finish();
-        report.map(|report| (folder, report))
+        chain
     });
     checking.await?.with_context(|| format!("cannot use {} as a backup", arguments.location))
 }
 
 /// Reads the parts that have passed the check, until their end or until the restore stops.
 fn read(
-    folder: &dyn Folder,
-    buckets: BTreeMap<Bucket, SavedBucket>,
+    buckets: BTreeMap<Bucket, ChainedBucket>,
     steps: &mpsc::Sender<Step>,
 ) -> anyhow::Result<()> {
     // A cluster without a majority, or of an older format, can still take all other buckets.
     let mut buckets = Vec::from_iter(buckets);
     buckets.sort_by_key(|(bucket, _)| bucket.is_linearizable());
-    for (bucket, SavedBucket { settings, parts }) in buckets {
-        let objects = parts
-            .values()
-            .map(|part| anyhow::Ok(part.objects(folder)?.map_or_else(Step::Damage, Step::Objects)));
-        for step in [Ok(Step::Bucket(bucket, settings))].into_iter().chain(objects) {
+    for (bucket, saved) in buckets {
+        let retention = saved.heading.changes_ms.map(Retention::of_milliseconds).transpose()?;
+        let setup = Setup { settings: saved.heading.settings, retention };
+        let mut merge = Merge::new(&bucket, &saved);
+        let objects = std::iter::from_fn(|| merge.next().transpose())
+            .map(|objects| anyhow::Ok(objects?.map_or_else(Step::Damage, Step::Objects)));
+        for step in [Ok(Step::Bucket(bucket.clone(), setup))].into_iter().chain(objects) {
             if steps.blocking_send(step?).is_err() {
                 return Ok(());
             }

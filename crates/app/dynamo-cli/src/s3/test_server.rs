@@ -1,6 +1,6 @@
 //! A server on loopback that answers each request as a test tells it to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -12,6 +12,8 @@ pub(crate) struct Asked {
     pub(crate) line: String,
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: String,
+    /// The body, even if it is no text.
+    bytes: Vec<u8>,
 }
 
 /// The status and the body. The `ETag` is always `"tag"`.
@@ -25,6 +27,19 @@ pub(crate) struct TestServer {
 
 impl TestServer {
     pub(crate) fn start(mut answer: impl FnMut(&Asked) -> Answer + Send + 'static) -> Self {
+        Self::serve(move |asked| {
+            let (status, body) = answer(asked);
+            (status, body.into_bytes())
+        })
+    }
+
+    /// A server that keeps the objects of the bucket `b`.
+    pub(crate) fn with_objects() -> Self {
+        let mut objects = BTreeMap::new();
+        Self::serve(move |asked| answer_from(&mut objects, asked))
+    }
+
+    fn serve(mut answer: impl FnMut(&Asked) -> (u16, Vec<u8>) + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, asked) = (listener.local_addr().unwrap(), Arc::<Mutex<Vec<_>>>::default());
         let log = Arc::clone(&asked);
@@ -35,8 +50,8 @@ impl TestServer {
                 let (status, body) = answer(&request);
                 log.lock().unwrap().push(request);
                 let head = "etag: \"tag\"\r\nconnection: close\r\ncontent-length";
-                let answer = format!("HTTP/1.1 {status} -\r\n{head}: {}\r\n\r\n{body}", body.len());
-                socket.write_all(answer.as_bytes()).unwrap();
+                let head = format!("HTTP/1.1 {status} -\r\n{head}: {}\r\n\r\n", body.len());
+                socket.write_all(&[head.as_bytes(), &body].concat()).unwrap();
             }
         });
         Self { address, asked, thread: Some(thread) }
@@ -71,10 +86,51 @@ fn read(socket: &TcpStream) -> Option<Asked> {
     let header =
         |it: String| it.split_once(": ").map(|(name, it)| (name.to_lowercase(), it.into()));
     let headers: BTreeMap<String, String> = lines.filter_map(header).collect();
-    let mut body = String::new();
+    let mut bytes = Vec::new();
     let length = headers.get("content-length").map_or(0, |it| it.parse().unwrap());
-    reader.take(length).read_to_string(&mut body).unwrap();
-    Some(Asked { line, headers, body })
+    reader.take(length).read_to_end(&mut bytes).unwrap();
+    Some(Asked { line, headers, body: String::from_utf8_lossy(&bytes).into_owned(), bytes })
+}
+
+fn answer_from(objects: &mut BTreeMap<String, Vec<u8>>, asked: &Asked) -> (u16, Vec<u8>) {
+    let (method, target) = asked.line.split_once(" /b/").unwrap();
+    let (key, query) = target.split_once('?').unwrap();
+    let (status, body) = match method {
+        "GET" if key.is_empty() => {
+            let prefix = query.split(['&', ' ']).find_map(|pair| pair.strip_prefix("prefix="));
+            (200, listing(objects, &prefix.unwrap_or_default().replace("%2F", "/")))
+        }
+        "GET" => match objects.get(key) {
+            Some(bytes) => return (200, bytes.clone()),
+            None => refusal(404, "NoSuchKey"),
+        },
+        "PUT" if asked.headers.contains_key("if-none-match") && objects.contains_key(key) => {
+            refusal(412, "PreconditionFailed")
+        }
+        "PUT" => {
+            objects.insert(key.to_owned(), asked.bytes.clone());
+            (200, String::new())
+        }
+        _ => {
+            objects.remove(key);
+            (204, String::new())
+        }
+    };
+    (status, body.into_bytes())
+}
+
+fn listing(objects: &BTreeMap<String, Vec<u8>>, prefix: &str) -> String {
+    let entry = |(key, bytes): (&String, &Vec<u8>)| {
+        Some(match key.strip_prefix(prefix)?.split_once('/') {
+            Some((folder, _)) => {
+                format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>")
+            }
+            None => format!("<Contents><Key>{key}</Key><Size>{}</Size></Contents>", bytes.len()),
+        })
+    };
+    let entries = String::from_iter(BTreeSet::from_iter(objects.iter().filter_map(entry)));
+    let namespace = "http://s3.amazonaws.com/doc/2006-03-01/";
+    format!("<ListBucketResult xmlns=\"{namespace}\">{entries}</ListBucketResult>")
 }
 
 pub(crate) fn refusal(status: u16, code: &str) -> Answer {

@@ -68,6 +68,10 @@ struct Store {
     unlistable: bool,
     /// What another client writes to an object after its next read.
     rival: Option<(ObjectName, SiblingReply)>,
+    /// An object that another client creates after so many further listings.
+    latecomer: Option<(u32, ObjectName)>,
+    /// Gets that fallbacks could have answered.
+    sloppy_gets: u64,
 }
 
 impl FakeStore {
@@ -193,6 +197,16 @@ impl FakeStore {
         let mut store = self.store.lock().unwrap();
         let sibling = store.sibling(value.into(), "text/plain".into());
         store.rival = Some((object_name(bucket, key.as_bytes()), sibling));
+    }
+
+    /// Lets another client create an object just after so many further listings.
+    pub(crate) fn add_after_listing(&self, listings: u32, bucket: &str, key: &str) {
+        self.store.lock().unwrap().latecomer =
+            Some((listings, object_name(bucket, key.as_bytes())));
+    }
+
+    pub(crate) fn sloppy_gets(&self) -> u64 {
+        self.store.lock().unwrap().sloppy_gets
     }
 
     /// All changes that were committed.
@@ -325,7 +339,8 @@ impl Store {
                 let (reason, detail) = (Invalid::ValueTooLarge, "it takes 40 MiB".into());
                 Reply::Failed(Failure::Invalid { reason, detail })
             }
-            Request::Get { name, .. } => {
+            Request::Get { name, options } => {
+                self.sloppy_gets += u64::from(!options.strict);
                 let siblings = self.objects.get(&name).cloned().unwrap_or_default();
                 let seen: Vec<String> =
                     siblings.iter().map(|sibling| sibling.dot.counter.to_string()).collect();
@@ -343,7 +358,8 @@ impl Store {
                     reply
                 }
             },
-            Request::Revoke { .. } | Request::Revocations => panic!("real nodes serve revocations"),
+            Request::Revoke { .. } => panic!("real nodes serve revocations"),
+            Request::Revocations => Reply::Revocations(Vec::new()),
             Request::Measurements { .. } => panic!("real nodes measure buckets"),
             Request::BucketSizes { .. } | Request::DeleteKeys { .. } | Request::ListFrom { .. } => {
                 panic!("real nodes serve the tests of whole buckets")
@@ -374,6 +390,7 @@ impl Store {
                     .collect();
                 let more = keys.len() > limit as usize;
                 let keys = keys.into_iter().take(limit as usize).collect();
+                self.admit_latecomer();
                 Reply::Page(ListPage { keys, more })
             }
             Request::GetBucket { bucket } => {
@@ -440,6 +457,15 @@ impl Store {
                 hints: self.hints(&name),
                 verified_ms_ago: (!self.hinted.is_empty()).then_some(1_500),
             }),
+        }
+    }
+
+    fn admit_latecomer(&mut self) {
+        self.latecomer.iter_mut().for_each(|(listings, _)| *listings -= 1);
+        if let Some((_, name)) = self.latecomer.take_if(|(listings, _)| *listings == 0) {
+            let sibling = self.sibling("late".into(), "text/plain".into());
+            self.feeds.log(&name);
+            self.objects.insert(name, vec![sibling]);
         }
     }
 

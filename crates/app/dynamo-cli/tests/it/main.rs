@@ -14,6 +14,7 @@ mod files;
 mod formats;
 mod health;
 mod help;
+mod increments;
 mod large;
 mod linearizable;
 mod objects;

@@ -371,3 +371,41 @@ fn a_restore_into_another_bucket_keeps_its_settings_and_there_the_newest_sibling
     let versions = &contents(&cluster)[&(bucket("b"), key(2))];
     assert!(matches!(versions[..], [(_, _, Some(IN_2100))]), "{versions:?}");
 }
+
+#[test]
+fn each_backup_of_a_chain_restores_what_the_buckets_held_then() {
+    let source = Cluster::start(3);
+    let root = source.path("backups");
+    let run = |line: &str| dynamo(&source, line.split(' '));
+    let back_up = || {
+        dynamo(&source, ["backup", text(&root), "--incremental"]);
+        contents(&source)
+    };
+    for name in ["carts", "gone"] {
+        run(&format!("bucket set {name} --changes-seconds 3600"));
+        let changes = || get(source.http(1), &format!("/v1/changes/{name}")).json();
+        until("all members have a log", || changes()["missing"] == 0);
+        fill(&source, name, 6);
+    }
+    let first = back_up();
+    with_client(&source, async |client| {
+        let (carts, deleted) = (bucket("carts"), key(2));
+        let found = client.get(&carts, &deleted).await.unwrap();
+        client.delete(&carts, &deleted).context(found.context).await.unwrap();
+        client.delete_bucket(&bucket("gone")).await.unwrap();
+    });
+    fill(&source, "carts", 2);
+    fill(&source, "new", 2);
+    let second = back_up();
+    let manifest = fs::read_to_string(root.join("000002/manifest.ndjson")).unwrap();
+    assert_eq!(manifest.matches("\"full\":").count(), 1, "only the new bucket: {manifest}");
+    let lower_r = ["backup", text(&root), "--incremental", "-r", "1"];
+    assert_fails(try_dynamo(&source, lower_r), "must read a majority");
+
+    for (backup, held) in [(root.join("000001"), first), (root, second)] {
+        let target = Cluster::start_with_replication(1);
+        dynamo(&target, ["restore", text(&backup)]);
+        assert_eq!(contents(&target), held);
+        assert_eq!(get(target.http(1), "/v1/buckets/carts").json()["changes_ms"], 3_600_000);
+    }
+}

@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 
 use super::{ANOTHER_WRITER, Folder, ManifestFile, ensure_empty};
-use crate::backup::manifest;
+use crate::backup::{manifest, series};
 
 pub(super) struct Directory(pub(super) PathBuf);
 
@@ -43,12 +43,44 @@ impl Folder for Directory {
     }
 
     fn remove(&self, file: &str) -> anyhow::Result<()> {
-        fs::remove_file(self.0.join(file)).with_context(|| format!("cannot remove {file}"))
+        match fs::remove_file(self.0.join(file)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.with_context(|| format!("cannot remove {}", self.name_of(file))),
+        }
+    }
+
+    fn inside(&self, name: &str) -> Box<dyn Folder> {
+        Box::new(Self(self.0.join(name)))
+    }
+
+    fn parent(&self) -> Box<dyn Folder> {
+        // Under another name, such as `.` or a link `latest`, only the file system knows the root.
+        let number = self.0.file_name().and_then(|name| series::number_of(name.to_str()?));
+        let root = number.and(self.0.parent());
+        Box::new(Self(root.map_or_else(|| self.0.join(".."), Path::to_owned)))
+    }
+
+    fn make(&self) -> anyhow::Result<()> {
+        if self.0.is_dir() {
+            return Ok(());
+        }
+        create_privately(&self.0)?;
+        sync_with_parent(&std::path::absolute(&self.0)?)
+    }
+
+    fn remove_if_empty(&self) -> anyhow::Result<()> {
+        use ErrorKind::{DirectoryNotEmpty, NotADirectory, NotFound};
+        match fs::remove_dir(&self.0) {
+            // Other files, and a link to the folder, are the operator's.
+            Err(error) if matches!(error.kind(), DirectoryNotEmpty | NotADirectory | NotFound) => {
+                Ok(())
+            }
+            removed => removed.with_context(|| format!("cannot remove {}", self.0.display())),
+        }
     }
 
     fn open_manifest(&self) -> anyhow::Result<(Vec<u8>, Box<dyn ManifestFile>)> {
-        // A backup holds all data of the cluster, so other users get no access by default.
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
+        create_privately(&self.0)?;
         let path = self.0.join(manifest::FILE_NAME);
         if !path.try_exists()? {
             ensure_empty(self)?;
@@ -78,15 +110,25 @@ impl ManifestFile for LockedManifest {
     }
 
     fn finish(&mut self, line: &[u8]) -> anyhow::Result<()> {
-        for directory in self.directory.ancestors().take(2) {
-            match File::open(directory) {
-                // A user may have the right to write to a directory, but not to read its parent.
-                Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
-                opened => sync_directory(&opened?, directory)?,
-            }
-        }
+        sync_with_parent(&self.directory)?;
         self.append(line, 0)
     }
+}
+
+/// A backup holds all data of the cluster, so other users get no access by default.
+fn create_privately(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+fn sync_with_parent(absolute: &Path) -> anyhow::Result<()> {
+    for directory in absolute.ancestors().take(2) {
+        match File::open(directory) {
+            // A user may have the right to write to a directory, but not to read its parent.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
+            opened => sync_directory(&opened?, directory)?,
+        }
+    }
+    Ok(())
 }
 
 fn read(file: &File, bytes_max: u64) -> io::Result<Vec<u8>> {

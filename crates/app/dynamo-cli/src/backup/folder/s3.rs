@@ -46,6 +46,11 @@ impl S3Folder {
     fn key(&self, file: &str) -> String {
         format!("{}{file}", self.url.prefix)
     }
+
+    fn at(&self, prefix: String) -> Box<dyn Folder> {
+        let url = S3Url { bucket: self.url.bucket.clone(), prefix };
+        Box::new(Self { s3: Arc::clone(&self.s3), url })
+    }
 }
 
 impl Folder for S3Folder {
@@ -72,7 +77,26 @@ impl Folder for S3Folder {
     }
 
     fn remove(&self, file: &str) -> anyhow::Result<()> {
-        self.s3.delete(&self.key(file)).with_context(|| format!("cannot remove {file}"))
+        let removed = self.s3.delete(&self.key(file));
+        removed.with_context(|| format!("cannot remove {}", self.name_of(file)))
+    }
+
+    fn inside(&self, name: &str) -> Box<dyn Folder> {
+        self.at(self.key(name) + "/")
+    }
+
+    fn parent(&self) -> Box<dyn Folder> {
+        let root = self.url.prefix.trim_end_matches('/').trim_end_matches(|c| c != '/');
+        self.at(root.to_owned())
+    }
+
+    /// In S3, a folder exists for as long as it has an object.
+    fn make(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    fn remove_if_empty(&self) -> anyhow::Result<()> {
+        Ok(())
     }
 
     fn open_manifest(&self) -> anyhow::Result<(Vec<u8>, Box<dyn ManifestFile>)> {
@@ -125,8 +149,7 @@ impl ManifestFile for S3Manifest {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::s3::test_server::{TestServer, refusal, variable_in};
+    use crate::s3::test_server::{TestServer, refusal};
 
     #[test]
     fn an_unreadable_object_is_damage_only_while_the_server_serves() {
@@ -135,9 +158,7 @@ mod tests {
                 true => refusal(403, "InvalidObjectState"),
                 false => refusal(listing, "AccessDenied"),
             });
-            let (url, variables) = (S3Url::parse("s3://b").unwrap().unwrap(), server.variables());
-            let variables = Variables(&|name| variable_in(&variables, name));
-            S3Folder::new(&url, &variables, Duration::ZERO).unwrap().read("part", 9)
+            crate::backup::folder::at_server("s3://b", &server).read("part", 9)
         };
         assert!(read(200).unwrap().unwrap_err().to_string().contains("archive"));
         assert!(read(403).is_err());

@@ -10,8 +10,8 @@ use dynamo_client::{
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::Step;
 use super::target::Target;
+use super::{Setup, Step};
 use crate::arguments::RestoreArguments;
 use crate::backup::part::SavedObject;
 use crate::commands::comparing::same_versions;
@@ -19,7 +19,6 @@ use crate::commands::writing::{Destination, Outcome};
 use crate::ndjson::Value;
 use crate::progress::Progress;
 use crate::retries::{ObjectError, RequestError as _};
-use crate::saved_settings::SavedSettings;
 use crate::typed_value::{TypedValue, memory_of};
 use crate::{clock, output};
 
@@ -47,6 +46,7 @@ pub(super) struct Counts {
     pub(super) expired: u64,
     pub(super) refused: u64,
     pub(super) refused_buckets: u64,
+    pub(super) refused_feeds: u64,
     /// The parts that `--salvage` has passed over after the check.
     pub(super) damaged_parts: u64,
     /// The objects that have fewer siblings afterwards than were saved.
@@ -56,7 +56,7 @@ pub(super) struct Counts {
 /// How far the current bucket is.
 enum Current {
     /// No object has matched `--prefix` yet, so nothing has touched the bucket.
-    Untouched(Bucket, Option<SavedSettings>),
+    Untouched(Bucket, Setup),
     Prepared(Target),
     /// The cluster refuses its settings.
     Refused,
@@ -143,11 +143,7 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    async fn prepare(
-        &mut self,
-        bucket: &Bucket,
-        saved: Option<SavedSettings>,
-    ) -> anyhow::Result<Current> {
+    async fn prepare(&mut self, bucket: &Bucket, saved: Setup) -> anyhow::Result<Current> {
         // If the cluster cannot serve this bucket, the earlier buckets are complete all the same.
         if bucket.is_linearizable() {
             self.finish_jobs().await?;
@@ -156,7 +152,10 @@ impl<'a> Restore<'a> {
         let error =
             match Target::prepare(client, arguments, *replication, (bucket, saved), progress).await
             {
-                Ok(target) => return Ok(Current::Prepared(target)),
+                Ok(target) => {
+                    self.counts.refused_feeds += u64::from(target.lacks_feed);
+                    return Ok(Current::Prepared(target));
+                }
                 Err(error) => error.context(format!("cannot restore the settings of {bucket}")),
             };
         // Under other settings, its objects could lose their siblings. The other buckets can go on.

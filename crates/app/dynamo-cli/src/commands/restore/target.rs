@@ -3,8 +3,13 @@
 
 use std::sync::Arc;
 
-use dynamo_client::{Bucket, BucketSettings, Client, Expiry, Profile, Reconciliation, Replication};
+use dynamo_client::{
+    Bucket, BucketSettings, Client, Expiry, FeedSetting, Profile, Reconciliation, Replication,
+    SettingsError,
+};
+use dynamo_types::Retention;
 
+use super::Setup;
 use super::present_keys::PresentKeys;
 use crate::arguments::RestoreArguments;
 use crate::commands::bucket;
@@ -12,7 +17,7 @@ use crate::commands::reading::{listing, next_page};
 use crate::commands::writing::{Destination, named_w};
 use crate::progress::Progress;
 use crate::retries::repeat;
-use crate::saved_settings::SavedSettings;
+use crate::saved_settings::Fitted;
 
 pub(super) struct Target {
     pub(super) destination: Arc<Destination>,
@@ -22,6 +27,8 @@ pub(super) struct Target {
     pub(super) never: Option<Expiry>,
     /// Whether the last write wins in a bucket of objects.
     pub(super) keeps_one_version: bool,
+    /// Whether the cluster has refused the saved feed.
+    pub(super) lacks_feed: bool,
 }
 
 impl Target {
@@ -29,7 +36,7 @@ impl Target {
         client: &Client,
         arguments: &RestoreArguments,
         replication: Replication,
-        (source, saved): (&Bucket, Option<SavedSettings>),
+        (source, Setup { settings: saved, retention }): (&Bucket, Setup),
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         let (bucket, patience) = (arguments.into.as_ref().unwrap_or(source), arguments.patience());
@@ -42,14 +49,17 @@ impl Target {
             anyhow::Ok(next_page(list, patience).await?.is_none())
         };
         let fitted = saved.map(|saved| saved.fit_for(bucket, replication));
-        let differs = fitted.as_ref().map_or(before.version > 0, |it| !it.is_in_force(&before));
+        // A feed that the backup lacks stays on, since its followers would lose their cursors.
+        let retention = retention.filter(|saved| before.retention != Some(*saved));
+        let differs = retention.is_some()
+            || fitted.as_ref().map_or(before.version > 0, |it| !it.is_in_force(&before));
         // The settings also govern the keys that such a restore must leave alone.
         let keeps_settings = arguments.keep_settings
             || (arguments.selects_keys() || bucket != source)
                 && (before.version > 0 || !is_empty().await?);
 
         let defaults = BucketSettings::of_profile(Profile::default(), replication);
-        let mut settings = before.settings;
+        let (mut settings, mut lacks_feed) = (before.settings, false);
         if keeps_settings || arguments.dry_run {
             if differs && keeps_settings {
                 progress.note(&format!(
@@ -61,6 +71,9 @@ impl Target {
             }
         } else if let Some(fitted) = fitted {
             bucket::restore(client, &before, &fitted, progress).await?;
+            if let Some(retention) = retention {
+                lacks_feed = !set_feed(client, bucket, &fitted, retention, progress).await?;
+            }
             settings = fitted.settings;
         } else if differs {
             bucket::confirmed(client.remove_bucket_settings(bucket).await)?;
@@ -102,7 +115,32 @@ impl Target {
             destination: Arc::new(destination),
             present,
             keeps_one_version,
+            lacks_feed,
             never: may_expire.then_some(Expiry::Never),
         })
+    }
+}
+
+/// Returns false if the cluster refuses the feed, for example because it has too many. The objects
+/// are needed all the same.
+async fn set_feed(
+    client: &Client,
+    bucket: &Bucket,
+    &Fitted { settings, policy, n, .. }: &Fitted,
+    retention: Retention,
+    progress: &Progress,
+) -> anyhow::Result<bool> {
+    let feed = Some(FeedSetting::new(Some(retention)));
+    match client.set_bucket_with_feed(bucket, settings, policy, feed, Some(n)).await {
+        Err(error @ SettingsError::Invalid { .. }) => {
+            progress.note(&format!("cannot restore the feed of {bucket}: {error}"));
+            Ok(false)
+        }
+        stored => {
+            bucket::confirmed(stored)?;
+            let time = humantime::format_duration(retention.duration());
+            progress.note(&format!("{bucket} now keeps its changes for {time}, as was saved"));
+            Ok(true)
+        }
     }
 }

@@ -1,0 +1,113 @@
+//! Reads a bucket from all backups of a chain at once. The newest entry of a key wins.
+//!
+//! Every backup has its objects in the order of the ring, so one part of each is enough in memory.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::slice;
+
+use anyhow::ensure;
+use dynamo_client::{Bucket, Key};
+use dynamo_types::Position;
+
+use super::chain::{ChainedBucket, Layer};
+use super::folder::Folder;
+use super::part::{Damage, Draft, Objects, Part, SavedObject};
+
+/// The objects that a bucket held at its newest backup, in the order of the ring and without deleted keys.
+pub(crate) struct Merge<'a> {
+    bucket: &'a Bucket,
+    /// Newest first.
+    sources: Vec<Source<'a>>,
+    /// The next key of each source. Of equal keys, that of the newest source comes first.
+    heads: BinaryHeap<Reverse<(Position, Key, usize)>>,
+    /// The sources whose next key must be read before any other key is taken.
+    behind: Vec<usize>,
+    last: Option<(Position, Key)>,
+    draft: Draft,
+    /// Whether a single source has the whole bucket, so that its parts need no merging.
+    is_plain: bool,
+}
+
+struct Source<'a> {
+    folder: &'a dyn Folder,
+    parts: slice::Iter<'a, Part>,
+    objects: Option<Objects>,
+    head: Option<SavedObject>,
+}
+
+impl<'a> Merge<'a> {
+    pub(crate) fn new(bucket: &'a Bucket, saved: &'a ChainedBucket) -> Self {
+        let source = |Layer { folder, parts }: &'a Layer| Source {
+            folder: &**folder,
+            parts: parts.iter(),
+            objects: None,
+            head: None,
+        };
+        Self {
+            bucket,
+            sources: saved.layers.iter().map(source).collect(),
+            heads: BinaryHeap::new(),
+            behind: (0..saved.layers.len()).collect(),
+            last: None,
+            draft: Draft::default(),
+            is_plain: saved.has_base && saved.layers.len() == 1,
+        }
+    }
+
+    /// Returns about a part's worth of objects, or `None` at the end. Behind a damaged part, older
+    /// entries may take the place of that part's.
+    pub(crate) fn next(&mut self) -> anyhow::Result<Option<Result<Objects, Damage>>> {
+        if self.is_plain {
+            return self.sources[0].next_part();
+        }
+        while !self.draft.is_full() {
+            while let Some(&age) = self.behind.last() {
+                let source = &mut self.sources[age];
+                if let Err(damage) = source.advance()? {
+                    return Ok(Some(Err(damage)));
+                }
+                self.heads.extend(source.head.as_ref().map(|SavedObject { key, .. }| {
+                    Reverse((Position::of(self.bucket, key), key.clone(), age))
+                }));
+                self.behind.pop();
+            }
+            let Some(Reverse((position, key, age))) = self.heads.pop() else { break };
+            self.behind.push(age);
+            let place = Some((position, key));
+            ensure!(
+                self.last <= place,
+                "a part of {} is not in the order of the ring",
+                self.bucket
+            );
+            let object = self.sources[age].head.take().filter(|_| self.last != place);
+            if let Some(object) = object.filter(|object| !object.is_deleted()) {
+                self.draft.add(object);
+            }
+            self.last = place;
+        }
+        Ok(std::mem::take(&mut self.draft).into_objects().map(Ok))
+    }
+}
+
+impl Source<'_> {
+    fn next_part(&mut self) -> anyhow::Result<Option<Result<Objects, Damage>>> {
+        self.parts.next().map(|part| part.objects(self.folder)).transpose()
+    }
+
+    /// Reads the next object into `head`. After damage, the next call goes on with the next part.
+    fn advance(&mut self) -> anyhow::Result<Result<(), Damage>> {
+        loop {
+            self.head = self.objects.as_mut().map(Objects::next).transpose()?.flatten();
+            if self.head.is_some() {
+                return Ok(Ok(()));
+            }
+            self.objects = None;
+            match self.next_part()? {
+                Some(Ok(objects)) => self.objects = Some(objects),
+                Some(Err(damage)) => return Ok(Err(damage)),
+                None => return Ok(Ok(())),
+            }
+        }
+    }
+}

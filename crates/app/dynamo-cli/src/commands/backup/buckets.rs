@@ -1,0 +1,178 @@
+//! Reads bucket after bucket for a backup, in full or by its changed keys.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use dynamo_client::{Bucket, BucketDetails, Client, Key, Replication, SiblingReply};
+use tokio::sync::mpsc;
+
+use super::Step;
+use super::feed::{self, ChangedKeys};
+use crate::backup::manifest::Heading;
+use crate::backup::part::{Draft, SavedObject};
+use crate::backup::plan::Plan;
+use crate::backup::writer::Saved;
+use crate::commands::reading::{Found, NextPage, ReadOptions, Reading, listing};
+use crate::commands::{resizing, revocations};
+use crate::ndjson::Value;
+use crate::output::counted;
+use crate::progress::Progress;
+use crate::retries::repeat;
+use crate::saved_settings::SavedSettings;
+
+pub(super) struct Backup<'a> {
+    pub(super) client: &'a Client,
+    pub(super) replication: Replication,
+    pub(super) r: Option<u8>,
+    pub(super) concurrency: u16,
+    pub(super) patience: Duration,
+    /// `None` without `--incremental`.
+    pub(super) plan: Option<&'a Plan>,
+    pub(super) steps: mpsc::Sender<Step>,
+    pub(super) progress: Progress,
+}
+
+/// The keys of a bucket that a backup reads.
+enum Keys {
+    ListedAfter(Option<Key>),
+    Changed(Vec<Key>),
+}
+
+impl Backup<'_> {
+    /// Ends the last bucket of `earlier`, and then saves those that it lacks, also new ones.
+    pub(super) async fn save_all(
+        &mut self,
+        buckets: &[Bucket],
+        earlier: Saved,
+    ) -> anyhow::Result<()> {
+        if let Some(bucket) = &earlier.bucket {
+            let (details, keys) = (self.details(bucket).await?, Keys::ListedAfter(earlier.key));
+            self.save_objects(&details, keys, earlier.heading.cursor.is_some()).await?;
+        }
+        for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
+            let details = self.details(bucket).await?;
+            resizing::check_unchanged(self.client, self.replication).await?;
+            let mut heading = Heading::of(bucket);
+            heading.settings = (details.version > 0)
+                .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
+            heading.changes_ms = details.retention.map(|it| it.milliseconds().into());
+            let keys = self.choose_keys(&details, &mut heading).await;
+            let has_cursor = heading.cursor.is_some();
+            self.send(Step::Bucket(heading)).await?;
+            self.save_objects(&details, keys, has_cursor).await?;
+        }
+        resizing::check_unchanged(self.client, self.replication).await?;
+        self.send(Step::Finish(revocations::current(self.client, self.patience).await?)).await
+    }
+
+    async fn details(&self, bucket: &Bucket) -> anyhow::Result<BucketDetails> {
+        let details = repeat(self.patience, || self.client.bucket_details(bucket)).await;
+        details.with_context(|| format!("cannot read the settings of {bucket}"))
+    }
+
+    /// Also gives the heading its cursor, and its reason for a fall-back.
+    async fn choose_keys(&self, details: &BucketDetails, heading: &mut Heading) -> Keys {
+        let (Some(plan), bucket) = (self.plan, &details.bucket) else {
+            return Keys::ListedAfter(None);
+        };
+        let warn = |text: String| self.progress.note(&format!("warning: {text}"));
+        match self.changed_keys(plan, details).await {
+            Ok(ChangedKeys { keys, cursor, missing }) => {
+                if missing > 0 {
+                    let logs = counted(missing, "node");
+                    warn(format!(
+                        "the feed of {bucket} lacks the log of {logs}, so some writes may wait for \
+                         the next backup"
+                    ));
+                }
+                heading.cursor = Some(cursor);
+                return Keys::Changed(keys);
+            }
+            Err(reason) if plan.link.parent.is_some() => {
+                warn(format!("{bucket} is saved in full: {reason}"));
+                heading.full = Some(reason);
+            }
+            Err(reason) if details.retention.is_none() => {
+                warn(format!("every backup will save {bucket} in full: {reason}"));
+            }
+            Err(_) => {}
+        }
+        // The cursor comes before the listing, so the next backup has every write that this one misses.
+        if details.retention.is_some() {
+            match feed::cursor(self.client, bucket, self.patience).await {
+                Ok(cursor) => heading.cursor = Some(cursor),
+                Err(error) => warn(format!(
+                    "the feed of {bucket} gives no cursor, so the next backup saves it in full: {error}"
+                )),
+            }
+        }
+        Keys::ListedAfter(None)
+    }
+
+    /// The error is the reason to save the bucket in full.
+    async fn changed_keys(
+        &self,
+        plan: &Plan,
+        BucketDetails { bucket, retention, .. }: &BucketDetails,
+    ) -> Result<ChangedKeys, String> {
+        retention.ok_or("it has no feed, which `dynamo bucket set --changes-seconds` turns on")?;
+        let cursor = plan.cursors.get(bucket).ok_or("the last backup does not have it")?.clone()?;
+        feed::changed_keys(self.client, (bucket, &cursor), self.replication, self.patience).await
+    }
+
+    async fn save_objects(
+        &mut self,
+        BucketDetails { bucket, settings, .. }: &BucketDetails,
+        keys: Keys,
+        has_cursor: bool,
+    ) -> anyhow::Result<()> {
+        // A feed names a write until a majority of the key's own replicas shows it, and no longer.
+        let r_min = if has_cursor { self.replication.majority() } else { 1 };
+        let r = self.r.unwrap_or(settings.r).max(r_min);
+        let options = ReadOptions { r, concurrency: self.concurrency, patience: self.patience };
+        let is_of_changes = matches!(keys, Keys::Changed(_));
+        let reading = match keys {
+            Keys::Changed(keys) => Reading::of_keys(self.client, bucket, keys, options),
+            Keys::ListedAfter(after) => {
+                let list = listing(self.client, bucket, after, Some(r));
+                Reading::new(self.client, bucket, NextPage::of(list, self.patience), options)
+            }
+        };
+        let mut reading = if has_cursor { reading.strict() } else { reading };
+        let is_full = if is_of_changes { Draft::is_full_of_changes } else { Draft::is_full };
+        let mut draft = Draft::default();
+        while let Some((key, found)) = reading.next_key().await? {
+            let object = match found {
+                Some(Found::Object(siblings)) => Some(saved_object(key, siblings)),
+                Some(Found::Typed(snapshot)) => Some(SavedObject::of_typed(key, snapshot)),
+                Some(Found::Refused(message)) => {
+                    draft.add_missing(key);
+                    self.progress.problem(&message);
+                    None
+                }
+                None => is_of_changes.then(|| SavedObject::deleted(key)),
+            };
+            if let Some(object) = object {
+                draft.add(object);
+                self.progress.step();
+            }
+            if is_full(&draft) {
+                self.send(Step::Part(std::mem::take(&mut draft))).await?;
+            }
+        }
+        self.send(Step::Part(draft)).await
+    }
+
+    async fn send(&self, step: Step) -> anyhow::Result<()> {
+        self.steps.send(step).await.ok().context("writing has stopped")
+    }
+}
+
+fn saved_object(key: Key, mut siblings: Vec<SiblingReply>) -> SavedObject {
+    // A restore writes them in this order, so the newest version stays the newest.
+    siblings.sort_by_key(|sibling| sibling.written_at);
+    let version = |SiblingReply { value, content_type, expires_at, .. }| {
+        (Value { bytes: value, content_type }, expires_at)
+    };
+    SavedObject { key, versions: siblings.into_iter().map(version).collect() }
+}

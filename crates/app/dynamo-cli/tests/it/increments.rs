@@ -1,0 +1,114 @@
+//! `backup --incremental` and the feeds that it reads.
+
+use std::process::Output;
+
+use crate::fake_store::{FakeStore, argument, assert_says, text};
+
+/// The fake store lists keys in another order than the ring's, so full backups here have one key.
+fn store_with_feed() -> FakeStore {
+    let store = FakeStore::start(1);
+    store.must(&["bucket", "set", "b", "--changes-seconds", "60"]);
+    store.add("b", b"first", "1", "application/json");
+    store
+}
+
+fn back_up(store: &FakeStore, options: &[&str]) -> Output {
+    let root = store.path("root");
+    store
+        .dynamo(&[&["backup", argument(&root), "--incremental", "--bucket", "b"], options].concat())
+}
+
+/// Restores the newest backup into an empty store, which must then equal this one.
+#[track_caller]
+fn assert_restores(store: &FakeStore) -> FakeStore {
+    let target = FakeStore::start(1);
+    target.must(&["restore", argument(&store.path("root"))]);
+    let export = |store: &FakeStore| text(&store.must(&["export", "b"]).stdout).to_owned();
+    assert_eq!(export(&target), export(store));
+    target
+}
+
+#[test]
+fn a_key_that_the_listing_misses_is_in_the_next_backup() {
+    let store = store_with_feed();
+    // The first listing only checks the bucket's name.
+    store.add_after_listing(2, "b", "late");
+    assert_says(&back_up(&store, &[]), 0, "saved 1 object in");
+    assert_says(&back_up(&store, &[]), 0, "saved 1 object in");
+    assert_eq!(store.sloppy_gets(), 0);
+    let target = assert_restores(&store);
+    target.must(&["get", "b", "late"]);
+    assert_eq!(target.json(&["bucket", "show", "b", "--json"])["changes_ms"], 60_000);
+}
+
+#[test]
+fn an_increment_has_all_pages_of_the_feed_and_its_deletes() {
+    let store = store_with_feed();
+    assert_says(&back_up(&store, &[]), 0, "writing a full backup");
+    for key in ["u", "v", "w", "x", "y"] {
+        store.add("b", key.as_bytes(), "2", "application/json");
+    }
+    store.must(&["delete", "b", "first"]);
+    let increment = back_up(&store, &[]);
+    assert_says(&increment, 0, "saved 6 objects in");
+    assert!(!text(&increment.stderr).contains("warning"));
+    assert_restores(&store);
+    assert_says(&back_up(&store, &[]), 0, "saved 0 objects in 1 bucket");
+    assert_restores(&store);
+}
+
+#[test]
+fn each_fall_back_to_a_full_bucket_names_its_reason() {
+    let store = store_with_feed();
+    let expect = |words: &str| assert_says(&back_up(&store, &["--timeout", "20s"]), 0, words);
+    expect("writing a full backup");
+    store.add("b", b"first", "2", "application/json");
+    store.trim_feeds();
+    expect("warning: b is saved in full: changes may be missing");
+    store.miss_logs(1);
+    expect("warning: b is saved in full: its feed lacks the logs of 1");
+    store.miss_logs(0);
+    store.outgrow_replies("first");
+    store.add("b", b"first", "3", "application/json");
+    assert_says(&back_up(&store, &["--keep", "0s"]), 1, "lacks 1 object");
+    assert_says(&back_up(&store, &[]), 1, "b is saved in full: the last backup lacks some");
+    store.must(&["bucket", "set", "b", "--changes-seconds", "0"]);
+    assert_says(&back_up(&store, &[]), 1, "b is saved in full: it has no feed");
+    let check = store.dynamo(&["restore", "--check", argument(&store.path("root/000002"))]);
+    assert!(text(&check.stdout).contains("b is saved in full in 000002: changes may be"));
+}
+
+#[test]
+fn a_full_backup_succeeds_without_a_cursor() {
+    let store = store_with_feed();
+    store.fail_feeds(u32::MAX);
+    assert_says(&back_up(&store, &["--timeout", "2s"]), 0, "the feed of b gives no cursor");
+    store.fail_feeds(0);
+    assert_says(&back_up(&store, &[]), 0, "b is saved in full: the last backup has no cursor");
+    assert_restores(&store);
+}
+
+#[test]
+fn the_list_shows_broken_chains_and_only_a_success_removes_them() {
+    let store = store_with_feed();
+    let root = store.path("root");
+    let states = || {
+        let list = store.must(&["backups", argument(&root), "--json"]);
+        let state = |line: &str| {
+            let row: serde_json::Value = serde_json::from_str(line).unwrap();
+            ["backup", "kind", "state"].map(|field| row[field].as_str().unwrap()).join(" ")
+        };
+        Vec::from_iter(text(&list.stdout).lines().map(state))
+    };
+    (0..3).for_each(|_| assert_says(&back_up(&store, &["--keep", "0s"]), 0, ""));
+    std::fs::remove_dir_all(root.join("000002")).unwrap();
+    assert_eq!(states(), ["000001 full finished", "000003 increment broken-chain"]);
+    assert_says(&store.dynamo(&["restore", argument(&root)]), 1, "nothing was restored");
+
+    store.need_for_reads(u32::MAX);
+    assert_says(&back_up(&store, &["--keep", "0s", "--timeout", "2s"]), 1, "a new chain begins");
+    assert_eq!(states()[2], "000004 full unfinished");
+    store.need_for_reads(0);
+    assert_says(&back_up(&store, &["--keep", "0s"]), 0, "removed the chain of 000001");
+    assert_eq!(states(), ["000004 full finished"]);
+}
