@@ -50,6 +50,12 @@ backup:
   schedule: ""
   # s3://BUCKET/PATH. Each backup goes to a folder below it, named after its Job.
   destination: ""
+  # Adds numbered backups to the destination instead, with only the keys that have changed. Buckets need a feed for that.
+  incremental: false
+  # With `incremental`: the time between two full backups. If empty, it is 7d.
+  fullEvery: ""
+  # With `incremental`: removes chains whose newest backup is older, such as 30d. If empty, all backups stay.
+  keep: ""
   # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and any other variable of docs/operate/backup.md.
   secret: ""
   # Or a service account to which your platform gives a role.

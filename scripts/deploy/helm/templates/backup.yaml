@@ -15,7 +15,14 @@ data:
   {{- fail "backups need the value `backup.secret`; name a Secret with the keys for S3, or set `backup.serviceAccountName`" }}
 {{- end }}
 {{- /* All attempts of a Job write to one folder, so each continues the one before it. */}}
-{{- $folder := printf "%s/$(JOB_NAME)" (trimSuffix "/" $destination) }}
+{{- $arguments := list "backup" (printf "%s/$(JOB_NAME)" (trimSuffix "/" $destination)) }}
+{{- if .incremental }}
+  {{- $arguments = list "backup" $destination "--incremental" }}
+  {{- with .fullEvery }}{{ $arguments = concat $arguments (list "--full-every" .) }}{{ end }}
+  {{- with .keep }}{{ $arguments = concat $arguments (list "--keep" .) }}{{ end }}
+{{- else if or .fullEvery .keep }}
+  {{- fail "`backup.fullEvery` and `backup.keep` apply only to incremental backups; set `backup.incremental=true`" }}
+{{- end }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -31,6 +38,6 @@ spec:
       template:
         metadata:
           labels: {{- $labels | nindent 12 }}
-        spec: {{- include "dynamo.client" (list $ "backup" (list "backup" $folder)) | nindent 10 }}
+        spec: {{- include "dynamo.client" (list $ "backup" $arguments) | nindent 10 }}
 {{- end }}
 {{- end }}
