@@ -43,8 +43,11 @@ pub(crate) struct Logs {
     /// How many lost logs the cluster's smallest replica set tolerates. `None` until the node knows the
     /// present sets: the genesis or an old disk may show smaller ones.
     tolerated: Option<u8>,
-    /// Whether this node's status is still that of a joining one.
-    is_joining: bool,
+    /// Whether this process has seen its node as a joining one. A commit may end that status before the
+    /// node has the buckets' settings.
+    was_joining: bool,
+    /// Whether the disk has lost data, so that the node may have held partitions that it does not know of.
+    is_disk_lost: bool,
     /// Only later exchanges verify this node. `None` stands for the present turn.
     doubted_at: Option<Instant>,
 }
@@ -83,7 +86,8 @@ impl Logs {
             by_bucket,
             next_epoch: actor.0,
             tolerated: None,
-            is_joining: false,
+            was_joining: false,
+            is_disk_lost: recovered.incomplete,
             doubted_at: None,
         };
         if recovered.incomplete {
@@ -102,7 +106,7 @@ impl Logs {
     }
 
     pub(crate) fn note_own_status(&mut self, is_joining: bool) {
-        self.is_joining = is_joining;
+        self.was_joining |= is_joining;
     }
 
     pub(crate) fn tolerated(&self) -> Option<u8> {
@@ -262,6 +266,6 @@ impl Replica {
             !self.copies.own_partitions().is_empty() || !self.copies.orphaned().is_empty();
         // The numbers begin at the time in microseconds, above those of any log whose header was lost.
         let log = logs.entry(bucket.clone()).or_insert_with(|| Log::closed(wall.0));
-        log.open(id, feed.retention, self.logs.is_joining && !has_held);
+        log.open(id, feed.retention, self.logs.was_joining && !self.logs.is_disk_lost && !has_held);
     }
 }
