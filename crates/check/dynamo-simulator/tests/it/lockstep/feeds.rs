@@ -347,3 +347,18 @@ fn no_page_is_whole_while_an_acknowledged_linearizable_write_is_unpublished() {
     *script.faults() = Default::default();
     assert_eq!(follower.forgive(&mut script, node(1)), named(["k"]));
 }
+
+#[test]
+fn a_cursor_of_later_settings_waits_for_gossip_and_is_lost_if_no_member_knows_them() {
+    let [mut script, mut rebuilt] = [(); 2].map(|()| Script::lockstep(3, 3));
+    keep_changes_of(&mut script, bucket(), Some(DAY));
+    script.isolate(node(3), true);
+    keep_changes_of(&mut script, bucket(), None);
+    keep_changes_of(&mut script, bucket(), Some(DAY));
+    let mut follower = Follower(FeedRequest::new(bucket(), None));
+    assert_eq!(follower.read(&mut script, node(1)), (named([]), 1));
+    let refused = follower.page(&mut script, node(3)).unwrap_err();
+    assert!(matches!(*refused, Reply::Failed(Failure::Overloaded { .. })), "{refused:?}");
+    keep_changes_of(&mut rebuilt, bucket(), Some(DAY));
+    assert_eq!(follower.refusal(&mut rebuilt), FeedRefusal::Lost);
+}

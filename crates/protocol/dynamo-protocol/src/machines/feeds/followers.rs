@@ -15,7 +15,7 @@ use dynamo_messages::feed::{
 };
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::LIST_LIMIT_MAX;
-use dynamo_types::{Instant, NodeId};
+use dynamo_types::{Bucket, Instant, NodeId};
 
 use super::{Feeds, FeedsState, TICK};
 use crate::effect::Lane;
@@ -40,6 +40,9 @@ pub(super) struct Follower {
     pub(super) request: FeedRequest,
     /// `None` until the first round of a request without a cursor begins.
     pub(super) cursor: Option<Cursor>,
+    /// Whether the request's cursor has named later settings or members than this node knows. The round then
+    /// only asks whether any member knows them.
+    is_ahead: bool,
     /// `more` and `missing` of the last round, which has found no key.
     last: Option<(bool, u32)>,
     pub(super) waits_until: Instant,
@@ -110,7 +113,16 @@ impl Feeds<'_> {
         }
         let waits_until = now + Duration::from_millis(request.wait_ms.into());
         let (last, stage) = (None, Stage::Due);
-        let follower = Follower { client, request, cursor, last, waits_until, round_time, stage };
+        let follower = Follower {
+            client,
+            request,
+            cursor,
+            is_ahead: false,
+            last,
+            waits_until,
+            round_time,
+            stage,
+        };
         self.state.followers.insert(self.base.new_operation(), follower);
         self.state.has_news = true;
         Ok(None)
@@ -154,6 +166,9 @@ impl Feeds<'_> {
     fn begin_round(&mut self, id: OperationId) -> bool {
         let Some(mut follower) = self.state.followers.remove(&id) else { return false };
         let roster = self.roster();
+        let cursor = &mut follower.cursor;
+        follower.is_ahead |=
+            cursor.take_if(|it| self.is_ahead(it, &follower.request.bucket, &roster)).is_some();
         let feed = match self.feed_for(&follower, &roster) {
             Ok(feed) => feed,
             Err(reply) => {
@@ -189,17 +204,18 @@ impl Feeds<'_> {
         true
     }
 
+    fn is_ahead(&self, cursor: &Cursor, bucket: &Bucket, roster: &Roster) -> bool {
+        let table = self.buckets.table();
+        let version = table.get(bucket).version.max(table.forgotten_up_to());
+        BucketRow::version_of_feed(cursor.feed()) > version || !cursor.is_known_to(roster)
+    }
+
     /// The id of the bucket's feed, if this node can continue the follower's cursor in it.
     fn feed_for(&self, follower: &Follower, roster: &Roster) -> Result<u64, Box<Reply>> {
-        let (table, bucket) = (self.buckets.table(), &follower.request.bucket);
-        let (row, cursor) = (table.row(bucket), follower.cursor.as_ref());
-        let version = row.entry.version.max(table.forgotten_up_to());
-        let is_ahead = |cursor: &Cursor| {
-            BucketRow::version_of_feed(cursor.feed()) > version || !cursor.is_known_to(roster)
-        };
-        Err(Box::new(match row.feed_id() {
-            // The cursor's last coordinator knew later settings or members. Gossip brings them soon.
-            _ if cursor.is_some_and(is_ahead) => Reply::Failed(OVERLOADED),
+        let (bucket, cursor) = (&follower.request.bucket, follower.cursor.as_ref());
+        Err(Box::new(match self.buckets.table().row(bucket).feed_id() {
+            // Gossip may bring the feed soon.
+            None if follower.is_ahead && roster.members().len() > 1 => Reply::Failed(OVERLOADED),
             None => {
                 let detail =
                     format!("bucket {bucket} has no feed of changes; set its `changes_ms`");
@@ -215,6 +231,12 @@ impl Feeds<'_> {
         let (Stage::Asking(round), Some(cursor)) = (&follower.stage, &mut follower.cursor) else {
             unreachable!("a round has a cursor");
         };
+        if follower.is_ahead {
+            let do_all_agree = round.answers.len() == round.roster.members().len();
+            let reason = "the cluster has lost the settings or members that the cursor knows";
+            let reply = if do_all_agree { lost(reason) } else { Reply::Failed(OVERLOADED) };
+            return self.reply(follower.client, reply);
+        }
         let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
         let (tolerated, limit) = (self.tolerated(), follower.request.limit);
         let merged = match cursor.advance(&round.roster, &round.answers, tolerated, limit as usize)
