@@ -149,7 +149,8 @@ impl Cursor {
         self.mended = self.mended.filter(|_| !has_new_loss).map(|mended| mended.min(tolerated));
         match self.mended {
             Some(mended) if is_whole && !more => self.forgive(mended),
-            _ if is_verified => self.mended = Some(tolerated),
+            // Each member's verification is later than its present epoch, so its earlier ones do not count.
+            _ if is_verified => self.mended = Some(tolerated_now),
             Some(_) | None => {}
         }
         let is_missing = |member: &&NodeId| {

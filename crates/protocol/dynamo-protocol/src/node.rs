@@ -224,7 +224,6 @@ impl Node {
         self.end_start_if_due();
         if self.upkeep.take_checkpoint_turn(&self.base) {
             self.bucket_settings().store_refused_buckets();
-            self.feeds().note_replica_sets();
             self.base.replica.checkpoint(&mut self.base.counters);
             self.reports().resend_reports();
         }
@@ -471,6 +470,7 @@ impl Node {
         self.bucket_settings().store_settings_known(format);
         self.base.prune_send_windows();
         self.reports().end_recovery();
+        self.transfers().tell_logs_smallest_set();
         self.base.replica.logs.tick(self.base.now, self.time.cluster_time().earliest);
         self.settling().tick();
         self.sampling().tick();

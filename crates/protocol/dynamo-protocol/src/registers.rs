@@ -63,12 +63,6 @@ pub(crate) fn sets_of(register: &Register) -> impl Iterator<Item = ReplicaSet> {
     [register.current].into_iter().chain(register.movement.map(|movement| movement.next))
 }
 
-/// How many replicas a configuration's smaller set has beyond a majority.
-pub(crate) fn spare_replicas(register: &Register) -> u8 {
-    let sizes = sets_of(register).map(|set| set.replication());
-    sizes.map(|n| n.get() - n.majority()).min().unwrap_or(0)
-}
-
 /// The configurations of all partitions.
 #[derive(Debug)]
 pub(crate) struct Registers {
@@ -266,7 +260,8 @@ impl Registers {
 
     /// How many replicas the smallest set of any partition has beyond a majority.
     pub(crate) fn least_spare_replicas(&self) -> u8 {
-        self.entries.iter().map(|entry| spare_replicas(&entry.register)).min().unwrap_or(0)
+        let n = self.shown_replication();
+        n.get() - n.majority()
     }
 
     /// How many reconfigurations have ended, in all partitions together. A majority has decided each of them.

@@ -105,17 +105,6 @@ impl Feeds<'_> {
         }
     }
 
-    /// Tells the logs how many losses the smallest replica set tolerates, once the node has tried its peers.
-    pub(crate) fn note_replica_sets(&mut self) {
-        if !self.base.is_starting {
-            self.base.replica.logs.set_tolerated(self.registers.least_spare_replicas());
-        }
-    }
-
-    fn tolerated(&self) -> u8 {
-        self.base.replica.logs.tolerated().unwrap_or_else(|| self.registers.least_spare_replicas())
-    }
-
     fn roster(&self) -> Roster {
         let nodes = self.membership.members().iter();
         Roster::new(nodes.map(|(node, member)| (node, member.status == MemberStatus::Removed)))

@@ -48,7 +48,6 @@ impl Node {
         if was_starting && !self.base.is_starting {
             self.base.replica.copies.note_peers_tried();
             self.transfers().ask_forgotten_registers();
-            self.feeds().note_replica_sets();
         }
         for (client, request) in released {
             self.serve(client, request);

@@ -109,10 +109,6 @@ impl Logs {
         self.was_joining |= is_joining;
     }
 
-    pub(crate) fn tolerated(&self) -> Option<u8> {
-        self.tolerated
-    }
-
     /// Takes the F of the cluster's smallest replica set. A cursor must learn of a small set even if the set
     /// has grown again before its next page, so each value gets an epoch.
     pub(crate) fn set_tolerated(&mut self, tolerated: u8) {
@@ -123,13 +119,6 @@ impl Logs {
         {
             self.tolerated = Some(tolerated);
             self.by_bucket.values_mut().for_each(Log::begin_epoch);
-        }
-    }
-
-    /// Takes the F of one partition's new configuration.
-    pub(crate) fn note_configuration(&mut self, tolerated: u8) {
-        if self.tolerated.is_some_and(|before| tolerated < before) {
-            self.set_tolerated(tolerated);
         }
     }
 

@@ -14,7 +14,7 @@ const KEYS_MAX: usize = 2_000_000;
 const KEY_BYTES_MAX: usize = 256 << 20;
 /// Ends the reading of a feed that grows as fast as it is read. It is enough for tens of millions of writes.
 const PAGES_MAX: u32 = 50_000;
-/// A cursor forgives a lost log only on the second page after it has reached the end.
+/// A cursor forgives a lost log, or takes up a greater N, only on the second page after it has reached the end.
 const ENDS_MAX: u32 = 3;
 
 /// The keys that have changed since a cursor.
@@ -45,8 +45,7 @@ pub(super) async fn changed_keys(
     let mut changes = client.changes(bucket).after(cursor);
     let (mut keys, mut key_bytes, mut ends) = (BTreeSet::new(), 0, 0);
     for _ in 0..PAGES_MAX {
-        // Any lasting error leads to a full backup. A cluster that has lost all its disks, for
-        // example, takes an old cursor for one from the future and only asks to try again.
+        // Any lasting error leads to a full backup.
         let page = next_page(&mut changes, patience).await.map_err(reason_of)?;
         for key in &page.keys {
             // A key shares the memory of its page, which may hold nothing else that is new.
@@ -61,7 +60,7 @@ pub(super) async fn changed_keys(
         }
         ends += u32::from(!page.more);
         let FeedPage { cursor, more, missing, .. } = page;
-        if more || missing > 0 && ends < ENDS_MAX {
+        if more || ends < ENDS_MAX {
             continue;
         }
         if missing > u32::from(n.get() - n.majority()) {

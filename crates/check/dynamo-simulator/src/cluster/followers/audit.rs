@@ -60,7 +60,11 @@ impl Cluster {
             };
             let (name, ..) = &self.keys[usize::from(write.key.0)];
             let mirrored = of.mirror.get(&name.key).filter(|_| name.bucket == of.bucket)?;
-            let is_promised = ended < since && receipt.hints == 0 && receipt.synced >= majority;
+            // Setting the only copy back loses the write, and nothing need name it.
+            let is_lost =
+                majority == 1 && self.evidence.rollbacks.iter().any(|(at, _)| *at >= write.invoked);
+            let is_promised =
+                !is_lost && ended < since && receipt.hints == 0 && receipt.synced >= majority;
             let is_seen = |it: &dynamo_checker::evidence::Minted| {
                 mirrored.context.contains(it.dot) || mirrored.everywhere.contains(it.dot)
             };

@@ -183,7 +183,7 @@ impl Feeds<'_> {
         let members = u32::try_from(roster.members().len()).unwrap_or(u32::MAX).max(1);
         question.limit =
             (request.limit * ENTRIES_PER_KEY / members).max(ENTRIES_MIN).min(request.limit);
-        question.asks_verified = cursor.awaits_verification(self.tolerated());
+        question.asks_verified = cursor.awaits_verification(self.registers.least_spare_replicas());
         let reachable =
             roster.members().iter().copied().filter(|node| self.base.is_reachable(*node));
         let awaited: BTreeSet<NodeId> = reachable.collect();
@@ -238,7 +238,7 @@ impl Feeds<'_> {
             return self.reply(follower.client, reply);
         }
         let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
-        let (tolerated, limit) = (self.tolerated(), follower.request.limit);
+        let (tolerated, limit) = (self.registers.least_spare_replicas(), follower.request.limit);
         let merged = match cursor.advance(&round.roster, &round.answers, tolerated, limit as usize)
         {
             Ok(merged) => merged,

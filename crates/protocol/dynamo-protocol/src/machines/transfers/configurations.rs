@@ -15,7 +15,6 @@ use dynamo_types::{NodeId, PartitionId};
 use super::Transfers;
 use crate::effect::{Effect, Lane, StoreWrite};
 use crate::machines::membership::removed;
-use crate::registers::spare_replicas;
 use crate::replica::MetaTag;
 use crate::rows;
 
@@ -159,11 +158,9 @@ impl Transfers<'_> {
         self.base.counters.registers_changed += 1;
         self.state.needs_review = true;
         self.state.changed.insert(id);
-        let is_uncompared = self.facts().ends_uncompared(id, before, &after);
-        let logs = &mut self.base.replica.logs;
-        logs.note_configuration(spare_replicas(&after));
-        if is_uncompared {
-            logs.break_all(&mut self.base.counters);
+        self.tell_logs_smallest_set();
+        if self.facts().ends_uncompared(id, before, &after) {
+            self.base.replica.logs.break_all(&mut self.base.counters);
         }
         self.reset_progress(id, before, &after);
         if before.epoch != after.epoch {
@@ -207,6 +204,18 @@ impl Transfers<'_> {
             if self.base.is_reachable(node) {
                 self.reports().tell_known_checkpoints(node, &[id]);
             }
+        }
+    }
+
+    /// Tells the logs how many losses the cluster's smallest replica set tolerates, once this node knows the
+    /// present sets.
+    pub(crate) fn tell_logs_smallest_set(&mut self) {
+        let is_alone = || {
+            self.membership.other_members().next().is_none()
+                && self.registers.remembers_promises(PartitionId(0))
+        };
+        if self.state.has_agreed_with_member || !self.base.is_starting && is_alone() {
+            self.base.replica.logs.set_tolerated(self.registers.least_spare_replicas());
         }
     }
 

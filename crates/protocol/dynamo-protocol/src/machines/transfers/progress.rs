@@ -58,9 +58,8 @@ impl TransferFacts<'_> {
         if before.epoch == after.epoch || !before.receivers().contains(&here) {
             return false;
         }
-        let was_cancelled = !before.is_decided()
-            && after.epoch == before.epoch.next()
-            && (!after.current.contains(here) || after.current == before.current);
+        let is_next_epoch = after.epoch == before.epoch.next();
+        let was_cancelled = !before.is_decided() && is_next_epoch && !after.current.contains(here);
         let compared = self.state.caught_up_with.get(&id);
         let compared = compared.filter(|_| before.stage() == Some(Stage::Committed));
         let is_uncompared = |node: NodeId| {
@@ -68,9 +67,13 @@ impl TransferFacts<'_> {
                 && !self.membership.is_removed(node)
                 && compared.is_none_or(|(_, nodes)| !nodes.contains(&node))
         };
-        // Under a later ballot, any node of the former set may have left.
-        let leavers =
-            if before.is_decided() { before.leavers() } else { before.current.iter().collect() };
+        // This node may never have seen the decision. If it has missed a whole epoch, any node may have left.
+        let has_left = |node: &NodeId| !is_next_epoch || !after.current.contains(*node);
+        let leavers = if before.is_decided() {
+            before.leavers()
+        } else {
+            before.current.iter().filter(has_left).collect()
+        };
         !was_cancelled && leavers.into_iter().any(is_uncompared)
     }
 }
