@@ -301,6 +301,7 @@ impl Registers {
             leavers,
             knows_all_holders: at_rest && removed.is_empty(),
             role,
+            has_joined: register.is_decided() && register.joiners().contains(&self.here),
             holds: self.is_holder(id, self.here),
             remembers_promises: self.remembers_promises(id),
         }

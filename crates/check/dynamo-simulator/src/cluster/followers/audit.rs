@@ -115,6 +115,10 @@ impl Cluster {
     /// Lets each follower catch up with a cluster at rest, and compares its mirror before and after that.
     pub(in crate::cluster) fn audit_followers(&mut self) {
         self.followers.are_working = false;
+        if !self.followers.all.is_empty() {
+            // The last writes may have been acknowledged, and not be stored or published everywhere yet.
+            self.advance_to(self.now + Duration::from_secs(1));
+        }
         for follower in 0..self.followers.all.len() {
             let hosts = self.follower_hosts();
             let host = *self.followers.all[follower].random.pick(&hosts);
@@ -196,7 +200,12 @@ impl Cluster {
         let mut stale = BTreeMap::new();
         for (key, mirrored) in mirror.unwrap_or_default() {
             let name = ObjectName { bucket: bucket.clone(), key };
-            let reply = self.ask_one(host, majority_get(name.clone(), self.replication_at(host)));
+            let get = majority_get(name.clone(), self.replication_at(host));
+            let mut reply = self.ask_one(host, get.clone());
+            // Some nodes are short of memory even at rest, and refuse a request now and then.
+            if matches!(reply, Some(Reply::Failed(dynamo_messages::Failure::Overloaded { .. }))) {
+                reply = self.ask_one(host, get);
+            }
             let Some(object @ (Reply::Object(_) | Reply::Updated(_))) =
                 reply.as_ref().map(Reply::plain)
             else {

@@ -59,6 +59,10 @@ impl TransferFacts<'_> {
             return false;
         }
         let is_next_epoch = after.epoch == before.epoch.next();
+        // Such an epoch follows only once all comparisons were reported, perhaps by an earlier process.
+        if is_next_epoch && after.movement.is_none() {
+            return false;
+        }
         let was_cancelled = !before.is_decided() && is_next_epoch && !after.current.contains(here);
         let compared = self.state.caught_up_with.get(&id);
         let compared = compared.filter(|_| before.stage() == Some(Stage::Committed));

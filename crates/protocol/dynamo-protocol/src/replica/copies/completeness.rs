@@ -90,7 +90,7 @@ impl Replica {
         let partition = self.copies.partitions.get_mut(id);
         let begins = partition.begin_incomplete(doubt);
         // A refill is not logged. For a joining node, the leaving one's log makes up for that.
-        if partition.standing.role == Role::Member {
+        if partition.standing.role == Role::Member && !partition.standing.has_joined {
             self.logs.break_all(counters);
         }
         counters.partitions_incomplete += u64::from(begins);

@@ -142,7 +142,7 @@ pub(super) struct Incomplete {
     /// Whether the hash tree covers exactly the readable records. Only then can it be compared with
     /// those of other members.
     pub(super) rebuilt: bool,
-    /// Whether the copy's transfer was decided since it became incomplete. It then holds nearly everything,
+    /// Whether the copy's transfer was decided while it was incomplete. It then holds nearly everything,
     /// and may only wait for an epoch in which its node remembers its promises.
     pub(super) has_joined: bool,
 }
@@ -333,7 +333,7 @@ impl Partition {
             asks_all_holders: self.standing.knows_all_holders && self.standing.role == Role::Member,
             learned,
             rebuilt: false,
-            has_joined: false,
+            has_joined: self.standing.has_joined,
         });
         self.changed = true;
         self.update_stable_set();

@@ -67,6 +67,8 @@ pub(crate) struct Standing {
     /// node may come back with its data.
     pub(crate) knows_all_holders: bool,
     pub(crate) role: Role,
+    /// Whether a decided transfer brings this node in, and has not ended yet.
+    pub(crate) has_joined: bool,
     /// Whether puts must reach this node. A node that only has to hand over accepts no new writes.
     pub(crate) holds: bool,
     /// Whether the node remembers its promises about the partition.
