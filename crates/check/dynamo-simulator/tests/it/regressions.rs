@@ -307,3 +307,12 @@ fn a_node_that_has_missed_a_growth_refuses_no_retry_for_certain() {
 fn a_write_does_not_live_on_beside_the_write_that_replaced_it() {
     holds_as_drawn(388);
 }
+
+/// A node restarts between the decision of its join and its end. Followers lose nothing by that.
+#[test]
+fn seeds_1000231_and_1000898_a_joiner_keeps_its_log() {
+    for seed in [1_000_231, 1_000_898] {
+        let report = run_seed(SeedOptions::of_seed(seed, Duration::from_secs(60)), false);
+        assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
+    }
+}
