@@ -235,6 +235,10 @@ impl Replica {
         let is_admitted = before.role != Role::Member && partition.standing.role == Role::Member;
         if let Some(incomplete) = &mut partition.incomplete {
             incomplete.has_joined |= is_admitted;
+            // Its successor logs no differences from an incomplete copy, and relies on this break instead.
+            if incomplete.has_joined && before.holds && !partition.standing.holds {
+                self.logs.break_all(counters);
+            }
         }
         if !forgotten.is_empty() {
             // If such a member joins again, a restart would bring the names of its former disk back (history 152).
