@@ -10,7 +10,7 @@ use anyhow::Result;
 
 use crate::passed::Passed;
 use crate::programs::{self, CHAOS, COMMAND, DEV, NODE, Program, RELEASE};
-use crate::workspace::{Workspace, must_succeed};
+use crate::workspace::{Workspace, must_succeed_or_quote};
 use crate::{release, setup};
 
 /// Runs scenarios; fails when one of them breaks a promise or cannot be judged.
@@ -46,7 +46,7 @@ fn run_scenarios(workspace: &Workspace, mut passed: Passed, with_release: bool) 
             passed.default_to("--old", || release::build(workspace, DEV))?;
         }
     }
-    must_succeed(chaos().args(passed.words()))
+    must_succeed_or_quote(chaos().args(passed.words()))
 }
 
 /// Runs a subcommand of `chaos`. Builds the `measured` programs too, unless the arguments name
@@ -68,7 +68,7 @@ pub(crate) fn run_subcommand(
     if builds_nodes {
         chaos.arg("--binaries").arg(programs::build(workspace, measured, &profile)?);
     }
-    must_succeed(chaos.args(passed.words()))
+    must_succeed_or_quote(chaos.args(passed.words()))
 }
 
 #[cfg(test)]

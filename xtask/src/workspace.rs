@@ -1,11 +1,18 @@
 //! Where the tree is, where Cargo puts what it builds, and how Cargo is run.
 
+use std::collections::VecDeque;
 use std::env;
 use std::ffi::OsString;
+use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
+
+use crate::console::complain;
+
+/// The lines of a failed program that an error quotes. A program names the cause last, in a few lines.
+const QUOTED_LINES_MAX: usize = 4;
 
 /// The repository that this program was built from or is run in.
 #[derive(Debug)]
@@ -95,6 +102,29 @@ pub(crate) fn must_succeed(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
+/// Like [`must_succeed`], but the error also quotes the end of the program's standard error. So the
+/// last table of a run gives the cause, however long ago the program printed it.
+pub(crate) fn must_succeed_or_quote(command: &mut Command) -> Result<()> {
+    let child = command.stderr(Stdio::piped()).spawn();
+    let mut child = child.with_context(|| format!("cannot start {}", written(command)))?;
+    let errors = BufReader::new(child.stderr.take().expect("it is piped"));
+    let mut last = VecDeque::new();
+    let copied = errors.split(b'\n').try_for_each(|line| {
+        let line = String::from_utf8_lossy(&line?).into_owned();
+        complain(&line);
+        if last.len() == QUOTED_LINES_MAX {
+            last.pop_front();
+        }
+        last.push_back(line);
+        io::Result::Ok(())
+    });
+    let status = child.wait().with_context(|| format!("cannot wait for {}", written(command)))?;
+    if !status.success() {
+        bail!("{} failed with {status}:\n{}", written(command), Vec::from(last).join("\n"));
+    }
+    copied.with_context(|| format!("cannot read the output of {}", written(command)))
+}
+
 /// Runs a program without input to its end, and returns its standard output and standard error.
 ///
 /// # Errors
@@ -134,12 +164,20 @@ pub(crate) fn written(command: &Command) -> String {
 mod tests {
     use std::process::Command;
 
-    use super::{must_succeed, written};
+    use super::{must_succeed, must_succeed_or_quote, written};
 
     #[test]
     fn a_failure_names_the_command_line() {
         let error = must_succeed(Command::new("/bin/sh").args(["-c", "exit 3"])).unwrap_err();
         assert_eq!(error.to_string(), "`sh -c 'exit 3'` failed with exit status: 3");
+    }
+
+    #[test]
+    fn a_failure_can_quote_the_last_lines_of_standard_error() {
+        let run = |script| must_succeed_or_quote(Command::new("/bin/sh").args(["-c", script]));
+        let error = run("seq 9 >&2; exit 3").unwrap_err();
+        assert!(error.to_string().ends_with("exit status: 3:\n6\n7\n8\n9"), "{error}");
+        run("echo warning >&2").unwrap();
     }
 
     #[test]

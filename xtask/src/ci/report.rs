@@ -14,7 +14,7 @@ use crate::console::{say, table};
 /// `.ci/run` names a file here. Its commands append their outcomes, so that one report has them all.
 pub(super) const JOURNAL: &str = "XTASK_JOURNAL";
 /// The whole message of a failure was printed when it happened.
-const REASON_CHARACTERS_MAX: usize = 300;
+const REASON_CHARACTERS_MAX: usize = 800;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Outcome {
