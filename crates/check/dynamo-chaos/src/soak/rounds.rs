@@ -64,6 +64,11 @@ pub(super) async fn run(
     run.cluster.conclude(outcome)
 }
 
+fn costs_of_start(usage: &Usage) -> [(Quantity, f64); 2] {
+    let memory = usage.peak_unmapped_bytes() as f64;
+    [(Quantity::StartCpu, usage.cpu.as_secs_f64()), (Quantity::StartMemory, memory)]
+}
+
 struct Run<'a> {
     life: Life,
     options: &'a SoakOptions,
@@ -91,8 +96,9 @@ impl Run<'_> {
                     self.cluster.stop(RESTARTED).await?;
                 }
                 let start = self.restart(RESTARTED).await?;
-                self.samples.push(Quantity::StartCpu, start.cpu.as_secs_f64());
-                self.samples.push(Quantity::StartMemory, start.peak_unmapped_bytes() as f64);
+                for (quantity, value) in costs_of_start(&start) {
+                    self.samples.push(quantity, value);
+                }
             } else if self.samples.rounds == EARLY_START_ROUND {
                 early_start = Some(self.restart(RESTARTED).await?);
             }
@@ -100,14 +106,15 @@ impl Run<'_> {
         if self.life == Life::Large {
             self.check_space_returns(empty_bytes).await?;
         }
-        // A start clears what piled up in the log. So the late start is that of a node that has run
-        // all the time.
         if let Some(early) = early_start {
-            let late = self.restart(STEADY[0]).await?;
-            let [early_cpu, late_cpu] = [early, late].map(|start| start.cpu.as_secs_f64());
-            self.samples.set_pair(Quantity::StartCpu, early_cpu, late_cpu);
-            let [early, late] = [early, late].map(|start| start.peak_unmapped_bytes() as f64);
-            self.samples.set_pair(Quantity::StartMemory, early, late);
+            // A start clears what piled up in the log, so the late starts are those of the nodes that
+            // have run all the time. The lesser one counts: on a busy machine, a sample may come so
+            // late that it includes the first work of a running node.
+            let late = [self.restart(STEADY[0]).await?, self.restart(STEADY[1]).await?];
+            let [first, second] = late.each_ref().map(costs_of_start);
+            for (index, (quantity, early)) in costs_of_start(&early).into_iter().enumerate() {
+                self.samples.set_pair(quantity, early, first[index].1.min(second[index].1));
+            }
         }
         self.load.verify(self.cluster.address(STEADY[0])?).await
     }
