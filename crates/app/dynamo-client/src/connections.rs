@@ -191,7 +191,7 @@ impl NodeLink {
         if matches!(request, Request::GetBucket { .. } | Request::PutBucket { .. }) {
             extras.replication = None;
         }
-        // Nor has it a feed to turn off.
+        // An older node has no feed, so there is nothing to turn off.
         extras.feed.take_if(|feed| feed.retention().is_none());
         let (subject, needed) = if extras.feed.is_some() || matches!(request, Request::Changes(_)) {
             ("a feed of changes", dynamo_messages::feed::FEEDS_FROM)

@@ -9,7 +9,7 @@ use thiserror::Error;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Retention(NonZeroU32);
 
-/// The time is no [`Retention`].
+/// The time is outside the range of a [`Retention`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("changes are kept for at least one second and at most 30 days, not for {0:?}")]
 #[non_exhaustive]

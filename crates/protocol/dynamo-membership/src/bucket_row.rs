@@ -41,8 +41,8 @@ pub struct Feed {
 const FLAGGED_LAYOUT: u8 = 3;
 /// The first byte of a row with its own N. That number follows, and then the row in an earlier layout.
 const RESIZED_LAYOUT: u8 = 5;
-/// Takes the place of N after that byte in a row with a feed. The retention (4) and its first version (8)
-/// follow, and then the row without the feed.
+/// Stands in place of N after [`RESIZED_LAYOUT`] in a row with a feed. The retention (4 bytes), the
+/// feed's first version (8 bytes) and the row without its feed follow.
 const HAS_FEED: u8 = 0;
 const REMOVAL: u8 = 1;
 const LOCAL_QUORUM: u8 = 2;

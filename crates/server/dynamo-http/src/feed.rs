@@ -72,7 +72,7 @@ pub(crate) async fn page(
 fn parse(uri: &Uri) -> Result<FeedRequest, Problem> {
     let bucket = target::bucket(uri.path(), target::CHANGES)?;
     let mut query = Query::parse(uri.query())?;
-    // The state machine refuses any text that is no cursor.
+    // The state machine refuses any text that is not a cursor.
     let cursor = query.take("cursor").map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let mut request = FeedRequest::new(bucket, cursor);
     request.filter.prefix = query.prefix()?;

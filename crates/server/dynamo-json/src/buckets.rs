@@ -29,7 +29,9 @@ pub struct BucketBody<'a> {
     #[schema(value_type = fields::DegradedName)]
     degraded: &'static str,
     sla: Option<SlaBody>,
-    /// How long the feed keeps changed keys; null if the bucket has no feed.
+    /// How long the feed keeps changed keys. Absent without a feed, so that a node of release 0.1.3
+    /// accepts this body in a PUT.
+    #[serde(skip_serializing_if = "Option::is_none")]
     changes_ms: Option<u32>,
     version: u64,
 }

@@ -101,13 +101,17 @@ pub(crate) fn check(
             || clusters.is_some_and(|(earlier, newest)| earlier != newest)
             || report.has_whole_manifest() && expected.is_some_and(|it| it != report.last_check)
         {
-            chain.note_damage(format!("{name} is not the backup that it continues"));
+            chain.note_damage(format!("{name} is not the parent of the backup after it"));
             break;
         }
         if let Some(damage) = report.damage() {
             chain.note_damage(format!("the earlier backup {name} is not whole: {damage}"));
         }
         chain.add(folder, &mut report, takes_buckets);
+        if depth == Depth::Sizes {
+            // Only `--check` prints them, and a long chain of many buckets has millions.
+            chain.fallbacks.clear();
+        }
         takes_buckets &= !report.has_whole_manifest();
         expected_check = report.link.and_then(|link| link.parent);
     }

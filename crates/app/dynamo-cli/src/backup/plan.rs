@@ -1,6 +1,6 @@
 //! Decides which folder of a series a run writes, and whether it continues the newest chain.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -24,6 +24,8 @@ pub(crate) struct Plan {
     pub(crate) link: Link,
     /// The buckets of the parent, each with its cursor or with the reason to save it in full.
     pub(crate) cursors: BTreeMap<Bucket, Result<String, &'static str>>,
+    /// The buckets that the last backup has saved or selected, even if a new chain begins.
+    pub(crate) last_buckets: BTreeSet<Bucket>,
 }
 
 /// Refuses a root that holds other backups than this command would write. `only` has the buckets
@@ -43,7 +45,7 @@ pub(crate) fn plan(
     );
     let numbers = series::numbers(root)?;
     let mut next = numbers.last().map_or(1, |last| last + 1);
-    let mut has_earlier = false;
+    let (mut has_earlier, mut is_resumed, mut last_buckets) = (false, false, BTreeSet::new());
     for number in numbers.iter().rev().copied() {
         let report = series::read(&*root.inside(&folder_name(number)))?;
         if Some(&number) == numbers.last() && report.as_ref().is_none_or(Report::is_unfinished) {
@@ -57,20 +59,24 @@ pub(crate) fn plan(
         let link = own_link(&report, number, cluster)?;
         if number < next {
             ensure_covers(only, &report, number)?;
+            let selected =
+                only.iter().filter(|it| report.only.iter().any(|name| name == it.as_str()));
+            last_buckets = selected.chain(report.buckets.keys()).cloned().collect();
             break;
         }
         // An interrupted full backup goes on, whatever made it a full one.
-        if link.parent.is_none() && report.only.iter().eq(only.iter().map(Bucket::as_str)) {
-            return Ok(Plan::full(next));
-        }
+        is_resumed =
+            link.parent.is_none() && report.only.iter().eq(only.iter().map(Bucket::as_str));
     }
-    if !has_earlier {
-        return Ok(Plan::full(next));
-    }
-    Ok(continued(root, next, full_every, now)?.unwrap_or_else(|reason| {
-        output::note(&reason);
+    let plan = if is_resumed || !has_earlier {
         Plan::full(next)
-    }))
+    } else {
+        continued(root, next, full_every, now)?.unwrap_or_else(|reason| {
+            output::note(&reason);
+            Plan::full(next)
+        })
+    };
+    Ok(Plan { last_buckets, ..plan })
 }
 
 fn own_link(report: &Report, number: u64, cluster: ClusterId) -> anyhow::Result<&Link> {
@@ -135,12 +141,13 @@ fn continued(
         (bucket, cursor)
     });
     let link = Link { number, first: link.first, parent: Some(newest.last_check) };
-    Ok(Ok(Plan { link, cursors: cursors.collect() }))
+    Ok(Ok(Plan { link, cursors: cursors.collect(), ..Plan::full(number) }))
 }
 
 impl Plan {
     fn full(number: u64) -> Self {
-        Self { link: Link { number, first: number, parent: None }, cursors: BTreeMap::new() }
+        let link = Link { number, first: number, parent: None };
+        Self { link, cursors: BTreeMap::new(), last_buckets: BTreeSet::new() }
     }
 }
 

@@ -5,6 +5,8 @@
 
 use std::io::ErrorKind;
 
+use anyhow::bail;
+
 use super::check::Report;
 use super::folder::Folder;
 use super::{manifest, part};
@@ -63,6 +65,10 @@ pub(crate) fn newest(folder: Box<dyn Folder>) -> anyhow::Result<Box<dyn Folder>>
                 output::note(&format!("warning: {} is unfinished", folder.name_of(&name)));
                 unfinished.get_or_insert(backup);
             }
+            Some(report) if report.began.is_some() && report.link.is_none() => bail!(
+                "{} was not written by --incremental; name the folder of one backup",
+                folder.name_of(&name)
+            ),
             // A damaged backup is not passed over: only the operator may settle for an older one.
             Some(_) => {
                 output::note(&format!("the newest backup is {}", folder.name_of(&name)));

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use dynamo_client::{Bucket, Client, ClusterView};
 use indicatif::HumanBytes;
 use tokio::sync::mpsc;
@@ -106,9 +106,14 @@ async fn save(
         let sizes = all_buckets(client, read, patience).await?;
         (sizes.keys().cloned().collect(), Some(sizes.values().sum::<u64>()))
     } else {
-        check_names(client, &only, read.r, patience).await?;
-        (only.clone(), None)
+        (existing(client, &only, plan, read.r, patience).await?, None)
     };
+    ensure!(
+        !buckets.is_empty() || plan.is_none_or(|plan| plan.last_buckets.is_empty()),
+        "{}: all buckets are gone, and a restore would take this empty backup; restore them, or \
+         choose another directory",
+        failure(&name)
+    );
     // Linearizable buckets need a majority, and release 0.1.2 reads no further than the first of
     // them. They go last, so that `--salvage` restores all other buckets in both cases.
     buckets.sort_by_key(Bucket::is_linearizable);
@@ -118,7 +123,7 @@ async fn save(
     let is_increment = link.as_ref().is_some_and(|link| link.parent.is_some());
     let open = move || Writer::open(folder, id, &only, revocations, link);
     let writer = spawn_blocking(open).await?.with_context(|| failure(&name))?;
-    for gone in plan.iter().flat_map(|plan| plan.cursors.keys()) {
+    for gone in plan.iter().flat_map(|plan| &plan.last_buckets) {
         if !buckets.contains(gone) {
             output::note(&format!(
                 "{gone} has neither objects nor settings now, so it is left out"
@@ -190,22 +195,27 @@ async fn all_buckets(
     Ok(buckets.into_iter().map(|usage| (usage.info.bucket, usage.keys)).collect())
 }
 
-/// Refuses a name that is probably mistyped, so that nobody relies on a backup of nothing.
-async fn check_names(
+/// The selected buckets that have objects or settings. Any other name is probably mistyped, and is
+/// refused, unless an earlier backup of the series has selected it.
+async fn existing(
     client: &Client,
     only: &[Bucket],
+    plan: Option<&Plan>,
     r: Option<u8>,
     patience: Duration,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<Bucket>> {
+    let mut found = Vec::new();
     for bucket in only {
         let page = next_page(listing(client, bucket, None, r), patience).await;
-        if page.with_context(|| format!("cannot list the keys of {bucket}"))?.is_none()
-            && repeat(patience, || client.bucket(bucket)).await?.version == 0
+        if page.with_context(|| format!("cannot list the keys of {bucket}"))?.is_some()
+            || repeat(patience, || client.bucket(bucket)).await?.version > 0
         {
+            found.push(bucket.clone());
+        } else if plan.is_none_or(|plan| !plan.last_buckets.contains(bucket)) {
             bail!("the bucket {bucket} has neither objects nor settings; check its name");
         }
     }
-    Ok(())
+    Ok(found)
 }
 
 fn write(mut writer: Writer, mut steps: mpsc::Receiver<Step>) -> anyhow::Result<Saved> {

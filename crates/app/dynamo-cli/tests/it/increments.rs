@@ -79,6 +79,34 @@ fn each_fall_back_to_a_full_bucket_names_its_reason() {
 }
 
 #[test]
+fn a_series_goes_on_without_a_deleted_bucket_but_not_without_all() {
+    let store = store_with_feed();
+    store.must(&["bucket", "set", "c", "--changes-seconds", "60"]);
+    let expect = |code, words: &str| assert_says(&back_up(&store, &["--bucket", "c"]), code, words);
+    expect(0, "in 2 buckets");
+    store.remove_settings("c");
+    (0..2).for_each(|_| expect(0, "c has neither objects nor settings now"));
+    assert_says(&back_up(&store, &["--bucket", "c", "--bucket", "typo"]), 1, "check its name");
+    assert_restores(&store);
+
+    store.must(&["delete", "b", "first"]);
+    store.remove_settings("b");
+    expect(1, "all buckets are gone");
+    store.must(&["restore", argument(&store.path("root"))]);
+    store.must(&["get", "b", "first"]);
+}
+
+#[test]
+fn a_restore_leaves_a_feed_on_that_the_backup_lacks() {
+    let store = FakeStore::start(1);
+    store.add("b", b"first", "1", "application/json");
+    assert_says(&back_up(&store, &[]), 0, "writing a full backup");
+    store.must(&["bucket", "set", "b", "--changes-seconds", "60", "-r", "1"]);
+    store.must(&["restore", argument(&store.path("root"))]);
+    assert_eq!(store.json(&["bucket", "show", "b", "--json"])["changes_ms"], 60_000);
+}
+
+#[test]
 fn a_full_backup_succeeds_without_a_cursor() {
     let store = store_with_feed();
     store.fail_feeds(u32::MAX);

@@ -20,6 +20,16 @@ fn page(cursor: &str, keys: u32) -> Behaviour {
     Behaviour::Answer(Reply::Changes(page))
 }
 
+/// Two nodes that answer in these turns, and a client that no stall of the machine makes retry.
+async fn patient(turns: Vec<Behaviour>) -> (FakeCluster, Client) {
+    let cluster = FakeCluster::start(2, in_turn(turns));
+    let mut config = cluster.config();
+    (config.attempt_timeout, config.timeout) = (LONG, LONG);
+    let client = Client::connect(config).await.unwrap();
+    until("all nodes are connected", || client.connected_nodes().len() == 2).await;
+    (cluster, client)
+}
+
 fn asked(cluster: &FakeCluster) -> Vec<(NodeId, FeedRequest)> {
     let of_feed = |(node, request)| match request {
         Request::Changes(request) => Some((node, request)),
@@ -38,7 +48,7 @@ async fn a_page_moves_the_cursor_and_a_refusal_does_not() {
         |reason| Behaviour::Answer(Reply::ChangesRefused { reason, detail: String::new() });
     let reasons = [FeedRefusal::InvalidCursor, FeedRefusal::Off, FeedRefusal::Lost];
     let turns = [page("b", 2)].into_iter().chain(reasons.map(refused)).collect();
-    let (cluster, client) = connected(2, in_turn(turns)).await;
+    let (cluster, client) = patient(turns).await;
     let mut changes = client.changes(&object(0).0).after("a");
     assert_eq!(changes.next_page().await.unwrap().keys.len(), 2);
     assert!(matches!(changes.next_page().await, Err(ChangesError::InvalidCursor { .. })));
@@ -63,7 +73,7 @@ async fn a_request_that_the_node_could_not_decode_is_never_sent() {
 #[tokio::test]
 async fn a_first_wait_takes_a_cursor_and_its_retry_waits_only_for_the_rest() {
     let turns = vec![page("now", 0), Behaviour::HangUp, page("later", 1)];
-    let (cluster, client) = connected(2, in_turn(turns)).await;
+    let (cluster, client) = patient(turns).await;
     assert_eq!(client.changes(&object(0).0).wait(LONG).next_page().await.unwrap().cursor, "later");
     assert_eq!(cursors(&cluster), ["", "now", "now"]);
     let waits = Vec::from_iter(asked(&cluster).iter().map(|(_, request)| request.wait_ms));
@@ -134,7 +144,7 @@ async fn turning_a_feed_on_keeps_the_other_settings() {
     let described = Reply::Bucket { bucket: bucket.clone(), settings, version: 1 };
     let changed = described.clone().with(ReplyExtras::default().with_retentions([retention]));
     let turns = [described, changed].map(Behaviour::Answer).into();
-    let (cluster, client) = connected(2, in_turn(turns)).await;
+    let (cluster, client) = patient(turns).await;
     assert_eq!(client.keep_changes(&bucket, retention).await.unwrap().retention, retention);
     let (request, extras) = cluster.asked().pop().unwrap().1.into_parts();
     assert_eq!(request, Request::PutBucket { bucket, settings });

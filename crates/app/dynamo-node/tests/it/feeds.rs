@@ -96,7 +96,7 @@ fn every_kind_of_bucket_keeps_its_feed_until_a_put_turns_it_off() {
         assert_eq!(kept.json()["changes_ms"], 3_600_000, "{bucket}");
         assert_eq!(set(node, bucket, &kept.text()).json()["changes_ms"], 3_600_000, "{bucket}");
         assert_eq!(get(node, &format!("/v1/changes/{bucket}?cursor={cursor}")).status, 200);
-        assert_eq!(set(node, bucket, r#"{"changes_ms": null}"#).json()["changes_ms"], Value::Null);
+        assert_eq!(set(node, bucket, r#"{"changes_ms": null}"#).json().get("changes_ms"), None);
         assert_eq!(problem(), "changes-off", "{bucket}");
         turn_on(node, bucket);
         assert_eq!(problem(), "changes-lost", "{bucket}");

@@ -92,7 +92,7 @@ impl Release {
         let with_defaults = |bucket: Value| {
             let mut all = json!({"profile": "business-logic", "reconciliation": "siblings", "n": 3,
                 "r": 2, "w": 2, "durability": "synced", "expiry_ms": null, "quorum": "any",
-                "degraded": "refuse", "sla": null, "changes_ms": null, "version": 1});
+                "degraded": "refuse", "sla": null, "version": 1});
             if bucket["bucket"].as_str().unwrap().contains(':') {
                 all["profile"] = json!("linearizable");
             }

@@ -9,7 +9,7 @@ use crate::bucket_row::{BucketRow, Feed};
 /// [`BucketTable::FEEDS_MAX`] buckets have a feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
-    "cannot keep the bucket's changes: at most {} buckets may have a feed; turn off that of another bucket first",
+    "cannot keep the bucket's changes: at most {} buckets may have a feed; turn off another bucket's feed first",
     BucketTable::FEEDS_MAX
 )]
 #[non_exhaustive]

@@ -173,7 +173,7 @@ fn a_removed_or_replaced_parent_is_a_defect_and_begins_a_new_chain() {
         add_bucket(&mut other, "a x=9");
         other.finish(Vec::new()).unwrap();
         let defect = chain_of(root, 3, Scope::Needed).defect().unwrap();
-        assert_eq!(defect, "000002 is not the backup that it continues");
+        assert_eq!(defect, "000002 is not the parent of the backup after it");
         assert_eq!(plan_of(root).link, manifest::Link { number: 4, first: 4, parent: None });
     });
 }
@@ -246,6 +246,10 @@ fn a_root_with_other_backups_is_refused() {
     assert_refused(plan(root, CLUSTER, &[bucket("a")]), "buckets that this one leaves out");
     open(&root.join("202612")).unwrap().finish(Vec::new()).unwrap();
     assert_refused(plan(root, CLUSTER, &[]), "202612 was not written there by --incremental");
+    assert_refused(
+        series::newest(folder(root)).map(drop),
+        "202612 was not written by --incremental",
+    );
 }
 
 #[test]

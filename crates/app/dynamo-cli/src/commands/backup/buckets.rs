@@ -126,7 +126,7 @@ impl Backup<'_> {
         keys: Keys,
         has_cursor: bool,
     ) -> anyhow::Result<()> {
-        // A feed names a write until a majority of the key's own replicas shows it, and no longer.
+        // The feed may stop naming a write once a majority has it, so the gets must ask a majority.
         let r_min = if has_cursor { self.replication.majority() } else { 1 };
         let r = self.r.unwrap_or(settings.r).max(r_min);
         let options = ReadOptions { r, concurrency: self.concurrency, patience: self.patience };

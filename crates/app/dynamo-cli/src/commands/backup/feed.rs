@@ -10,7 +10,7 @@ use crate::retries::{Retries, SHORT_PATIENCE};
 
 /// The keys are sorted in memory, with about 100 bytes beside each.
 const KEYS_MAX: usize = 2_000_000;
-/// The bytes of these keys, which only matters if they are longer than 128 bytes.
+/// The bytes of all these keys together. This bound matters only if keys average over 128 bytes.
 const KEY_BYTES_MAX: usize = 256 << 20;
 /// Ends the reading of a feed that grows as fast as it is read. It is enough for tens of millions of writes.
 const PAGES_MAX: u32 = 50_000;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use dynamo_client::{
-    Bucket, BucketSettings, Client, Expiry, FeedSetting, Profile, Reconciliation, Replication,
-    SettingsError,
+    Bucket, BucketPolicy, BucketSettings, Client, Expiry, FeedSetting, Profile, Reconciliation,
+    Replication, SettingsError,
 };
 use dynamo_types::Retention;
 
@@ -76,7 +76,13 @@ impl Target {
             }
             settings = fitted.settings;
         } else if differs {
-            bucket::confirmed(client.remove_bucket_settings(bucket).await)?;
+            // A removal of the settings would also end the feed.
+            if before.retention.is_some() {
+                let (policy, n) = (BucketPolicy::default_for(bucket), Some(replication));
+                bucket::confirmed(client.set_bucket_for(bucket, defaults, policy, n).await)?;
+            } else {
+                bucket::confirmed(client.remove_bucket_settings(bucket).await)?;
+            }
             progress.note(&format!("{bucket} now has the default settings, as was saved"));
             settings = defaults;
         }

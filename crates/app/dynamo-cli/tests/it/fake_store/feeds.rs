@@ -29,6 +29,14 @@ impl FakeStore {
         feeds.trimmed = feeds.log.len();
     }
 
+    /// Removes a bucket's settings, and with them its feed.
+    pub(crate) fn remove_settings(&self, bucket: &str) {
+        let (mut store, bucket) =
+            (self.store.lock().unwrap(), Bucket::new(bucket.to_owned()).unwrap());
+        store.buckets.remove(&bucket);
+        store.feeds.retentions.remove(&bucket);
+    }
+
     /// Lets every page report this many missing members.
     pub(crate) fn miss_logs(&self, members: u32) {
         self.store.lock().unwrap().feeds.missing = members;
