@@ -12,8 +12,10 @@ use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, output_of};
 
 /// The drills from which CI chooses.
-const DRILLS: [&str; 9] =
-    ["two-down", "wiped", "deletes", "elastic", "grow", "latency", "clocks", "sites", "advise"];
+const DRILLS: [&str; 10] = [
+    "two-down", "wiped", "deletes", "elastic", "grow", "latency", "clocks", "sites", "advise",
+    "feed",
+];
 
 const FAKETIME: Need = Need {
     name: "faketime",

@@ -7,8 +7,10 @@
 
 mod advise;
 mod clocks;
+mod command;
 pub(crate) mod console;
 mod elastic;
+mod feed;
 mod machine;
 mod numbers;
 mod options;
@@ -86,6 +88,7 @@ pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
         }
         Kind::Grow(own) => stage.play_transfers(&own.script(options)).await,
         Kind::Latency(own) => stage.play_transfers(&own.script(options)).await,
+        Kind::Feed => stage.play(feed::NODES, async |it| Box::pin(feed::run(it)).await).await,
         Kind::Sites(own) => sites::run(&stage, own).await,
         Kind::Advise(own) => advise::run(&stage, own).await,
     }?;

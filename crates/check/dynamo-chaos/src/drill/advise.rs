@@ -146,7 +146,7 @@ pub(super) async fn run(stage: &Stage<'_>, options: &Options) -> Result<u32> {
 }
 
 async fn play(drill: &mut Drill<'_>, options: &Options, shape: Shape) -> Result<()> {
-    dynamo(drill, &["cluster", "wait"]).await?;
+    drill.dynamo(&["cluster", "wait"], 3 * PATIENCE).await?;
     // The command fails if no choice meets the SLA, and one stall decides a short load.
     let lax = json!({ "percentile": 50, "within_ms": 10_000 });
     let sla = drill.options.sized(shape.sla(), json!({ "percentile": 99, "within_ms": 10_000 }));
@@ -284,13 +284,8 @@ async fn create_bucket(drill: &Drill<'_>, name: &str, settings: Value) -> Result
     Ok(bucket)
 }
 
-async fn dynamo(drill: &Drill<'_>, arguments: &[&str]) -> Result<String> {
-    let program = drill.options.binaries.join("dynamo");
-    drill.cluster.run_command(&program, FIRST, arguments, 3 * PATIENCE).await
-}
-
 async fn advise(drill: &Drill<'_>, bucket: &str) -> Result<Advice> {
-    let printed = dynamo(drill, &["bucket", "advise", bucket, "--json"]).await?;
+    let printed = drill.dynamo(&["bucket", "advise", bucket, "--json"], 3 * PATIENCE).await?;
     serde_json::from_str(&printed).with_context(|| format!("the advice is {printed}"))
 }
 

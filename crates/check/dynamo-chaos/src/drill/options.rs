@@ -51,6 +51,8 @@ pub(super) enum Kind {
     Sites(sites::Options),
     /// Every choice that `bucket advise` predicts is run, on three clusters (1,000 keys).
     Advise(advise::Options),
+    /// The delay and the costs of a feed, and a full and an incremental backup (1,000,000 keys).
+    Feed,
 }
 
 impl DrillOptions {
@@ -65,6 +67,7 @@ impl DrillOptions {
             Kind::Clocks => self.sized(25, 5),
             Kind::Sites(_) => self.sized(1_000, 32),
             Kind::Advise(_) => 1_000,
+            Kind::Feed => self.sized(1_000_000, 200),
             Kind::TwoDown => self.sized(1_000, 200),
             Kind::Elastic(_) => self.sized(2_000, 50),
             Kind::Wiped => self.sized(5_000, 200),

@@ -182,9 +182,8 @@ impl<'a> Layout<'a> {
 
     /// Runs `dynamo cluster wait`, and returns when it ended.
     async fn cluster_wait(&self) -> Result<Instant> {
-        let dynamo = self.drill.options.binaries.join("dynamo");
         let within = Duration::from_secs(HEAL_PATIENCE_SECONDS.into());
-        self.drill.cluster.run_command(&dynamo, FIRST, &["cluster", "wait"], within).await?;
+        self.drill.dynamo(&["cluster", "wait"], within).await?;
         Ok(clock::now())
     }
 

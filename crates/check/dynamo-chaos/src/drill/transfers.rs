@@ -1,7 +1,7 @@
 //! Measures what transfers cost requests. `grow` and `latency` are two scripts for this drill.
 //!
-//! The load is the `dynamo bench` beside the nodes' program, so that any release can be measured. It
-//! runs in windows, each with its own 99th percentile, and shares the processors with the nodes.
+//! The load is `dynamo bench`. It runs in windows, each with its own 99th percentile, and shares the
+//! processors with the nodes.
 
 mod scripts;
 
@@ -9,11 +9,11 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use dynamo_simulator::random::Stream;
 use futures_util::future::try_join_all;
-use serde::Deserialize;
 
+use super::command::BenchReport;
 use super::console::table;
 use super::machine::Ticks;
 use super::{Drill, FIRST, Step, percentile, say};
@@ -23,23 +23,12 @@ pub(super) use scripts::{GrowOptions, LatencyOptions, Script};
 
 use scripts::{Change, Pressure};
 
-/// How long one run of `dynamo bench` may take. The first one also writes all keys.
-const BENCH_WITHIN: Duration = Duration::from_secs(600);
 /// The operations, as `dynamo bench` names them.
 const CLASSES: [&str; 2] = ["read", "update"];
 
-/// What `dynamo bench --json` prints.
-#[derive(Deserialize)]
-struct Report {
-    throughput: f64,
-    seconds: f64,
-    errors: BTreeMap<String, u64>,
-    latencies: BTreeMap<String, BTreeMap<String, f64>>,
-}
-
 /// The reports of the benchmarks that ran side by side.
 struct Window {
-    reports: Vec<Report>,
+    reports: Vec<BenchReport>,
     busy_percent: f64,
 }
 
@@ -112,7 +101,9 @@ async fn measure<'a>(
     if let Some(most) = script.settled_within {
         drill.demand_speed(took <= most, &format!("that is more than {most} s"));
     }
-    for Report { errors, .. } in before.iter().chain(&during).flat_map(|window| &window.reports) {
+    for BenchReport { errors, .. } in
+        before.iter().chain(&during).flat_map(|window| &window.reports)
+    {
         drill.demand(errors.is_empty(), &format!("requests failed: {errors:?}"));
     }
     // A window that outlasts the change flatters the result.
@@ -162,13 +153,9 @@ async fn window(
 }
 
 /// Runs `dynamo bench` on the drill's keys. `options` are separated by spaces.
-async fn bench(drill: &Drill<'_>, script: &Script, options: &str) -> Result<Report> {
+async fn bench(drill: &Drill<'_>, script: &Script, options: &str) -> Result<BenchReport> {
     let (keys, size) = (drill.options.keys(), script.size);
-    let line = format!("bench --json --distribution uniform --records {keys} --value-bytes {size}");
-    let arguments: Vec<&str> = line.split(' ').chain(options.split(' ')).collect();
-    let command = drill.options.binaries.join("dynamo");
-    let output = drill.cluster.run_command(&command, FIRST, &arguments, BENCH_WITHIN).await?;
-    serde_json::from_str(&output).context("cannot read the report of `dynamo bench`")
+    drill.bench(&format!("--records {keys} --value-bytes {size} {options}")).await
 }
 
 /// Compares the median of the windows during each change with that of the windows before it. Then

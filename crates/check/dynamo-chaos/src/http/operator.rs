@@ -71,6 +71,12 @@ impl Metrics {
         Ok(sum)
     }
 
+    /// The value of one series, which is named with its labels.
+    pub(crate) fn sample(&self, series: &str) -> Result<f64> {
+        let value = self.0.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        Ok(value.with_context(|| format!("there is no series {series}"))?.parse()?)
+    }
+
     /// Like [`Self::sum`], for a metric that must have a sample.
     pub(crate) fn total(&self, name: &str) -> Result<f64> {
         self.sum(name)?.with_context(|| format!("{name} has no value"))
