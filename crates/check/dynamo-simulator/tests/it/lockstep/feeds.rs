@@ -8,7 +8,7 @@ use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
 use dynamo_messages::{Failure, Reply, Request, RequestExtras};
 use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::script::{self, Script, Traffic};
-use dynamo_types::{Bucket, Key, Profile, Retention};
+use dynamo_types::{Bucket, Key, PartitionCount, Profile, Retention};
 
 use super::{DAY, MINUTE, SECOND, bucket, is_stored, leave, node, put_with_w, set, with_spares};
 use crate::steps::{AT_REST, committed, keys, milliseconds, put_all};
@@ -361,4 +361,50 @@ fn a_cursor_of_later_settings_waits_for_gossip_and_is_lost_if_no_member_knows_th
     assert!(matches!(*refused, Reply::Failed(Failure::Overloaded { .. })), "{refused:?}");
     keep_changes_of(&mut rebuilt, bucket(), Some(DAY));
     assert_eq!(follower.refusal(&mut rebuilt), FeedRefusal::Lost);
+}
+
+/// A successor logs no differences from an incomplete copy, so one more lost log could hide a change.
+#[test]
+fn a_joiner_that_leaves_before_its_copy_is_complete_breaks_its_log() {
+    let mut script = Script::lockstep_with(5, 3, |options| {
+        (options.founders, options.partitions) = (3, PartitionCount::new(1).unwrap());
+    });
+    let [first, second, replaced, joiner, successor] = [1, 2, 3, 4, 5].map(node);
+    script.wait(3 * SECOND);
+    let exchanges = [(joiner, second, Traffic::Exchanges), (second, joiner, Traffic::Exchanges)];
+    script.faults().lost_messages.extend(exchanges);
+    committed(&script.change(first, &[script::join(joiner), script::leave(replaced)]));
+    script.wait(3 * SECOND);
+    // The joining node reports all its exchanges, but the decision has to wait.
+    let hosts = [first, second, replaced, joiner];
+    let votes = hosts.map(|from| hosts.map(|to| (from, to, Traffic::Reconfigurations)));
+    script.faults().lost_messages = votes.into_iter().flatten().collect();
+    script.wait(MINUTE);
+    // After a restart its copy is incomplete again, and the transfer is decided before any new exchange.
+    script.faults().lost_messages = hosts.map(|to| (joiner, to, Traffic::Exchanges)).into();
+    script.restart(joiner);
+    script.wait(MINUTE);
+    let partition = script.partition_of("k");
+    assert!(script.replica_set(joiner, partition).contains(&joiner));
+    // As a member it needs an exchange with every other member.
+    script.faults().lost_messages = exchanges.into();
+    script.wait(3 * MINUTE);
+    assert!(!script.serving().contains(&replaced));
+    assert_eq!(script.incomplete_partitions(joiner), 1);
+
+    // The cursor begins here, so that it does not count the node that has left.
+    let mut follower = Follower::new(&mut script);
+    assert_eq!(script.counters(joiner).feed_logs_broken, 0);
+    committed(&script.change(first, &[script::join(successor), script::leave(joiner)]));
+    script.wait(2 * MINUTE);
+    assert!(script.replica_set(joiner, partition).contains(&successor));
+    // The leaving node still waits for a comparison, so no removal can count as the loss.
+    assert!(script.serving().contains(&joiner));
+    assert_eq!(script.incomplete_partitions(joiner), 1);
+    assert_eq!(script.counters(joiner).feed_logs_broken, 1);
+    assert_eq!(follower.read(&mut script, first), (named([]), 1));
+
+    script.lose_disks(&[second]);
+    script.wait(MINUTE);
+    assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
 }
