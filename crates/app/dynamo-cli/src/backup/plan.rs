@@ -57,11 +57,11 @@ pub(crate) fn plan(
             continue;
         }
         let link = own_link(&report, number, cluster)?;
+        let is_selected = |it: &&Bucket| report.only.iter().any(|name| name == it.as_str());
+        last_buckets.extend(only.iter().filter(is_selected).cloned());
         if number < next {
             ensure_covers(only, &report, number)?;
-            let selected =
-                only.iter().filter(|it| report.only.iter().any(|name| name == it.as_str()));
-            last_buckets = selected.chain(report.buckets.keys()).cloned().collect();
+            last_buckets.extend(report.buckets.into_keys());
             break;
         }
         // An interrupted full backup goes on, whatever made it a full one.
@@ -97,8 +97,8 @@ fn ensure_covers(only: &[Bucket], earlier: &Report, number: u64) -> anyhow::Resu
     let is_selected = |name: &String| only.iter().any(|bucket| bucket.as_str() == name);
     ensure!(
         only.is_empty() || !earlier.only.is_empty() && earlier.only.iter().all(is_selected),
-        "its backup {} selects buckets that this one leaves out; repeat the --bucket options of \
-         that backup, or choose another directory",
+        "its backup {} selects buckets that this one leaves out; select at least the same \
+         buckets, or choose another directory",
         folder_name(number)
     );
     Ok(())

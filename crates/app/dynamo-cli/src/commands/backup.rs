@@ -124,7 +124,7 @@ async fn save(
     let open = move || Writer::open(folder, id, &only, revocations, link);
     let writer = spawn_blocking(open).await?.with_context(|| failure(&name))?;
     for gone in plan.iter().flat_map(|plan| &plan.last_buckets) {
-        if !buckets.contains(gone) {
+        if !buckets.contains(gone) && !writer.saved().buckets.contains(gone) {
             output::note(&format!(
                 "{gone} has neither objects nor settings now, so it is left out"
             ));

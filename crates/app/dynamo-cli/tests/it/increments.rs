@@ -101,8 +101,20 @@ fn a_restore_leaves_a_feed_on_that_the_backup_lacks() {
     let store = FakeStore::start(1);
     store.add("b", b"first", "1", "application/json");
     assert_says(&back_up(&store, &[]), 0, "writing a full backup");
-    store.must(&["bucket", "set", "b", "--changes-seconds", "60", "-r", "1"]);
-    store.must(&["restore", argument(&store.path("root"))]);
+    store.must(&[
+        "bucket",
+        "set",
+        "b",
+        "--changes-seconds",
+        "60",
+        "-w",
+        "1",
+        "--expiry-seconds",
+        "9",
+    ]);
+    let restore = || store.must(&["restore", argument(&store.path("root"))]);
+    assert!(text(&restore().stderr).contains("b now has the default settings"));
+    assert!(!text(&restore().stderr).contains("settings"));
     assert_eq!(store.json(&["bucket", "show", "b", "--json"])["changes_ms"], 60_000);
 }
 

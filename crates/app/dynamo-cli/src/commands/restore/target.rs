@@ -51,14 +51,18 @@ impl Target {
         let fitted = saved.map(|saved| saved.fit_for(bucket, replication));
         // A feed that the backup lacks stays on, since its followers would lose their cursors.
         let retention = retention.filter(|saved| before.retention != Some(*saved));
-        let differs = retention.is_some()
-            || fitted.as_ref().map_or(before.version > 0, |it| !it.is_in_force(&before));
+        let defaults = BucketSettings::of_profile(Profile::default(), replication);
+        let default_policy = BucketPolicy::default_for(bucket);
+        let has_only_a_feed = before.retention.is_some()
+            && (before.settings, before.policy) == (defaults, default_policy);
+        let has_own = before.version > 0 && !has_only_a_feed;
+        let differs =
+            retention.is_some() || fitted.as_ref().map_or(has_own, |it| !it.is_in_force(&before));
         // The settings also govern the keys that such a restore must leave alone.
         let keeps_settings = arguments.keep_settings
             || (arguments.selects_keys() || bucket != source)
                 && (before.version > 0 || !is_empty().await?);
 
-        let defaults = BucketSettings::of_profile(Profile::default(), replication);
         let (mut settings, mut lacks_feed) = (before.settings, false);
         if keeps_settings || arguments.dry_run {
             if differs && keeps_settings {
@@ -78,8 +82,10 @@ impl Target {
         } else if differs {
             // A removal of the settings would also end the feed.
             if before.retention.is_some() {
-                let (policy, n) = (BucketPolicy::default_for(bucket), Some(replication));
-                bucket::confirmed(client.set_bucket_for(bucket, defaults, policy, n).await)?;
+                let n = Some(replication);
+                bucket::confirmed(
+                    client.set_bucket_for(bucket, defaults, default_policy, n).await,
+                )?;
             } else {
                 bucket::confirmed(client.remove_bucket_settings(bucket).await)?;
             }
