@@ -55,10 +55,13 @@ pub(super) async fn run(drill: &mut Drill<'_>) -> Result<()> {
 
 /// The time from the beginning of a put until a waiting follower has its key, for all pairs of nodes.
 async fn delay(drill: &mut Drill<'_>, random: &mut Stream) -> Result<()> {
-    let (bucket, nodes, mut delays) = ("watched", drill.cluster.running(), Vec::new());
+    let (bucket, nodes) = ("watched", drill.cluster.running());
+    let (mut delays, mut puts) = (Vec::new(), Vec::new());
     keep_changes(drill, bucket, HOUR).await?;
+    // A new cluster is not idle before it has compared its copies.
+    drill.dynamo(&["cluster", "wait"], BULK_WITHIN).await?;
     let mut cursor = page(drill, FIRST, bucket, "").await?.cursor;
-    for number in 0..drill.options.sized(400, 9) {
+    for number in 0..drill.options.sized(1_000, 9) {
         let (writer, follower) = (nodes[number % 3], nodes[number / 3 % 3]);
         let follow = async {
             loop {
@@ -75,6 +78,7 @@ async fn delay(drill: &mut Drill<'_>, random: &mut Stream) -> Result<()> {
             clock::pass(random.duration(Duration::ZERO, TICK)).await;
             let began = clock::now();
             drill.write(writer, blind(&object(bucket, number), Some("v".into()))).await?;
+            puts.push(seconds_since(began) * 1e3);
             Ok(began)
         };
         let (heard, began) = tokio::try_join!(follow, put)?;
@@ -82,6 +86,7 @@ async fn delay(drill: &mut Drill<'_>, random: &mut Stream) -> Result<()> {
     }
     let [median, p99] = [0.5, 0.99].map(|share| percentile(delays.iter().copied(), share));
     say!("a follower hears of a put after {median:.0} ms; the p99 is {p99:.0} ms");
+    say!("the p99 of the puts themselves is {:.0} ms", percentile(puts.into_iter(), 0.99));
     drill.demand_speed(p99 <= DELAY_MS_MAX, &format!("that is more than {DELAY_MS_MAX} ms"));
     Ok(())
 }
