@@ -28,6 +28,12 @@ impl Drill<'_> {
         self.cluster.run_command(&program, FIRST, arguments, within).await
     }
 
+    /// The options of `dynamo bench` for a mix. `--small` has few callers, because requests in a long
+    /// queue at slow nodes would time out.
+    pub(super) fn mix(&self, name: &str) -> String {
+        format!("--mix {name} --clients {}", self.options.sized(64, 4))
+    }
+
     /// Runs `dynamo bench` on uniformly chosen keys. `options` are separated by spaces.
     pub(super) async fn bench(&self, options: &str) -> Result<BenchReport> {
         let line = format!("bench --json --distribution uniform {options}");

@@ -46,7 +46,9 @@ pub(super) async fn run(drill: &mut Drill<'_>) -> Result<()> {
     for (bucket, keys) in [(SMALL, drill.options.sized(1_000, 20)), (LARGE, drill.options.keys())] {
         keep_changes(drill, bucket, HOUR).await?;
         let began = clock::now();
-        drill.bench(&format!("{} --operations 1", puts_on(bucket, keys, VALUE_BYTES))).await?;
+        drill
+            .bench(&format!("{} --operations 1", puts_on(drill, bucket, keys, VALUE_BYTES)))
+            .await?;
         say!("{bucket} has got {keys} keys in {:.1} s", seconds_since(began));
     }
     page_cost(drill).await?;
@@ -132,7 +134,8 @@ async fn put_cost(drill: &mut Drill<'_>) -> Result<()> {
         let mut cpu = [0.0; 2];
         for side in [round % 2, 1 - round % 2] {
             let load = if round == 0 { "" } else { " --no-load" };
-            let options = format!("{} --duration {time}{load}", puts_on(buckets[side], keys, 1024));
+            let options =
+                format!("{} --duration {time}{load}", puts_on(drill, buckets[side], keys, 1024));
             let report = drill.bench(&options).await?;
             drill.demand(report.errors.is_empty(), &format!("puts failed: {:?}", report.errors));
             cpu[side] = report.node_cpu_us_per_operation.unwrap_or(f64::NAN);
@@ -184,7 +187,7 @@ async fn backups(drill: &mut Drill<'_>) -> Result<()> {
     };
     let (full_bytes, full_seconds) = back_up("000001").await?;
     let puts = keys.div_ceil(100);
-    let options = puts_on(LARGE, keys, VALUE_BYTES);
+    let options = puts_on(drill, LARGE, keys, VALUE_BYTES);
     drill.bench(&format!("{options} --no-load --duration 10min --operations {puts}")).await?;
     let (bytes, seconds) = back_up("000002").await?;
     say!("the full backup takes {full_bytes} bytes and {full_seconds:.2} s");
@@ -230,8 +233,9 @@ async fn put_all(drill: &Drill<'_>, objects: &[ObjectName]) -> Result<()> {
 }
 
 /// The options of `dynamo bench` for puts at full speed.
-fn puts_on(bucket: &str, keys: usize, value_bytes: usize) -> String {
-    format!("--mix put --warm-up 0s --bucket {bucket} --records {keys} --value-bytes {value_bytes}")
+fn puts_on(drill: &Drill<'_>, bucket: &str, keys: usize, value_bytes: usize) -> String {
+    let mix = drill.mix("put");
+    format!("{mix} --warm-up 0s --bucket {bucket} --records {keys} --value-bytes {value_bytes}")
 }
 
 /// What the first node's logs take in its tables and its write buffer.

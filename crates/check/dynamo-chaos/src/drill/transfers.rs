@@ -52,7 +52,7 @@ impl Window {
 
 pub(super) async fn run(drill: &mut Drill<'_>, script: &Script) -> Result<()> {
     let (mix, second) =
-        (mix(drill, script.pressure.first_mix()), drill.options.sized("1s", "100ms"));
+        (drill.mix(script.pressure.first_mix()), drill.options.sized("1s", "100ms"));
     bench(drill, script, &format!("{mix} --warm-up {second} --duration {second}")).await?;
     let mut random = Stream::new(drill.options.seed, "windows");
     let mut measured = Vec::new();
@@ -115,12 +115,6 @@ async fn measure<'a>(
     Ok(Measured { change, phases: [before, during] })
 }
 
-/// The options for a mix. `--small` has few callers, because requests in a long queue at slow nodes
-/// would time out.
-fn mix(drill: &Drill<'_>, name: &str) -> String {
-    format!("--mix {name} --clients {}", drill.options.sized(64, 4))
-}
-
 /// The options of each benchmark that runs in a window.
 async fn loads(drill: &Drill<'_>, script: &Script) -> Result<Vec<String>> {
     let Pressure::Paced(pace) = script.pressure else {
@@ -129,7 +123,7 @@ async fn loads(drill: &Drill<'_>, script: &Script) -> Result<Vec<String>> {
     };
     // On a shared machine, the highest throughput changes by half within minutes.
     let (warm_up, time) = drill.options.sized(("1s", "4s"), ("100ms", "400ms"));
-    let mix = format!("{} --warm-up {warm_up}", mix(drill, "a"));
+    let mix = format!("{} --warm-up {warm_up}", drill.mix("a"));
     let full_speed = format!("{mix} --no-load --duration {time}");
     let highest = bench(drill, script, &full_speed).await?.throughput;
     let rate = pace.rate(highest);
