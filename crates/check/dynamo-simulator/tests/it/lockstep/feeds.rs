@@ -408,3 +408,21 @@ fn a_joiner_that_leaves_before_its_copy_is_complete_breaks_its_log() {
     script.wait(MINUTE);
     assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
 }
+
+#[test]
+fn a_member_reads_few_full_pages_at_once_and_answers_all_followers() {
+    let mut script = Script::lockstep(3, 3);
+    let follower = Follower::new(&mut script);
+    put_all(&mut script, &[node(1)], &keys("many", 1000));
+    script.faults().held_pages.insert(node(2));
+    let asked =
+        script.ask_together(node(1), [(); 8].map(|()| Request::Changes(follower.0.clone())));
+    for answered in [2, 4, 6, 8] {
+        script.deliver_pages();
+        assert_eq!(asked.iter().filter_map(|it| script.answer(*it)).count(), answered);
+    }
+    for asked in asked {
+        let Some(Reply::Changes(page)) = script.answer(asked) else { panic!("no page") };
+        assert_eq!((page.keys.len(), page.missing), (1000, 0));
+    }
+}

@@ -27,7 +27,7 @@ use crate::machines::base::replies::OVERLOADED;
 const WAITS_MAX: usize = 256;
 /// All requests together. So many take their rounds within a second.
 const FOLLOWERS_MAX: usize = 1024;
-/// Rounds at once. A full one takes the node about a millisecond, and a small get may wait for all.
+/// Rounds at once. Each holds the answers of all members until it ends.
 const ROUNDS_MAX: usize = 16;
 /// The members together send at most about so many entries for each key of a page.
 const ENTRIES_PER_KEY: u32 = 8;

@@ -18,6 +18,9 @@ use crate::rows::{self, LogRow};
 
 /// Questions under way: the rounds of 32 busy coordinators. Each has at most one read in the shell's queue.
 const READINGS_MAX: usize = 512;
+/// No further scan begins while those under way may bring so many entries. Their results can arrive in one
+/// turn, and each thousand takes about two milliseconds, for which all other requests wait.
+const SCANNED_ENTRIES_MAX: u64 = 2_000;
 /// The bytes of log that one answer reads for each entry that it may send.
 const BYTES_PER_ENTRY: u32 = 64;
 
@@ -40,6 +43,15 @@ pub(super) struct Scan {
     numbers: Range<u64>,
     /// The answer as if no entry followed the start.
     page: LogPage,
+}
+
+impl Scan {
+    /// How many entries to read. A filter may drop most of them.
+    fn wanted(&self) -> u32 {
+        let LogQuestion { filter, limit, .. } = &self.reading.question;
+        let is_filtered = *filter != KeyFilter::default();
+        if is_filtered { LIST_LIMIT_MAX } else { (*limit).clamp(1, LIST_LIMIT_MAX) }
+    }
 }
 
 impl Feeds<'_> {
@@ -85,9 +97,11 @@ impl Feeds<'_> {
                 && (has_publications || is_late);
             match is_fit.then(|| self.empty_page(&reading.question, has_publications)).flatten() {
                 Some((page, numbers)) if numbers.is_empty() => self.answer(&reading, Some(page)),
-                Some((page, numbers)) => self.begin_scan(Scan { reading, numbers, page }),
+                Some((page, numbers)) if is_late || self.has_room_for_scan() => {
+                    self.begin_scan(Scan { reading, numbers, page });
+                }
                 None if is_late => self.answer(&reading, None),
-                None => self.state.held.push(reading),
+                Some(_) | None => self.state.held.push(reading),
             }
         }
     }
@@ -126,10 +140,13 @@ impl Feeds<'_> {
         })
     }
 
+    fn has_room_for_scan(&self) -> bool {
+        let entries = |it: &Scan| (it.numbers.end - it.numbers.start).min(it.wanted().into());
+        self.state.scans.values().map(entries).sum::<u64>() < SCANNED_ENTRIES_MAX
+    }
+
     fn begin_scan(&mut self, scan: Scan) {
-        let LogQuestion { bucket, filter, limit, .. } = &scan.reading.question;
-        let is_filtered = *filter != KeyFilter::default();
-        let wanted = if is_filtered { LIST_LIMIT_MAX } else { (*limit).clamp(1, LIST_LIMIT_MAX) };
+        let (bucket, wanted) = (&scan.reading.question.bucket, scan.wanted());
         let (from, to) = rows::log_entries_range(bucket, scan.numbers.start, scan.numbers.end);
         let (owner, bytes_max) = (ScanOwner::Feeds, wanted * BYTES_PER_ENTRY);
         let id = self.base.start_scan_of(Column::Meta, owner, (from, Some(to)), wanted, bytes_max);
