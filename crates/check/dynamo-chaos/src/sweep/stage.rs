@@ -411,9 +411,13 @@ impl Stage {
             version_max: Format::NEWEST.0,
             fingerprint: Vec::new(),
         };
-        // A client that does not read keeps about one reply, and the node must keep the rest.
-        let limits =
-            Limits { event_bytes_max: Limits::default().frame_bytes_max, ..Limits::default() };
+        let limits = Limits {
+            // A client that does not read keeps about one reply, and the node must keep the rest.
+            event_bytes_max: Limits::default().frame_bytes_max,
+            // The handshakes of a crowd share one thread, so on a slow machine all of them take seconds.
+            handshake_timeout: PATIENCE,
+            ..Limits::default()
+        };
         let listen = SocketAddr::new(self.cluster.quic(1).ip(), 0);
         Ok(EndpointConfig { listen, identity: client.identity, trust: client.trust, hello, limits })
     }
