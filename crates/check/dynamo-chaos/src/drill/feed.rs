@@ -1,4 +1,4 @@
-//! Measures what a bucket's feed costs, how soon it names a key, and what it saves a backup.
+//! Measures the delay and the costs of a bucket's feed, and compares a full backup with an increment.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -27,7 +27,7 @@ const VALUE_BYTES: usize = 256;
 const TICK: Duration = Duration::from_millis(50);
 const DELAY_MS_MAX: f64 = 100.0;
 const PUT_RATIO_MAX: f64 = 1.1;
-/// Equal pages differ by up to a fifth on a shared machine.
+/// Both pages should cost the same. The margin is for the noise of a shared machine.
 const PAGE_RATIO_MAX: f64 = 1.25;
 const BACKUP_BYTES_SHARE_MAX: f64 = 0.05;
 const BACKUP_TIME_SHARE_MAX: f64 = 0.1;
