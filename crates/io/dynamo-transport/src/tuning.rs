@@ -44,10 +44,10 @@ const INITIAL_RTT: Duration = Duration::from_millis(50);
 /// timeout, and long compared with one turn of an event loop.
 const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(5);
 
-/// A client ends its search for the MTU at steps of this size, after three probes instead of nine. quinn parses each
-/// byte of a probe as a frame, so the probes of a crowd would cost the node more than its handshakes. On Ethernet, a
-/// client then stays at 1,200 bytes.
-const CLIENT_MTU_STEP_BYTES: u16 = 700;
+/// With a step of more than half the range, quinn probes only the largest MTU. It parses each byte of a probe as a
+/// frame, so a crowd's binary searches would cost the node more than its handshakes. Without jumbo frames, a client
+/// stays at 1,200 bytes.
+const CLIENT_MTU_STEP_BYTES: u16 = 3000;
 
 /// The window in which every lane has its own, so that a stalled lane cannot block another one.
 pub(crate) fn full_window_bytes(limits: &Limits) -> u32 {
@@ -64,7 +64,7 @@ pub(crate) fn transport(limits: &Limits, role: Role) -> TransportConfig {
     let mut mtu_discovery = MtuDiscoveryConfig::default();
     let (initial_mtu, mtu_max) = limits.mtus();
     mtu_discovery.upper_bound(mtu_max);
-    if role != Role::Node && mtu_max - initial_mtu > 4 * CLIENT_MTU_STEP_BYTES {
+    if role != Role::Node && mtu_max - initial_mtu > CLIENT_MTU_STEP_BYTES {
         mtu_discovery.minimum_change(CLIENT_MTU_STEP_BYTES);
     }
 

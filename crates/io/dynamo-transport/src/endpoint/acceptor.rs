@@ -14,6 +14,7 @@ use super::refusals;
 use super::shared::Shared;
 use crate::close::{CloseCode, DisconnectReason};
 use crate::counters;
+use crate::runtime::paced;
 
 /// Certificates name their expiry in whole seconds.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -86,11 +87,11 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
     let address = incoming.remote_address();
     let handshake = async {
         // A member must not wait behind a crowd of clients.
-        let is_member = shared.registry().has_peer_at(address);
-        if !is_member {
-            shared.handshake_rounds.admit(1).await;
+        if shared.registry().has_peer_at(address) {
+            return incoming.accept()?.await;
         }
-        incoming.accept()?.await
+        shared.handshake_rounds.admit(1).await;
+        paced(&shared.handshake_steps, || incoming.accept()).await?
     };
     let deadline = shared.limits.handshake_timeout;
     let connection = match timeout(deadline, handshake).await {

@@ -42,6 +42,7 @@ pub(super) struct Shared {
     pub(super) for_clients: ClientBounds,
     pub(super) client_windows: OnceLock<Arc<Windows>>,
     pub(super) handshake_rounds: Rounds,
+    pub(super) handshake_steps: Rounds,
     pub(super) tally: Arc<Tally>,
     pub(super) refusals: Refusals,
     pub(super) on_barred: OnceLock<OnBarred>,
@@ -105,6 +106,8 @@ impl Shared {
             client_windows: OnceLock::new(),
             // Each takes a few milliseconds. With fewer, a crowd would not get through to a busy node in time.
             handshake_rounds: Rounds::new(4),
+            // A handshake takes one or two further steps, and these must keep up with the beginnings.
+            handshake_steps: Rounds::new(8),
             limits,
             events: sink,
             tally: Arc::default(),
