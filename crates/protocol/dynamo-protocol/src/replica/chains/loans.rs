@@ -17,6 +17,8 @@ pub(crate) struct Loan {
     version: VersionName,
     bytes: Bytes,
     decoded: Box<Collection>,
+    /// False if the value is too large for the cache.
+    has_chain: bool,
 }
 
 impl Loan {
@@ -24,8 +26,12 @@ impl Loan {
         &mut self,
         commands: impl FnOnce(&mut Collection, &Bytes) -> Result<T, DecodeError>,
     ) -> Result<T, DecodeError> {
-        commands(&mut self.decoded, &self.bytes)
-            .inspect_err(|_| *self.decoded = Collection::default())
+        let result = commands(&mut self.decoded, &self.bytes);
+        // Freeing the largest collection takes some 30 ms, so the thread that has decoded it does that too.
+        if result.is_err() || !self.has_chain {
+            *self.decoded = Collection::default();
+        }
+        result
     }
 }
 
@@ -37,20 +43,18 @@ impl Chains {
             return None;
         };
         if self.is_too_small_for(bytes.len()) {
-            return Some(Loan { version, bytes: bytes.clone(), decoded: Box::default() });
+            let (bytes, decoded) = (bytes.clone(), Box::default());
+            return Some(Loan { version, bytes, decoded, has_chain: false });
         }
         self.change(key, |entry, settings| {
             let (place, bytes) = entry.learn(settings, version, bytes);
-            Loan { version, bytes, decoded: entry.chains[place].take_decoded() }
+            Loan { version, bytes, decoded: entry.chains[place].take_decoded(), has_chain: true }
         })
     }
 
     /// Returns the collection to its chain, which is made again if it was evicted meanwhile.
     pub(crate) fn take_back(&mut self, key: Named<'_>, loan: &mut Option<Loan>) {
-        let Some(Loan { version, bytes, decoded }) = loan.take() else { return };
-        if self.is_too_small_for(bytes.len()) {
-            return;
-        }
+        let Some(Loan { version, bytes, decoded, has_chain: true }) = loan.take() else { return };
         self.change(key, |entry, settings| {
             let (place, _) = entry.learn(settings, version, &bytes);
             entry.chains[place].put_decoded(decoded);
