@@ -194,8 +194,8 @@ fn merge(answers: &BTreeMap<NodeId, LogPage>, limit: usize) -> (Vec<Key>, Vec<us
     while let Some(Reverse((_, log))) = heads.pop() {
         let key = &logs[log][taken[log]].key;
         // A full page still takes the repetitions of its keys.
-        if keys.len() < limit && named.insert(key) {
-            keys.push(key.clone());
+        if keys.len() < limit {
+            keys.extend(named.insert(key).then(|| key.clone()));
         } else if !named.contains(key) {
             continue;
         }

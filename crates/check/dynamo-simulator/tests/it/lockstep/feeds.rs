@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
-use dynamo_messages::{Failure, Reply, Request, RequestExtras};
+use dynamo_messages::{Failure, PeerMessage, Reply, Request, RequestExtras};
 use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::script::{self, Script, Traffic};
 use dynamo_types::{Bucket, Key, PartitionCount, Profile, Retention};
@@ -424,5 +424,20 @@ fn a_member_reads_few_full_pages_at_once_and_answers_all_followers() {
     for asked in asked {
         let Some(Reply::Changes(page)) = script.answer(asked) else { panic!("no page") };
         assert_eq!((page.keys.len(), page.missing), (1000, 0));
+    }
+}
+
+#[test]
+fn a_coordinator_begins_fewer_rounds_for_followers_that_are_far_behind() {
+    for (changed, begun) in [(1, 16), (1000, 3)] {
+        let mut script = Script::lockstep(3, 3);
+        let follower = Follower::new(&mut script);
+        put_all(&mut script, &[node(1)], &keys("many", changed));
+        script.faults().held_pages.insert(node(2));
+        script.seen().sent.clear();
+        script.ask_together(node(1), [(); 20].map(|()| Request::Changes(follower.0.clone())));
+        let sent = script.seen().sent.iter().filter(|(_, to, _)| *to == node(2));
+        let questions = sent.filter(|(.., message)| matches!(message, PeerMessage::AskLog { .. }));
+        assert_eq!(questions.count(), begun, "{changed} keys");
     }
 }

@@ -27,8 +27,11 @@ use crate::machines::base::replies::OVERLOADED;
 const WAITS_MAX: usize = 256;
 /// All requests together. So many take their rounds within a second.
 const FOLLOWERS_MAX: usize = 1024;
-/// Rounds at once. Each holds the answers of all members until it ends.
-const ROUNDS_MAX: usize = 16;
+/// Places for rounds. Each round holds the answers of all members until it ends.
+const PLACES_MAX: u64 = 16;
+/// A round takes one further place for so many keys that it may bring. A page of a thousand takes about 6 ms, and a
+/// small get may wait for all that are under way.
+const KEYS_PER_PLACE: u64 = 200;
 /// The members together send at most about so many entries for each key of a page.
 const ENTRIES_PER_KEY: u32 = 8;
 /// But each may send this many.
@@ -64,8 +67,15 @@ pub(super) enum Stage {
 pub(super) struct Round {
     roster: Roster,
     began: Instant,
+    places: u64,
     awaited: BTreeSet<NodeId>,
     answers: BTreeMap<NodeId, LogPage>,
+}
+
+impl Follower {
+    fn places(&self) -> u64 {
+        if let Stage::Asking(round) = &self.stage { round.places } else { 0 }
+    }
 }
 
 impl FeedsState {
@@ -136,14 +146,13 @@ impl Feeds<'_> {
             self.end_round(id);
         }
         let now = self.base.now.monotonic;
-        let rounds = self.followers_where(|it| matches!(it.stage, Stage::Asking(_))).len();
-        let mut room = ROUNDS_MAX.saturating_sub(rounds);
+        let mut taken: u64 = self.state.followers.values().map(Follower::places).sum();
         for id in self.followers_where(|it| matches!(it.stage, Stage::Due)) {
             let follower = &self.state.followers[&id];
             if now > follower.waits_until + follower.round_time {
                 self.end_early(id);
-            } else if room > 0 {
-                room -= usize::from(self.begin_round(id));
+            } else if taken < PLACES_MAX {
+                taken += self.begin_round(id);
             }
         }
     }
@@ -162,9 +171,9 @@ impl Feeds<'_> {
         round.awaited.is_empty() || waited >= follower.round_time || waited >= TICK && is_hopeless()
     }
 
-    /// Returns false if the request is refused instead.
-    fn begin_round(&mut self, id: OperationId) -> bool {
-        let Some(mut follower) = self.state.followers.remove(&id) else { return false };
+    /// Returns the places that the round takes: none if the request is refused instead.
+    fn begin_round(&mut self, id: OperationId) -> u64 {
+        let Some(mut follower) = self.state.followers.remove(&id) else { return 0 };
         let roster = self.roster();
         let cursor = &mut follower.cursor;
         follower.is_ahead |=
@@ -173,7 +182,7 @@ impl Feeds<'_> {
             Ok(feed) => feed,
             Err(reply) => {
                 self.reply(follower.client, *reply);
-                return false;
+                return 0;
             }
         };
         let cursor = follower.cursor.get_or_insert_with(|| Cursor::now(feed, &roster));
@@ -188,9 +197,15 @@ impl Feeds<'_> {
             roster.members().iter().copied().filter(|node| self.base.is_reachable(*node));
         let awaited: BTreeSet<NodeId> = reachable.collect();
         let starts = Vec::from_iter(awaited.iter().map(|node| (*node, cursor.start_of(*node))));
+        // This node's log tells how far the follower is behind.
+        let unread =
+            self.base.replica.logs.unread(&request.bucket, feed, cursor.start_of(self.base.here));
+        let behind = unread.map_or(0, |(_, numbers)| numbers.end.saturating_sub(numbers.start));
+        let places = 1 + behind.min(request.limit.into()) / KEYS_PER_PLACE;
         // A new operation, so that a late answer to the last round does not count.
         let operation = self.base.new_operation();
-        follower.stage = Stage::Asking(Round { roster, began, awaited, answers: BTreeMap::new() });
+        follower.stage =
+            Stage::Asking(Round { roster, began, places, awaited, answers: BTreeMap::new() });
         self.state.followers.insert(operation, follower);
         for (node, start) in starts {
             let mut question = question.clone();
@@ -201,7 +216,7 @@ impl Feeds<'_> {
                 self.base.send(node, Lane::Background, PeerMessage::AskLog { operation, question });
             }
         }
-        true
+        places
     }
 
     fn is_ahead(&self, cursor: &Cursor, bucket: &Bucket, roster: &Roster) -> bool {
