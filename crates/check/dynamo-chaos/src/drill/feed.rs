@@ -188,7 +188,9 @@ async fn backups(drill: &mut Drill<'_>) -> Result<()> {
     let (full_bytes, full_seconds) = back_up("000001").await?;
     let puts = keys.div_ceil(100);
     let options = puts_on(drill, LARGE, keys, VALUE_BYTES);
-    drill.bench(&format!("{options} --no-load --duration 10min --operations {puts}")).await?;
+    let options = format!("{options} --no-load --duration 10min --operations {puts}");
+    let errors = drill.bench(&options).await?.errors;
+    ensure!(errors.is_empty(), "puts before the increment failed: {errors:?}");
     let (bytes, seconds) = back_up("000002").await?;
     say!("the full backup takes {full_bytes} bytes and {full_seconds:.2} s");
     say!("after {puts} puts, the increment takes {bytes} bytes and {seconds:.2} s");
