@@ -429,15 +429,18 @@ fn a_member_reads_few_full_pages_at_once_and_answers_all_followers() {
 
 #[test]
 fn a_coordinator_begins_fewer_rounds_for_followers_that_are_far_behind() {
-    for (changed, begun) in [(1, 16), (1000, 3)] {
+    for (changed, at_once, after_tick) in [(1, 16, 16), (1000, 3, 6)] {
         let mut script = Script::lockstep(3, 3);
         let follower = Follower::new(&mut script);
         put_all(&mut script, &[node(1)], &keys("many", changed));
         script.faults().held_pages.insert(node(2));
         script.seen().sent.clear();
         script.ask_together(node(1), [(); 20].map(|()| Request::Changes(follower.0.clone())));
-        let sent = script.seen().sent.iter().filter(|(_, to, _)| *to == node(2));
-        let questions = sent.filter(|(.., message)| matches!(message, PeerMessage::AskLog { .. }));
-        assert_eq!(questions.count(), begun, "{changed} keys");
+        for begun in [at_once, after_tick] {
+            let sent = script.seen().sent.iter().filter(|(_, to, _)| *to == node(2));
+            let asked = sent.filter(|(.., message)| matches!(message, PeerMessage::AskLog { .. }));
+            assert_eq!(asked.count(), begun, "{changed} keys");
+            script.wait(milliseconds(75));
+        }
     }
 }

@@ -25,7 +25,7 @@ use crate::machines::base::replies::OVERLOADED;
 
 /// Requests that may wait for a change. Each change that they take wakes them all.
 const WAITS_MAX: usize = 256;
-/// All requests together. So many take their rounds within a second.
+/// All requests together. So many take their rounds within a second, if their pages are short.
 const FOLLOWERS_MAX: usize = 1024;
 /// Places for rounds. Each round holds the answers of all members until it ends.
 const PLACES_MAX: u64 = 16;
@@ -73,8 +73,13 @@ pub(super) struct Round {
 }
 
 impl Follower {
-    fn places(&self) -> u64 {
-        if let Stage::Asking(round) = &self.stage { round.places } else { 0 }
+    fn places(&self, now: Instant) -> u64 {
+        match &self.stage {
+            Stage::Asking(round) if now < round.began + TICK => round.places,
+            // The round probably waits for a slow member, and must not keep other followers waiting too.
+            Stage::Asking(_) => 1,
+            Stage::Due | Stage::Waiting(_) => 0,
+        }
     }
 }
 
@@ -146,7 +151,7 @@ impl Feeds<'_> {
             self.end_round(id);
         }
         let now = self.base.now.monotonic;
-        let mut taken: u64 = self.state.followers.values().map(Follower::places).sum();
+        let mut taken: u64 = self.state.followers.values().map(|it| it.places(now)).sum();
         for id in self.followers_where(|it| matches!(it.stage, Stage::Due)) {
             let follower = &self.state.followers[&id];
             if now > follower.waits_until + follower.round_time {
