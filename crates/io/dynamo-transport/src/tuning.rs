@@ -44,8 +44,8 @@ const INITIAL_RTT: Duration = Duration::from_millis(50);
 /// timeout, and long compared with one turn of an event loop.
 const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(5);
 
-/// With a step of more than half the range, quinn probes only the largest MTU. It parses each byte of a probe as a
-/// frame, so a crowd's binary searches would cost the node more than its handshakes. Without jumbo frames, a client
+/// With a step of more than half the range, a client probes only the largest MTU. The node's quinn parses each byte of
+/// a probe as a frame, so a crowd's binary searches would cost more than its handshakes. Without jumbo frames, a client
 /// stays at 1,200 bytes.
 const CLIENT_MTU_STEP_BYTES: u16 = 3000;
 
