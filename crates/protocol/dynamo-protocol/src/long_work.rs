@@ -25,6 +25,9 @@ pub struct LongWorkSettings {
     pub free_steps: usize,
     /// Bounds the memory of results. Without it, every result has room.
     pub memory: Option<Arc<dyn ResultMemory>>,
+    /// Frees a collection that leaves the cache, and gets its size in bytes. The largest one takes over 30 ms,
+    /// which a shell should spend on another thread.
+    pub discard: fn(Box<dyn Send>, usize),
 }
 
 /// Turns of about 6 ms, requests of 3 ms, and 100 µs that are free.
@@ -35,6 +38,7 @@ impl Default for LongWorkSettings {
             request_steps: SHORT_STEPS_MAX,
             free_steps: 6_000,
             memory: None,
+            discard: |collection, _| drop(collection),
         }
     }
 }

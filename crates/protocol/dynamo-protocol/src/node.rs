@@ -352,6 +352,7 @@ impl Node {
     /// After the effects of each turn, the shell must then [poll](Self::poll_long_work) for such work. It must
     /// also give each turn its own time, and all events of a turn the same.
     pub fn delegate_long_work(&mut self, settings: LongWorkSettings) {
+        self.base.replica.chains.discard_with(settings.discard);
         self.base.replica.schedule.enable(settings);
     }
 

@@ -115,3 +115,13 @@ pub(crate) fn loaded(read: Result<Option<Bytes>, ReadError>) -> LoadedRow {
         }
     }
 }
+
+/// Freeing a collection of this size takes less than a millisecond, so it needs no other thread.
+const FREED_IN_PLACE_BYTES_MAX: usize = 1 << 20;
+
+/// Frees a collection that has left the cache.
+pub(crate) fn discard(collection: Box<dyn Send>, bytes: usize) {
+    if bytes > FREED_IN_PLACE_BYTES_MAX {
+        dynamo_service::memory::discard(collection);
+    }
+}

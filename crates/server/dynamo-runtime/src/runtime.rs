@@ -81,6 +81,7 @@ impl Runtime {
         let memory = handle.memory(settings.bytes_in_flight_max);
         let mut long_work = LongWorkSettings::default();
         long_work.memory = Some(Arc::new(memory.results.clone()));
+        long_work.discard = crate::collections::discard;
         machine.delegate_long_work(long_work);
         let (worker, finished) = Worker::start()?;
         let (executor, results) =

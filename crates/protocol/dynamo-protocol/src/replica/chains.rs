@@ -10,6 +10,7 @@
 mod chain;
 mod loans;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use dynamo_versioning::Record;
 
 use super::keyed_queue::{HashKey, KeyedQueue};
 use crate::collections::CollectionSettings;
+use crate::long_work::LongWorkSettings;
 use crate::rows::begins_with;
 use chain::{Chain, capacity_for};
 
@@ -38,6 +40,9 @@ const ENTRY_BYTES: usize = 2048;
 /// A copy of up to this size takes a few microseconds, so it does no harm if it is evicted at once.
 const CHEAP_COPY_BYTES_MAX: usize = 64 << 10;
 
+/// See [`LongWorkSettings::discard`].
+type Discard = fn(Box<dyn Send>, usize);
+
 /// An object's position and name.
 pub(crate) type Named<'a> = (Position, &'a ObjectName);
 
@@ -49,6 +54,7 @@ pub(crate) struct Chains {
     /// `None` if this node makes no patches and refuses those of others.
     settings: Option<CollectionSettings>,
     format: Format,
+    discard: Discard,
 }
 
 #[derive(Debug)]
@@ -58,11 +64,17 @@ struct Entry {
     /// The oldest first.
     chains: Vec<Chain>,
     was_used: bool,
+    discard: Discard,
 }
 
 impl Chains {
     pub(super) fn new(hash_key: HashKey, format: Format) -> Self {
-        Self { entries: KeyedQueue::new(hash_key), bytes: 0, settings: None, format }
+        let discard = LongWorkSettings::default().discard;
+        Self { entries: KeyedQueue::new(hash_key), bytes: 0, settings: None, format, discard }
+    }
+
+    pub(crate) fn discard_with(&mut self, discard: Discard) {
+        self.discard = discard;
     }
 
     pub(crate) fn enable(&mut self, settings: CollectionSettings) {
@@ -101,7 +113,7 @@ impl Chains {
 
     fn forget_unless_patchable(&mut self, key: Named<'_>, record: &Record) {
         if self.entry(key).is_some() && !has_patchable(&key.1.bucket, record) {
-            self.change(key, |entry, _| entry.chains.clear());
+            self.change(key, |entry, _| entry.clear());
         }
     }
 
@@ -194,7 +206,9 @@ impl Chains {
         change: impl FnOnce(&mut Entry, &CollectionSettings) -> T,
     ) -> Option<T> {
         let settings = self.settings.as_ref()?;
-        let empty = || Entry { name: name.detached(), chains: Vec::new(), was_used: false };
+        let discard = self.discard;
+        let empty =
+            || Entry { name: name.detached(), chains: Vec::new(), was_used: false, discard };
         if self.entries.get(&position).is_none() {
             self.entries.push_back(position, empty());
             self.bytes += ENTRY_BYTES;
@@ -209,12 +223,13 @@ impl Chains {
         self.bytes += entry.memory();
         // Each use spares an entry once, so this ends after two rounds.
         while self.bytes > settings.cache_bytes
-            && let Some((position, entry)) = self.entries.pop_front()
+            && let Some((position, mut entry)) = self.entries.pop_front()
         {
             if entry.was_used {
                 self.entries.push_back(position, Entry { was_used: false, ..entry });
             } else {
                 self.bytes -= entry.memory();
+                entry.clear();
             }
         }
         Some(result)
@@ -224,6 +239,16 @@ impl Chains {
 impl Entry {
     fn memory(&self) -> usize {
         ENTRY_BYTES + self.chains.iter().map(Chain::memory).sum::<usize>()
+    }
+
+    fn remove(&mut self, place: usize) {
+        let chain = self.chains.remove(place);
+        let bytes = chain.memory();
+        (self.discard)(Box::new(chain), bytes);
+    }
+
+    fn clear(&mut self) {
+        (0..self.chains.len()).rev().for_each(|place| self.remove(place));
     }
 
     /// The place of a version's chain, and the version's bytes.
@@ -240,7 +265,7 @@ impl Entry {
         bytes: &[u8],
     ) -> (usize, Bytes) {
         if self.chains.get(1).is_some_and(|newer| newer.version_count() >= REPLACES_AFTER) {
-            self.chains.remove(0);
+            self.remove(0);
         }
         self.find(version).unwrap_or_else(|| {
             let mut chains = self.chains.iter_mut().enumerate().rev();
@@ -268,7 +293,7 @@ impl Entry {
         if self.chains.len() == CHAINS_PER_KEY
             && let Some(oldest) = (0..CHAINS_PER_KEY).min_by_key(age)
         {
-            self.chains.remove(oldest);
+            self.remove(oldest);
         }
         self.chains.push(chain);
         self.chains.last_mut().expect("it was just added")

@@ -1,5 +1,8 @@
 //! Commands that run beside the state machine (protocol rule 16).
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use dynamo_protocol::LongWorkSettings;
 use dynamo_types::Bucket;
 
 use super::*;
@@ -172,4 +175,18 @@ fn ask_home(cluster: &mut Typed, command: Command) -> Asked {
     let mut update = cluster.update(&[command]);
     update.name.bucket = Bucket::of_redis_database(100).unwrap();
     cluster.script.ask(cluster.replicas[0], Request::Update(update))
+}
+
+#[test]
+fn the_shell_frees_a_deleted_collection() {
+    static FREED_BYTES: AtomicUsize = AtomicUsize::new(0);
+    let mut cluster = with_set();
+    let (home, mut settings) = (cluster.replicas[0], LongWorkSettings::default());
+    settings.discard = |_, bytes| _ = FREED_BYTES.fetch_add(bytes, Ordering::Relaxed);
+    cluster.script.call(home, |node, _| node.delegate_long_work(settings));
+    assert_eq!(cluster.run(home, LENGTH), Integer(10));
+    assert_eq!(FREED_BYTES.load(Ordering::Relaxed), 0);
+    assert_eq!(cluster.run(home, Command::Delete), Flag(true));
+    assert_eq!(cluster.run(home, LENGTH), Integer(0));
+    assert_ne!(FREED_BYTES.load(Ordering::Relaxed), 0);
 }
