@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use dynamo_protocol::LongWorkSettings;
+use dynamo_protocol::{CollectionSettings, LongWorkSettings};
 use dynamo_types::Bucket;
 
 use super::*;
@@ -178,7 +178,7 @@ fn ask_home(cluster: &mut Typed, command: Command) -> Asked {
 }
 
 #[test]
-fn the_shell_frees_a_deleted_collection() {
+fn the_shell_frees_an_evicted_collection() {
     static FREED_BYTES: AtomicUsize = AtomicUsize::new(0);
     let mut cluster = with_set();
     let (home, mut settings) = (cluster.replicas[0], LongWorkSettings::default());
@@ -186,7 +186,7 @@ fn the_shell_frees_a_deleted_collection() {
     cluster.script.call(home, |node, _| node.delegate_long_work(settings));
     assert_eq!(cluster.run(home, LENGTH), Integer(10));
     assert_eq!(FREED_BYTES.load(Ordering::Relaxed), 0);
-    assert_eq!(cluster.run(home, Command::Delete), Flag(true));
-    assert_eq!(cluster.run(home, LENGTH), Integer(0));
+    cluster.script.call(home, |node, _| node.patch_collections(CollectionSettings::new(1)));
+    assert_eq!(cluster.run(home, add("a")), Integer(1));
     assert_ne!(FREED_BYTES.load(Ordering::Relaxed), 0);
 }
