@@ -35,6 +35,7 @@ use dynamo_config::access::Permission;
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::SMALL_BYTES_MAX;
+use tokio::sync::oneshot;
 
 use crate::arguments::Arguments;
 use crate::error::{Error, QUOTED_BYTES_MAX, quoted};
@@ -94,6 +95,15 @@ enum Class {
     Flush,
 }
 
+/// A request that stands behind a plan which only waits. No other request of its connection is in progress when
+/// that wait ends.
+pub(crate) enum Deferred {
+    /// It waits for its turn, or until the scripts that it names are fetched.
+    Unplanned(Request),
+    /// Another thread plans it, and returns the [lent](Session::lend) session too.
+    Planned(oneshot::Receiver<Box<(Session, (Plan, Envelope))>>),
+}
+
 /// Plans a request, or queues it in the open transaction. If it names a script that this node lacks,
 /// or has very many keys, the plan only waits, and [`resume`] follows. `has_room` is asked for the memory of a large plan,
 /// before that is made.
@@ -108,18 +118,26 @@ pub(crate) fn receive(
         return plan(session, request, has_room);
     };
     let envelope = Envelope { bytes: request.bytes, ..Envelope::new(session.version) };
-    session.deferred = Some(request);
+    session.deferred = Some(Deferred::Unplanned(request));
     (wait, envelope)
 }
 
-/// Plans the request that has waited for its turn or for the text of a script, if there is one.
+/// Goes on with the request whose wait has ended, if there is one. Its plan may be another wait.
 pub(crate) fn resume(
     session: &mut Session,
     has_room: impl FnOnce(usize) -> bool,
 ) -> Option<(Plan, Envelope)> {
-    let request = session.deferred.take()?;
-    session.refresh();
-    Some(plan(session, request, has_room))
+    match session.deferred.take()? {
+        Deferred::Unplanned(request) => {
+            session.refresh();
+            Some(long_plans::plan_after_wait(session, request, has_room))
+        }
+        Deferred::Planned(mut made) => {
+            let planned;
+            (*session, planned) = *made.try_recv().expect("the wait ends after the planning");
+            Some(planned)
+        }
+    }
 }
 
 fn plan(

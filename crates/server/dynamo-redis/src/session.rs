@@ -10,10 +10,9 @@ use dynamo_service::problem::ProblemKind;
 use dynamo_types::Bucket;
 
 use crate::budget::Budget;
-use crate::commands::Watch;
+use crate::commands::{Deferred, Watch};
 use crate::error::Error;
 use crate::reply::Version;
-use crate::request::Request;
 use crate::seeds::Seeds;
 use crate::shared::Shared;
 use crate::transaction::Transaction;
@@ -22,7 +21,6 @@ use crate::transaction::Transaction;
 const DEFAULT_USER: &[u8] = b"default";
 
 /// The state of one client.
-#[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: u64,
@@ -34,8 +32,7 @@ pub(crate) struct Session {
     /// Whether `EXEC` is planning the commands of a transaction.
     pub(crate) is_executing: bool,
     pub(crate) watch: Option<Watch>,
-    /// A request that waits for its turn, or until the scripts that it names are fetched.
-    pub(crate) deferred: Option<Request>,
+    pub(crate) deferred: Option<Deferred>,
     pub(crate) seeds: Seeds,
     pub(crate) budget: Budget,
     pub(crate) has_quit: bool,
@@ -68,6 +65,14 @@ impl Session {
         // Commands in progress still spend the old budget, so the connection must go on renewing it.
         let budget = self.budget.clone();
         *self = Self { budget, ..Self::new(Arc::clone(&self.shared), self.id, self.peer) };
+    }
+
+    /// Takes the session for another thread. The stand-in runs no command: it only tells the connection
+    /// whether the client has a token, and how to encode replies.
+    pub(crate) fn lend(&mut self) -> Self {
+        let fresh = Self::new(Arc::clone(&self.shared), self.id, self.peer);
+        let stand_in = Self { version: self.version, credential: self.credential.clone(), ..fresh };
+        std::mem::replace(self, stand_in)
     }
 
     /// The bucket of the selected database.

@@ -10,6 +10,7 @@ mod failures;
 mod info;
 mod large_replies;
 mod linearizable;
+mod long_plans;
 mod order;
 mod scans;
 mod scripts;
