@@ -485,6 +485,7 @@ fn draw_admission(seed: u64, default_timeout: Duration) -> dynamo_admission::Lim
     limits.waiting_gets_max = up_to(2);
     limits.large_keys_max = 2 * up_to(16);
     limits.bulk_requests_max = 1;
+    limits.turn_bytes_max = 16 * up_to(16);
     limits
 }
 

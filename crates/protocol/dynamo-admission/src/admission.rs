@@ -59,7 +59,7 @@ impl Refusal {
 ///
 /// The shell passes each request to [`admit`](Self::admit), and each reply of the state machine to
 /// [`finish`](Self::finish). After the replies of a turn, and at [`wake_at`](Self::wake_at), it
-/// drains [`poll`](Self::poll).
+/// drains [`poll`](Self::poll). All calls of a turn must have the same time.
 ///
 /// The shell also owns the memory for reads. Its argument `refused_reads` counts the reads that this
 /// node, or a replica that it asked, has refused as overloaded since the process began.
@@ -92,11 +92,12 @@ impl Admission {
     /// Begins with no key known to be large.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
+        let room = Room::Bytes { total: limits.started_bytes_max, per_turn: limits.turn_bytes_max };
         Self {
             limits,
             keys: LargeKeys::new(limits),
-            large_puts: Queue::new(Room::Bytes(limits.started_bytes_max)),
-            large_gets: Queue::new(Room::Bytes(limits.started_bytes_max)),
+            large_puts: Queue::new(room),
+            large_gets: Queue::new(room),
             bulk: Queue::new(Room::Requests(limits.bulk_requests_max)),
             bulk_yields_until: Instant::ZERO,
             late: [None, None],

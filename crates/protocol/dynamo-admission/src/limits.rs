@@ -19,6 +19,8 @@ pub struct Limits {
     /// Bytes of the large puts in progress, and separately of the large gets. A single larger
     /// object may start alone.
     pub started_bytes_max: usize,
+    /// Once so many of those bytes have started in one turn, the next request waits for a later turn.
+    pub turn_bytes_max: usize,
     /// How many gets may wait. The listeners bound the puts, by their memory and their requests.
     pub waiting_gets_max: usize,
     /// How many large keys the node remembers.
@@ -40,6 +42,8 @@ impl Limits {
             // Under half of a lane's queue, and a quarter of the disk's. More at once would only
             // share the same links and processor.
             started_bytes_max: 16 << 20,
+            // Loading and copying so much takes up to 5 ms, and a small get lives through five turns.
+            turn_bytes_max: 1 << 20,
             // More than can be served within any usual timeout.
             waiting_gets_max: 256,
             // A forgotten key only costs one get out of turn.

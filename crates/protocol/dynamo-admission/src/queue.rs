@@ -21,11 +21,15 @@ const COUNTED_SECONDS_PER_MIB: u64 = 1;
 /// a distant site and not for this node, so holding them back would help nobody.
 const BULK_WAIT_MAX: Duration = Duration::from_millis(250);
 
+/// How long the queue rests when a turn has started its share, so that the sockets are served.
+const TURN_PAUSE: Duration = Duration::from_micros(100);
+
 /// How much may be in progress.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Room {
-    /// Objects of this many bytes. A request whose turn comes too late is refused.
-    Bytes(usize),
+    /// Objects of `total` bytes, of which a turn starts about `per_turn`. A request that has waited too long is
+    /// refused.
+    Bytes { total: usize, per_turn: usize },
     /// This many requests. One whose turn comes too late starts out of turn.
     Requests(usize),
 }
@@ -37,6 +41,8 @@ pub(crate) struct Queue {
     waiting: VecDeque<Waiting>,
     started: Vec<Started>,
     paused_until: Option<Instant>,
+    /// The time of the last start, and the shares that have started then. A turn has one time.
+    last_turn: (Instant, usize),
 }
 
 #[derive(Debug)]
@@ -66,7 +72,8 @@ pub(crate) enum Exit {
 
 impl Queue {
     pub(crate) fn new(room: Room) -> Self {
-        Self { room, waiting: VecDeque::new(), started: Vec::new(), paused_until: None }
+        let (waiting, started) = Default::default();
+        Self { room, waiting, started, paused_until: None, last_turn: (Instant::ZERO, 0) }
     }
 
     pub(crate) fn waiting(&self) -> usize {
@@ -84,7 +91,7 @@ impl Queue {
         // A request that starts too late may end with an unknown outcome. A refusal is certain, and
         // leaves the client time for another node.
         let wait = match self.room {
-            Room::Bytes(_) => timeout / 2,
+            Room::Bytes { .. } => timeout / 2,
             Room::Requests(_) => BULK_WAIT_MAX.min(timeout / 2),
         };
         let (late_at, deadline) = (arrived + wait, arrived + timeout);
@@ -119,16 +126,16 @@ impl Queue {
                 return Some(Exit::TooLate(late.client, late.request));
             }
             return Some(match self.room {
-                Room::Bytes(_) => Exit::TooLate(late.client, late.request),
+                Room::Bytes { .. } => Exit::TooLate(late.client, late.request),
                 Room::Requests(_) => late.start(now, keys),
             });
         }
         let first = self.waiting.front_mut()?;
         let (share, room) = match (self.room, first.kind) {
             (Room::Requests(room), _) => (1, room),
-            (Room::Bytes(room), Kind::Put { bytes }) => (bytes, room),
+            (Room::Bytes { total: room, .. }, Kind::Put { bytes }) => (bytes, room),
             // The gets before this one may have shown the object's true size.
-            (Room::Bytes(room), Kind::Get) => {
+            (Room::Bytes { total: room, .. }, Kind::Get) => {
                 (keys.size_of(Access::of_kept(&mut first.request, keys).name), room)
             }
         };
@@ -139,6 +146,13 @@ impl Queue {
         if self.paused_until.is_some() || (taken > 0 && taken + share > room) {
             return None;
         }
+        // A request that memory answers frees its room at once, so one turn could serve the whole queue.
+        let in_turn = if self.last_turn.0 == now { self.last_turn.1 } else { 0 };
+        if matches!(self.room, Room::Bytes { per_turn, .. } if in_turn >= per_turn) {
+            self.pause_until(now + TURN_PAUSE);
+            return None;
+        }
+        self.last_turn = (now, in_turn + share);
         let first = self.waiting.pop_front()?;
         let seconds = COUNTED_SECONDS_PER_MIB * share.div_ceil(1 << 20) as u64;
         let counts_until = now + Duration::from_secs(seconds);
@@ -158,7 +172,7 @@ impl Queue {
     }
 
     pub(crate) fn check_invariants(&self) {
-        let (Room::Bytes(room) | Room::Requests(room)) = self.room;
+        let (Room::Bytes { total: room, .. } | Room::Requests(room)) = self.room;
         let is_alone = self.started.iter().filter(|started| started.share > 0).count() == 1;
         assert!(is_alone || self.taken() <= room, "too much has started");
     }

@@ -29,7 +29,12 @@ struct Shell {
 }
 
 impl Shell {
+    /// One turn may fill the whole room.
     fn new() -> Self {
+        Self::with(Limits { turn_bytes_max: usize::MAX, ..real_limits() })
+    }
+
+    fn with(limits: Limits) -> Self {
         let member = GenesisMember {
             node: NODE,
             name: "only".into(),
@@ -47,8 +52,7 @@ impl Shell {
         };
         let config = NodeConfig::new(NODE, &genesis, [7; 32], Format::NEWEST).unwrap();
         let node = Node::new(config, &MemoryDisk::default().recovered(), at(0), 42).unwrap();
-        let admission = Admission::new(Limits::new(Duration::from_secs(20), SMALL));
-        Self { admission, node, refused_reads: 0 }
+        Self { admission: Admission::new(limits), node, refused_reads: 0 }
     }
 
     /// A request arrives at time 0.
@@ -74,6 +78,10 @@ impl Shell {
     fn wake_ms(&self) -> Option<u128> {
         self.admission.wake_at().map(|at| at.saturating_since(Instant::ZERO).as_millis())
     }
+}
+
+fn real_limits() -> Limits {
+    Limits::new(Duration::from_secs(20), SMALL)
 }
 
 fn at(ms: u64) -> Now {
@@ -124,6 +132,22 @@ fn a_put_waits_until_another_is_answered_or_overdue_but_only_for_half_its_timeou
     assert_eq!((shell.poll(100), shell.wake_ms()), (vec![(2, Some(19_900))], Some(300)));
     assert_eq!((shell.poll(300), shell.wake_ms()), (vec![(4, None)], Some(8_000)));
     assert_eq!((shell.poll(8_000), shell.wake_ms()), (vec![(3, Some(12_000))], None));
+}
+
+#[test]
+fn a_turn_starts_only_its_share_even_if_the_requests_are_answered_at_once() {
+    for request in [get(), put(600 << 10, Some(1_000))] {
+        let mut shell = Shell::with(real_limits());
+        shell.admission.keys.note_write(&name(), 600 << 10);
+        let waits = (0..5).map(|client| shell.admit(client, request.clone()) == Verdict::Wait);
+        assert_eq!(Vec::from_iter(waits), [false, false, true, true, true]);
+        for client in [0, 1] {
+            shell.finish(0, client, failed());
+        }
+        assert_eq!((shell.poll(0), shell.wake_ms()), (vec![], Some(0)));
+        assert_eq!(shell.poll(1), [(2, Some(999)), (3, Some(999))]);
+        assert_eq!((shell.poll(2), shell.wake_ms()), (vec![(4, Some(998))], None));
+    }
 }
 
 #[test]
