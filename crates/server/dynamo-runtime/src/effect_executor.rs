@@ -46,7 +46,7 @@ const RESULTS_MAX: usize = 8192;
 
 /// Bytes of cached rows that the event loop copies in one iteration; the read pool loads the rest.
 /// Otherwise many reads of a large key stall the loop until its links time out.
-const ITERATION_LOAD_BYTES_MAX: usize = 8 << 20;
+const ITERATION_LOAD_BYTES_MAX: usize = 4 << 20;
 
 /// A reply of this size may list 30,000 members, which take a millisecond to decode.
 const QUICK_REPLY_BYTES_MAX: usize = 128 << 10;

@@ -35,10 +35,10 @@ use replies::Encoding;
 /// will have ended by then.
 const RETRY_AFTER_MS: u32 = 20;
 
-/// Lists of this memory have 7,000 elements, and take the event loop a millisecond. After longer ones, other long
+/// Lists of this memory have 7,000 elements, and take the event loop up to 2 ms. After longer ones, other long
 /// frames pause for three times as long as these lists take.
 const QUICK_LIST_BYTES_MAX: usize = 512 << 10;
-const PAUSE_NANOS_PER_BYTE: u64 = 7;
+const PAUSE_NANOS_PER_BYTE: u64 = 14;
 
 /// Admits and answers the requests of all native clients.
 #[derive(Debug)]

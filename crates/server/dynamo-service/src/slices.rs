@@ -15,8 +15,8 @@ use tokio::sync::{Semaphore, oneshot};
 /// What a connection may do at once after it has waited for its client or the node: about 30 µs.
 const FREE_BYTES: usize = 128 << 10;
 const SLICE_BYTES: usize = 1 << 20;
-/// The slices of one round take a few milliseconds together.
-const SLICES_PER_ROUND: usize = 8;
+/// The slices of one round take a millisecond together, but up to five if their pages of memory are fresh.
+const SLICES_PER_ROUND: usize = 4;
 
 /// The slices of one node. Each connection waits for at most one, which bounds the queue.
 #[derive(Debug, Clone)]
