@@ -165,7 +165,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Hands the requests in the input to the pipeline, while it takes them.
     fn begin_commands(&mut self) {
         let held = self.input.len() + self.held_request_bytes();
-        if self.phase == Phase::Open
+        // A deferred request is in progress, so a stopping node answers it too.
+        if self.phase != Phase::Abandoned
             && self.pipeline.is_open()
             && let Some((plan, envelope)) = commands::resume(&mut self.session, |bytes| {
                 self.request_room.fit(&self.shared.door, held + bytes)

@@ -17,8 +17,8 @@ use crate::request::{Request, WORD_OVERHEAD};
 
 /// A plan of up to this many steps takes about a millisecond, and waits for nothing.
 const QUICK_STEPS_MAX: usize = 5_000;
-/// How long a turn lasts for each step: about the time to plan it. A crowd of requests then waits for
-/// memory, instead of reserving it all at once and being refused.
+/// How long a turn lasts for each step: about the time to plan it. A crowd of requests then waits
+/// for turns, instead of reserving all memory at once and being refused.
 const TURN_PER_STEP: Duration = Duration::from_micros(1);
 
 /// The steps of a request whose plan is long.
@@ -63,6 +63,7 @@ pub(super) fn plan_after_wait(
     let (mut lent, (made, awaited)) = (session.lend(), oneshot::channel());
     session.deferred = Some(Deferred::Planned(awaited));
     let planning = session.shared.door.build(move || {
+        lent.refresh();
         let planned = plan(&mut lent, request, |_| true);
         // The connection may have ended meanwhile.
         let _sent = made.send(Box::new((lent, planned)));

@@ -154,3 +154,14 @@ async fn a_stop_closes_idle_connections_and_answers_the_commands_in_progress() {
     soon(stage.server).await.unwrap();
     assert!(node.arrived().await.is_empty());
 }
+
+#[tokio::test]
+async fn a_stop_answers_a_command_that_has_no_plan_yet() {
+    let (stage, mut node) = start(|_| {});
+    let mut client = stage.connect().await;
+    client.send(&format!("EVALSHA {} 0|", "0".repeat(40))).await;
+    let fetch = node.next().await;
+    stage.stop.send_replace(true);
+    fetch.answer(vec![Outcome::Value(None)]);
+    client.expect("-NOSCRIPT").await;
+}

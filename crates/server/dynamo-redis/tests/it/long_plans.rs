@@ -1,6 +1,6 @@
 //! Requests with so many keys that another thread plans them.
 
-use crate::stage::start_serving;
+use crate::stage::{start, start_serving, with_large_word};
 
 /// `EXISTS` of the key `k`, and of 6,000 missing keys.
 fn long_exists() -> String {
@@ -29,8 +29,10 @@ async fn a_long_transaction_ends_and_leaves_its_database_selected() {
 
 #[tokio::test]
 async fn a_long_command_without_room_for_its_plan_is_refused() {
-    let stage = start_serving(|settings| settings.bytes_in_flight_max = 1 << 20);
-    let mut client = stage.connect().await;
+    let (stage, mut node) = start(|settings| settings.bytes_in_flight_max = 3 << 20);
+    let (mut other, mut client) = (stage.connect().await, stage.connect().await);
+    other.send(&with_large_word(&["SET", "k"], 900_000)).await;
+    let _held = node.next().await;
     client.check(&long_exists(), "-TRYAGAIN overloaded").await;
     client.check("PING|", "+PONG|").await;
 }
