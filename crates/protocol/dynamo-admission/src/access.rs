@@ -82,6 +82,37 @@ impl<'a> Access<'a> {
     }
 }
 
+/// The bytes that a request copies, if its object has this size. An update of a collection's members copies only
+/// itself: it works on the cached value, and sends a patch.
+pub(crate) fn copied_bytes(request: &Request, object_bytes: usize) -> usize {
+    match request.plain() {
+        Request::Update(update)
+            if !update.name.bucket.is_linearizable()
+                && update.commands.iter().any(names_members) =>
+        {
+            update.size()
+        }
+        _ => object_bytes,
+    }
+}
+
+fn names_members(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::AddMembers { .. }
+            | Command::Remove { .. }
+            | Command::Contains { .. }
+            | Command::SetFields { .. }
+            | Command::GetFields { .. }
+            | Command::IncrementField { .. }
+            | Command::IncrementFieldFloat { .. }
+            | Command::SetScores { .. }
+            | Command::GetScores { .. }
+            | Command::IncrementScore { .. }
+            | Command::Rank { .. }
+    )
+}
+
 /// The size of the object that a read has found, if its reply shows that.
 pub(crate) fn object_bytes(request: &Request, reply: &Reply) -> Option<usize> {
     match (request.plain(), reply.plain()) {

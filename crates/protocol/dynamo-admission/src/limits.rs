@@ -19,7 +19,7 @@ pub struct Limits {
     /// Bytes of the large puts in progress, and separately of the large gets. A single larger
     /// object may start alone.
     pub started_bytes_max: usize,
-    /// Once so many of those bytes have started in one turn, the next request waits for a later turn.
+    /// Once the large puts, or gets, of one turn copy this many bytes, the next one waits for a later turn.
     pub turn_bytes_max: usize,
     /// How many gets may wait. The listeners bound the puts, by their memory and their requests.
     pub waiting_gets_max: usize,

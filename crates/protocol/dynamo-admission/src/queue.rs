@@ -10,7 +10,7 @@ use dynamo_types::Instant;
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 
-use crate::access::{Access, Kind};
+use crate::access::{Access, Kind, copied_bytes};
 use crate::large_keys::LargeKeys;
 
 /// How long a request counts as in progress, for each MiB or part of one. A slower request probably
@@ -21,7 +21,8 @@ const COUNTED_SECONDS_PER_MIB: u64 = 1;
 /// a distant site and not for this node, so holding them back would help nobody.
 const BULK_WAIT_MAX: Duration = Duration::from_millis(250);
 
-/// How long the queue rests when a turn has started its share, so that the sockets are served.
+/// How long the queue rests when a turn has started its share, so that the sockets are served. An idle shell
+/// rounds it up to a millisecond.
 const TURN_PAUSE: Duration = Duration::from_micros(100);
 
 /// How much may be in progress.
@@ -41,7 +42,7 @@ pub(crate) struct Queue {
     waiting: VecDeque<Waiting>,
     started: Vec<Started>,
     paused_until: Option<Instant>,
-    /// The time of the last start, and the shares that have started then. A turn has one time.
+    /// The time of the last start, and the bytes that the requests of that turn copy.
     last_turn: (Instant, usize),
 }
 
@@ -152,8 +153,8 @@ impl Queue {
             self.pause_until(now + TURN_PAUSE);
             return None;
         }
-        self.last_turn = (now, in_turn + share);
         let first = self.waiting.pop_front()?;
+        self.last_turn = (now, in_turn + copied_bytes(&first.request, share));
         let seconds = COUNTED_SECONDS_PER_MIB * share.div_ceil(1 << 20) as u64;
         let counts_until = now + Duration::from_secs(seconds);
         self.started.push(Started { client: first.client, share, counts_until });

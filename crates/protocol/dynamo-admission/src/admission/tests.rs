@@ -151,6 +151,16 @@ fn a_turn_starts_only_its_share_even_if_the_requests_are_answered_at_once() {
 }
 
 #[test]
+fn small_updates_of_a_large_collection_start_together() {
+    let mut shell = Shell::with(real_limits());
+    shell.admission.keys.note_write(&name(), HALF);
+    let add = Command::AddMembers { members: vec!["m".into()] };
+    let add = Request::Update(Update::new(name(), vec![add], RequestId(2)));
+    let waits = [0, 1, 2].map(|client| shell.admit(client, add.clone()) == Verdict::Wait);
+    assert_eq!(waits, [false, false, true]);
+}
+
+#[test]
 fn small_puts_and_invalid_timeouts_never_wait() {
     let mut shell = Shell::new();
     assert!(matches!(shell.admit(0, put(2 * HALF, None)), Verdict::Start(_)));
