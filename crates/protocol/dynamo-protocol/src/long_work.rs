@@ -25,7 +25,7 @@ pub struct LongWorkSettings {
     pub free_steps: usize,
     /// Bounds the memory of results. Without it, every result has room.
     pub memory: Option<Arc<dyn ResultMemory>>,
-    /// Frees a collection that leaves the cache, and gets its size in bytes. The largest one takes over 30 ms,
+    /// Frees collections that leave the cache, and gets their size in bytes. The largest one takes over 30 ms,
     /// which a shell should spend on another thread.
     pub discard: fn(Box<dyn Send>, usize),
 }

@@ -216,21 +216,27 @@ impl Chains {
         let entry = self.entries.get_mut(&position)?;
         self.bytes -= entry.memory();
         if entry.name != *name {
-            *entry = empty();
+            entry.clear();
+            entry.name = name.detached();
         }
         let result = change(entry, settings);
         entry.was_used = !entry.chains.is_empty();
         self.bytes += entry.memory();
+        let (mut evicted, bytes_before) = (Vec::new(), self.bytes);
         // Each use spares an entry once, so this ends after two rounds.
         while self.bytes > settings.cache_bytes
-            && let Some((position, mut entry)) = self.entries.pop_front()
+            && let Some((position, entry)) = self.entries.pop_front()
         {
             if entry.was_used {
                 self.entries.push_back(position, Entry { was_used: false, ..entry });
             } else {
                 self.bytes -= entry.memory();
-                entry.clear();
+                evicted.push(entry);
             }
+        }
+        // One large collection may evict dozens of small ones, which are slow to free only together.
+        if !evicted.is_empty() {
+            discard(Box::new(evicted), bytes_before - self.bytes);
         }
         Some(result)
     }
