@@ -39,7 +39,7 @@ use crate::waiters::{Waiter, Waiters};
 use crate::wide_requests::WideRequests;
 use crate::worker::Worker;
 
-/// Bound of the queue of results from the storage threads, 32 times what the event loop takes in an
+/// Bound of each queue of results from the storage threads, 32 times what the event loop takes in an
 /// iteration. The threads wait while the queue is full. The event loop never waits for them, so
 /// this cannot deadlock.
 const RESULTS_MAX: usize = 8192;
@@ -53,6 +53,13 @@ const QUICK_REPLY_BYTES_MAX: usize = 128 << 10;
 
 /// Tells the database that the state machine has recorded the loss of data.
 pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + Send>;
+
+/// The results of the storage threads.
+pub(crate) struct Results {
+    /// Those of scans have a queue of their own, so that the loads and stores of small requests pass them.
+    pub(crate) of_scans: mpsc::Receiver<Vec<Event>>,
+    pub(crate) others: mpsc::Receiver<Vec<Event>>,
+}
 
 /// Everything that effects act on: the database, the links, the members and the waiting clients.
 pub(crate) struct EffectExecutor {
@@ -76,6 +83,7 @@ pub(crate) struct EffectExecutor {
     /// Bytes of the cached rows that the current iteration has loaded.
     iteration_load_bytes: usize,
     results: mpsc::Sender<Vec<Event>>,
+    scan_results: mpsc::Sender<Vec<Event>>,
     pub(crate) read_memory: ReadMemory,
     /// For the rows that writes load, so that slow readers cannot block them.
     write_load_memory: ReadMemory,
@@ -105,14 +113,15 @@ pub(crate) enum Purpose {
 }
 
 impl EffectExecutor {
-    /// Starts the storage threads. The receiver gets their results.
+    /// Starts the storage threads.
     pub(crate) fn start(
         Disk { engine, acknowledge_recovery, format }: Disk,
         settings: &Settings,
         memory: &Memory,
         (native, peers, worker): (NativeServer, Peers, Worker),
-    ) -> std::io::Result<(Self, mpsc::Receiver<Vec<Event>>)> {
-        let (results, receiver) = mpsc::channel(RESULTS_MAX);
+    ) -> std::io::Result<(Self, Results)> {
+        let (results, others) = mpsc::channel(RESULTS_MAX);
+        let (scan_results, of_scans) = mpsc::channel(RESULTS_MAX);
         let commit_results = results.clone();
         let commit_limits = GroupCommitLimits::default();
         let commit = GroupCommit::start(Arc::clone(&engine), commit_limits, move |done| {
@@ -145,6 +154,7 @@ impl EffectExecutor {
             now: Instant::ZERO,
             iteration_load_bytes: 0,
             results,
+            scan_results,
             read_memory: ReadMemory::new(memory.read_records.clone(), memory),
             write_load_memory: ReadMemory::new(memory.loaded_rows.clone(), memory),
             admission: Admission::new(admission_limits),
@@ -158,7 +168,7 @@ impl EffectExecutor {
             turn_steps_max: 0,
             format,
         };
-        Ok((executor, receiver))
+        Ok((executor, Results { of_scans, others }))
     }
 
     /// Carries out one effect. If the result is known at once, returns it as an event for the same
@@ -374,7 +384,7 @@ impl EffectExecutor {
     /// Carries out an [`Effect::Scan`].
     pub(crate) fn scan(&mut self, request: ScanRequest, may_yield: bool) -> Option<Event> {
         let scan = request.scan;
-        let results = self.results.clone();
+        let results = self.scan_results.clone();
         let pool = if may_yield { &self.yielding_scans } else { &self.reads };
         let queued = pool.submit(Box::new(move |engine| {
             let event = request.run(engine);

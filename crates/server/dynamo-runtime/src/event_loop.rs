@@ -15,7 +15,7 @@ use dynamo_transport::Events;
 use dynamo_types::Instant;
 use tokio::sync::mpsc;
 
-use crate::effect_executor::EffectExecutor;
+use crate::effect_executor::{EffectExecutor, Results};
 use crate::survey::Survey;
 use iteration::Iteration;
 use notices::Notices;
@@ -35,8 +35,7 @@ const LONG_ITERATION: Duration = Duration::from_millis(1);
 pub(crate) struct Sources {
     /// Requests of the listeners, queries of the node's state, and the order to stop.
     pub(crate) inputs: mpsc::Receiver<Input>,
-    /// Results of the storage threads.
-    pub(crate) results: mpsc::Receiver<Vec<Event>>,
+    pub(crate) results: Results,
     /// Results of the thread for long work.
     pub(crate) finished: mpsc::Receiver<FinishedWork>,
     /// Links, frames and datagrams from the transport.
@@ -57,7 +56,8 @@ impl Sources {
 
     fn is_empty(&self) -> bool {
         self.inputs.is_empty()
-            && self.results.is_empty()
+            && self.results.others.is_empty()
+            && self.results.of_scans.is_empty()
             && self.finished.is_empty()
             && self.events.is_empty()
     }
@@ -107,7 +107,8 @@ impl EventLoop {
             }
             let first = tokio::select! {
                 biased;
-                Some(events) = sources.results.recv() => First::Results(events),
+                Some(events) = sources.results.others.recv() => First::Results(events),
+                Some(events) = sources.results.of_scans.recv() => First::Results(events),
                 Some(work) = sources.finished.recv() => First::Work(work),
                 event = sources.events.next() => match event {
                     Some(event) => First::Transport(event),

@@ -20,6 +20,7 @@ use dynamo_service::clock::Clock;
 use dynamo_service::input::Input;
 use dynamo_service::memory::discard;
 use dynamo_types::{Instant, Now};
+use tokio::sync::mpsc;
 
 use super::{Arrived, Sources, status};
 use crate::effect_executor::{EffectExecutor, Purpose, ScanRequest};
@@ -31,8 +32,8 @@ use crate::waiters::Waiter;
 /// because the socket tasks may share its thread.
 const INPUTS_PER_SOURCE_MAX: usize = 256;
 
-/// The state machine takes a few microseconds for each row of a scan.
-const SCANNED_ROWS_MAX: usize = 2048;
+/// The state machine takes up to 10 µs for each row of a listing, and a small get lives through five iterations.
+const SCANNED_ROWS_MAX: usize = 512;
 /// A loaded or received value is checked and copied a few times, which takes up to three milliseconds for a MiB. A
 /// get waits for several iterations of two nodes.
 const BYTES_PER_SOURCE_MAX: usize = 2 << 20;
@@ -110,13 +111,8 @@ impl<'a> Iteration<'a> {
     /// Takes no more events and inputs than had `arrived` before this iteration read the clock. A later write would
     /// get a timestamp from before its arrival, and a later question for the clock an answer from before it.
     pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources, arrived: Arrived) {
-        for _ in 0..INPUTS_PER_SOURCE_MAX {
-            if self.scanned_rows >= SCANNED_ROWS_MAX || self.result_bytes >= BYTES_PER_SOURCE_MAX {
-                break;
-            }
-            let Ok(events) = sources.results.try_recv() else { break };
-            self.handle_results(events);
-        }
+        self.take_results(&mut sources.results.others, |it| it.result_bytes < BYTES_PER_SOURCE_MAX);
+        self.take_results(&mut sources.results.of_scans, |it| it.scanned_rows < SCANNED_ROWS_MAX);
         if let Ok(work) = sources.finished.try_recv() {
             self.finish_long_work(work);
         }
@@ -131,6 +127,20 @@ impl<'a> Iteration<'a> {
         for _ in 0..arrived.inputs.min(INPUTS_PER_SOURCE_MAX) {
             let Ok(input) = sources.inputs.try_recv() else { break };
             self.handle_input(input);
+        }
+    }
+
+    fn take_results(
+        &mut self,
+        results: &mut mpsc::Receiver<Vec<Event>>,
+        has_room: fn(&Self) -> bool,
+    ) {
+        for _ in 0..INPUTS_PER_SOURCE_MAX {
+            if !has_room(self) {
+                break;
+            }
+            let Ok(events) = results.try_recv() else { break };
+            self.handle_results(events);
         }
     }
 
