@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 
 use crate::effect_executor::{EffectExecutor, Results};
 use crate::survey::Survey;
+use crate::threads::pass_round;
 use iteration::Iteration;
 use notices::Notices;
 
@@ -27,8 +28,8 @@ const STOP_CHECK: Duration = Duration::from_millis(5);
 /// How long the sockets may run before further wide requests start.
 const WIDE_PAUSE: Duration = Duration::from_micros(100);
 
-/// After an iteration of this length, the loop always lets the sockets run. That costs a system call, which
-/// is too much for shorter ones.
+/// After an iteration of this length, the loop lets all ready tasks and sockets run. That costs a system call,
+/// which is too much for shorter ones.
 const LONG_ITERATION: Duration = Duration::from_millis(1);
 
 /// Where the loop's inputs come from.
@@ -144,7 +145,9 @@ impl EventLoop {
             // If the socket tasks share this thread, they must run between two iterations. Without
             // inputs they usually run while the loop waits. But a task that answers each reply with
             // more long work would wake the loop before the runtime has polled the sockets.
-            if !sources.is_empty() || last_iteration >= LONG_ITERATION {
+            if last_iteration >= LONG_ITERATION {
+                pass_round().await;
+            } else if !sources.is_empty() {
                 tokio::task::yield_now().await;
             }
         }

@@ -84,6 +84,15 @@ impl Threads {
     }
 }
 
+/// Waits until all tasks that are ready on this thread have run, and the sockets were polled.
+///
+/// A yield does not suffice for the event loop: `block_on` polls its future again after 61 tasks. Behind 600 ready
+/// tasks, each step of a small request would then wait for ten iterations.
+pub(crate) async fn pass_round() {
+    // The task fails only if the runtime ends.
+    let _passed = tokio::spawn(tokio::task::yield_now()).await;
+}
+
 /// Wakes the event loop once for all requests and frames that a listener thread has ready.
 struct BatchingWaker {
     event_loop: Waker,
@@ -162,6 +171,19 @@ mod tests {
             threads.run_event_loop(event_loop).await
         });
         assert_eq!(answered, 100);
+    }
+
+    #[test]
+    fn a_round_has_all_ready_tasks_and_a_yield_only_some() {
+        let threads = Threads::start(1).unwrap();
+        threads.block_on(threads.run_event_loop(async {
+            let tasks = Vec::from_iter((0..600).map(|_| tokio::spawn(async {})));
+            tokio::task::yield_now().await;
+            assert!(!tasks[599].is_finished());
+            pass_round().await;
+            assert!(tasks.iter().all(tokio::task::JoinHandle::is_finished));
+        }));
+        threads.stop();
     }
 
     #[test]
