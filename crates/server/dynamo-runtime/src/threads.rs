@@ -89,8 +89,10 @@ impl Threads {
 /// A yield does not suffice for the event loop: `block_on` polls its future again after 61 tasks. Behind 600 ready
 /// tasks, each step of a small request would then wait for ten iterations.
 pub(crate) async fn pass_round() {
+    let behind_all = tokio::spawn(async {});
+    tokio::task::yield_now().await;
     // The task fails only if the runtime ends.
-    let _passed = tokio::spawn(tokio::task::yield_now()).await;
+    let _passed = behind_all.await;
 }
 
 /// Wakes the event loop once for all requests and frames that a listener thread has ready.
