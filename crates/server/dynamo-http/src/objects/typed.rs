@@ -210,7 +210,7 @@ async fn receive_commands(
     let bytes = body::receive(state, request, bytes_max).await?;
     match bytes.len() <= SHORT_TEXT_BYTES_MAX {
         true => parse_commands(&bytes),
-        false => state.door.build(move || parse_commands(&bytes)).await,
+        false => state.door.build(move || parse_commands(&bytes).map(in_one_buffer)).await,
     }
 }
 
@@ -221,6 +221,13 @@ fn parse_commands(bytes: &[u8]) -> Result<Vec<Command>, Problem> {
     }
     let commands = body::parse_json(bytes).and_then(UpdateBody::decode);
     commands.map_err(|detail| Problem::new(ProblemKind::InvalidCommand, detail))
+}
+
+/// Makes all names and values slices of one buffer. The event loop frees the commands, often those of 16 requests
+/// at once, and 60,000 members with their own allocations would take it 12 ms for each.
+fn in_one_buffer(commands: Vec<Command>) -> Vec<Command> {
+    // Decoding refuses only commands beyond the limits. The check of the update then names the limit.
+    Command::decode_all(&Command::encode_all(&commands)).unwrap_or(commands)
 }
 
 /// Counts the commas outside of strings.
@@ -354,5 +361,16 @@ mod tests {
     #[test]
     fn commas_in_strings_do_not_count() {
         assert_eq!(count_commas(r#"["a,b", "\",", "\\", 1]"#), 3);
+    }
+
+    #[test]
+    fn packed_members_are_unchanged_and_lie_side_by_side() {
+        let parsed = parse_commands(br#"{"commands":[{"op":"add-members","members":["a","b"]}]}"#);
+        let commands = parsed.unwrap();
+        let packed = in_one_buffer(commands.clone());
+        assert_eq!(packed, commands);
+        let [Command::AddMembers { members }] = &packed[..] else { panic!("{packed:?}") };
+        // Only the member and the length of the next one lie between their beginnings.
+        assert_eq!(members[1].as_ptr().addr() - members[0].as_ptr().addr(), 2);
     }
 }
