@@ -82,17 +82,19 @@ impl<'a> Access<'a> {
     }
 }
 
-/// The bytes that a request copies, if its object has this size. An update of a collection's members copies only
-/// itself: it works on the cached value, and sends a patch.
+/// The bytes that a request copies, if its object has this size. An update of single members usually copies only
+/// itself: it works on the cached value, and sends a patch. The bound on the bytes in progress covers the other cases.
 pub(crate) fn copied_bytes(request: &Request, object_bytes: usize) -> usize {
-    match request.plain() {
-        Request::Update(update)
-            if !update.name.bucket.is_linearizable()
-                && update.commands.iter().any(names_members) =>
-        {
-            update.size()
-        }
-        _ => object_bytes,
+    let Request::Update(update) = request.plain() else { return object_bytes };
+    let is_short = |command: &Command| {
+        names_members(command) || matches!(command, Command::Expire { .. } | Command::Length { .. })
+    };
+    let is_for_members =
+        update.commands.iter().any(names_members) && update.commands.iter().all(is_short);
+    if is_for_members && !update.name.bucket.is_linearizable() {
+        update.size()
+    } else {
+        object_bytes
     }
 }
 

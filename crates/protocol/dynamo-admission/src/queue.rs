@@ -42,7 +42,7 @@ pub(crate) struct Queue {
     waiting: VecDeque<Waiting>,
     started: Vec<Started>,
     paused_until: Option<Instant>,
-    /// The time of the last start, and the bytes that the requests of that turn copy.
+    /// The time of the last turn that has started a request, and the bytes that its requests copy.
     last_turn: (Instant, usize),
 }
 

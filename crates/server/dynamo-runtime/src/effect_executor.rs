@@ -56,7 +56,7 @@ pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + 
 
 /// The results of the storage threads.
 pub(crate) struct Results {
-    /// Those of scans have a queue of their own, so that the loads and stores of small requests pass them.
+    /// Scan results have a queue of their own, so that the loads and stores of small requests pass them.
     pub(crate) of_scans: mpsc::Receiver<Vec<Event>>,
     pub(crate) others: mpsc::Receiver<Vec<Event>>,
 }

@@ -28,7 +28,7 @@ const STOP_CHECK: Duration = Duration::from_millis(5);
 /// How long the sockets may run before further wide requests start.
 const WIDE_PAUSE: Duration = Duration::from_micros(100);
 
-/// After an iteration of this length, the loop lets all ready tasks and sockets run. That costs a system call,
+/// After an iteration of this length, the loop lets all ready tasks of its thread run. That costs a system call,
 /// which is too much for shorter ones.
 const LONG_ITERATION: Duration = Duration::from_millis(1);
 

@@ -84,7 +84,7 @@ impl Threads {
     }
 }
 
-/// Waits until all tasks that are ready on this thread have run, and the sockets were polled.
+/// Waits until all tasks that are ready on this thread have run. With one thread, the sockets are polled too.
 ///
 /// A yield does not suffice for the event loop: `block_on` polls its future again after 61 tasks. Behind 600 ready
 /// tasks, each step of a small request would then wait for ten iterations.

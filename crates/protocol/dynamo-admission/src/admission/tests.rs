@@ -151,13 +151,15 @@ fn a_turn_starts_only_its_share_even_if_the_requests_are_answered_at_once() {
 }
 
 #[test]
-fn small_updates_of_a_large_collection_start_together() {
-    let mut shell = Shell::with(real_limits());
-    shell.admission.keys.note_write(&name(), HALF);
+fn small_updates_of_a_large_collection_start_together_unless_they_list_it() {
     let add = Command::AddMembers { members: vec!["m".into()] };
-    let add = Request::Update(Update::new(name(), vec![add], RequestId(2)));
-    let waits = [0, 1, 2].map(|client| shell.admit(client, add.clone()) == Verdict::Wait);
-    assert_eq!(waits, [false, false, true]);
+    for (commands, does_wait) in [(vec![add.clone()], false), (vec![add, Command::Read], true)] {
+        let mut shell = Shell::with(real_limits());
+        shell.admission.keys.note_write(&name(), HALF);
+        let update = Request::Update(Update::new(name(), commands, RequestId(2)));
+        let waits = [0, 1, 2].map(|client| shell.admit(client, update.clone()) == Verdict::Wait);
+        assert_eq!(waits, [false, does_wait, true]);
+    }
 }
 
 #[test]
