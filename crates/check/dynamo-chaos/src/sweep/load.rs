@@ -29,6 +29,8 @@ const REPEATS: usize = 100;
 const DEAF_REPEATS: usize = 4;
 /// With a small value, they send as many requests as a native client may have in progress.
 const SMALL_DEAF_REPEATS: usize = 1024;
+/// A native client lets the others run after so many bytes. A crowd queues 6 GB, and its links would time out meanwhile.
+const BURST_BYTES: usize = 1 << 20;
 /// With so many short keys, a Redis request has its largest size.
 const KEYS_MAX: usize = 120_000;
 /// The clients leave once the nodes' memory has grown by less than a 256th of its bound in this time.
@@ -298,9 +300,20 @@ async fn over_quic(
     role: Role,
 ) -> Result<String> {
     let mut link = NativeLink::open(config, address).await?;
-    // The rest of a pipeline that outgrows the link's queue stays unsent.
-    let sent = (0..).zip(requests).map(|(id, request)| link.send(frame_of(id, request)));
-    let mut unanswered = sent.take_while(|is_sent| *is_sent).count();
+    let (mut unanswered, mut burst_bytes) = (0_usize, 0);
+    for (id, request) in (0..).zip(requests) {
+        let frame = frame_of(id, request);
+        burst_bytes += frame.len();
+        // The rest of a pipeline that outgrows the link's queue stays unsent.
+        if !link.send(frame) {
+            break;
+        }
+        unanswered += 1;
+        if burst_bytes >= BURST_BYTES {
+            burst_bytes = 0;
+            tokio::task::yield_now().await;
+        }
+    }
     ensure!(unanswered > 0, "the link takes no request");
     if matches!(role, Role::Deaf) {
         return std::future::pending().await;

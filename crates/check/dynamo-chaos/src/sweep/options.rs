@@ -23,7 +23,7 @@ pub struct SweepOptions {
     /// The nodes of the cluster. The state `versions` always has three.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=3))]
     pub(super) nodes: u8,
-    /// The connections of a crowd. Each native one that never reads may take 17 MiB of this program's memory.
+    /// The connections of a crowd. Each native one that never reads may take 80 MiB of this program's memory.
     #[arg(long, default_value_t = 400, value_parser = value_parser!(u16).range(4..=1000))]
     pub(super) connections: u16,
     /// Make values and requests this many times smaller than their limits.
