@@ -20,6 +20,8 @@ use crate::{clock, output};
 
 /// A node refuses to force for nine seconds after a member has connected. Twice that lets several start.
 const START_MAX: Duration = Duration::from_secs(20);
+/// Each node that has just joined outdates a plan once, when it becomes active. Such news mostly arrives together.
+const NEW_PLANS_MAX: usize = 3;
 
 pub(super) async fn run(client: &Client, command: ClusterCommand) -> anyhow::Result<ExitCode> {
     match command {
@@ -82,7 +84,14 @@ async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<E
     if !yes {
         confirm_reachable(&change.remove, &view).await?;
     }
-    let done = client.commit_resize(&planned, change.replication).await;
+    let mut done = client.commit_resize(&planned, change.replication).await;
+    // The user has accepted any plan for these changes, so a new one may replace an outdated one.
+    let new_plans_max = if yes && wanted.is_none() { NEW_PLANS_MAX } else { 0 };
+    for _ in 0..new_plans_max {
+        let Err(ChangeError::Invalid { .. }) = done else { break };
+        let again = client.plan_resize(planned.changes.clone(), change.replication).await?;
+        done = client.commit_resize(&again, change.replication).await;
+    }
     committed(&with_advice(done)?, &view, resize, json)
 }
 

@@ -89,6 +89,23 @@ fn an_unchanged_plan_is_committed_by_its_id_without_asking() {
 }
 
 #[test]
+fn an_outdated_plan_is_made_again_a_few_times_but_only_if_nobody_has_seen_it() {
+    let store = FakeStore::start(2);
+    let id = format!("feed{:028x}", 1);
+    let commit = |flags: &[&str], outdated_plans| {
+        store.outdate_plans(outdated_plans);
+        let words = [&["cluster", "commit", "--join", "node-3"], flags].concat();
+        store.dynamo_with_input(&words, if flags.is_empty() { b"yes\n" } else { b"" })
+    };
+    for (flags, outdated_plans) in [(&[][..], 1), (&["--yes", "--plan", &id], 1), (&["--yes"], 4)] {
+        assert_says(&commit(flags, outdated_plans), 1, "planned for another cluster");
+    }
+    assert_eq!(store.changes(), []);
+    assert!(commit(&["--yes"], 3).status.success());
+    assert_eq!(store.changes(), [join("node-3")]);
+}
+
+#[test]
 fn a_commit_whose_outcome_is_unknown_says_where_to_look_and_is_made_once() {
     let store = FakeStore::start(3);
     store.forget_outcomes();

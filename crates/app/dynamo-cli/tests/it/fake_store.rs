@@ -64,6 +64,7 @@ struct Store {
     moving: u32,
     /// Whether the answer to a commit, a force or a linearizable write gets lost.
     forgetful: bool,
+    outdated_plans: usize,
     /// Whether listings fail.
     unlistable: bool,
     /// What another client writes to an object after its next read.
@@ -244,6 +245,11 @@ impl FakeStore {
     /// From now on, the outcome of each change is unknown.
     pub(crate) fn forget_outcomes(&self) {
         self.store.lock().unwrap().forgetful = true;
+    }
+
+    /// Lets the cluster change between each of the next plans and its commit.
+    pub(crate) fn outdate_plans(&self, count: usize) {
+        self.store.lock().unwrap().outdated_plans = count;
     }
 
     /// Lets a node lose an object.
@@ -427,7 +433,9 @@ impl Store {
             }),
             Request::PlanChange { changes } => Reply::Plan(self.plan(&changes)),
             Request::CommitChange { changes, plan } => {
-                if plan != self.plan(&changes).plan {
+                let is_outdated = self.outdated_plans > 0;
+                self.outdated_plans -= usize::from(is_outdated);
+                if is_outdated || plan != self.plan(&changes).plan {
                     let detail = "planned for another cluster".into();
                     return Reply::Failed(Failure::Invalid { reason: Invalid::Change, detail });
                 }
