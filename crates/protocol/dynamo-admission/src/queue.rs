@@ -147,7 +147,7 @@ impl Queue {
         if self.paused_until.is_some() || (taken > 0 && taken + share > room) {
             return None;
         }
-        // A request that memory answers frees its room at once, so one turn could serve the whole queue.
+        // A cached answer frees its room at once. Without this bound, one turn could serve the whole queue.
         let in_turn = if self.last_turn.0 == now { self.last_turn.1 } else { 0 };
         if matches!(self.room, Room::Bytes { per_turn, .. } if in_turn >= per_turn) {
             self.pause_until(now + TURN_PAUSE);

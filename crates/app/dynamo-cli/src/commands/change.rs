@@ -20,7 +20,7 @@ use crate::{clock, output};
 
 /// A node refuses to force for nine seconds after a member has connected. Twice that lets several start.
 const START_MAX: Duration = Duration::from_secs(20);
-/// Each node that has just joined outdates a plan once, when it becomes active. Such news mostly arrives together.
+/// A plan becomes outdated when a joined node turns active. Nodes that have joined together do so within a second.
 const NEW_PLANS_MAX: usize = 3;
 
 pub(super) async fn run(client: &Client, command: ClusterCommand) -> anyhow::Result<ExitCode> {

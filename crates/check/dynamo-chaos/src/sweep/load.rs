@@ -29,7 +29,7 @@ const REPEATS: usize = 100;
 const DEAF_REPEATS: usize = 4;
 /// With a small value, they send as many requests as a native client may have in progress.
 const SMALL_DEAF_REPEATS: usize = 1024;
-/// A native client lets the others run after so many bytes. A crowd queues 6 GB, and its links would time out meanwhile.
+/// A native client yields after so many bytes. Otherwise the links would time out while a crowd queues its 6 GB.
 const BURST_BYTES: usize = 1 << 20;
 /// With so many short keys, a Redis request has its largest size.
 const KEYS_MAX: usize = 120_000;

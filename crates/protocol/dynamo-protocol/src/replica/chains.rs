@@ -234,7 +234,7 @@ impl Chains {
                 evicted.push(entry);
             }
         }
-        // One large collection may evict dozens of small ones, which are slow to free only together.
+        // One large collection may evict dozens of small ones, and freeing them all takes long.
         if !evicted.is_empty() {
             discard(Box::new(evicted), bytes_before - self.bytes);
         }

@@ -18,8 +18,8 @@ use crate::rows::{self, LogRow};
 
 /// Questions under way: the rounds of 32 busy coordinators. Each has at most one read in the shell's queue.
 const READINGS_MAX: usize = 512;
-/// While the scans under way may bring this many entries, only a late question begins another. Their results can
-/// arrive in one turn, and each thousand entries hold up all other requests for about two milliseconds.
+/// While the scans under way may bring this many entries, only a late question begins another. Each thousand
+/// entries hold up all other requests for about two milliseconds.
 const SCANNED_ENTRIES_MAX: u64 = 2_000;
 /// The bytes of log that one answer reads for each entry that it may send.
 const BYTES_PER_ENTRY: u32 = 64;
