@@ -24,6 +24,8 @@ const PURE_LAYERS: [&str; 2] = ["model", "protocol"];
 const PURE_CRATES: [&str; 3] = ["dynamo-checker", "dynamo-experiments", "dynamo-simulator"];
 /// Pure tests yield to the others, and go before the simulations of `.ci/run`, which have 19.
 const NICENESS: &str = "10";
+/// Enough for the place, the message and both sides of an `assert_eq!`.
+const PANIC_LINES_MAX: usize = 4;
 
 /// The suites of a lane run one after the other.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -156,7 +158,8 @@ impl Suite {
     }
 }
 
-/// Runs tests, and prints their time and output in one piece when they end. A failure names the failed tests.
+/// Runs tests, and prints their time and output in one piece when they end. A failure names the failed tests,
+/// and then quotes their panics.
 pub(super) fn run_logged(command: &mut Command, name: &str, logs: &Path) -> Result<()> {
     fs::create_dir_all(logs)?;
     let path = logs.join(name.replace([' ', '/'], "_") + ".log");
@@ -171,12 +174,23 @@ pub(super) fn run_logged(command: &mut Command, name: &str, logs: &Path) -> Resu
     }
     progress(&format!("the output of {name} is in {}", path.display()));
     let failed = failed_tests(&output);
-    ensure!(failed.is_empty(), "{}", failed.join(", "));
+    let panics = failed.iter().filter_map(|test| first_panic(&output, test));
+    let reasons: Vec<String> = [failed.join(", ")].into_iter().chain(panics).collect();
+    ensure!(failed.is_empty(), "{}", reasons.join("; "));
     bail!("the tests ended with {status}")
 }
 
 fn failed_tests(output: &str) -> Vec<&str> {
     output.lines().filter_map(|it| it.strip_prefix("test ")?.strip_suffix(" ... FAILED")).collect()
+}
+
+/// The place and the message of the first panic in a failed test's output, on one line.
+fn first_panic(output: &str, test: &str) -> Option<String> {
+    let (_, rest) = output.split_once(&format!("---- {test} stdout ----"))?;
+    let (_, panic) = rest.split("\n---- ").next()?.split_once(" panicked at ")?;
+    let is_message = |line: &&str| !line.is_empty() && !line.to_lowercase().contains("backtrace");
+    let lines = panic.lines().take_while(is_message).take(PANIC_LINES_MAX);
+    Some(lines.map(str::trim).collect::<Vec<_>>().join(" "))
 }
 
 #[cfg(test)]
@@ -236,5 +250,16 @@ mod tests {
         assert_eq!(run("exit 3"), Err("the tests ended with exit status: 3".to_owned()));
         let output = "test a::b ... FAILED\ntest c ... ok\ntest d ... FAILED\ntest result: FAILED";
         assert_eq!(failed_tests(output), ["a::b", "d"]);
+    }
+
+    #[test]
+    fn a_failure_quotes_the_panic_of_each_failed_test_that_has_one() {
+        let output = "test a ... FAILED\ntest b ... FAILED\n\n---- a stdout ----\nError: no\n\n\
+            ---- b stdout ----\n\nthread 'b' (7) panicked at b.rs:1:5:\nunequal\n  left: 1\n\
+            note: run with `RUST_BACKTRACE=1`\n";
+        let (logs, mut shell) = (tempfile::tempdir().unwrap(), Command::new("sh"));
+        shell.args(["-c", "printf %s \"$0\"; exit 101", output]);
+        let error = run_logged(&mut shell, "suite", logs.path()).unwrap_err();
+        assert_eq!(error.to_string(), "a, b; b.rs:1:5: unequal left: 1");
     }
 }
