@@ -254,19 +254,16 @@ impl RocksDbEngine {
     /// The free space before a write of `bytes`. The maintenance measures the levels once a second,
     /// and a nearly full disk can fill in less, so this measures them too if it must.
     fn measured_free(&self, bytes: u64) -> Free {
-        let Common { reserve, options, .. } = &*self.common;
+        let reserve = &self.common.reserve;
         let free = reserve.free();
         if !reserve.is_outdated_by(free, bytes, self.common.buffer()) {
             return free;
         }
         let Some(instance) = self.current.get() else { return free };
-        let mut outcome = headroom::measure(&instance.db, &instance.columns, &self.common);
-        if reserve.is_near() {
-            outcome = outcome.and(removal::release(&options.directory));
-        }
-        if let Err(error) = outcome {
+        if let Err(error) = headroom::measure(&instance.db, &instance.columns, &self.common) {
             tracing::warn!(%error, "cannot update the reserve of disk space");
         }
+        removal::release_if_needed(&self.common);
         reserve.free()
     }
 

@@ -59,6 +59,8 @@ impl Maintenance {
     fn start_workers(parts: Parts, is_reopened: bool) -> io::Result<[Worker; 4]> {
         // The disk may be full already, so the first write must find the real reserve.
         headroom::measure(&parts.db, &parts.columns, &parts.common)?;
+        // The last opening's links would keep the input of the first compactions on disk.
+        removal::release_if_needed(&parts.common);
         let mut switch = CompactionSwitch::default();
         switch.review(&parts.db, &parts.columns, &parts.common)?;
         let mut compactor = Compactor {

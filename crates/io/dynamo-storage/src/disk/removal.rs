@@ -71,10 +71,14 @@ pub(super) fn start(common: Arc<Common>) -> io::Result<Worker> {
     })
 }
 
-/// Gives up the gradual removal of the present files. A writer calls this if it fills the disk
-/// faster than the thread scans.
-pub(super) fn release(directory: &Path) -> io::Result<()> {
-    HeldFiles::new(directory).release()
+/// Gives up the gradual removal of the present files, if the disk is nearly full. Call it before
+/// work that could fill the disk before the thread's next scan. That scan also retries after an error.
+pub(super) fn release_if_needed(common: &Common) {
+    if common.reserve.is_near()
+        && let Err(error) = HeldFiles::new(&common.options.directory).release()
+    {
+        tracing::warn!(%error, "cannot free the space of deleted files at once");
+    }
 }
 
 /// Deletes at once the files that a stop or a crash left over. Runs before the database is opened

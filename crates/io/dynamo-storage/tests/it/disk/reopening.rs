@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::ops::ControlFlow;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
@@ -115,6 +116,28 @@ fn a_start_on_a_full_disk_with_a_large_backlog_takes_deletes() {
     drop(ballast);
     wait_for_compaction(&engine);
     assert_eq!(engine.backlog().background_failures, 0);
+}
+
+/// A second link keeps a table's space after a compaction has deleted the table.
+#[test]
+fn a_start_on_a_nearly_full_disk_drops_the_links_for_gradual_removal() {
+    let place = tempfile::tempdir().unwrap();
+    let open = |reserve_bytes| {
+        RocksDbEngine::open(&OpenOptions { reserve_bytes, ..options(&place) }).unwrap()
+    };
+    let is_table_held = || {
+        let files = fs::read_dir(options(&place).directory).unwrap();
+        let mut paths = files.map(|file| file.unwrap().path());
+        let table = paths.find(|path| path.extension().is_some_and(|ending| ending == "sst"));
+        table.unwrap().metadata().unwrap().nlink() > 1
+    };
+    put(&open(0), 0).unwrap();
+    let engine = open(0);
+    wait_until("the table has its second link", is_table_held);
+    drop(engine);
+    let engine = open(u64::MAX / 2);
+    assert!(!is_table_held());
+    check(&engine, 1);
 }
 
 #[test]
