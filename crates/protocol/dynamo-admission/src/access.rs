@@ -98,6 +98,7 @@ pub(crate) fn copied_bytes(request: &Request, object_bytes: usize) -> usize {
     }
 }
 
+/// Leaves out `GetFields`, because the value of one field may be as large as its hash.
 fn names_members(command: &Command) -> bool {
     matches!(
         command,
@@ -105,7 +106,6 @@ fn names_members(command: &Command) -> bool {
             | Command::Remove { .. }
             | Command::Contains { .. }
             | Command::SetFields { .. }
-            | Command::GetFields { .. }
             | Command::IncrementField { .. }
             | Command::IncrementFieldFloat { .. }
             | Command::SetScores { .. }

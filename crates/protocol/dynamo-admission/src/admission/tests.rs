@@ -163,6 +163,16 @@ fn small_updates_of_a_large_collection_start_together_unless_they_list_it() {
 }
 
 #[test]
+fn reads_of_a_large_field_take_their_share_of_a_turn() {
+    let mut shell = Shell::with(real_limits());
+    shell.admission.keys.note_write(&name(), HALF);
+    let commands = vec![Command::GetFields { fields: vec!["f".into()] }];
+    let read = Request::Update(Update::new(name(), commands, RequestId(2)));
+    let waits = [0, 1].map(|client| shell.admit(client, read.clone()) == Verdict::Wait);
+    assert_eq!(waits, [false, true]);
+}
+
+#[test]
 fn small_puts_and_invalid_timeouts_never_wait() {
     let mut shell = Shell::new();
     assert!(matches!(shell.admit(0, put(2 * HALF, None)), Verdict::Start(_)));
