@@ -334,7 +334,7 @@ impl<'a> Editor<'a> {
                 && part.is_share()
                 && (part.generation == generation || !part.is_live())
         };
-        let own = self.state.parts_of(kind, name).find(is_usable).map(|(id, _)| id.tag);
+        let own = self.state.parts_of(kind, name).find(is_usable).map(|(id, _)| id.clone());
         if kind != Kind::String && self.view().value(kind, name).is_none() {
             self.check_size(kind, self.size() + size_of_counter(kind, name))?;
             self.sizes.check_room_for_counter(&self.writer)?;
@@ -344,7 +344,8 @@ impl<'a> Editor<'a> {
         }
         self.renew(generation, life);
         let now = self.tag();
-        let mut id = PartId { kind, name: name.clone(), tag: own.unwrap_or(now) };
+        // A rollback puts an existing share's id back into the index, where `name` would pin the request's buffer.
+        let mut id = own.unwrap_or_else(|| PartId { kind, name: name.clone(), tag: now });
         if planted(PlantedBug::ShareNamedByRun) {
             id.tag.step = 0;
         }

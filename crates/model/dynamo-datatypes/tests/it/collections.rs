@@ -145,3 +145,28 @@ fn a_collection_equals_the_states_of_its_versions() {
     let patches: usize = (0..90).map(|seed| play(seed).unwrap()).sum();
     assert!(patches > 2_000, "{patches} patches");
 }
+
+#[test]
+fn a_discarded_increment_of_a_removed_counter_keeps_no_buffer_of_its_request() {
+    let dot = |step| Dot::new(ActorId(1), step);
+    let writer = |step| {
+        let mut writer = Writer::new(dot(step), Hlc::at(at(step)), at(step));
+        (writer.previous, writer.patches_above) = ((step > 1).then(|| dot(step - 1)), 0);
+        writer
+    };
+    let mut state = State::default();
+    for number in 0..100 {
+        let command = Command::IncrementField { field: number.to_string().into(), by: 1 };
+        assert!(state.update(writer(number + 1), &[command]).has_changed);
+    }
+    assert!(state.update(writer(101), &[remove(Kind::Hash, "7")]).has_changed);
+    let bytes = state.encode_patchable();
+    let mut collection = Collection::decode(&bytes).unwrap();
+
+    let request = Bytes::from(b"7 and the rest of a long request".to_vec());
+    let commands = [Command::IncrementField { field: request.slice(..1), by: 1 }];
+    let (_, version) = collection.update(&bytes, writer(102), &commands, |_| true).unwrap();
+    assert!(matches!(version.unwrap().bytes, NextBytes::Patch(_)));
+    drop(commands);
+    assert!(request.is_unique());
+}
