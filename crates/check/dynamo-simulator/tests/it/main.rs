@@ -19,7 +19,6 @@ mod regressions;
 #[cfg(not(planted_bugs))]
 mod scenarios;
 #[cfg(not(planted_bugs))]
-#[cfg(not(planted_bugs))]
 mod seeds;
 #[cfg_attr(planted_bugs, expect(dead_code, reason = "other histories use the rest"))]
 mod steps;
