@@ -51,6 +51,14 @@ fn a_shallow_clone_and_a_whole_one_may_follow_each_other() {
 }
 
 #[test]
+fn an_update_that_did_not_end_does_not_block_the_next() {
+    let script = "
+        copy; touch ../copy/.git/index.lock; echo new >changed
+        copy || echo failed; copy; cat ../copy/changed";
+    assert_eq!(in_clone(script), "failed new");
+}
+
+#[test]
 fn a_directory_that_is_no_copy_stays_as_it_is() {
     let script = "mkdir ../copy; touch ../copy/own; copy || echo refused; ls -A ../copy";
     assert_eq!(in_clone(script), "refused own");
