@@ -1,5 +1,6 @@
 //! A quota that is used up. The file system still reports free space, so the reserve does not help.
 
+use std::path::Path;
 use std::process::Command;
 
 use dynamo_storage::conformance::OBJECTS;
@@ -30,17 +31,16 @@ impl Limited {
             return None;
         }
         let disk = Self { place, _image: image };
-        disk.btrfs(&["quota", "enable"]);
-        disk.btrfs(&["quota", "rescan", "-w"]);
+        btrfs(&["subvolume", "create"], &options(&disk.place).directory);
+        btrfs(&["quota", "enable"], disk.place.path());
+        btrfs(&["quota", "rescan", "-w"], disk.place.path());
         Some(disk)
     }
 
+    /// Limits the database's subvolume from outside: within a used-up quota, Linux may refuse this change too.
     fn limit(&self, bytes: &str) {
-        self.btrfs(&["qgroup", "limit", bytes]);
-    }
-
-    fn btrfs(&self, words: &[&str]) {
-        assert!(succeeds(Command::new("btrfs").args(words).arg(self.place.path())), "{words:?}");
+        let id = btrfs(&["inspect-internal", "rootid"], &options(&self.place).directory);
+        btrfs(&["qgroup", "limit", bytes, &format!("0/{}", id.trim())], self.place.path());
     }
 }
 
@@ -48,6 +48,12 @@ impl Drop for Limited {
     fn drop(&mut self) {
         assert!(succeeds(Command::new("umount").arg(self.place.path())), "a mount is left behind");
     }
+}
+
+fn btrfs(words: &[&str], path: &Path) -> String {
+    let output = Command::new("btrfs").args(words).arg(path).output().unwrap();
+    assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
 }
 
 fn succeeds(command: &mut Command) -> bool {
