@@ -198,7 +198,7 @@ mod tests {
     use std::path::PathBuf;
     use std::process::Command;
 
-    use super::{Lane, Pages, Suite, failed_tests, run_logged};
+    use super::{Lane, Pages, Suite, failed_tests, first_panic, run_logged};
 
     /// The arguments and the inputs of each suite of a program with these files.
     fn divided(files: &[(Option<&str>, &str)]) -> Vec<String> {
@@ -254,12 +254,10 @@ mod tests {
 
     #[test]
     fn a_failure_quotes_the_panic_of_each_failed_test_that_has_one() {
-        let output = "test a ... FAILED\ntest b ... FAILED\n\n---- a stdout ----\nError: no\n\n\
+        let output = "---- a stdout ----\nError: no\n\n\
             ---- b stdout ----\n\nthread 'b' (7) panicked at b.rs:1:5:\nunequal\n  left: 1\n\
             note: run with `RUST_BACKTRACE=1`\n";
-        let (logs, mut shell) = (tempfile::tempdir().unwrap(), Command::new("sh"));
-        shell.args(["-c", "printf %s \"$0\"; exit 101", output]);
-        let error = run_logged(&mut shell, "suite", logs.path()).unwrap_err();
-        assert_eq!(error.to_string(), "a, b; b.rs:1:5: unequal left: 1");
+        assert_eq!(first_panic(output, "a"), None);
+        assert_eq!(first_panic(output, "b").unwrap(), "b.rs:1:5: unequal left: 1");
     }
 }
