@@ -2,11 +2,43 @@
 
 use std::process::ExitCode;
 
+use dynamo_simulator::batch::{BatchPlan, run_batch};
 use dynamo_simulator::options::SEEDS_WITHOUT_FOLLOWERS;
 use dynamo_simulator::theme::Theme;
 use dynamo_types::planted::{Finder, PlantedBug};
 
 use crate::arguments::Arguments;
+
+/// Seeds that have found a bug late in its search. The search tries such a seed first, and all its seeds if that
+/// one passes. So an outdated entry costs time, but changes no verdict.
+const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
+    (PlantedBug::TwinSurvives, 78),
+    (PlantedBug::CancelsAnswered, 90),
+    (PlantedBug::DelayedFilterKeepsContext, 20),
+    (PlantedBug::DamageLeavesComplete, 11),
+    (PlantedBug::DownStaysDown, 10),
+    (PlantedBug::SetsCountTogether, 12),
+    (PlantedBug::HintsWaitForFormerMembers, 78),
+    (PlantedBug::FormatToldToOldPrograms, 31),
+    (PlantedBug::RepairWaitsForQuiet, 37),
+    (PlantedBug::StartAnswersAlone, 11),
+    (PlantedBug::UpdatesSkipStart, 11),
+    (PlantedBug::LoneNodeRefusesPuts, 32),
+    (PlantedBug::LocalQuorumOfOne, 72),
+    (PlantedBug::RefusedRequestStarts, 9),
+    (PlantedBug::AnsweredRequestKeepsRoom, 9),
+    (PlantedBug::LateBulkRequestRefused, 18),
+    (PlantedBug::PatchJoinsAnotherBase, 10),
+    (PlantedBug::CacheKeepsRefusedUpdate, 10),
+    (PlantedBug::ReadIgnoresNewerDots, 10),
+    (PlantedBug::HeadTravelsAsValue, 27),
+    (PlantedBug::RewriteLeavesTails, 10),
+    (PlantedBug::SmallerQuorumForBothSets, 93),
+    (PlantedBug::QuorumsKeepTheirNumbers, 13),
+    (PlantedBug::ShrinksWithoutCopying, 172),
+    (PlantedBug::LoneReplicaAsksNoMember, 90),
+    (PlantedBug::FeedOmitsRepairs, 1_000_085),
+];
 
 /// The planted bug with this name.
 fn by_name(name: &str) -> Result<PlantedBug, String> {
@@ -67,7 +99,6 @@ pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
 }
 
 fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
-    use dynamo_simulator::batch::{BatchPlan, run_batch};
     let watch = crate::clock::Stopwatch::start();
     let mut plan = BatchPlan { runs: arguments.expect_found_within, ..arguments.plan() };
     match bug.finder() {
@@ -75,7 +106,10 @@ fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
         Finder::Followers => plan.first_seed += SEEDS_WITHOUT_FOLLOWERS,
         _ => {}
     }
-    let report = run_batch(plan, |_| {});
+    let report = likely_part(plan, bug)
+        .map(|part| run_batch(part, |_| {}))
+        .filter(|report| report.failed_runs > 0)
+        .unwrap_or_else(|| run_batch(plan, |_| {}));
     let took = watch.elapsed().as_secs();
     let name = bug.name();
     match report.failures.first_key_value() {
@@ -94,5 +128,33 @@ fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
             crate::console::say(&format!("{name}: NOT FOUND in {} seeds, {took} s", report.runs));
             false
         }
+    }
+}
+
+/// The plan for the bug's likely seed alone. `None` if `plan` lacks that seed, or counts all failures.
+fn likely_part(plan: BatchPlan, bug: PlantedBug) -> Option<BatchPlan> {
+    let &(_, seed) = LIKELY_SEEDS.iter().find(|(listed, _)| *listed == bug)?;
+    let is_planned = seed.checked_sub(plan.first_seed)? < plan.runs;
+    (is_planned && plan.stop_at_failure).then_some(BatchPlan { first_seed: seed, runs: 1, ..plan })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    #[test]
+    fn a_likely_seed_goes_first_only_if_the_search_includes_it() {
+        let (bug, seed) = LIKELY_SEEDS[0];
+        let usual = Arguments::parse_from(["simulate"]).plan();
+        let tried = |first_seed, runs, stop_at_failure| {
+            let plan = BatchPlan { first_seed, runs, stop_at_failure, ..usual };
+            likely_part(plan, bug).map(|part| (part.first_seed, part.runs))
+        };
+        assert_eq!(tried(1, seed, true), Some((seed, 1)));
+        assert_eq!(tried(1, seed - 1, true), None);
+        assert_eq!(tried(seed + 1, 200, true), None);
+        assert_eq!(tried(1, seed, false), None);
     }
 }
