@@ -162,6 +162,8 @@ fn a_discarded_increment_of_a_removed_counter_keeps_no_buffer_of_its_request() {
     assert!(state.update(writer(101), &[remove(Kind::Hash, "7")]).has_changed);
     let bytes = state.encode_patchable();
     let mut collection = Collection::decode(&bytes).unwrap();
+    // Only the second use builds the index.
+    collection.read(&bytes, at(102), &[Command::Length { kind: Kind::Hash }], None).unwrap();
 
     let request = Bytes::from(b"7 and the rest of a long request".to_vec());
     let commands = [Command::IncrementField { field: request.slice(..1), by: 1 }];
