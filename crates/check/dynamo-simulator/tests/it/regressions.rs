@@ -316,3 +316,10 @@ fn seeds_1000231_and_1000898_a_joiner_keeps_its_log() {
         assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
     }
 }
+
+/// A new node's inquiry holds its briefing back. It then learns of its partitions just before the feeds.
+#[test]
+fn seed_1005844_a_joiner_that_hears_of_a_feed_late_has_a_whole_log() {
+    let report = run_seed(SeedOptions::of_seed(1_005_844, Duration::from_secs(60)), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}

@@ -48,6 +48,9 @@ pub(crate) struct Logs {
     was_joining: bool,
     /// Whether the disk has lost data, so that the node may have held partitions that it does not know of.
     is_disk_lost: bool,
+    /// Whether this node may have done something that a log must record. Until then, a log that opens after the
+    /// node's first partition lacks nothing.
+    was_needed: bool,
     /// Only later exchanges verify this node. `None` stands for the present turn.
     doubted_at: Option<Instant>,
 }
@@ -88,6 +91,7 @@ impl Logs {
             tolerated: None,
             was_joining: false,
             is_disk_lost: recovered.incomplete,
+            was_needed: !recovered.meta.is_empty(),
             doubted_at: None,
         };
         if recovered.incomplete {
@@ -107,6 +111,11 @@ impl Logs {
 
     pub(crate) fn note_own_status(&mut self, is_joining: bool) {
         self.was_joining |= is_joining;
+    }
+
+    /// A leaving node may rely on this node's logs from now on.
+    pub(super) fn note_exchange(&mut self) {
+        self.was_needed = true;
     }
 
     /// Takes the F of the cluster's smallest replica set. A cursor must learn of a small set even if the set
@@ -130,6 +139,7 @@ impl Logs {
         mention: Mention,
         (before, after): (&Record, &Record),
     ) -> bool {
+        self.was_needed = self.was_needed || !name.bucket.holds_ledgers();
         let Some(log) = self.by_bucket.get_mut(&name.bucket) else { return false };
         let is_due = match mention {
             Mention::Never => false,
@@ -145,6 +155,7 @@ impl Logs {
 
     /// Logs a key in which a leaving node differs. That node takes no records, so it would never log it.
     pub(crate) fn mention_difference(&mut self, name: &ObjectName) {
+        self.was_needed = true;
         if let Some(log) = self.by_bucket.get_mut(&name.bucket) {
             log.append_difference(&name.key);
         }
@@ -152,6 +163,7 @@ impl Logs {
 
     /// Breaks all logs, because this node may hold a version that it has not logged, or have lost entries.
     pub(crate) fn break_all(&mut self, counters: &mut Counters) {
+        self.was_needed = true;
         if planted(PlantedBug::FeedSurvivesLoss) {
             return;
         }
@@ -253,8 +265,9 @@ impl Replica {
         }
         let has_held =
             !self.copies.own_partitions().is_empty() || !self.copies.orphaned().is_empty();
+        let may_lack_entries = self.logs.is_disk_lost || has_held && self.logs.was_needed;
         // The numbers begin at the time in microseconds, above those of any log whose header was lost.
         let log = logs.entry(bucket.clone()).or_insert_with(|| Log::closed(wall.0));
-        log.open(id, feed.retention, self.logs.was_joining && !self.logs.is_disk_lost && !has_held);
+        log.open(id, feed.retention, self.logs.was_joining && !may_lack_entries);
     }
 }

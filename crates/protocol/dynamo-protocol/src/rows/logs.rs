@@ -78,7 +78,7 @@ impl LogRow {
 pub(crate) struct LogHeader {
     /// The id of the feed in the bucket's settings.
     pub(crate) feed: u64,
-    /// Whether the epochs reach back to before the node's first partition.
+    /// Whether the epochs reach back to before the node's first work in a partition.
     pub(crate) is_original: bool,
     /// The entries before this number are gone.
     pub(crate) trimmed: u64,

@@ -345,6 +345,7 @@ impl Replica {
         from_incomplete: bool,
         losses: u64,
     ) {
+        self.logs.note_exchange();
         let partition = self.copies.partitions.get_mut(id);
         if losses == partition.losses && partition.counts_as_source(with, from_incomplete) {
             let tag = partition.standing.tag;
