@@ -94,6 +94,7 @@ pub struct RocksDbEngine {
     statistics: StatisticsReader,
     recovery: Recovery,
     reserve_rule: ReserveRule,
+    trimmed_column: Option<Column>,
     nearly_full: AtomicBool,
     /// What is left of the last refused write, whose batches the owner may repeat one by one.
     refused_bytes: AtomicU64,
@@ -161,6 +162,7 @@ impl RocksDbEngine {
             statistics: StatisticsReader::new(&common),
             recovery,
             reserve_rule: |_, _, _, _| false,
+            trimmed_column: None,
             nearly_full: reserve.check(reserve.free(), NEARLY_FULL_BYTES).is_err().into(),
             refused_bytes: AtomicU64::new(0),
             common,
@@ -176,6 +178,13 @@ impl RocksDbEngine {
     #[must_use]
     pub fn with_reserve_rule(self, reserve_rule: ReserveRule) -> Self {
         Self { reserve_rule, ..self }
+    }
+
+    /// Names a column that grows within the reserve, such as a log of deletes. A batch that deletes a range of it
+    /// may use more of the reserve than others, if it is written alone and the reserve rule admits its puts.
+    #[must_use]
+    pub fn with_trimmed_column(self, column: Column) -> Self {
+        Self { trimmed_column: Some(column), ..self }
     }
 
     /// What opening the database found. A loss is reported again at every opening until
@@ -236,7 +245,11 @@ impl RocksDbEngine {
         self.refused_bytes.store(refused.saturating_sub(bytes), Ordering::Relaxed);
         if let Err(refusal) = reserve.check(free, bytes) {
             if may_use_reserve() {
-                return reserve.check_within(free, bytes, options.write_buffer_bytes);
+                return if self.is_trim(batches) {
+                    reserve.check_trim(free, bytes, options.write_buffer_bytes)
+                } else {
+                    reserve.check_within(free, bytes, options.write_buffer_bytes)
+                };
             }
             if batches.len() > 1 {
                 self.refused_bytes.store(bytes, Ordering::Relaxed);
@@ -249,6 +262,14 @@ impl RocksDbEngine {
             reserve.lag.wait(pause);
         }
         Ok(())
+    }
+
+    fn is_trim(&self, batches: &[Batch]) -> bool {
+        let trims = |write: &Write| match write {
+            Write::DeleteRange { column, .. } => Some(*column) == self.trimmed_column,
+            Write::Put { .. } | Write::Delete { .. } => false,
+        };
+        matches!(batches, [batch] if batch.0.iter().any(trims))
     }
 
     /// The free space before a write of `bytes`. The maintenance measures the levels once a second,

@@ -78,7 +78,9 @@ pub fn open(
         open_files_max: settings.open_tables_max,
         ..OpenOptions::new(settings.data.join(DIRECTORY), &columns(format))
     };
-    let engine = RocksDbEngine::open(&options)?.with_reserve_rule(reserve::adds_no_value);
+    let engine = RocksDbEngine::open(&options)?
+        .with_reserve_rule(reserve::adds_no_value)
+        .with_trimmed_column(column_of_row(Column::Meta, &[rows::LOG_ENTRIES]));
     match engine.recovery() {
         Recovery::Clean => {}
         Recovery::TornTail => {

@@ -145,7 +145,8 @@ pub(super) fn confirmed<T>(result: Result<T, SettingsError>) -> anyhow::Result<T
             };
             bail!(
                 "outcome unknown: no majority of the members confirmed the settings{count}, but they \
-                 may still spread; start the nodes that `dynamo cluster` shows as down, then try again"
+                 may still spread; start the nodes that `dynamo cluster` shows as down, or free \
+                 full disks, then try again"
             )
         }
         stored => Ok(stored?),

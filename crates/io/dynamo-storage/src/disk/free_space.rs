@@ -127,9 +127,23 @@ impl Reserve {
         bytes: u64,
         buffer_bytes: usize,
     ) -> Result<(), WriteError> {
-        let kept =
-            Free { bytes: (self.bytes() / 4).min(buffer_bytes as u64), files: FILES_MIN / 4 };
-        self.check_leaving(free, kept, bytes)
+        self.check_leaving(free, self.kept_for_flush(buffer_bytes), bytes)
+    }
+
+    /// As [`check_within`](Self::check_within), for a write that trims a log. It may go further,
+    /// because the rows that it deletes may be those that have used up the reserve.
+    pub(super) fn check_trim(
+        &self,
+        free: Free,
+        bytes: u64,
+        buffer_bytes: usize,
+    ) -> Result<(), WriteError> {
+        let kept = self.kept_for_flush(buffer_bytes);
+        self.check_leaving(free, Free { bytes: kept.bytes / 4, ..kept }, bytes)
+    }
+
+    fn kept_for_flush(&self, buffer_bytes: usize) -> Free {
+        Free { bytes: (self.bytes() / 4).min(buffer_bytes as u64), files: FILES_MIN / 4 }
     }
 
     fn check_leaving(&self, free: Free, kept: Free, bytes: u64) -> Result<(), WriteError> {

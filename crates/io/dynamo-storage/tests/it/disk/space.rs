@@ -201,6 +201,28 @@ fn tombstones_use_the_reserve_and_free_the_space_of_their_values() {
     wait_for_writes(&engine);
 }
 
+/// Deletes add rows to the log of a feed, and each trim stores a header.
+#[test]
+fn rows_that_have_used_up_the_reserve_can_be_trimmed() {
+    let Some(disk) = Small::mount("size=32m") else { return };
+    let engine = RocksDbEngine::open(&disk.options(20 << 20)).unwrap();
+    let engine = engine.with_reserve_rule(|_, _, _, value| value.is_empty());
+    let engine = engine.with_trimmed_column(ROWS);
+    let write = |batch| is_applied(engine.write(&[batch], Durability::Synced));
+    let trim = |column, header: &'static str| {
+        let mut batch = crate::row(ROWS, "header", header);
+        batch.delete_range(column, "entry 0", "entry 9");
+        batch
+    };
+    assert!(write(crate::row(ROWS, "entry 1", "")));
+    let _ballast = disk.leave_free(1 << 20);
+    assert!(!write(crate::row(ROWS, "entry 2", "")));
+    assert!(!write(trim(ROWS, "a value")));
+    assert!(!write(trim(OBJECTS, "")));
+    assert!(write(trim(ROWS, "")));
+    assert_eq!(engine.get(ROWS, b"entry 1").unwrap(), None);
+}
+
 /// The deleted rows are spread over all files, so space returns only if the others are copied.
 #[test]
 fn deleting_a_third_of_a_full_disk_makes_room_for_values_of_every_size() {
