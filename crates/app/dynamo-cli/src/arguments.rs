@@ -119,8 +119,8 @@ pub enum Command {
     /// Writes a backup into this cluster, whatever its nodes and its N.
     ///
     /// Each key of the backup ends up with the saved values and no others. Other keys stay. An
-    /// unfinished or damaged backup is refused before anything is written. A restore that was
-    /// interrupted can be run again.
+    /// unfinished or damaged backup is refused before anything is written; in S3, only --check-first
+    /// finds damaged contents that early. A restore that was interrupted can be run again.
     Restore(RestoreArguments),
     /// Measures the cluster under load.
     Bench(BenchArguments),

@@ -28,8 +28,9 @@ pub struct BackupArguments {
     /// A new or empty directory, or that of an unfinished backup. Or `s3://BUCKET/PATH`.
     ///
     /// S3 needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_WEB_IDENTITY_TOKEN_FILE and
-    /// AWS_ROLE_ARN. It also uses AWS_SESSION_TOKEN, AWS_REGION, AWS_ENDPOINT_URL, AWS_S3_ADDRESSING_STYLE,
-    /// AWS_SERVER_SIDE_ENCRYPTION, AWS_SSE_KMS_KEY_ID, HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+    /// AWS_ROLE_ARN. It also uses AWS_SESSION_TOKEN, AWS_REGION, AWS_ENDPOINT_URL, AWS_ENDPOINT_URL_STS,
+    /// AWS_S3_ADDRESSING_STYLE, AWS_SERVER_SIDE_ENCRYPTION, AWS_SSE_KMS_KEY_ID, SSL_CERT_FILE, HTTP_PROXY,
+    /// HTTPS_PROXY and NO_PROXY.
     #[arg(value_name = "DIR", value_parser = location())]
     pub location: Location,
     /// Saves only this bucket. Can be repeated.
