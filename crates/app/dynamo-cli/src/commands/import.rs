@@ -76,7 +76,7 @@ pub(super) async fn import(
     progress.finish();
     let written = counted(progress.done() - unchanged - expired, "object");
     read.with_context(|| format!("the import stopped after writing {written}"))?;
-    super::resizing::check_unchanged(client, n).await?;
+    super::resizing::check_unchanged(client, n, SHORT_PATIENCE).await?;
     if progress.done() + skipped + failed == 0 {
         output::note(&format!("warning: {name} holds no objects"));
     }

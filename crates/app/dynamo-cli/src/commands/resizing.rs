@@ -1,11 +1,13 @@
 //! What commands show and check when N changes.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 use dynamo_client::{Client, ClusterView, Replication};
 use dynamo_json::{ResizeBody, ResizedBucketBody};
 
 use crate::output;
-use crate::retries::{SHORT_PATIENCE, repeat};
+use crate::retries::repeat;
 
 /// A plan shows so many buckets. Its JSON has all.
 const SHOWN_BUCKETS_MAX: usize = 20;
@@ -51,8 +53,9 @@ pub(super) fn show(&ResizeBody { from, to, ref buckets }: &ResizeBody) -> anyhow
 pub(super) async fn check_unchanged(
     client: &Client,
     began_with: Replication,
+    patience: Duration,
 ) -> anyhow::Result<()> {
-    let now = repeat(SHORT_PATIENCE, || client.cluster()).await?.replication;
+    let now = repeat(patience, || client.cluster()).await?.replication;
     ensure!(
         now == began_with,
         "N has changed from {} to {} meanwhile, and with it the meaning of r and w; run the command \

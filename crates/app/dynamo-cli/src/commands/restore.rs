@@ -86,7 +86,8 @@ pub(super) async fn restore(
     let mut restore = Restore::new(client, arguments, cluster.replication, objects);
     let mut restored = restore.run(waiting).await;
     if restored.is_ok() {
-        restored = super::resizing::check_unchanged(client, cluster.replication).await;
+        let (n, patience) = (cluster.replication, arguments.patience());
+        restored = super::resizing::check_unchanged(client, n, patience).await;
     }
     let Restore { progress, counts, .. } = restore;
     progress.finish();

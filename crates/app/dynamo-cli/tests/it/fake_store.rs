@@ -73,6 +73,10 @@ struct Store {
     latecomer: Option<(u32, ObjectName)>,
     /// Gets that fallbacks could have answered.
     sloppy_gets: u64,
+    /// N, unless it is 1.
+    replication: Option<Replication>,
+    /// N from the next get on.
+    next_replication: Option<Replication>,
 }
 
 impl FakeStore {
@@ -132,6 +136,10 @@ impl FakeStore {
     /// Lets every listing fail, and asks the client to try again after a second.
     pub(crate) fn refuse_listings(&self) {
         self.store.lock().unwrap().unlistable = true;
+    }
+
+    pub(crate) fn change_n_at_next_get(&self, n: u8) {
+        self.store.lock().unwrap().next_replication = Some(Replication::new(n).unwrap());
     }
 
     /// Runs the command.
@@ -331,7 +339,7 @@ impl Store {
     }
 
     fn answer(&mut self, node: NodeId, request: Request) -> Reply {
-        let replication = Replication::new(1).unwrap();
+        let replication = self.replication.unwrap_or(Replication::new(1).unwrap());
         match request {
             Request::Get { name, .. } if self.lost.contains(&(node, name.key.clone())) => {
                 Reply::Object(ObjectReply { siblings: Vec::new(), context: String::new() })
@@ -346,6 +354,7 @@ impl Store {
                 Reply::Failed(Failure::Invalid { reason, detail })
             }
             Request::Get { name, options } => {
+                self.replication = self.next_replication;
                 self.sloppy_gets += u64::from(!options.strict);
                 let siblings = self.objects.get(&name).cloned().unwrap_or_default();
                 let seen: Vec<String> =
@@ -429,7 +438,9 @@ impl Store {
             Request::Ring => Reply::Ring(RingView {
                 version: 1,
                 replication,
-                replicas: (0..8).map(|p| self.members[p % self.members.len()].node).collect(),
+                replicas: (0..8 * usize::from(replication.get()))
+                    .map(|place| self.members[place % self.members.len()].node)
+                    .collect(),
             }),
             Request::PlanChange { changes } => Reply::Plan(self.plan(&changes)),
             Request::CommitChange { changes, plan } => {

@@ -6,7 +6,10 @@ use crate::fake_store::{FakeStore, argument, assert_says, text};
 
 /// The fake store lists keys in another order than the ring's, so full backups here have one key.
 fn store_with_feed() -> FakeStore {
-    let store = FakeStore::start(1);
+    with_feed(FakeStore::start(1))
+}
+
+fn with_feed(store: FakeStore) -> FakeStore {
     store.must(&["bucket", "set", "b", "--changes-seconds", "60"]);
     store.add("b", b"first", "1", "application/json");
     store
@@ -39,6 +42,17 @@ fn a_key_that_the_listing_misses_is_in_the_next_backup() {
     let target = assert_restores(&store);
     target.must(&["get", "b", "late"]);
     assert_eq!(target.json(&["bucket", "show", "b", "--json"])["changes_ms"], 60_000);
+}
+
+#[test]
+fn a_resumed_backup_keeps_nothing_that_was_read_with_the_r_of_an_old_n() {
+    let store = with_feed(FakeStore::start(3));
+    store.change_n_at_next_get(3);
+    // This sibling stands for a write that only the other two replicas have.
+    store.add_after_next_read("b", "first", "2");
+    assert_says(&back_up(&store, &[]), 1, "N has changed from 1 to 3");
+    assert_says(&back_up(&store, &[]), 0, "going on with the backup");
+    assert_restores(&store);
 }
 
 #[test]

@@ -51,7 +51,6 @@ impl Backup<'_> {
         }
         for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
             let details = self.details(bucket).await?;
-            resizing::check_unchanged(self.client, self.replication).await?;
             let mut heading = Heading::of(bucket);
             heading.settings = (details.version > 0)
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
@@ -61,7 +60,6 @@ impl Backup<'_> {
             self.send(Step::Bucket(heading)).await?;
             self.save_objects(&details, keys, has_cursor).await?;
         }
-        resizing::check_unchanged(self.client, self.replication).await?;
         self.send(Step::Finish(revocations::current(self.client, self.patience).await?)).await
     }
 
@@ -163,7 +161,10 @@ impl Backup<'_> {
         self.send(Step::Part(draft)).await
     }
 
+    /// Drops what was read after a change of N. Its gets may have asked too few replicas, and the next
+    /// run keeps all that this one has written.
     async fn send(&self, step: Step) -> anyhow::Result<()> {
+        resizing::check_unchanged(self.client, self.replication, self.patience).await?;
         self.steps.send(step).await.ok().context("writing has stopped")
     }
 }
