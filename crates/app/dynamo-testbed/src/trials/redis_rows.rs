@@ -82,7 +82,7 @@ pub(super) fn write_data(out: &mut impl Write, options: &Options) -> io::Result<
     let mut keys = 0;
     if options.redis_rows.contains(&Group::Strings) {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(0);
-        let mut value = vec![0; options.value_bytes as usize];
+        let mut value = vec![0_u8; options.value_bytes as usize];
         for record in 0..options.records {
             rng.fill(&mut value[..]);
             let set = redis::command(("SET", format!("key:{record:012}"), &value));
@@ -107,4 +107,18 @@ fn words((kind, command): (&str, &str), size: u64, number: &str) -> Vec<String> 
     let mut words: Vec<String> = command.split(' ').map(str::to_owned).collect();
     words.insert(1, format!("{kind}:{size}"));
     words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Options, write_data};
+
+    #[test]
+    fn a_string_is_written_as_one_argument() {
+        let line = "bench --beside redis --redis-rows strings --records 1 --value-bytes 5";
+        let mut sent = Vec::new();
+        let options = Options::from_words(line.split(' ').map(Into::into)).unwrap();
+        write_data(&mut sent, &options).unwrap();
+        assert!(sent.starts_with(b"*3\r\n$3\r\nSET\r\n$16\r\nkey:000000000000\r\n$5\r\n"));
+    }
 }
