@@ -435,10 +435,21 @@ fn odds(random: &mut Stream, harsh: bool, most: u64) -> u32 {
     u32::try_from(drawn).expect("at most a thousand")
 }
 
+/// The newest format that the seed's old program supports.
+///
+/// Extending the list would change the draw of existing regression seeds and of the planted bugs'
+/// likely seeds. Format 5 therefore takes remainders that affect none of those seeds. The divisor is
+/// prime so that the format is combined with every theme.
+fn draw_old_format(seed: u64) -> Format {
+    match seed % 13 {
+        6 | 9 | 10 => Format(5),
+        _ => Format(*Stream::new(seed, "old release").pick(&[1, 2, 3, 4])),
+    }
+}
+
 fn draw_programs(seed: u64) -> (Programs, Duration) {
     let mut random = Stream::new(seed, "programs");
-    let released: Vec<Format> = (Format::FIRST.0..Format::NEWEST.0).map(Format).collect();
-    let old = *Stream::new(seed, "old release").pick(&released);
+    let old = draw_old_format(seed);
     let programs = match random.below(10) {
         0..2 => Programs::Old(old),
         2..7 => Programs::New,
@@ -539,6 +550,16 @@ mod tests {
         let draw = |seed| SeedOptions::of_seed(seed, Duration::from_secs(1)).to_string();
         assert_eq!(draw(4), draw(4));
         assert_ne!(draw(4), draw(5));
+    }
+
+    #[test]
+    fn seeds_cover_every_released_format() {
+        let drawn: Vec<Programs> = (1..=1000).map(|seed| draw_programs(seed).0).collect();
+        for format in (Format::FIRST.0..Format::NEWEST.0).map(Format) {
+            for programs in [Programs::Old(format), Programs::Mixed(format)] {
+                assert!(drawn.contains(&programs), "no seed draws {programs:?}");
+            }
+        }
     }
 
     #[test]

@@ -13,8 +13,8 @@ impl Format {
     /// The format of release 0.1.0.
     pub const FIRST: Self = Self(1);
 
-    /// The newest format that this release reads and writes. Release 0.1.3 knows formats 1 to 4.
-    pub const NEWEST: Self = Self(5);
+    /// The newest format that this release reads and writes. Release 0.1.4 knows formats 1 to 5.
+    pub const NEWEST: Self = Self(6);
 
     /// The format that follows.
     #[must_use]
