@@ -173,9 +173,14 @@ fn samples() -> Vec<(&'static str, Bytes)> {
 }
 
 /// The seals of the released files, from format 1 on. Typed values begin with format 3, so the
-/// earlier folders must be missing.
-const SEALS: [&str; 4] =
-    ["missing", "missing", "d7b4c40f1ec79c380d320378d72c48c4", "2ad3c66d6ce384788582587323b94c7b"];
+/// earlier folders must be missing. Format 5 has no samples in this crate either.
+const SEALS: [&str; 5] = [
+    "missing",
+    "missing",
+    "d7b4c40f1ec79c380d320378d72c48c4",
+    "2ad3c66d6ce384788582587323b94c7b",
+    "missing",
+];
 
 #[test]
 fn states_commands_and_outcomes_have_their_golden_bytes() {
