@@ -9,9 +9,11 @@
 //! Nodes change one at a time, as `docs/operate/deploy.md` asks of operators. Whenever all of them are up,
 //! each must answer requests that need every replica of a key, and so must commands of the last
 //! release. A large set of the last release changes after each restart, and must stay equal on all nodes.
-//! Linearizable keys change through every node, by conditions and by a script.
+//! Linearizable keys change through every node, by conditions and by a script. A change feed cursor
+//! taken before the first restart must report every later write to its bucket.
 
 mod data_files;
+mod feed;
 mod linearizable;
 mod requests;
 
@@ -32,6 +34,7 @@ use crate::http::{Change, HttpClient, Query};
 use crate::observations::Recorder;
 
 use data_files::DataFiles;
+use feed::FeedConsumer;
 use linearizable::Lasting;
 use requests::Requests;
 
@@ -52,7 +55,7 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(30);
 const BUCKET: &str = "upgrade";
 /// What the last release reports about data of a format that it does not know.
 const REFUSAL: [&str; 2] =
-    ["the data has format 5 and needs dynamo-node ", "this one knows formats up to 4"];
+    ["the data has format 6 and needs dynamo-node ", "this one knows formats up to 5"];
 
 /// The programs that an upgrade changes between.
 #[derive(Debug, Clone)]
@@ -78,6 +81,7 @@ pub struct UpgradeNemesis<'a> {
     restarts: u32,
     sets: Vec<RollingSet>,
     lasting: Lasting,
+    feed: FeedConsumer,
 }
 
 impl<'a> UpgradeNemesis<'a> {
@@ -92,8 +96,19 @@ impl<'a> UpgradeNemesis<'a> {
     ) -> Self {
         let random = Stream::new(seed, "upgrade");
         let http = HttpClient::default();
-        let (sets, lasting) = (Vec::new(), Lasting::default());
-        Self { cluster, releases, recorder, journal, random, http, restarts: 0, sets, lasting }
+        let (sets, lasting, feed) = (Vec::new(), Lasting::default(), FeedConsumer::default());
+        Self {
+            cluster,
+            releases,
+            recorder,
+            journal,
+            random,
+            http,
+            restarts: 0,
+            sets,
+            lasting,
+            feed,
+        }
     }
 
     /// Upgrades the cluster as the module describes. `time` is the least that the restarts take
@@ -110,6 +125,7 @@ impl<'a> UpgradeNemesis<'a> {
             let address = self.cluster.address(HostIndex(0))?;
             self.sets.push(RollingSet::create(&self.http, address, key).await?);
         }
+        self.start_feed().await?;
         let alone = self.restart_all("restart", &old, pace).await?;
         for (name, program) in [("upgrade", &new), ("return", &old), ("second upgrade", &last)] {
             let requests = self.restart_all(name, program, pace).await?;
@@ -129,6 +145,8 @@ impl<'a> UpgradeNemesis<'a> {
         for node in nodes() {
             self.change_set(node).await?;
         }
+        self.check_feed().await?;
+        self.journal.note("the feed cursor from the last release still reports every write");
         self.old_program_refuses_data().await
     }
 
@@ -172,6 +190,7 @@ impl<'a> UpgradeNemesis<'a> {
         self.ask_every_node().await?;
         self.change_set(node).await?;
         self.continue_lasting_keys().await?;
+        self.check_feed().await?;
         let served = self.serves_linearizable(node, &format!("restart-{}", self.restarts)).await;
         served.context("it does not serve linearizable buckets")?;
         self.ask_with_old_command(node).await
@@ -275,6 +294,7 @@ impl<'a> UpgradeNemesis<'a> {
         self.wait_until_calm().await?;
         self.change_set(node).await?;
         self.continue_lasting_keys().await?;
+        self.check_feed().await?;
         self.ask_every_node().await
     }
 }
