@@ -14,9 +14,13 @@ const PROMTOOL: Need = Need {
     is_there: || find_program("promtool").is_some(),
 };
 
+pub(crate) fn provide_tools() -> Result<()> {
+    provide(&[PROMTOOL])
+}
+
 /// Checks the configuration with its rules, then runs the tests of the rules.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
-    provide(&[PROMTOOL])?;
+    provide_tools()?;
     let directory = workspace.root().join("docs/monitoring");
     for arguments in [["check", "config", "prometheus.yml"], ["test", "rules", "alerts.test.yml"]] {
         must_succeed(Command::new("promtool").args(arguments).current_dir(&directory))?;

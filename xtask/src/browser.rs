@@ -42,10 +42,16 @@ pub(crate) struct Options {
     binaries: Option<PathBuf>,
 }
 
-pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
+/// Installs Chromium and npm's packages, and returns the directory in which the test runs.
+pub(crate) fn provide_tools(workspace: &Workspace) -> Result<PathBuf> {
     provide(&NEEDS)?;
-    let (root, copy) = (workspace.root(), workspace.target().join("browser"));
-    npm::install(&root.join(TEST), &copy)?;
+    let copy = workspace.target().join("browser");
+    npm::install(&workspace.root().join(TEST), &copy)?;
+    Ok(copy)
+}
+
+pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
+    let (root, copy) = (workspace.root(), provide_tools(workspace)?);
     fs::copy(root.join(PAGE).join("page.js"), copy.join("page.js"))?;
     npm::check(workspace, &copy, &[TEST, PAGE], options.fix)
         .context("`cargo xtask browser --fix` repairs the format")?;

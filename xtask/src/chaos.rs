@@ -33,9 +33,6 @@ fn run_scenarios(workspace: &Workspace, mut passed: Passed, with_release: bool) 
     let profile = passed.take("--profile").unwrap_or_else(|| DEV.to_owned());
     let needed: &[Program] =
         if passed.asks_for_help() { &[CHAOS] } else { &[NODE, COMMAND, CHAOS] };
-    if with_release && !passed.asks_for_help() {
-        setup::with_archive(workspace)?;
-    }
     let programs = programs::build(workspace, needed, &profile)?;
     let chaos = || Command::new(programs.join("chaos"));
     if !passed.asks_for_help() {

@@ -15,21 +15,38 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::clients::libraries::GO;
 use crate::console::{progress, say};
+use crate::npm::NPM;
 use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
-use crate::setup::toolchain::find_program;
+use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, output_of, written};
 pub(crate) use pages::{CHANGES_PAGE, CONDITIONS_PAGE};
 pub(crate) use tuning::PAGE as TUNING_PAGE;
 
 const NODES: [u16; 3] = [1, 2, 3];
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Fail if one of the languages is not installed.
     #[arg(long)]
     require_all: bool,
+}
+
+impl Options {
+    pub(crate) const FOR_CI: Self = Self { require_all: true };
+}
+
+const JAVA: Need = Need {
+    name: "a Java development kit",
+    why: "to run the Java example",
+    debian_package: "default-jdk-headless",
+    is_there: || find_program("javac").is_some(),
+};
+
+pub(crate) fn provide_tools() -> Result<()> {
+    provide(&[GO, JAVA, NPM])
 }
 
 /// One program of docs/clients. The source's path follows each of its command lines.
@@ -111,7 +128,7 @@ impl Program {
 }
 
 /// The languages whose examples this machine cannot run, separated by commas.
-pub(crate) fn missing_languages() -> String {
+fn missing_languages() -> String {
     let missing = PROGRAMS.iter().filter(|program| !program.is_installed());
     missing.map(|program| program.language).collect::<Vec<_>>().join(", ")
 }
@@ -124,6 +141,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         bail!("not installed: {missing}; install them, or omit --require-all");
     }
     let programs = programs::build(workspace, &[NODE, COMMAND, CHAOS], DEV)?;
+    let examples = programs::build_examples(workspace, &EXAMPLES)?;
 
     Cluster::with(workspace, &programs, &["--nodes=3"], |cluster| {
         pages::run(workspace, cluster, CONDITIONS_PAGE)?;
@@ -133,7 +151,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
             say("Changes: the search index follows its bucket, and begins again after 410");
         }
         run_carts(workspace, &programs, cluster, &installed, Scheme::Http)?;
-        run_rust(&programs, cluster)
+        run_rust(&examples, cluster)
     })?;
     Cluster::with(workspace, &programs, &["--nodes=3", "--https"], |cluster| {
         run_carts(workspace, &programs, cluster, &installed, Scheme::Https)
@@ -193,9 +211,9 @@ fn run_carts(
     Ok(())
 }
 
-fn run_rust(programs: &Path, cluster: &Cluster) -> Result<()> {
+fn run_rust(examples: &Path, cluster: &Cluster) -> Result<()> {
     for (example, expected) in EXAMPLES.iter().zip(RUST_PRINTED) {
-        let mut command = Command::new(programs.join("examples").join(example));
+        let mut command = Command::new(examples.join(example));
         command.arg(&cluster.directory).args(NODES.map(|node| cluster.quic(node)));
         must_print(&mut command, expected)?;
         say(&format!("Rust: {example}.rs works"));

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use crate::programs::FEATURES;
 use crate::setup;
 use crate::workspace::{Workspace, must_succeed};
 
@@ -24,6 +25,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let mut cargo = workspace.cargo();
     cargo.env("FUZZ_EXECUTIONS", options.executions.to_string());
     cargo.env("FUZZ_SEED", options.seed.to_string());
-    cargo.args(["test", "--package", "dynamo-node", "--test", "it", "--", "--show-output"]);
+    cargo.args(["test", "--package", "dynamo-node", "--package", FEATURES]);
+    cargo.args(["--test", "it", "--", "--show-output"]);
     must_succeed(cargo.arg(format!("fuzz::{}", options.tests)))
 }

@@ -181,12 +181,18 @@ pub(crate) fn obstacle() -> Option<String> {
     Some(format!("the checks of containers need root, to make a network of their own: {error:#}"))
 }
 
-/// The command of the check. It reaches no network of this machine, and all its processes end with it.
-fn isolated(workspace: &Workspace) -> Result<Command> {
+/// Installs what `--check` needs, and fails if this machine cannot run it.
+pub(crate) fn provide_tools() -> Result<()> {
     if let Some(obstacle) = obstacle() {
         bail!(obstacle);
     }
-    provide(&TO_RUN)?;
+    provide(&TO_BUILD)?;
+    provide(&TO_RUN)
+}
+
+/// The command of the check. It reaches no network of this machine, and all its processes end with it.
+fn isolated(workspace: &Workspace) -> Result<Command> {
+    provide_tools()?;
     let mut check = namespaces();
     check
         .args(["python3", "-u", "-B"])

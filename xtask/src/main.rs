@@ -75,7 +75,7 @@ enum Task {
     Setup(setup::Options),
     /// Run every test of the workspace; what follows goes to `cargo test`.
     Test(test::Options),
-    /// Run every check that a change must pass and has not passed yet; writes nothing in the tree.
+    /// Run the gate that every change must pass, or the full tier with `--full`; writes nothing in the tree.
     Ci(ci::Options),
     /// Format, and apply what clippy can repair by itself.
     Fix,

@@ -9,6 +9,7 @@ use anyhow::Result;
 use crate::simulate::with_planted_bugs;
 use crate::workspace::{Workspace, must_succeed};
 
+pub(crate) const PACKAGE: &str = "dynamo-versioning";
 /// What the rules are held to.
 const HISTORIES: u64 = 300_000;
 
@@ -39,7 +40,7 @@ impl Options {
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let mut cargo = with_planted_bugs(workspace, "test");
     cargo.env("DYNAMO_MODEL_SEEDS", options.seeds());
-    cargo.args(["--package", "dynamo-versioning", "--test", "it", "--", "--nocapture"]);
+    cargo.args(["--package", PACKAGE, "--test", "it", "--", "--nocapture"]);
     must_succeed(&mut cargo)
 }
 

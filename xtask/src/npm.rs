@@ -10,7 +10,7 @@ use fs_err as fs;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-const NPM: Need = Need {
+pub(crate) const NPM: Need = Need {
     name: "Node.js with npm",
     why: "to check and run JavaScript",
     debian_package: "npm",

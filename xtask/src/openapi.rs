@@ -33,6 +33,10 @@ impl Options {
     pub(crate) const FOR_CI: Self = Self { examples: 10, seed: 1 };
 }
 
+pub(crate) fn provide_tools() -> Result<()> {
+    python::with(&TOOLS).map(drop)
+}
+
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let python = python::with(&TOOLS)?;
     let programs = programs::build(workspace, &[NODE], DEV)?;

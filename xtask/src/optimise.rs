@@ -38,6 +38,9 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
 
 /// Builds both programs, and returns their directory. Only those of the profile `dist` are trained.
 pub(crate) fn programs_for_users(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
+    if profile == programs::DEV {
+        return programs::build_with_archive(workspace, &[NODE, COMMAND]);
+    }
     setup::with_archive(workspace)?;
     if profile == DIST {
         let compiler = Compiler::find(workspace)?;

@@ -1,6 +1,7 @@
 //! Builds the programs that other tasks start.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -14,39 +15,52 @@ pub(crate) const NODE: Program = ("dynamo-node", "dynamo-node");
 pub(crate) const COMMAND: Program = ("dynamo-cli", "dynamo");
 pub(crate) const CHAOS: Program = ("dynamo-chaos", "chaos");
 
+/// The package that gives a development build the features of the whole workspace. `--workspace`
+/// includes it.
+pub(crate) const FEATURES: &str = "dynamo-features";
+
 /// The profile of local clusters and drills.
 pub(crate) const RELEASE: &str = "release";
 /// The profile of packages and benchmarks: [`RELEASE`] with link-time optimisation.
 pub(crate) const DIST: &str = "dist";
 /// The profile of the tests.
 pub(crate) const DEV: &str = "dev";
-/// The examples of the Rust client. In [`DEV`] they are built with every program.
+/// The examples of the Rust client.
 pub(crate) const EXAMPLES: [&str; 4] =
     ["shopping_cart", "session_store", "first_steps", "typed_values"];
 
 /// Builds programs, and returns their directory.
 pub(crate) fn build(workspace: &Workspace, programs: &[Program], profile: &str) -> Result<PathBuf> {
     setup::run(workspace)?;
-    let mut cargo = workspace.cargo();
-    cargo.args(["build", "--profile", profile]);
-    if profile == DEV {
-        // With all features and an example, Cargo takes the libraries that it has built for the tests.
-        cargo.args(["--workspace", "--all-features"]);
-        cargo.args(programs.iter().flat_map(|(_, program)| ["--bin", program]));
-        cargo.args(EXAMPLES.iter().flat_map(|example| ["--example", example]));
-    } else {
-        cargo.args(programs.iter().flat_map(|(package, _)| ["--package", package]));
-    }
-    must_succeed(&mut cargo)?;
+    must_succeed(&mut cargo_build(workspace, programs, profile))?;
     Ok(workspace.target().join(folder(profile)))
 }
 
-/// Builds an example as for the tests, and returns its program.
-pub(crate) fn build_example(workspace: &Workspace, name: &str) -> Result<PathBuf> {
-    setup::run(workspace)?;
+/// Builds programs in [`DEV`] with the static RocksDB, and returns their directory.
+pub(crate) fn build_with_archive(workspace: &Workspace, programs: &[Program]) -> Result<PathBuf> {
+    let mut cargo = cargo_build(workspace, programs, DEV);
+    let target = setup::link_archive_in(workspace, &mut cargo)?;
+    must_succeed(&mut cargo)?;
+    Ok(target.join(folder(DEV)))
+}
+
+fn cargo_build(workspace: &Workspace, programs: &[Program], profile: &str) -> Command {
     let mut cargo = workspace.cargo();
-    must_succeed(cargo.args(["build", "--workspace", "--all-features", "--example", name]))?;
-    Ok(workspace.target().join(folder(DEV)).join("examples").join(name))
+    cargo.args(["build", "--profile", profile]);
+    cargo.args(programs.iter().flat_map(|(package, _)| ["--package", package]));
+    if profile == DEV {
+        cargo.args(["--package", FEATURES]);
+        cargo.args(programs.iter().flat_map(|(_, program)| ["--bin", program]));
+    }
+    cargo
+}
+
+/// Builds examples as for the tests, and returns their directory.
+pub(crate) fn build_examples(workspace: &Workspace, names: &[&str]) -> Result<PathBuf> {
+    setup::run(workspace)?;
+    let examples = names.iter().flat_map(|name| ["--example", name]);
+    must_succeed(workspace.cargo().args(["build", "--workspace"]).args(examples))?;
+    Ok(workspace.target().join(folder(DEV)).join("examples"))
 }
 
 /// The directory that `--binaries` names, or else that of these programs, built as for the tests.
@@ -67,13 +81,11 @@ pub(crate) fn folder(profile: &str) -> &str {
 }
 
 /// Arguments for Cargo that compile the libraries of any tree in the profile `dev`, without debug
-/// information. Those that this tree optimises get the given level, and all others none.
-///
-/// Cargo reuses a compiled library only under equal settings, and the last release has its own.
-pub(crate) fn library_settings(workspace: &Workspace, level: u8) -> Result<Vec<String>> {
+/// information or optimisation. Cargo reuses a compiled library only under equal settings.
+pub(crate) fn library_settings(workspace: &Workspace) -> Result<Vec<String>> {
     let manifest = fs_err::read_to_string(workspace.root().join("Cargo.toml"))?;
     let all = ["'*'.debug=false".to_owned(), "'*'.opt-level=0".to_owned()];
-    let named = optimised_libraries(&manifest).map(|name| format!("{name}.opt-level={level}"));
+    let named = optimised_libraries(&manifest).map(|name| format!("{name}.opt-level=0"));
     Ok(all
         .into_iter()
         .chain(named)
@@ -96,8 +108,8 @@ mod tests {
 
     #[test]
     fn the_optimised_libraries_are_read_from_the_manifest() {
-        let settings = library_settings(&Workspace::find().unwrap(), 1).unwrap();
-        assert!(settings.contains(&"--config=profile.dev.package.tokio.opt-level=1".to_owned()));
+        let settings = library_settings(&Workspace::find().unwrap()).unwrap();
+        assert!(settings.contains(&"--config=profile.dev.package.tokio.opt-level=0".to_owned()));
         assert!(!settings.iter().any(|it| it.contains("dynamo-") || it.contains("utoipa")));
     }
 }

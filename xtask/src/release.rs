@@ -4,7 +4,7 @@
 //! profile, and keeps them in the cache of [`shared_cache`](crate::shared_cache):
 //!
 //! ```text
-//! ~/.cache/dynamo/release-0.1.3-bcb60b0-dev/
+//! ~/.cache/dynamo/release-0.1.4-c556a68-dev/
 //!     dynamo
 //!     dynamo-node
 //! ```
@@ -12,30 +12,29 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use fs_err as fs;
 
 use crate::console::progress;
-use crate::programs::{self, COMMAND, DEV, DIST, EXAMPLES, NODE, Program, RELEASE};
+use crate::programs::{self, COMMAND, DEV, DIST, EXAMPLES, NODE, Program};
 use crate::setup;
 use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, create_empty, must_succeed};
 
 /// The release, and its commit.
-pub(crate) const VERSION: &str = "0.1.3";
-const COMMIT: &str = "bcb60b0fe6132d8cbbe5d068569a08007b54732e";
+pub(crate) const VERSION: &str = "0.1.4";
+const COMMIT: &str = "c556a68d7a2938497217b66503a159fb94234e16";
 const PROGRAMS: [Program; 2] = [NODE, COMMAND];
 
 /// Builds the release's programs in a Cargo profile, unless they are there, and returns their
 /// directory.
 pub(crate) fn build(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
-    // The release has no such profile, and optimises at link time in its `release`.
-    let profile = if profile == DIST { RELEASE } else { profile };
     let directory = directory(profile)?;
     make_once(&directory, is_whole, |directory| {
         unpack(workspace, &directory.join("sources"))?;
-        setup::with_archive(workspace)?;
-        progress(&format!("building release {VERSION} once for this machine: a few minutes"));
+        // Optimised programs are measured, so they link the same library as packages.
+        setup::provide(workspace, profile != DEV)?;
+        progress(&format!("building release {VERSION} once for this machine"));
         compile(workspace, directory, profile)
     })?;
     Ok(directory)
@@ -43,20 +42,13 @@ pub(crate) fn build(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
 
 /// Replaces a directory with the release's sources.
 pub(crate) fn unpack(workspace: &Workspace, sources: &Path) -> Result<()> {
-    if let Some(obstacle) = missing_commit(workspace)? {
-        bail!("{obstacle}");
-    }
+    require_commit(workspace)?;
     create_empty(sources)?;
     let archive = sources.join("sources.tar");
     must_succeed(git(workspace).args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
     // Without `-m`, Cargo could take what it compiled from an earlier release for up to date.
     must_succeed(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(sources))?;
     Ok(fs::remove_file(&archive)?)
-}
-
-/// The reason why [`build`] cannot work in this clone, if there is one.
-pub(crate) fn obstacle(workspace: &Workspace, profile: &str) -> Result<Option<String>> {
-    if is_whole(&directory(profile)?) { Ok(None) } else { missing_commit(workspace) }
 }
 
 fn directory(profile: &str) -> Result<PathBuf> {
@@ -77,52 +69,28 @@ fn git(workspace: &Workspace) -> Command {
     git
 }
 
-/// Says that the release's commit is not in this clone, if so, and how to get it.
-pub(crate) fn missing_commit(workspace: &Workspace) -> Result<Option<String>> {
+/// Fails if the release's commit is not in this clone, and says how to get it.
+pub(crate) fn require_commit(workspace: &Workspace) -> Result<()> {
     let found = git(workspace).args(["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]).output();
     let found = found.context("cannot start git")?;
-    Ok((!found.status.success()).then(|| {
-        format!(
-            "this clone has no commit {} (release {VERSION}): run `git fetch --unshallow`; git says: {}",
-            short_commit(),
-            String::from_utf8_lossy(&found.stderr).trim()
-        )
-    }))
+    ensure!(
+        found.status.success(),
+        "this clone has no commit {} (release {VERSION}): run `git fetch --unshallow`; git says: {}",
+        short_commit(),
+        String::from_utf8_lossy(&found.stderr).trim()
+    );
+    Ok(())
 }
 
 /// Compiles the programs from `sources` in a directory, and leaves nothing else there.
 fn compile(workspace: &Workspace, directory: &Path, profile: &str) -> Result<()> {
     let (sources, target) = (directory.join("sources"), directory.join("target"));
-    let cargo = || {
-        let mut cargo = workspace.cargo();
-        cargo.current_dir(&sources).env("CARGO_TARGET_DIR", &target);
-        // Here Cargo finds the libraries that it has compiled for this tree.
-        cargo.env("CARGO_BUILD_BUILD_DIR", workspace.target());
-        cargo
-    };
-    let mut build = cargo();
-    if locked_rocksdb(&sources)? == locked_rocksdb(workspace.root())? {
-        build.env("ROCKSDB_LIB_DIR", workspace.own_target().join("rocksdb/lib"));
+    if profile == DIST {
+        // A fair comparison needs a PGO build of the release too, which its own xtask makes.
+        must_succeed(cargo_in(workspace, &sources, &target).args(["xtask", "optimise"]))?;
     } else {
-        // The release links its own RocksDB, which its own setup provides.
-        must_succeed(cargo().env_remove("ROCKSDB_LIB_DIR").args(["xtask", "setup"]))?;
-        build.env_remove("ROCKSDB_LIB_DIR");
+        compile_with_shared_libraries(workspace, &sources, &target, profile)?;
     }
-    // The release's crates have another version than those of this tree, and so other file names:
-    // neither replace the other.
-    build.args(["build", "--locked", "--profile", profile]);
-    // These arguments select the same features of the libraries as for this tree.
-    if profile == DEV {
-        build.args(["--workspace", "--all-features", "--example", EXAMPLES[0]]);
-        build.args(PROGRAMS.iter().flat_map(|(_, program)| ["--bin", program]));
-        // Debug information would only lengthen the build.
-        build.args(["--config", "profile.dev.debug=false"]);
-        build.args(programs::library_settings(workspace, 1)?);
-    } else {
-        build.args(PROGRAMS.iter().flat_map(|(package, _)| ["--package", package]));
-    }
-    must_succeed(&mut build)?;
-
     for (_, program) in PROGRAMS {
         let built = target.join(programs::folder(profile)).join(program);
         fs::copy(&built, directory.join(program))?;
@@ -131,6 +99,41 @@ fn compile(workspace: &Workspace, directory: &Path, profile: &str) -> Result<()>
         fs::remove_dir_all(&rest)?;
     }
     Ok(())
+}
+
+fn cargo_in(workspace: &Workspace, sources: &Path, target: &Path) -> Command {
+    let mut cargo = workspace.cargo();
+    cargo.current_dir(sources).env("CARGO_TARGET_DIR", target).env_remove("ROCKSDB_LIB_DIR");
+    cargo
+}
+
+/// Reuses the third-party libraries that Cargo has compiled for this tree.
+fn compile_with_shared_libraries(
+    workspace: &Workspace,
+    sources: &Path,
+    target: &Path,
+    profile: &str,
+) -> Result<()> {
+    let mut build = cargo_in(workspace, sources, target);
+    build.env("CARGO_BUILD_BUILD_DIR", workspace.target());
+    if locked_rocksdb(sources)? == locked_rocksdb(workspace.root())? {
+        build.env("ROCKSDB_LIB_DIR", workspace.own_target().join("rocksdb/lib"));
+        build.arg("--config").arg(workspace.own_target().join("rocksdb.toml"));
+    } else {
+        // The release links its own RocksDB, which its own setup provides.
+        must_succeed(cargo_in(workspace, sources, target).args(["xtask", "setup", "--archive"]))?;
+    }
+    // The release's crates have another version than those of this tree, and so other file names:
+    // neither replace the other.
+    build.args(["build", "--locked", "--profile", profile]);
+    // These arguments select the same features of the libraries as for this tree.
+    if profile == DEV {
+        build.args(["--workspace", "--all-features", "--example", EXAMPLES[0]]);
+        build.args(PROGRAMS.iter().flat_map(|(_, program)| ["--bin", program]));
+    } else {
+        build.args(PROGRAMS.iter().flat_map(|(package, _)| ["--package", package]));
+    }
+    must_succeed(&mut build)
 }
 
 /// The version of the RocksDB binding that the lock file of a tree names.

@@ -14,9 +14,10 @@ use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
 pub(crate) const TRIAL: &str = "scripts/s3.py";
+pub(crate) const SERVERS: &str = "scripts/s3_servers.py";
 /// The package of conda-forge. This version checks signatures and conditional writes.
 const MINIO: &str = "minio-server=2025.01.20.14.49.07";
-pub(crate) const NO_SERVER: &str = "the S3 server needs `minio` or `micromamba` on the path";
+const NO_SERVER: &str = "the S3 server needs `minio` or `micromamba` on the path";
 
 const CEPH: [Need; 3] = [
     Need {
@@ -82,11 +83,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     })
 }
 
-pub(crate) fn minio() -> Result<PathBuf> {
-    server()?.context(NO_SERVER)
-}
-
 /// The machine's own MinIO, or one that micromamba installs once per machine.
-pub(crate) fn server() -> Result<Option<PathBuf>> {
-    conda::own_or_pinned(MINIO, "minio")
+pub(crate) fn minio() -> Result<PathBuf> {
+    conda::own_or_pinned(MINIO, "minio")?.context(NO_SERVER)
 }

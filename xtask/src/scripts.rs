@@ -23,6 +23,11 @@ pub(crate) struct Options {
     fix: bool,
 }
 
+pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {
+    python::with(&TOOLS)?;
+    libraries::python(workspace).map(drop)
+}
+
 /// Runs the checks in order of cost, up to the first that fails.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let python = python::with(&TOOLS)?;

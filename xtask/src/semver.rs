@@ -89,7 +89,7 @@ fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result
     cargo.arg(tree.join("Cargo.toml")).args(["--config", &format!("profile.dev.debug={debug}")]);
     cargo.args(libraries.iter().flat_map(|library| ["--package", &library.name]));
     // With these settings, Cargo reuses the dependencies that `cargo xtask crates` has compiled.
-    cargo.args(programs::library_settings(workspace, 0)?);
+    cargo.args(programs::library_settings(workspace)?);
     cargo.env("CARGO_BUILD_BUILD_DIR", crates::build_directory(workspace));
     cargo.env("RUSTDOC", workspace.root().join("xtask/src/semver/rustdoc-json.sh"));
     must_succeed(cargo.env("CARGO_TARGET_DIR", &target))?;

@@ -13,6 +13,7 @@ pub(crate) mod prebuilt;
 pub(crate) mod toolchain;
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::Result;
 
@@ -23,6 +24,9 @@ use archive::Archive;
 
 /// The RocksDB inside the binding.
 const ROCKSDB: &str = "11.8.1";
+
+/// The packages whose build scripts depend on the choice of the library.
+const LINKING_PACKAGES: [&str; 3] = ["librocksdb-sys", "dynamo-storage", "dynamo-node"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -49,11 +53,32 @@ pub(crate) fn with_archive(workspace: &Workspace) -> Result<()> {
     provide(workspace, true)
 }
 
+/// Makes one Cargo command of the profile `dev` link the archive, and returns its target directory.
+/// Unlike [`with_archive`], this invalidates nothing that was built for the tests.
+pub(crate) fn link_archive_in(workspace: &Workspace, cargo: &mut Command) -> Result<PathBuf> {
+    run(workspace)?;
+    let archive = Archive::of_this_machine()?;
+    if archive.is_linked_from(&workspace.own_target()) {
+        return Ok(workspace.target().to_owned());
+    }
+    cargo.env("ROCKSDB_LIB_DIR", archive.ensure()?.join("lib")).env("ROCKSDB_STATIC", "1");
+    // Cargo keeps a separate build for each profile setting, but not for each value of a variable.
+    // This setting separates the crates that link RocksDB, and all other crates stay shared.
+    for package in LINKING_PACKAGES {
+        cargo.arg(format!("--config=profile.dev.package.{package}.debug='line-tables-only'"));
+    }
+    let target = workspace.target().join("archive");
+    cargo.env("CARGO_BUILD_BUILD_DIR", workspace.target()).env("CARGO_TARGET_DIR", &target);
+    Ok(target)
+}
+
 pub(crate) fn provide(workspace: &Workspace, needs_archive: bool) -> Result<()> {
     toolchain::ensure()?;
     let archive = Archive::of_this_machine()?;
-    let library =
-        choose(needs_archive || archive.is_compiled(), prebuilt::ensure, || archive.ensure())?;
+    // A clone keeps its library, even after another task or clone has compiled the archive.
+    let keeps_archive = archive.is_compiled()
+        && (archive.is_linked_from(&workspace.own_target()) || !prebuilt::is_installed()?);
+    let library = choose(needs_archive || keeps_archive, prebuilt::ensure, || archive.ensure())?;
     if link::select(&library, &workspace.own_target())? {
         progress("the library of RocksDB has changed, so Cargo builds the programs again");
         ci::forget_passed(workspace)?;

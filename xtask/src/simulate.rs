@@ -4,18 +4,21 @@
 //! to prove that its checks find them, and in a target directory of its own, so that no other
 //! build ever holds them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
 use crate::console::progress;
 use crate::passed::Passed;
+use crate::programs::FEATURES;
+use crate::test::runner::add_timeout;
 use crate::workspace::{Workspace, must_succeed, output_of};
 
+pub(crate) const SIMULATOR: &str = "dynamo-simulator";
 /// The crates whose tests switch planted bugs on.
 pub(crate) const TESTED: [&str; 4] =
-    ["dynamo-datatypes", "dynamo-repair", "dynamo-register", "dynamo-simulator"];
+    ["dynamo-datatypes", "dynamo-repair", "dynamo-register", SIMULATOR];
 
 /// Switches on the planted bugs and every `debug_assert!`. The profile's `debug-assertions` would also
 /// check each pointer inside the standard library, which is slow and finds nothing in safe code.
@@ -26,15 +29,16 @@ pub(crate) fn run(workspace: &Workspace, passed: &Passed) -> Result<()> {
     if passed.words().eq(["--regressions"]) {
         return regressions(workspace);
     }
-    must_succeed(simulator(workspace, passed).args(passed.words()))
+    must_succeed(simulator(workspace, passed)?.args(passed.words()))
 }
 
 /// Runs the seeds that once found a bug, each as a named test.
 pub(crate) fn regressions(workspace: &Workspace) -> Result<()> {
     let filter = "regressions::";
-    must_succeed(optimised_tests(workspace, filter).args(["--", "--format=pretty"]))?;
+    must_succeed(optimised_tests(workspace, &[SIMULATOR]).args([filter, "--", "--format=pretty"]))?;
     // Cargo also succeeds if the filter selects nothing.
-    let (names, _) = output_of(optimised_tests(workspace, filter).args(["--", "--list"]))?;
+    let (names, _) =
+        output_of(optimised_tests(workspace, &[SIMULATOR]).args([filter, "--", "--list"]))?;
     ensure!(names.contains(filter), "the simulator has no tests in the module `regressions`");
     Ok(())
 }
@@ -43,7 +47,7 @@ pub(crate) fn regressions(workspace: &Workspace) -> Result<()> {
 pub(crate) fn replay(workspace: &Workspace, passed: &Passed) -> Result<()> {
     let mut words = passed.words().peekable();
     let what = words.next_if(|word| !word.starts_with('-')).map(replayed).transpose()?;
-    must_succeed(simulator(workspace, passed).arg("replay").args(what).args(words))
+    must_succeed(simulator(workspace, passed)?.arg("replay").args(what).args(words))
 }
 
 /// The log by its full path, since the simulator runs at the top of the tree; a seed as it is.
@@ -60,40 +64,31 @@ fn replayed(what: &str) -> Result<String> {
 /// Cargo with the tests that switch planted bugs on. No other test runs beside them, because a planted
 /// bug is on for the whole process.
 pub(crate) fn planted_bug_tests(workspace: &Workspace) -> Command {
-    optimised_tests(workspace, "planted_bugs")
-}
-
-/// Every filter selects the same packages, so that Cargo builds them once.
-fn optimised_tests(workspace: &Workspace, filter: &str) -> Command {
-    let mut cargo = with_planted_bugs(workspace, "test");
-    cargo.args(TESTED.iter().flat_map(|package| ["--package", package]));
-    cargo.args(["--test", "it", filter]);
+    let mut cargo = optimised_tests(workspace, &TESTED);
+    cargo.arg("planted_bugs");
     cargo
 }
 
-/// The program that Cargo builds along with [`planted_bug_tests`]. Tests select more features, so
-/// [`run`] would compile the simulator a second time.
-pub(crate) struct Simulator(PathBuf);
-
-impl Simulator {
-    pub(crate) fn build_with_tests(workspace: &Workspace) -> Result<Self> {
-        must_succeed(planted_bug_tests(workspace).arg("--no-run"))?;
-        Ok(Self(workspace.target().join("simulation/simulation/simulate")))
-    }
-
-    pub(crate) fn run(&self, passed: &Passed) -> Result<()> {
-        must_succeed(Command::new(&self.0).args(passed.words()))
-    }
+/// Builds the integration tests and the programs of these packages.
+pub(crate) fn build_tests(workspace: &Workspace, packages: &[&str]) -> Result<()> {
+    must_succeed(optimised_tests(workspace, packages).arg("--no-run"))
 }
 
-/// `cargo run` of the simulator, up to its own arguments.
-fn simulator(workspace: &Workspace, passed: &Passed) -> Command {
+fn optimised_tests(workspace: &Workspace, packages: &[&str]) -> Command {
+    let mut cargo = with_planted_bugs(workspace, "test");
+    cargo.args(packages.iter().flat_map(|package| ["--package", package]));
+    add_timeout(cargo.args(["--test", "it"]));
+    cargo
+}
+
+/// Builds the simulator, and returns its command. `cargo run` would accept only one package.
+fn simulator(workspace: &Workspace, passed: &Passed) -> Result<Command> {
     if passed.asks_for_help() {
         progress("the simulator lists its options once it is built, which may take minutes");
     }
-    let mut cargo = with_planted_bugs(workspace, "run");
-    cargo.args(["--package", "dynamo-simulator", "--bin", "simulate", "--"]);
-    cargo
+    let mut cargo = with_planted_bugs(workspace, "build");
+    must_succeed(cargo.args(["--package", SIMULATOR, "--bin", "simulate"]))?;
+    Ok(workspace.command(workspace.target().join("simulation/simulation/simulate").as_os_str()))
 }
 
 /// Cargo with the optimised build that holds planted bugs.
@@ -103,7 +98,7 @@ pub(crate) fn with_planted_bugs(workspace: &Workspace, command: &str) -> Command
     cargo.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
     cargo.args([command, "--quiet", "--profile", "simulation", "--target-dir"]);
     cargo.arg(workspace.target().join("simulation"));
-    cargo.args(["--config", FLAGS]);
+    cargo.args(["--config", FLAGS, "--package", FEATURES]);
     cargo
 }
 

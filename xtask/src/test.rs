@@ -1,25 +1,26 @@
 //! `cargo xtask test`: every test of the workspace, doc tests included.
 //!
-//! Cargo runs one test program at a time, and the tests of real nodes mostly wait. So without
-//! arguments this task runs the programs itself, as [`suites`] in three lanes that run side by
-//! side. As a command of `.ci/run`, it skips the suites that have passed with the same inputs.
+//! [`arguments`] decides which crates to test, and [`runner`] runs their tests with a timeout. As a
+//! command of `.ci/run`, this task skips the crates that have passed with the same inputs.
 
-mod suites;
+mod arguments;
+pub(crate) mod runner;
 
-use std::process::Command;
 use std::thread;
 
 use anyhow::Result;
 
-use crate::ci::{self, Checks, Done, Input};
-use crate::console::progress;
+use crate::ci::{self, Checks, Input};
+use crate::console::{progress, say};
+use crate::programs::FEATURES;
 use crate::setup;
 use crate::setup::toolchain::{Need, find_program, provide};
-use crate::workspace::{Workspace, must_succeed};
-use suites::Lane;
+use crate::tidy::packages::{self, Package};
+use crate::workspace::{Workspace, must_succeed, output_of};
+use arguments::Arguments;
 
 const STEP: &str = "test";
-const DOC_TESTS: &str = "doc tests";
+pub(crate) const STORAGE: &str = "dynamo-storage";
 
 const BTRFS: Need = Need {
     name: "mkfs.btrfs",
@@ -30,7 +31,7 @@ const BTRFS: Need = Need {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Given to `cargo test` as they are: filters, `-p <crate>`, `-- --nocapture`.
+    /// The arguments of `cargo test`: a filter, `-p <crate>`, `-- --nocapture`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
@@ -38,86 +39,87 @@ pub(crate) struct Options {
 /// Sets up and runs the tests.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     if !options.arguments.is_empty() {
-        setup::run(workspace)?;
-        return must_succeed(&mut cargo_test(workspace, &options.arguments));
+        return selected(workspace, &Arguments::parse(&options.arguments));
     }
-    let checks = Checks::begin(workspace, ci::journal().is_some())?;
+    let checks = Checks::begin(workspace, ci::journal().is_some() && ci::gate_resumes())?;
     all(workspace, &checks);
     checks.end()
 }
 
-/// Runs all tests, each suite as one check.
+pub(crate) fn provide_tools() -> Result<()> {
+    provide(&[BTRFS])
+}
+
+/// Builds all tests except the doc tests.
+pub(crate) fn build(workspace: &Workspace) -> Result<()> {
+    setup::run(workspace)?;
+    must_succeed(workspace.cargo().args(["test", "--workspace", "--tests", "--no-run"]))
+}
+
+/// Runs the doc tests and the tests of every crate.
 pub(crate) fn all(workspace: &Workspace, checks: &Checks) {
-    let build = || setup::run(workspace).and_then(|()| suites::build(workspace, checks));
-    let Some(suites) = checks.prepare(STEP, "the build of the tests", build) else { return };
-    if let Err(error) = provide(&[BTRFS]) {
+    let prepare = || build(workspace).and_then(|()| inputs_by_crate(workspace, checks));
+    let Some(crates) = checks.prepare(STEP, "the build of the tests", prepare) else { return };
+    if let Err(error) = provide_tools() {
         progress(&format!("one test of dynamo-storage will check nothing: {error:#}"));
     }
-    let logs = workspace.target().join("test-logs");
-    let lane = |lane: Lane| {
-        for suite in suites.iter().filter(|suite| suite.lane == lane) {
-            checks.run(STEP, &suite.name, &suite.inputs, || suite.run(&logs).map(|()| Done::All));
-        }
-    };
     thread::scope(|scope| {
-        scope.spawn(|| lane(Lane::Pure));
-        scope.spawn(|| lane(Lane::Node));
-        lane(Lane::Other);
-        let crates = checks.packages().iter().filter(|package| !package.layer().is_empty());
-        let inputs: Vec<Input> = crates.map(|package| Input::tests(&package.name)).collect();
-        checks.run(STEP, DOC_TESTS, &inputs, || {
-            let mut cargo = cargo_test(workspace, &[]);
-            suites::run_logged(cargo.arg("--doc"), DOC_TESTS, &logs).map(|()| Done::All)
+        scope.spawn(|| {
+            let inputs: Vec<Input> = crates.iter().map(|(name, _)| Input::tests(name)).collect();
+            checks.run(STEP, "doc tests", &inputs, || {
+                let mut cargo = runner::cargo_test(workspace);
+                cargo.args(["--workspace", "--doc", "--quiet", "--no-fail-fast"]);
+                output_of(&mut cargo).map(|(results, _)| say(results.trim()))
+            });
+        });
+        checks.run_batch(STEP, "unit and integration tests", &crates, |pending| {
+            runner::run(workspace, &Arguments::of_packages(pending).for_cargo())
         });
     });
 }
 
-/// `cargo test` with all features unless the arguments choose: engines, test builders and the like
-/// hide behind them.
-fn cargo_test(workspace: &Workspace, arguments: &[String]) -> Command {
-    let mut cargo = workspace.cargo();
-    cargo.arg("test");
-    if !names(arguments, &["-p", "--package", "--workspace", "--all"]) {
-        cargo.arg("--workspace");
-    }
-    if !names(arguments, &["-F", "--features", "--all-features", "--no-default-features"]) {
-        cargo.arg("--all-features");
-    }
-    if !names(arguments, &["--no-fail-fast"]) {
-        cargo.arg("--no-fail-fast");
-    }
-    cargo.args(arguments);
-    cargo
+/// Runs the storage tests against the static RocksDB that packages contain.
+pub(crate) fn storage_on_archive(workspace: &Workspace, options: &[&str]) -> Result<()> {
+    let mut cargo = runner::cargo_test(workspace);
+    setup::link_archive_in(workspace, &mut cargo)?;
+    cargo.args(Arguments::of_packages(&[STORAGE]).for_cargo());
+    must_succeed(cargo.arg("--tests").args(options))
 }
 
-/// Whether one of these options is among the arguments for Cargo, alone or with its value.
-fn names(arguments: &[String], options: &[&str]) -> bool {
-    let is_one = |argument: &String, option: &str| {
-        let is_short = !option.starts_with("--");
-        argument.strip_prefix(option).is_some_and(|rest| {
-            rest.is_empty() || rest.starts_with('=') || (is_short && !argument.starts_with("--"))
-        })
-    };
-    let for_cargo = arguments.iter().take_while(|argument| *argument != "--");
-    for_cargo.into_iter().any(|argument| options.iter().any(|option| is_one(argument, option)))
+fn selected(workspace: &Workspace, arguments: &Arguments) -> Result<()> {
+    let packages = packages::read(workspace)?;
+    if !arguments.selects_only(&packages, Package::is_pure) {
+        setup::run(workspace)?;
+    }
+    let words = arguments.for_cargo();
+    if arguments.needs_cargo_test() {
+        return must_succeed(runner::cargo_test(workspace).args(words));
+    }
+    runner::run(workspace, &words)?;
+    // Like `cargo test`, a filter leaves out the doc tests.
+    if arguments.has_filter() || arguments.selects_only(&packages, |it| !it.has_library()) {
+        return Ok(());
+    }
+    must_succeed(runner::cargo_test(workspace).arg("--doc").args(words))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::names;
-
-    #[test]
-    fn an_option_is_recognised_in_all_its_spellings() {
-        let named = |line: &str| {
-            let words: Vec<String> = line.split(' ').map(ToOwned::to_owned).collect();
-            names(&words, &["-p", "--package"])
-        };
-        for line in ["-p dynamo-ring", "-pdynamo-ring", "seam --package=dynamo-ring", "--package a"]
-        {
-            assert!(named(line), "{line}");
+/// The inputs of each crate's tests, including the pages of the manual that they read.
+fn inputs_by_crate<'a>(
+    workspace: &Workspace,
+    checks: &'a Checks,
+) -> Result<Vec<(&'a str, Vec<Input>)>> {
+    let mut crates = Vec::new();
+    for package in checks.packages().iter().filter(|package| package.name != FEATURES) {
+        let mut inputs = vec![Input::tests(&package.name), Input::path(runner::CONFIGURATION)];
+        if package.name == env!("CARGO_PKG_NAME") {
+            // One of xtask's tests applies `tidy` to every file.
+            inputs.push(Input::path(""));
         }
-        for line in ["seam", "-- -p", "--packages", "--profile release"] {
-            assert!(!named(line), "{line}");
+        for file in checks.files_in(&package.folder).filter(|file| file.ends_with(".rs")) {
+            let source = fs_err::read_to_string(workspace.root().join(file))?;
+            inputs.extend(source.lines().flat_map(ci::named_paths).map(Input::Path));
         }
+        crates.push((package.name.as_str(), inputs));
     }
+    Ok(crates)
 }

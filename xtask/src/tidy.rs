@@ -12,6 +12,7 @@ mod citations;
 mod clock_access;
 mod commands;
 mod documents;
+mod features;
 mod layers;
 mod lock_file;
 mod machines;
@@ -92,7 +93,7 @@ fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
 }
 
 fn check_all(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
-    let rules: [Rule; 13] = [
+    let rules: [Rule; 14] = [
         layers::check,
         purity::check,
         thin_node::check,
@@ -100,6 +101,7 @@ fn check_all(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
         planted_bugs::check,
         modules::check,
         manifests::check,
+        features::check,
         documents::check,
         citations::check,
         commands::check,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::env;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -15,10 +15,11 @@ use crate::console::complain;
 const QUOTED_LINES_MAX: usize = 4;
 
 /// The repository that this program was built from or is run in.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Workspace {
     root: PathBuf,
     target: PathBuf,
+    has_lowest_priority: bool,
 }
 
 impl Workspace {
@@ -36,7 +37,7 @@ impl Workspace {
             Some(chosen) => env::current_dir().context("no current directory")?.join(chosen),
             None => root.join("target"),
         };
-        Ok(Self { root: root.to_owned(), target })
+        Ok(Self { root: root.to_owned(), target, has_lowest_priority: false })
     }
 
     /// The top of the tree.
@@ -55,9 +56,25 @@ impl Workspace {
         self.root.join("target")
     }
 
+    /// The same workspace, whose commands take only the CPU time that other processes leave.
+    pub(crate) fn at_lowest_priority(&self) -> Self {
+        Self { has_lowest_priority: true, ..self.clone() }
+    }
+
     /// Cargo at the top of the tree.
     pub(crate) fn cargo(&self) -> Command {
-        let mut cargo = cargo_command();
+        self.command(&cargo_program())
+    }
+
+    /// A program at the top of the tree, with the environment that Cargo needs.
+    pub(crate) fn command(&self, program: &OsStr) -> Command {
+        let mut cargo = if self.has_lowest_priority {
+            let mut nice = clean_command("nice".as_ref());
+            nice.arg("-n19").arg(program);
+            nice
+        } else {
+            clean_command(program)
+        };
         cargo.current_dir(&self.root).env("CARGO_TARGET_DIR", &self.target);
         cargo
     }
@@ -66,7 +83,11 @@ impl Workspace {
 /// Cargo without the variables that describe the xtask package. They would rerun every build script
 /// that watches them.
 pub(crate) fn cargo_command() -> Command {
-    let mut cargo = Command::new(cargo_program());
+    clean_command(&cargo_program())
+}
+
+fn clean_command(program: &OsStr) -> Command {
+    let mut cargo = Command::new(program);
     // This program has inherited the value from before its setup, which may have changed the library.
     cargo.env_remove("ROCKSDB_STATIC");
     for (name, _) in env::vars_os() {

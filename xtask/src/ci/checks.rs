@@ -1,7 +1,7 @@
 //! Runs one check after the other: skips those that have passed with the same inputs, and goes on
 //! after a failure.
 
-use std::env;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Instant;
@@ -16,20 +16,14 @@ use crate::console::progress;
 use crate::tidy::packages::Package;
 use crate::workspace::Workspace;
 
-/// How much a check did that found no fault.
-#[derive(Debug)]
-pub(crate) enum Done {
-    All,
-    /// It left something out for this reason, so the next run must repeat it.
-    Less(String),
-}
-
 /// The checks of one process. Several threads may run them.
 #[derive(Debug)]
 pub(crate) struct Checks {
     records: Records,
     /// Whether a check that has passed with the same inputs is skipped.
     resumes: bool,
+    /// The checks that resume even if the others do not.
+    always_resumed: BTreeSet<String>,
     /// The file in which `.ci/run` collects the outcomes of its commands.
     journal: Option<PathBuf>,
     began: Instant,
@@ -37,14 +31,29 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    /// With `CI=true`, no check is skipped whatever `may_resume` says.
-    pub(crate) fn begin(workspace: &Workspace, may_resume: bool) -> Result<Self> {
-        let resumes = may_resume && env::var_os("CI").is_none_or(|value| value != "true");
+    pub(crate) fn begin(workspace: &Workspace, resumes: bool) -> Result<Self> {
         Ok(Self::new(Records::of(workspace)?, resumes, report::journal()))
     }
 
     fn new(records: Records, resumes: bool, journal: Option<PathBuf>) -> Self {
-        Self { records, resumes, journal, began: clock::now(), entries: Mutex::default() }
+        Self {
+            records,
+            resumes,
+            always_resumed: BTreeSet::new(),
+            journal,
+            began: clock::now(),
+            entries: Mutex::default(),
+        }
+    }
+
+    pub(super) fn always_resume<'a>(&mut self, checks: impl Iterator<Item = &'a String>) {
+        self.always_resumed.extend(checks.cloned());
+    }
+
+    /// Whether [`Self::run`] would skip the check, because it has passed with these inputs.
+    pub(super) fn will_skip(&self, check: &str, inputs: &[Input]) -> Result<bool> {
+        let resumes = self.resumes || self.always_resumed.contains(check);
+        Ok(resumes && self.records.record(check, inputs)?.holds()?)
     }
 
     pub(crate) fn packages(&self) -> &[Package] {
@@ -62,22 +71,42 @@ impl Checks {
         step: &str,
         check: &str,
         inputs: &[Input],
-        work: impl FnOnce() -> Result<Done>,
+        work: impl FnOnce() -> Result<()>,
+    ) {
+        self.run_batch(step, check, &[(check, inputs.to_vec())], |_| work());
+    }
+
+    /// Runs a check whose items have separate inputs and records. `work` gets the items that have not
+    /// passed yet, and they all pass or fail together.
+    pub(crate) fn run_batch(
+        &self,
+        step: &str,
+        check: &str,
+        items: &[(&str, Vec<Input>)],
+        work: impl FnOnce(&[&str]) -> Result<()>,
     ) {
         self.note(step, check, || {
-            let record = self.records.record(check, inputs)?;
-            if self.resumes && record.holds()? {
+            let (mut pending, mut records) = (Vec::new(), Vec::new());
+            for (item, inputs) in items {
+                if !self.will_skip(item, inputs)? {
+                    let record = self.records.record(item, inputs)?;
+                    record.forget()?;
+                    pending.push(*item);
+                    records.push(record);
+                }
+            }
+            if pending.is_empty() {
                 progress(&format!("skipping {check}: it has passed with the same inputs"));
                 return Ok(Outcome::Unchanged);
             }
-            record.forget()?;
             progress(&format!("checking {check}"));
-            if let Done::Less(reason) = work()? {
-                progress(&format!("{check} is incomplete: {reason}"));
-                return Ok(Outcome::Incomplete(reason));
-            }
-            if !record.keep()? {
-                progress(&format!("{check} will run again, because its inputs changed meanwhile"));
+            work(&pending)?;
+            for (item, record) in pending.iter().zip(records) {
+                if !record.keep()? {
+                    progress(&format!(
+                        "{item} will run again, because its inputs changed meanwhile"
+                    ));
+                }
             }
             Ok(Outcome::Passed)
         });

@@ -99,8 +99,12 @@ impl Records {
         self.stamps.keys().map(String::as_str).filter(move |file| is_in(file, folder))
     }
 
+    pub(super) fn selection(&self, inputs: &[Input]) -> Result<Selection> {
+        Selection::of(inputs, &self.packages, &self.embedded)
+    }
+
     pub(super) fn record(&self, check: &str, inputs: &[Input]) -> Result<Record<'_>> {
-        let selection = Selection::of(inputs, &self.packages, &self.embedded)?;
+        let selection = self.selection(inputs)?;
         let files: Vec<_> = self.hashes.iter().filter(|(path, _)| selection.has(path)).collect();
         let hash = format!("{:016x}\n", hash_of(&(check, &self.setting, files)));
         let file = self.directory.join(check.replace([' ', '/'], "_"));

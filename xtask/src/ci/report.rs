@@ -23,7 +23,6 @@ pub(super) enum Outcome {
     Passed,
     /// Skipped, because it has passed with the same inputs.
     Unchanged,
-    Incomplete(String),
     Failed(String),
 }
 
@@ -75,15 +74,14 @@ pub(super) fn verdict(entries: &[Entry]) -> Result<()> {
 }
 
 impl Outcome {
-    const WORDS: [&str; 4] = ["FAILED", "incomplete", "passed", "unchanged"];
+    const WORDS: [&str; 3] = ["FAILED", "passed", "unchanged"];
 
     fn word(&self) -> Option<&'static str> {
-        let [failed, incomplete, passed, unchanged] = Self::WORDS;
+        let [failed, passed, unchanged] = Self::WORDS;
         match self {
             Self::Prepared => None,
             Self::Passed => Some(passed),
             Self::Unchanged => Some(unchanged),
-            Self::Incomplete(_) => Some(incomplete),
             Self::Failed(_) => Some(failed),
         }
     }
@@ -92,7 +90,10 @@ impl Outcome {
 /// One row for each step, with the counts of its checks if it has several.
 fn steps(entries: &[Entry]) -> Vec<Vec<String>> {
     let mut rows = vec![["step", "outcome", "seconds"].map(str::to_owned).to_vec()];
-    for step in entries.chunk_by(|one, other| one.step == other.step) {
+    // Concurrent steps end their checks in any order.
+    let mut by_step: Vec<&Entry> = entries.iter().collect();
+    by_step.sort_by_key(|entry| entries.iter().position(|first| first.step == entry.step));
+    for step in by_step.chunk_by(|one, other| one.step == other.step) {
         let words: Vec<&str> = step.iter().filter_map(|entry| entry.outcome.word()).collect();
         let counted = Outcome::WORDS.iter().filter_map(|word| {
             let count = words.iter().filter(|it| *it == word).count();
@@ -111,11 +112,11 @@ fn steps(entries: &[Entry]) -> Vec<Vec<String>> {
     rows
 }
 
-/// One row for each check that failed or did less.
+/// One row for each check that failed.
 fn problems(entries: &[Entry]) -> Vec<Vec<String>> {
     let mut rows = vec![["check", "outcome", "reason"].map(str::to_owned).to_vec()];
     for Entry { check, outcome, .. } in entries {
-        if let Outcome::Failed(reason) | Outcome::Incomplete(reason) = outcome {
+        if let Outcome::Failed(reason) = outcome {
             let line = reason.split_whitespace().collect::<Vec<_>>().join(" ");
             let word = outcome.word().unwrap_or_default().to_owned();
             rows.push(vec![check.clone(), word, format!("{line:.REASON_CHARACTERS_MAX$}")]);
@@ -139,8 +140,8 @@ mod tests {
     fn the_report_has_a_row_for_each_step_and_one_for_each_problem() {
         let entries = [
             entry("format", "format", Outcome::Unchanged, [0, 0]),
-            entry("upgrade", "upgrade", Outcome::Incomplete("no time".into()), [0, 0]),
             entry("test", "build", Outcome::Prepared, [1, 3]),
+            entry("model", "model", Outcome::Passed, [0, 4]),
             entry("test", "ring", Outcome::Passed, [3, 5]),
             entry("test", "node", Outcome::Failed("two\n  lines".into()), [3, 9]),
             entry("test", "doc tests", Outcome::Passed, [5, 8]),
@@ -148,12 +149,9 @@ mod tests {
         let lines = |rows: Vec<Vec<String>>| rows.iter().map(|it| it.join("|")).collect::<Vec<_>>();
         assert_eq!(
             lines(steps(&entries))[1..],
-            ["format|unchanged|0.0", "upgrade|incomplete|0.0", "test|1 FAILED, 2 passed|8.0"]
+            ["format|unchanged|0.0", "test|1 FAILED, 2 passed|8.0", "model|passed|4.0"]
         );
-        assert_eq!(
-            lines(problems(&entries))[1..],
-            ["upgrade|incomplete|no time", "node|FAILED|two lines"]
-        );
+        assert_eq!(lines(problems(&entries))[1..], ["node|FAILED|two lines"]);
         assert!(verdict(&entries[..4]).is_ok() && verdict(&entries).is_err());
     }
 }

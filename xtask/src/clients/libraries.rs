@@ -23,7 +23,7 @@ pub(super) const PHPREDIS_SESSION: &str = "phpredis-session";
 const PHP: [&str; 3] = [PHPREDIS_SESSION, "laravel", "symfony"];
 pub(super) const WITH_LOCKS: [&str; 4] = ["redis-py", PHPREDIS_SESSION, "laravel", "symfony"];
 
-const GO: Need = Need {
+pub(crate) const GO: Need = Need {
     name: "Go",
     why: "to run go-redis; scripts/clients/go.mod names the release",
     debian_package: "golang-go",
@@ -37,6 +37,12 @@ pub(super) fn names() -> Vec<&'static str> {
 /// An interpreter that has the Python libraries.
 pub(crate) fn python(workspace: &Workspace) -> Result<PathBuf> {
     python::with_requirements(&workspace.root().join(SOURCES).join("requirements.txt"))
+}
+
+pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {
+    provide(&[GO, npm::NPM, super::REDIS])?;
+    provide(&php::NEEDS)?;
+    python(workspace).map(drop)
 }
 
 pub(super) struct Installed {

@@ -13,7 +13,7 @@ pub(super) const LOCKS: &str = "php-locks.php";
 const FILES: [&str; 3] = [CLIENTS, LOCKS, "php-shared.php"];
 const STANDARD: &str = "--standard=phpcs.xml";
 
-const NEEDS: [Need; 8] = [
+pub(super) const NEEDS: [Need; 8] = [
     need("PHP 8.1 or newer", "php-cli", || holds("PHP_VERSION_ID >= 80100")),
     need("phpredis", "php-redis", || holds("extension_loaded('redis')")),
     need("Laravel's cache", "php-illuminate-cache", || has("Illuminate/Cache")),

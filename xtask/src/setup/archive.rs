@@ -39,6 +39,11 @@ impl Archive {
         has_library(&self.directory)
     }
 
+    /// Whether the clone with this target directory builds with the archive.
+    pub(super) fn is_linked_from(&self, target: &Path) -> bool {
+        fs::read_link(target.join("rocksdb")).is_ok_and(|linked| linked == self.directory)
+    }
+
     /// Compiles the archive unless it is there, and returns its directory.
     pub(super) fn ensure(self) -> Result<PathBuf> {
         make_once(&self.directory, has_library, |directory| {

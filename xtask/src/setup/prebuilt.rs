@@ -34,13 +34,21 @@ const LIBRARIES: [&str; 2] = ["librocksdb.so", "libstdc++.so"];
 /// Installs the library unless it is there, and returns its directory. Returns `None` if that needs
 /// micromamba and the machine has none, or if the build is not for this machine.
 pub(super) fn ensure() -> Result<Option<PathBuf>> {
-    let directory = shared_cache::path(&format!("conda-rocksdb-{ROCKSDB}-{BUILD}"))?;
+    let directory = directory()?;
     if let Some(micromamba) = find_program("micromamba")
         && (OS, ARCH) == ("linux", "x86_64")
     {
         make_once(&directory, is_complete, |fresh| install(&micromamba, fresh, &directory))?;
     }
     Ok(is_complete(&directory).then_some(directory))
+}
+
+pub(super) fn is_installed() -> Result<bool> {
+    Ok(is_complete(&directory()?))
+}
+
+fn directory() -> Result<PathBuf> {
+    shared_cache::path(&format!("conda-rocksdb-{ROCKSDB}-{BUILD}"))
 }
 
 /// A cache that has moved is incomplete, because the sonames lead to its old place.

@@ -51,6 +51,12 @@ const NEEDS: [Need; 4] = [
 
 /// Checks Rust, and provides everything else that the build needs.
 pub(super) fn ensure() -> Result<()> {
+    if env::consts::OS != "linux" {
+        bail!(
+            "nodes need Linux, so use a virtual machine or a container; the crates in crates/model \
+             and crates/protocol need no setup: try `cargo xtask test -p dynamo-ring`"
+        );
+    }
     let rustc = version_line("rustc", &["--version"])?;
     check_rust(&rustc)?;
     for (component, arguments) in [("rustfmt", ["fmt", "--version"]), ("clippy", ["clippy", "-V"])]

@@ -69,11 +69,11 @@ const ALL: &[&[&str]] = &[
     SEAM,
     WIRED,
     BENCH,
-    &["dynamo-node", "dynamo-cli", "dynamo-testbed"],
+    &["dynamo-advice", "dynamo-page", "dynamo-node", "dynamo-cli", "dynamo-testbed"],
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments"],
 ];
 
-const TABLE: [Row; 37] = [
+const TABLE: [Row; 38] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -127,6 +127,7 @@ const TABLE: [Row; 37] = [
     row("check", "dynamo-chaos", ALL),
     // Experiments on placement and gossip run no cluster.
     row("check", "dynamo-experiments", &[MODEL, MACHINES]),
+    row("check", "dynamo-features", ALL),
 ];
 
 /// Layers from the bottom up: the tests of a crate may use its own layer and what is below it.

@@ -1,6 +1,6 @@
 //! The workspace's packages as Cargo sees them, cut down to what rules ask about.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail};
 use cargo_metadata::{DependencyKind, MetadataCommand, TargetKind};
@@ -15,6 +15,8 @@ pub(crate) struct Package {
     pub(crate) folder: String,
     /// Both workspace members and external crates.
     pub(crate) dependencies: Vec<Dependency>,
+    /// The features that it declares.
+    pub(crate) features: BTreeSet<String>,
     /// The files that Cargo compiles; all others are reached from these.
     pub(crate) roots: Vec<Root>,
 }
@@ -23,6 +25,15 @@ impl Package {
     /// Its manifest, from the top of the tree.
     pub(crate) fn manifest(&self) -> String {
         format!("{}/Cargo.toml", self.folder)
+    }
+
+    pub(crate) fn has_library(&self) -> bool {
+        self.roots.iter().any(|root| root.kind == RootKind::Library)
+    }
+
+    /// Whether it belongs to a layer without IO, whose tests need only Rust.
+    pub(crate) fn is_pure(&self) -> bool {
+        super::layers::is_pure(self.layer())
     }
 
     /// The layer in the folder `crates/<layer>/<name>`; empty for a package elsewhere.
@@ -43,6 +54,8 @@ pub(crate) struct Dependency {
     pub(crate) key: String,
     /// Whether it is a dev-dependency, or enabled only by the feature `testing`.
     pub(crate) only_for_tests: bool,
+    /// The features that it requests, including those in the workspace's manifest.
+    pub(crate) features: BTreeSet<String>,
 }
 
 /// A file that Cargo compiles.
@@ -95,11 +108,13 @@ pub(crate) fn read(workspace: &Workspace) -> Result<Vec<Package>> {
             only_for_tests: dependency.kind == DependencyKind::Development
                 || dependency.optional
                     && is_enabled_by_testing(&package.features, &dependency.name),
+            features: dependency.features.iter().cloned().collect(),
         });
         packages.push(Package {
             name: package.name.to_string(),
             folder,
             dependencies: dependencies.collect(),
+            features: package.features.keys().cloned().collect(),
             roots,
         });
     }
@@ -122,6 +137,7 @@ impl Package {
             name: written.trim_start_matches('~').to_owned(),
             key: written.trim_start_matches('~').to_owned(),
             only_for_tests: written.starts_with('~'),
+            features: BTreeSet::new(),
         });
         let root =
             Root { path: format!("{folder}/src/lib.rs"), kind: RootKind::Library, is_tested: true };
@@ -129,6 +145,7 @@ impl Package {
             name,
             folder: folder.to_owned(),
             dependencies: dependencies.collect(),
+            features: BTreeSet::new(),
             roots: vec![root],
         }
     }

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use anyhow::{Result, bail};
 use tempfile::TempDir;
 
-use super::{Checks, Done, Input, Records, report};
+use super::{Checks, Input, Records, report};
 use crate::tidy::packages::Package;
 
 const SOURCE: &str = "crates/model/ring/src/lib.rs";
@@ -37,12 +37,12 @@ impl Tree {
     }
 
     /// Whether a new run does the work of the check.
-    fn runs(&self, work: impl FnOnce() -> Result<Done>) -> bool {
+    fn runs(&self, work: impl FnOnce() -> Result<()>) -> bool {
         runs(&self.checks("rustc 1", true), work)
     }
 }
 
-fn runs(checks: &Checks, work: impl FnOnce() -> Result<Done>) -> bool {
+fn runs(checks: &Checks, work: impl FnOnce() -> Result<()>) -> bool {
     let mut ran = false;
     checks.run("step", "check", &[Input::code("ring")], || {
         ran = true;
@@ -51,8 +51,8 @@ fn runs(checks: &Checks, work: impl FnOnce() -> Result<Done>) -> bool {
     ran
 }
 
-fn pass() -> Result<Done> {
-    Ok(Done::All)
+fn pass() -> Result<()> {
+    Ok(())
 }
 
 #[test]
@@ -91,10 +91,9 @@ fn a_page_that_a_crate_embeds_is_one_of_its_inputs() {
 }
 
 #[test]
-fn a_check_that_failed_or_did_less_runs_again() {
+fn a_check_that_failed_runs_again() {
     let tree = Tree::new();
     assert!(tree.runs(|| bail!("broken")));
-    assert!(tree.runs(|| Ok(Done::Less("no time is left".into()))));
     assert!(tree.runs(pass));
 }
 
@@ -104,6 +103,32 @@ fn a_run_that_does_not_resume_ignores_a_record_and_removes_it_on_a_failure() {
     assert!(tree.runs(pass));
     assert!(runs(&tree.checks("rustc 1", false), || bail!("flaky")));
     assert!(tree.runs(pass));
+}
+
+#[test]
+fn a_check_of_the_full_tier_resumes_even_if_the_gate_does_not() {
+    let tree = Tree::new();
+    assert!(tree.runs(pass));
+    let mut checks = tree.checks("rustc 1", false);
+    checks.always_resume(["check".to_owned()].iter());
+    assert!(!runs(&checks, pass));
+}
+
+#[test]
+fn a_batch_repeats_only_the_items_that_failed_or_changed() {
+    let tree = Tree::new();
+    let items = [("code", vec![Input::code("ring")]), ("docs", vec![Input::path("docs")])];
+    let pending = |work: fn() -> Result<()>| {
+        let mut ran = String::new();
+        tree.checks("", true).run_batch("step", "batch", &items, |pending| {
+            ran = pending.join(" ");
+            work()
+        });
+        ran
+    };
+    assert_eq!(pending(pass), "code docs");
+    tree.write("docs/page.md", "second");
+    assert_eq!([pending(|| bail!("broken")), pending(pass), pending(pass)], ["docs", "docs", ""]);
 }
 
 #[test]

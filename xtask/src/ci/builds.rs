@@ -1,0 +1,65 @@
+//! Compiles the programs of the selected checks before any of them starts real nodes.
+
+use std::collections::BTreeSet;
+use std::thread;
+
+use anyhow::Result;
+
+use super::Checks;
+use crate::optimise::programs_for_users;
+use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
+use crate::simulate::{self, SIMULATOR};
+use crate::workspace::Workspace;
+use crate::{model, release, sweep, test};
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Build {
+    Tests,
+    Programs,
+    Examples,
+    /// The node that counts its allocations.
+    CountedNode,
+    LastRelease,
+    /// The programs and the storage tests, linked with the static RocksDB.
+    WithArchive,
+    Simulator,
+    PlantedBugs,
+    Model,
+}
+
+/// The simulations have their own target directory, so they build concurrently with everything else.
+/// That keeps all cores busy while one build waits for a large crate.
+pub(super) fn run(workspace: &Workspace, checks: &Checks, builds: &BTreeSet<&Build>) {
+    let run_all = |simulations: bool| {
+        for build in builds.iter().filter(|build| build.is_simulation() == simulations) {
+            checks.prepare("build", &format!("the build {build:?}"), || build.run(workspace));
+        }
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| run_all(true));
+        run_all(false);
+    });
+}
+
+impl Build {
+    fn is_simulation(&self) -> bool {
+        matches!(self, Self::Simulator | Self::PlantedBugs | Self::Model)
+    }
+
+    fn run(&self, workspace: &Workspace) -> Result<()> {
+        match self {
+            Self::Tests => test::build(workspace),
+            Self::Programs => programs::build(workspace, &[NODE, COMMAND, CHAOS], DEV).map(drop),
+            Self::Examples => programs::build_examples(workspace, &EXAMPLES).map(drop),
+            Self::CountedNode => sweep::build_counted_node(workspace).map(drop),
+            Self::LastRelease => release::build(workspace, DEV).map(drop),
+            Self::WithArchive => {
+                programs_for_users(workspace, DEV)?;
+                test::storage_on_archive(workspace, &["--no-run"])
+            }
+            Self::Simulator => simulate::build_tests(workspace, &[SIMULATOR]),
+            Self::PlantedBugs => simulate::build_tests(workspace, &simulate::TESTED),
+            Self::Model => simulate::build_tests(workspace, &[model::PACKAGE]),
+        }
+    }
+}

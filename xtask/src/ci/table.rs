@@ -1,0 +1,302 @@
+//! Every check, with its tier, its inputs and its prerequisites.
+//!
+//! A new check belongs in the full tier, unless it saves as much time in the gate as it takes.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::Part::{self, Exclusive, Lints, Programs, Simulations};
+use super::builds::Build;
+use super::inputs::Input;
+use crate::passed::Passed;
+use crate::programs::{CHAOS, COMMAND, DEV, NODE, Program};
+use crate::simulate::SIMULATOR;
+use crate::workspace::{Workspace, must_succeed};
+use crate::{
+    alerts, browser, chaos, clients, crates, drill, examples, image, model, openapi, package,
+    paper, release, s3, scripts, semver, setup, shop, simulate, soak, sweep, test, tidy,
+};
+
+/// Seeds from this one on include consumers of change feeds.
+const FIRST_FEED_SEED: u64 = 1_000_001;
+/// The simulator must find each planted bug within this many seeds.
+const PLANTED_WITHIN: u64 = 200;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Tier {
+    Gate,
+    Full(Group),
+}
+
+impl Tier {
+    /// A check that takes longer counts as hung. The slowest take about a third of this on two cores.
+    pub(super) fn timeout(self) -> Duration {
+        Duration::from_mins(if self == Self::Gate { 30 } else { 75 })
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, clap::ValueEnum)]
+pub(super) enum Group {
+    /// Run after changing the model, the protocol, the checker or the simulator.
+    Protocol,
+    /// Run after changing the runtime, transport, storage or membership.
+    Faults,
+    /// Run after changing listeners, budgets or storage.
+    Limits,
+    /// Run after changing formats, public types, backups or packaging.
+    Release,
+}
+
+impl Group {
+    pub(super) fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+}
+
+type Task = dyn Fn(&Workspace) -> Result<()> + Sync;
+
+pub(super) enum Work {
+    /// `cargo xtask test`, which has its own records and timeouts.
+    Tests,
+    Task(Box<Task>),
+}
+
+pub(super) struct Check {
+    pub(super) tier: Tier,
+    pub(super) part: Part,
+    /// The name for `--skip` and in the report, which several checks may share.
+    pub(super) step: &'static str,
+    /// Identifies the check's record, so it must be unique.
+    pub(super) name: String,
+    pub(super) inputs: Vec<Input>,
+    /// Installs the tools of the check, or fails with the remedy.
+    pub(super) prerequisites: fn(&Workspace) -> Result<()>,
+    pub(super) builds: &'static [Build],
+    pub(super) work: Work,
+}
+
+pub(super) fn all(workspace: &Workspace) -> Result<Vec<Check>> {
+    let mut table = gate();
+    for (group, checks) in [
+        (Group::Protocol, protocol_group()),
+        (Group::Faults, faults_group()),
+        (Group::Limits, limits_group()),
+        (Group::Release, release_group(workspace)?),
+    ] {
+        table.extend(checks.into_iter().map(|check| Check { tier: Tier::Full(group), ..check }));
+    }
+    Ok(table)
+}
+
+fn gate() -> Vec<Check> {
+    let pages = [examples::TUNING_PAGE, examples::CONDITIONS_PAGE, examples::CHANGES_PAGE];
+    vec![
+        check(Lints, "format", format).reads(&["crates", "xtask", "rustfmt.toml"]),
+        check(Lints, "tidy", tidy::run).reads(&[""]),
+        check(Lints, "scripts", |it| scripts::run(it, &scripts::Options::default()))
+            .reads(&["scripts", "docs/clients"])
+            .needs(scripts::provide_tools),
+        check(Lints, "alerts", alerts::run)
+            .reads(&["docs/monitoring"])
+            .needs(|_| alerts::provide_tools()),
+        check(Lints, "clippy", clippy).reads(&["crates", "xtask", "clippy.toml"]),
+        Check::new(Programs, "test", Work::Tests)
+            .needs(|_| test::provide_tools())
+            .after(&[Build::Tests]),
+        check(Programs, "examples", |it| examples::run(it, &examples::Options::FOR_CI))
+            .runs(&[NODE, COMMAND, CHAOS])
+            .reads(&["docs/clients"])
+            .reads(&pages)
+            .needs(|_| examples::provide_tools())
+            .after(&[Build::Programs, Build::Examples]),
+        check(Programs, "openapi", |it| openapi::run(it, &openapi::Options::FOR_CI))
+            .runs(&[NODE])
+            .reads(&[openapi::CONFIGURATION, openapi::HOOKS])
+            .needs(|_| openapi::provide_tools()),
+        check(Programs, "clients", |it| clients::run(it, &clients::Options::default()))
+            .runs(&[NODE])
+            .reads(&["scripts"])
+            .needs(clients::libraries::provide_tools),
+        check(Programs, "shop", |it| shop::run(it, &shop::Options::default()))
+            .runs(&[NODE, CHAOS])
+            .reads(&["scripts/shop", "scripts/clients"])
+            .needs(|it| clients::libraries::python(it).map(drop)),
+        check(Programs, "browser", |it| browser::run(it, &browser::Options::default()))
+            .runs(&[NODE, COMMAND])
+            .reads(&["scripts/browser"])
+            .needs(|it| browser::provide_tools(it).map(drop)),
+        scenario("chaos", "mixed"),
+        scenario("chaos", "redis"),
+        scenario("chaos", "linearizable"),
+        check(Simulations, "regressions", simulate::regressions)
+            .with_inputs([Input::tests(SIMULATOR)])
+            .after(&[Build::Simulator]),
+        seeds(1, 300),
+        seeds(FIRST_FEED_SEED, 100),
+    ]
+}
+
+fn protocol_group() -> Vec<Check> {
+    vec![
+        check(Simulations, "planted bugs", planted_bugs)
+            .with_inputs(simulate::TESTED.map(Input::tests))
+            .after(&[Build::PlantedBugs]),
+        check(Simulations, "model", |it| model::run(it, &model::Options::default()))
+            .with_inputs([Input::tests(model::PACKAGE)])
+            .after(&[Build::Model]),
+        // These batches overlap the gate's seeds, because the minimum counts of the rarest events apply
+        // only to batches of this size.
+        seeds(1, 1_000),
+        seeds(FIRST_FEED_SEED, 1_000),
+        seeds(1_001, 1_000),
+    ]
+}
+
+fn faults_group() -> Vec<Check> {
+    let mut checks = vec![
+        // This includes the gate's scenarios, because only a run of all scenarios checks that every
+        // invariant had something to judge.
+        check(Programs, "chaos", chaos::run_without_upgrade).runs(&[NODE, COMMAND, CHAOS]),
+        check(Programs, "paper", paper::run_briefly).runs(&[NODE, CHAOS]),
+    ];
+    checks.extend(drill::DRILLS.map(|name| {
+        check(Exclusive, "drill", move |it| drill::run_small(it, name))
+            .named(format!("drill {name}"))
+            .runs(&[NODE, COMMAND, CHAOS])
+            .needs(|_| drill::provide_tools())
+    }));
+    checks
+}
+
+fn limits_group() -> Vec<Check> {
+    vec![
+        check(Exclusive, "soak", soak::run_briefly).runs(&[NODE, CHAOS]),
+        check(Exclusive, "sweep", sweep::run_briefly)
+            .runs(&[NODE, CHAOS])
+            .after(&[Build::Programs, Build::CountedNode]),
+    ]
+}
+
+fn release_group(workspace: &Workspace) -> Result<Vec<Check>> {
+    let libraries = crates::libraries(workspace.root())?;
+    let api = || libraries.iter().map(|library| Input::code(&library.name));
+    let root = workspace.root().canonicalize().context("cannot find the top of the tree")?;
+    let readmes = libraries.iter().filter_map(|library| {
+        let readme = library.readme()?.canonicalize().ok()?;
+        Some(Input::path(readme.strip_prefix(&root).ok()?.to_str()?))
+    });
+    // Optimised programs would take many minutes to build, and test the packaging no better.
+    let packaging = package::Options { check: true, profile: DEV.to_owned() };
+    Ok(vec![
+        scenario("upgrade", "upgrade")
+            .needs(release::require_commit)
+            .after(&[Build::Programs, Build::LastRelease]),
+        check(Programs, "s3", |it| s3::run(it, &s3::Options::FOR_CI))
+            .runs(&[NODE, COMMAND])
+            .reads(&[s3::TRIAL, s3::SERVERS])
+            .needs(|_| s3::minio().map(drop)),
+        check(Programs, "storage", |it| test::storage_on_archive(it, &[]))
+            .with_inputs([Input::tests(test::STORAGE)])
+            .needs(|_| test::provide_tools())
+            .after(&[Build::WithArchive]),
+        check(Programs, "package", move |it| package::run(it, &packaging))
+            .runs(&[NODE, COMMAND])
+            .reads(&["LICENSE"])
+            .after(&[Build::WithArchive]),
+        check(Programs, "image", |it| image::run(it, &image::Options::for_ci()))
+            .runs(&[NODE, COMMAND])
+            .reads(&["LICENSE", image::DEPLOY])
+            .needs(|_| image::provide_tools())
+            .after(&[Build::WithArchive]),
+        check(Programs, "crates", crates::run).with_inputs(api().chain(readmes)),
+        // This reuses the dependencies that `crates` has compiled.
+        check(Programs, "semver", semver::run).with_inputs(api()).needs(release::require_commit),
+    ])
+}
+
+fn check(
+    part: Part,
+    step: &'static str,
+    task: impl Fn(&Workspace) -> Result<()> + Sync + 'static,
+) -> Check {
+    Check::new(part, step, Work::Task(Box::new(task)))
+}
+
+impl Check {
+    fn new(part: Part, step: &'static str, work: Work) -> Self {
+        Self {
+            tier: Tier::Gate,
+            part,
+            step,
+            name: step.to_owned(),
+            inputs: Vec::new(),
+            prerequisites: |_| Ok(()),
+            builds: &[],
+            work,
+        }
+    }
+
+    fn named(self, name: String) -> Self {
+        Self { name, ..self }
+    }
+
+    fn with_inputs(mut self, inputs: impl IntoIterator<Item = Input>) -> Self {
+        self.inputs.extend(inputs);
+        self
+    }
+
+    fn reads(self, paths: &[&str]) -> Self {
+        self.with_inputs(paths.iter().copied().map(Input::path))
+    }
+
+    fn runs(self, programs: &[Program]) -> Self {
+        let code = programs.iter().map(|(package, _)| Input::code(package));
+        self.with_inputs(code).after(&[Build::Programs])
+    }
+
+    fn needs(self, prerequisites: fn(&Workspace) -> Result<()>) -> Self {
+        Self { prerequisites, ..self }
+    }
+
+    /// Replaces the builds that precede the check.
+    fn after(self, builds: &'static [Build]) -> Self {
+        Self { builds, ..self }
+    }
+}
+
+fn scenario(step: &'static str, name: &'static str) -> Check {
+    check(Programs, step, move |it| chaos::run(it, Passed::of(&format!("--scenario {name}"))))
+        .named(format!("chaos {name}"))
+        .runs(&[NODE, COMMAND, CHAOS])
+}
+
+fn seeds(first: u64, runs: u64) -> Check {
+    let options = Passed::of(&format!("--first-seed {first} --runs {runs}"));
+    check(Simulations, "simulate", move |it| simulate::run(it, &options))
+        .named(format!("seeds {first} to {}", first + runs - 1))
+        .with_inputs([Input::code(SIMULATOR)])
+        .after(&[Build::Simulator])
+}
+
+fn format(workspace: &Workspace) -> Result<()> {
+    must_succeed(workspace.cargo().args(["fmt", "--all", "--check"]))
+        .context("`cargo fmt --all` repairs the format")
+}
+
+fn clippy(workspace: &Workspace) -> Result<()> {
+    setup::run(workspace)?;
+    let mut cargo = workspace.cargo();
+    cargo.args(["clippy", "--locked", "--workspace", "--all-targets", "--all-features"]);
+    must_succeed(cargo.args(["--keep-going", "--", "-D", "warnings"]))
+}
+
+fn planted_bugs(workspace: &Workspace) -> Result<()> {
+    let options = Passed::of(&format!("--planted all --expect-found-within {PLANTED_WITHIN}"));
+    let by_seeds = simulate::run(workspace, &options);
+    let by_tests = must_succeed(simulate::planted_bug_tests(workspace).arg("--no-fail-fast"));
+    match (by_seeds, by_tests) {
+        (Err(first), Err(second)) => Err(second.context(first)),
+        (first, second) => first.and(second),
+    }
+}

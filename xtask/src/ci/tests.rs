@@ -1,0 +1,71 @@
+//! The content of the tiers.
+
+use std::collections::BTreeSet;
+
+use clap::{CommandFactory, Parser};
+
+use super::records::Records;
+use super::table::{self, Check, Group, Tier};
+use crate::workspace::Workspace;
+use crate::{Arguments, Task};
+
+fn table() -> Vec<Check> {
+    table::all(&Workspace::find().unwrap()).unwrap()
+}
+
+fn selected(line: &str) -> anyhow::Result<Vec<String>> {
+    let words = ["xtask", "ci"].into_iter().chain(line.split_whitespace());
+    let Task::Ci(options) = Arguments::try_parse_from(words)?.task else { unreachable!() };
+    Ok(options.select(&table())?.iter().map(|check| check.name.clone()).collect())
+}
+
+#[test]
+fn every_task_that_checks_something_belongs_to_a_tier() {
+    let tools = ["setup", "ci", "fix", "replay", "cluster", "bench", "optimise"];
+    // `test` includes a short run of `fuzz`, and `deploy` needs a host with a particular cgroup layout.
+    let manual = ["fuzz", "deploy"];
+    let table = table();
+    for task in Arguments::command().get_subcommands().map(clap::Command::get_name) {
+        let has_tier = table.iter().any(|check| check.step == task);
+        assert_ne!(has_tier, tools.contains(&task) || manual.contains(&task), "{task}");
+    }
+}
+
+#[test]
+fn the_gate_and_the_four_groups_run_each_check_once() {
+    let tiers = ["", "--full protocol", "--full faults,limits", "--full release"];
+    let names = tiers.map(|line| selected(line).unwrap()).concat();
+    assert_eq!(names, selected("--full").unwrap());
+    assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), table().len());
+}
+
+#[test]
+fn the_gate_has_fixed_content() {
+    let expected = "format, tidy, scripts, alerts, clippy, test, examples, openapi, clients, shop, \
+                    browser, chaos mixed, chaos redis, chaos linearizable, regressions, \
+                    seeds 1 to 300, seeds 1000001 to 1000100";
+    for line in ["", "--quick", "--minutes 0"] {
+        assert_eq!(selected(line).unwrap().join(", "), expected, "{line}");
+    }
+}
+
+#[test]
+fn an_unknown_group_or_step_is_refused() {
+    assert!(selected("--full fault").unwrap_err().to_string().contains("faults"));
+    assert!(selected("--skip tests").unwrap_err().to_string().contains("no step named"));
+    assert_eq!(selected("--full limits --skip soak").unwrap(), ["sweep"]);
+}
+
+#[test]
+fn the_manual_is_no_input_of_a_group_and_the_command_line_is_none_of_the_simulations() {
+    let records = Records::of(&Workspace::find().unwrap()).unwrap();
+    let pages = records.files_in("docs").chain(["README.md", "CHANGELOG.md"]).collect::<Vec<_>>();
+    for check in table().iter().filter(|check| check.tier != Tier::Gate) {
+        let selection = records.selection(&check.inputs).unwrap();
+        assert_eq!(pages.iter().find(|page| selection.has(page)), None, "{}", check.name);
+        assert!(selection.has("crates/model/dynamo-types/src/lib.rs"), "{}", check.name);
+        if check.tier == Tier::Full(Group::Protocol) {
+            assert!(!selection.has("crates/app/dynamo-cli/src/lib.rs"), "{}", check.name);
+        }
+    }
+}
