@@ -12,7 +12,6 @@ mod inputs;
 mod records;
 mod report;
 mod table;
-mod watchdog;
 
 use std::collections::BTreeSet;
 use std::{env, thread};
@@ -22,7 +21,7 @@ use clap::ValueEnum;
 
 use crate::console::{progress, say};
 use crate::workspace::Workspace;
-use crate::{setup, test};
+use crate::{setup, test, watchdog};
 pub(crate) use checks::Checks;
 pub(crate) use inputs::{Input, named_paths};
 pub(crate) use records::forget_passed;
@@ -60,6 +59,9 @@ enum Part {
     Lints,
     /// Compiles the programs of all checks, so that no compiler competes with real nodes.
     Builds,
+    /// `cargo xtask test`, which uses all cores.
+    #[value(skip)]
+    Tests,
     /// The tests, and most checks that start real processes.
     Programs,
     /// The checks on a virtual clock. They run concurrently with `programs`, at the lowest priority.
@@ -70,6 +72,7 @@ enum Part {
 
 impl Options {
     fn has_part(&self, part: Part) -> bool {
+        let part = if part == Part::Tests { Part::Programs } else { part };
         self.part.is_empty() || self.part.contains(&part)
     }
 
@@ -138,9 +141,11 @@ fn run_checks(workspace: &Workspace, options: &Options, selected: &[&Check]) -> 
         }
     };
     run_part(workspace, Part::Lints);
-    if options.has_part(Part::Builds) {
-        builds::run(workspace, &checks, &pending.iter().flat_map(|it| it.builds).collect());
+    let builds = pending.iter().flat_map(|check| check.builds).collect();
+    if options.has_part(Part::Builds) && !builds::run(workspace, &checks, &builds) {
+        return checks.end();
     }
+    run_part(workspace, Part::Tests);
     thread::scope(|scope| {
         scope.spawn(|| run_part(&workspace.at_lowest_priority(), Part::Simulations));
         run_part(workspace, Part::Programs);
@@ -191,9 +196,9 @@ fn say_pending_groups(workspace: &Workspace, table: &[Check]) -> Result<()> {
         }
     }
     if groups.is_empty() {
-        say("\nThe full tier has passed on this machine with these sources.");
+        say("\nThe full tier has passed here with the present sources.");
     } else {
-        say("\nThese groups of the full tier have not passed on this machine with these sources:");
+        say("\nThese groups of the full tier have not passed here with the present sources:");
         say(&format!("  .ci/run --full {}", groups.join(" ")));
     }
     Ok(())

@@ -32,9 +32,9 @@ pub(crate) fn provide_tools() -> Result<()> {
     provide(&[FAKETIME])
 }
 
-/// Runs a small drill with its default seed, on the programs that the tests have built.
+/// Runs a small drill with a fixed seed, on the programs that the tests have built.
 pub(crate) fn run_small(workspace: &Workspace, drill: &str) -> Result<()> {
-    run(workspace, Passed::of(&format!("--profile {DEV} {drill} --small")))
+    run(workspace, Passed::of(&format!("--profile {DEV} {drill} --small --seed=1")))
 }
 
 #[cfg(test)]

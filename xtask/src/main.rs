@@ -10,7 +10,8 @@
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs,
 //! [`licences`] collects those of the libraries, [`clock`] waits on
-//! conditions, [`passed`] holds the options for the program that a task runs, [`console`] prints.
+//! conditions, [`watchdog`] stops hung programs,
+//! [`passed`] holds the options for the program that a task runs, [`console`] prints.
 
 mod alerts;
 mod bench;
@@ -53,6 +54,7 @@ mod sweep;
 mod test;
 mod tidy;
 mod tools;
+mod watchdog;
 mod workspace;
 
 use std::process::ExitCode;

@@ -56,6 +56,11 @@ pub(crate) fn programs_for_users(workspace: &Workspace, profile: &str) -> Result
     programs::build(workspace, &[NODE, COMMAND], profile)
 }
 
+/// Whether this machine has the tool that a PGO build needs.
+pub(crate) fn is_possible(workspace: &Workspace) -> Result<bool> {
+    Ok(Compiler::find(workspace)?.profdata()?.is_some())
+}
+
 fn build_trained(workspace: &Workspace, compiler: &Compiler, profdata: &Path) -> Result<PathBuf> {
     let training = workspace.target().join("training");
     let (raw, counts) = (training.join("raw"), training.join("node.profdata"));

@@ -12,7 +12,7 @@
 //!
 //! With another Cargo profile the directory is `target/package-PROFILE/`.
 
-mod cargo_deb;
+pub(crate) mod cargo_deb;
 mod check;
 mod contents;
 

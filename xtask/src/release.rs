@@ -17,9 +17,9 @@ use fs_err as fs;
 
 use crate::console::progress;
 use crate::programs::{self, COMMAND, DEV, DIST, EXAMPLES, NODE, Program};
-use crate::setup;
 use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, create_empty, must_succeed};
+use crate::{optimise, setup};
 
 /// The release, and its commit.
 pub(crate) const VERSION: &str = "0.1.4";
@@ -29,7 +29,8 @@ const PROGRAMS: [Program; 2] = [NODE, COMMAND];
 /// Builds the release's programs in a Cargo profile, unless they are there, and returns their
 /// directory.
 pub(crate) fn build(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
-    let directory = directory(profile)?;
+    let has_pgo = profile == DIST && optimise::is_possible(workspace)?;
+    let directory = directory(if has_pgo { "pgo" } else { profile })?;
     make_once(&directory, is_whole, |directory| {
         unpack(workspace, &directory.join("sources"))?;
         // Optimised programs are measured, so they link the same library as packages.

@@ -46,12 +46,16 @@ const NEW_VARIANT: &[&str] = &[
     "partial_ord_enum_variants_reordered",
 ];
 
+pub(crate) fn install_tool(workspace: &Workspace) -> Result<PathBuf> {
+    tools::install(workspace, "cargo-semver-checks", TOOL_VERSION)
+}
+
 /// Compares every library with its last release, and prints each break.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let sources = workspace.target().join("semver/sources");
     release::unpack(workspace, &sources)?;
     setup::run(workspace)?;
-    let tool = tools::install(workspace, "cargo-semver-checks", TOOL_VERSION)?;
+    let tool = install_tool(workspace)?;
     // A library that is new since the release has no API to keep. Nor have the crates of the server:
     // no offered crate needs them.
     let mut libraries = crates::libraries(&sources)?;

@@ -11,12 +11,12 @@ use std::thread;
 use anyhow::Result;
 
 use crate::ci::{self, Checks, Input};
-use crate::console::{progress, say};
+use crate::console::progress;
 use crate::programs::FEATURES;
 use crate::setup;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::tidy::packages::{self, Package};
-use crate::workspace::{Workspace, must_succeed, output_of};
+use crate::workspace::{Workspace, must_succeed};
 use arguments::Arguments;
 
 const STEP: &str = "test";
@@ -67,9 +67,7 @@ pub(crate) fn all(workspace: &Workspace, checks: &Checks) {
         scope.spawn(|| {
             let inputs: Vec<Input> = crates.iter().map(|(name, _)| Input::tests(name)).collect();
             checks.run(STEP, "doc tests", &inputs, || {
-                let mut cargo = runner::cargo_test(workspace);
-                cargo.args(["--workspace", "--doc", "--quiet", "--no-fail-fast"]);
-                output_of(&mut cargo).map(|(results, _)| say(results.trim()))
+                runner::run_doc_tests(workspace, &Arguments::default().for_cargo())
             });
         });
         checks.run_batch(STEP, "unit and integration tests", &crates, |pending| {
@@ -88,7 +86,9 @@ pub(crate) fn storage_on_archive(workspace: &Workspace, options: &[&str]) -> Res
 
 fn selected(workspace: &Workspace, arguments: &Arguments) -> Result<()> {
     let packages = packages::read(workspace)?;
-    if !arguments.selects_only(&packages, Package::is_pure) {
+    // These options also select the program of `dynamo-features`, which depends on RocksDB.
+    let builds_all_crates = arguments.has_option(&["--all-targets", "--bins", "--benches"]);
+    if builds_all_crates || !arguments.selects_only(&packages, Package::is_pure) {
         setup::run(workspace)?;
     }
     let words = arguments.for_cargo();
@@ -100,7 +100,7 @@ fn selected(workspace: &Workspace, arguments: &Arguments) -> Result<()> {
     if arguments.has_filter() || arguments.selects_only(&packages, |it| !it.has_library()) {
         return Ok(());
     }
-    must_succeed(runner::cargo_test(workspace).arg("--doc").args(words))
+    runner::run_doc_tests(workspace, &words)
 }
 
 /// The inputs of each crate's tests, including the pages of the manual that they read.

@@ -141,7 +141,8 @@ pub(crate) fn must_succeed_or_quote(command: &mut Command) -> Result<()> {
     });
     let status = child.wait().with_context(|| format!("cannot wait for {}", written(command)))?;
     if !status.success() {
-        bail!("{} failed with {status}:\n{}", written(command), Vec::from(last).join("\n"));
+        // A long command line must not push the cause out of that table.
+        bail!("{:.300} failed with {status}:\n{}", written(command), Vec::from(last).join("\n"));
     }
     copied.with_context(|| format!("cannot read the output of {}", written(command)))
 }

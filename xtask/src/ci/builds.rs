@@ -10,7 +10,7 @@ use crate::optimise::programs_for_users;
 use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::simulate::{self, SIMULATOR};
 use crate::workspace::Workspace;
-use crate::{model, release, sweep, test};
+use crate::{model, package, release, semver, sweep, test};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Build {
@@ -22,23 +22,29 @@ pub(super) enum Build {
     LastRelease,
     /// The programs and the storage tests, linked with the static RocksDB.
     WithArchive,
+    CargoDeb,
+    CargoSemverChecks,
     Simulator,
     PlantedBugs,
     Model,
 }
 
+/// Returns whether all builds have succeeded.
+///
 /// The simulations have their own target directory, so they build concurrently with everything else.
 /// That keeps all cores busy while one build waits for a large crate.
-pub(super) fn run(workspace: &Workspace, checks: &Checks, builds: &BTreeSet<&Build>) {
+pub(super) fn run(workspace: &Workspace, checks: &Checks, builds: &BTreeSet<&Build>) -> bool {
     let run_all = |simulations: bool| {
-        for build in builds.iter().filter(|build| build.is_simulation() == simulations) {
-            checks.prepare("build", &format!("the build {build:?}"), || build.run(workspace));
-        }
+        builds.iter().filter(|build| build.is_simulation() == simulations).all(|build| {
+            let name = format!("the build {build:?}");
+            checks.prepare("build", &name, || build.run(workspace)).is_some()
+        })
     };
     thread::scope(|scope| {
-        scope.spawn(|| run_all(true));
-        run_all(false);
-    });
+        let simulations = scope.spawn(|| run_all(true));
+        let others = run_all(false);
+        simulations.join().expect("a build does not panic") && others
+    })
 }
 
 impl Build {
@@ -57,6 +63,8 @@ impl Build {
                 programs_for_users(workspace, DEV)?;
                 test::storage_on_archive(workspace, &["--no-run"])
             }
+            Self::CargoDeb => package::cargo_deb::install(workspace).map(drop),
+            Self::CargoSemverChecks => semver::install_tool(workspace).map(drop),
             Self::Simulator => simulate::build_tests(workspace, &[SIMULATOR]),
             Self::PlantedBugs => simulate::build_tests(workspace, &simulate::TESTED),
             Self::Model => simulate::build_tests(workspace, &[model::PACKAGE]),

@@ -101,7 +101,7 @@ fn gate() -> Vec<Check> {
             .reads(&["docs/monitoring"])
             .needs(|_| alerts::provide_tools()),
         check(Lints, "clippy", clippy).reads(&["crates", "xtask", "clippy.toml"]),
-        Check::new(Programs, "test", Work::Tests)
+        Check::new(Part::Tests, "test", Work::Tests)
             .needs(|_| test::provide_tools())
             .after(&[Build::Tests]),
         check(Programs, "examples", |it| examples::run(it, &examples::Options::FOR_CI))
@@ -203,7 +203,7 @@ fn release_group(workspace: &Workspace) -> Result<Vec<Check>> {
         check(Programs, "package", move |it| package::run(it, &packaging))
             .runs(&[NODE, COMMAND])
             .reads(&["LICENSE"])
-            .after(&[Build::WithArchive]),
+            .after(&[Build::WithArchive, Build::CargoDeb]),
         check(Programs, "image", |it| image::run(it, &image::Options::for_ci()))
             .runs(&[NODE, COMMAND])
             .reads(&["LICENSE", image::DEPLOY])
@@ -211,7 +211,10 @@ fn release_group(workspace: &Workspace) -> Result<Vec<Check>> {
             .after(&[Build::WithArchive]),
         check(Programs, "crates", crates::run).with_inputs(api().chain(readmes)),
         // This reuses the dependencies that `crates` has compiled.
-        check(Programs, "semver", semver::run).with_inputs(api()).needs(release::require_commit),
+        check(Programs, "semver", semver::run)
+            .with_inputs(api())
+            .needs(release::require_commit)
+            .after(&[Build::CargoSemverChecks]),
     ])
 }
 

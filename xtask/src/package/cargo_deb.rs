@@ -10,11 +10,15 @@ use crate::workspace::{Workspace, output_of, written};
 
 const VERSION: &str = "3.7.0";
 
+pub(crate) fn install(workspace: &Workspace) -> Result<PathBuf> {
+    tools::install(workspace, "cargo-deb", VERSION)
+}
+
 /// Packs the files in `target/release`, and returns the path of the package in `directory`.
 ///
 /// The section `package.metadata.deb` in the manifest of dynamo-node says where each file goes.
 pub(super) fn pack(workspace: &Workspace, target: &Path, directory: &Path) -> Result<PathBuf> {
-    let mut deb = Command::new(tools::install(workspace, "cargo-deb", VERSION)?);
+    let mut deb = Command::new(install(workspace)?);
     deb.args(["--no-build", "--no-strip", "--locked", "--package", "dynamo-node"]);
     // A sixth larger, in a third of the time.
     deb.arg("--fast");

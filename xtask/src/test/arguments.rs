@@ -73,7 +73,7 @@ impl Arguments {
     }
 
     /// Whether Cargo gets one of these options, alone or with its value.
-    fn has_option(&self, options: &[&str]) -> bool {
+    pub(super) fn has_option(&self, options: &[&str]) -> bool {
         let is_option = |word: &str, option: &str| {
             let is_short = !option.starts_with("--");
             let rest = word.strip_prefix(option);

@@ -1,24 +1,41 @@
-//! Fails the run when a check hangs.
+//! Stops a check that hangs.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use std::{fs, process, thread};
+use std::{fs, thread};
 
+use anyhow::{Result, ensure};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpgid, getpgrp};
 
 use crate::console::complain;
 
-/// Runs a check. After the timeout, kills the programs that this process has started and exits with 1,
-/// because the check's thread cannot be interrupted.
-pub(super) fn watch<T>(check: &str, timeout: Duration, work: impl FnOnce() -> T) -> T {
-    with_alarm(timeout, work, || {
-        let minutes = timeout.as_secs() / 60;
-        complain(&format!("error: {check} FAILED: it has not ended after {minutes} minutes"));
+/// How long a check may take to notice that its programs were killed.
+const GRACE: Duration = Duration::from_mins(1);
+
+/// Runs a check, and makes it fail after the timeout by killing all programs that this process has
+/// started, including those of concurrent checks. If the check still hangs, this process exits with 1.
+pub(crate) fn watch<T>(
+    check: &str,
+    timeout: Duration,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    let reason = format!("{check} has not ended after {} minutes", timeout.as_secs() / 60);
+    let has_timed_out = AtomicBool::new(false);
+    let stop = || {
+        complain(&format!("error: {reason}; killing the programs of all running checks"));
+        has_timed_out.store(true, Ordering::SeqCst);
         kill_descendants(Pid::this());
-        process::exit(1);
-    })
+    };
+    let exit = || {
+        stop();
+        std::process::exit(1);
+    };
+    let outcome = with_alarm(timeout + GRACE, || with_alarm(timeout, work, stop), exit);
+    ensure!(!has_timed_out.into_inner(), reason);
+    outcome
 }
 
 fn with_alarm<T>(timeout: Duration, work: impl FnOnce() -> T, alarm: impl FnOnce() + Send) -> T {
