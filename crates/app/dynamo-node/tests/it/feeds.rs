@@ -40,11 +40,11 @@ fn turn_on(node: SocketAddr, bucket: &str) -> String {
     cursor_of(&page)
 }
 
-/// Reads the feed of `b` to its end, and moves the cursor there.
-fn catch_up(node: SocketAddr, cursor: &mut String) -> BTreeSet<String> {
+/// Reads a bucket's feed to its end, and moves the cursor there.
+pub(crate) fn catch_up(node: SocketAddr, bucket: &str, cursor: &mut String) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     until("the follower has caught up", || {
-        let answer = get(node, &format!("/v1/changes/b?cursor={cursor}&limit=2"));
+        let answer = get(node, &format!("/v1/changes/{bucket}?cursor={cursor}&limit=2"));
         if answer.status == 503 {
             return false;
         }
@@ -73,7 +73,7 @@ fn a_cursor_continues_at_any_node_and_after_all_nodes_have_crashed() {
     write(cluster.http(1), "PUT", "b/deleted");
     let mut cursor = turn_on(cluster.http(1), "b");
     ["b/k1", "b/k2", "b/k3", "other/k4"].iter().for_each(|it| write(cluster.http(2), "PUT", it));
-    let named = catch_up(cluster.http(3), &mut cursor);
+    let named = catch_up(cluster.http(3), "b", &mut cursor);
     // The third copy of the first put may have arrived after the feed began.
     assert_eq!(Vec::from_iter(named.iter().filter(|key| *key != "deleted")), ["k1", "k2", "k3"]);
 
@@ -81,7 +81,7 @@ fn a_cursor_continues_at_any_node_and_after_all_nodes_have_crashed() {
     (1..=3).for_each(|number| cluster.kill(number));
     let cluster = cluster.run_all();
     write(cluster.http(2), "PUT", "b/later");
-    let named = catch_up(cluster.http(1), &mut cursor);
+    let named = catch_up(cluster.http(1), "b", &mut cursor);
     assert!(named.contains("deleted") && named.contains("later"), "{named:?}");
 }
 

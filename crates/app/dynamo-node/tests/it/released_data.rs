@@ -16,14 +16,16 @@ use serde_json::{Value, json};
 
 use crate::backups::dynamo;
 use crate::cluster::{Cluster, until};
+use crate::feeds::catch_up;
 use crate::http_client::{Response, get, request};
 
 const FORMAT_1: Release = Release { format: Format(1), hints: [10, 9, 4] };
 const FORMAT_2: Release = Release { format: Format(2), hints: [12, 7, 9] };
 const FORMAT_3: Release = Release { format: Format(3), hints: [13, 10, 11] };
 const FORMAT_4: Release = Release { format: Format(4), hints: [6, 13, 13] };
+const FORMAT_5: Release = Release { format: Format(5), hints: [20, 11, 15] };
 
-/// The fencing token of the lock that is held in the cluster of format 4.
+/// The fencing token of the lock that is held in the clusters of formats 4 and 5.
 const FENCING_TOKEN: u64 = 3;
 
 /// A cluster of four nodes that a release left on disk.
@@ -67,6 +69,9 @@ impl Release {
                 objects.push((format!(":locks/released-{i}"), vec![]));
             }
         }
+        if self.format >= FORMAT_5.format {
+            objects.extend(products(&["early", "late"]));
+        }
         objects
     }
 
@@ -80,6 +85,9 @@ impl Release {
         if self.format >= FORMAT_3.format {
             buckets.push(json!({"bucket": "orders", "quorum": "local", "degraded": "serve",
                 "sla": {"percentile": 99.9, "within_ms": 300}}));
+        }
+        if self.format >= FORMAT_5.format {
+            buckets.push(json!({"bucket": "products", "changes_ms": 2_592_000_000_u64}));
         }
         let timestamp = |name: &str, expiry_ms: u64| {
             json!({"bucket": name, "profile": "timestamp", "reconciliation": "last-write-wins",
@@ -112,6 +120,27 @@ impl Release {
         let count = if self.format > Format::FIRST { 8 } else { 0 };
         (1..=count).map(|i| (format!("carts/alone-{i}"), vec![format!("new {i}")])).collect()
     }
+}
+
+/// The contents of `products`, the bucket with a change feed, after the given rounds of changes. Both
+/// rounds follow the saved cursor. The backup series includes the `early` round, but not the `late` one.
+fn products(rounds: &[&str]) -> Vec<Object> {
+    let mut objects = Vec::new();
+    for i in 1..=4 {
+        let value = |age: Option<&str>| Vec::from_iter(age.map(|age| format!("{age} {i}")));
+        objects.push((format!("products/kept-{i}"), value(Some("old"))));
+        for round in ["early", "late"] {
+            for (change, before, after) in [
+                ("added", None, Some("new")),
+                ("replaced", Some("old"), Some("new")),
+                ("deleted", Some("old"), None),
+            ] {
+                let age = if rounds.contains(&round) { after } else { before };
+                objects.push((format!("products/{change}-{round}-{i}"), value(age)));
+            }
+        }
+    }
+    objects
 }
 
 /// Puts the files of the old cluster in the place of a new one. Identities and data stay. Addresses
@@ -240,7 +269,36 @@ fn a_cluster_of_format_3_opens_with_all_that_it_held_and_rises_to_the_newest() {
 
 #[test]
 fn a_cluster_of_format_4_opens_with_all_that_it_held_and_rises_to_the_newest() {
-    let cluster = opens_and_rises(&FORMAT_4);
+    assert_lock_continues(&opens_and_rises(&FORMAT_4));
+}
+
+#[test]
+fn a_cluster_of_format_5_opens_and_continues_its_feed_and_backup_series_in_the_newest_format() {
+    let cluster = opens_and_rises(&FORMAT_5);
+    assert_lock_continues(&cluster);
+
+    let series = cluster.path("series");
+    let copied = Command::new("cp").args(["-R", &FORMAT_5.path("series")]).arg(&series).status();
+    assert!(copied.unwrap().success());
+    let series = series.to_str().unwrap();
+    // By default, a chain this old would be followed by a full backup.
+    let options = "--incremental --bucket products --full-every 1000y";
+    dynamo(&cluster, ["backup", series].into_iter().chain(options.split(' ')));
+
+    let manifest = fs::read_to_string(format!("{series}/000003/manifest.ndjson")).unwrap();
+    let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap()["entry"].take();
+    let entries: Vec<Value> = manifest.lines().map(parse).collect();
+    assert_eq!(entries[0]["start"]["format"], 5, "0.1.4 must be able to read it: {manifest}");
+    assert_eq!(entries[0]["start"]["chain"]["first"], 1, "{manifest}");
+    // The feed may report earlier changes again, so the number of saved objects is not fixed.
+    let bucket = &entries[1]["bucket"];
+    assert_eq!(bucket["name"], "products", "{manifest}");
+    assert!(bucket["full"].is_null(), "the cursor of the series was not used: {manifest}");
+    assert_series_restores(series, &products(&["early", "late"]));
+}
+
+/// Checks that the lock is still held, and that its next holder gets a higher fencing token.
+fn assert_lock_continues(cluster: &Cluster) {
     let put = |condition: (&str, &str)| {
         let target = "/v1/kv/:locks/held?timeout_ms=20000";
         request(cluster.http(4), "PUT", target, &[condition], Some(b"next"))
@@ -262,6 +320,36 @@ fn a_backup_of_format_3_restores_all_that_it_holds() {
 #[test]
 fn a_backup_of_format_4_restores_all_that_it_holds() {
     restores(&FORMAT_4);
+}
+
+#[test]
+fn a_backup_of_format_5_restores_all_that_it_holds() {
+    restores(&FORMAT_5);
+}
+
+#[test]
+fn a_backup_series_of_format_5_restores_with_its_increment() {
+    assert_series_restores(&FORMAT_5.path("series"), &products(&["early"]));
+}
+
+/// Restores the newest backup of a series into an empty single-node cluster.
+fn assert_series_restores(series: &str, objects: &[Object]) {
+    let cluster = Cluster::start_with_replication(1);
+    dynamo(&cluster, ["restore", "--check", series]);
+    dynamo(&cluster, ["restore", series]);
+    for (name, expected) in objects {
+        assert_eq!(values(&cluster, 1, name), *expected, "{name}");
+    }
+}
+
+/// Checks that the release's saved cursor yields exactly the keys that changed after it was issued.
+fn assert_cursor_continues(cluster: &Cluster, number: usize, release: &Release) {
+    let mut cursor = fs::read_to_string(release.path("cursor.txt")).unwrap().trim().to_owned();
+    let before = products(&[]);
+    let changed = products(&["early", "late"]).into_iter().filter(|it| !before.contains(it));
+    let changed: BTreeSet<String> =
+        changed.map(|(name, _)| name.replace("products/", "")).collect();
+    assert_eq!(catch_up(cluster.http(number), "products", &mut cursor), changed, "node {number}");
 }
 
 fn restores(release: &Release) {
@@ -341,6 +429,9 @@ fn assert_whole(cluster: &Cluster, release: &Release) {
     }
     for number in 1..=4 {
         assert_holds(cluster, number, release, &objects);
+        if release.format >= FORMAT_5.format {
+            assert_cursor_continues(cluster, number, release);
+        }
         let page = get(cluster.http(number), "/v1/kv/carts?timeout_ms=20000").json();
         let listed = page["keys"].as_array().unwrap().iter().map(|key| key.as_str().unwrap());
         let held = objects.iter().filter(|(_, values)| !values.is_empty());
