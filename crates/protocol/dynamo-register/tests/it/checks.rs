@@ -28,6 +28,10 @@ fn rivals_end_with_one_set_and_can_always_end() {
 #[test]
 fn rivals_end_with_one_set_though_a_member_restarts() {
     holds("restart, three nodes", Scope { restarts: 1, ..Scope::two_copies() });
+}
+
+#[test]
+fn rivals_among_four_nodes_end_with_one_set_though_a_member_restarts() {
     holds("restart, four nodes", Scope { steps: 1, restarts: 1, ..Scope::two_plans() });
 }
 
@@ -55,8 +59,16 @@ fn an_acknowledged_put_is_in_every_read_of_every_later_stage() {
     let two_copies = Scope { requests: true, steps: 1, goals, ..Scope::two_copies() };
     holds("one plan, three nodes, put and get", two_copies);
     holds("one plan, four nodes, put and get", one_plan());
+}
+
+#[test]
+fn an_acknowledged_put_is_in_every_later_read_with_two_plans_for_three_nodes() {
     let two = Scope { requests: true, steps: 1, ..Scope::two_copies() };
     holds("two plans, three nodes, put and get", two);
+}
+
+#[test]
+fn an_acknowledged_put_is_in_every_later_read_with_two_plans_for_four_nodes() {
     holds(
         "two plans, four nodes, put and get",
         Scope { requests: true, steps: 1, ..Scope::two_plans() },

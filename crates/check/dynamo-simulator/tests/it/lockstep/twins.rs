@@ -26,6 +26,13 @@ fn keep_versions_from(script: &mut Script, to: HostIndex) {
     }
 }
 
+/// Waits up to an hour for a condition, which must then hold for thirty settling periods.
+fn wait_until_stable(script: &mut Script, condition: impl Fn(&Script) -> bool) {
+    assert!(script.wait_for(HOUR, SECOND, &condition), "the condition never holds");
+    let is_undone = script.wait_for(5 * MINUTE, SECOND, |script| !condition(script));
+    assert!(!is_undone, "the condition no longer holds");
+}
+
 impl Twins {
     /// Both coordinators have stored "v" under the key "k".
     fn new(profile: Profile) -> Self {
@@ -78,7 +85,7 @@ impl Twins {
     }
 
     fn expect_nothing_left(&mut self) {
-        self.script.wait(HOUR);
+        wait_until_stable(&mut self.script, |script| script.holders("k").is_empty());
         assert_eq!(self.script.holders("k"), []);
     }
 }
@@ -122,7 +129,9 @@ fn both_versions_show_as_one_and_the_list_goes_with_the_next_put() {
         let mut twins = Twins::new(profile);
         twins.heal_and_expect(&["v"]);
         twins.script.write(twins.entry, "k", "next", &[&twins.context]);
-        twins.script.wait(HOUR);
+        wait_until_stable(&mut twins.script, |script| {
+            script.holders("k").into_iter().all(|at| !script.record(at, "k").has_twins())
+        });
         for at in twins.script.holders("k") {
             let record = twins.script.record(at, "k");
             assert!(record.siblings().len() == 1 && !record.has_twins(), "{record:?}");
