@@ -162,6 +162,7 @@ fn a_disk_that_is_really_full_refuses_whole_writes_and_recovers_by_itself() {
     assert!(engine.get(ROWS, &(1_u32 << 20).to_be_bytes()).unwrap().is_some());
 }
 
+/// The space may not be free yet when this returns: background threads delete the input files later.
 pub(super) fn wait_for_compaction(engine: &RocksDbEngine) {
     let debt = || engine.statistics().unwrap().pending_compaction_bytes;
     wait_until("compaction has caught up", || debt() == 0);
@@ -272,20 +273,29 @@ fn puts_at_full_speed_leave_room_for_every_compaction() {
     // Compression works on single blocks of two rows, so repeated values do not shrink.
     let values: Vec<_> = (0..251).map(|number| value(number, 3600)).collect();
     let put = |number: u32| replace(&engine, number, Some(values[number as usize % 251].clone()));
-    let (mut count, mut is_full) = (0, false);
-    while !is_full {
-        let first = count;
-        let refusal = loop {
-            match put(count) {
-                Ok(()) => count += 1,
-                Err(refusal) => break refusal,
-            }
-        };
+    let fits = |number| {
+        let Err(refusal) = put(number) else { return true };
         assert!(refusal.to_string().contains("kept in reserve"), "{refusal}");
+        false
+    };
+    let mut count = 0;
+    loop {
+        while fits(count) {
+            count += 1;
+        }
         wait_for_compaction(&engine);
-        is_full = count == first;
+        wait_until("obsolete files are deleted", || {
+            let statistics = engine.statistics().unwrap();
+            statistics.free_bytes.unwrap() + statistics.columns[OBJECTS.0].bytes > 56 << 20
+        });
+        if count * 3600 <= 32 << 20 {
+            // Values must get half of the disk. The reserve shrinks only at its next measurement.
+            wait_until(&format!("more than {count} values fit"), || fits(count));
+        } else if !fits(count) {
+            break;
+        }
+        count += 1;
     }
-    assert!(count * 3600 > 32 << 20, "only {count} values fit");
     (0..count).step_by(2).for_each(|number| replace(&engine, number, None).unwrap());
     wait_until("puts come back", || is_applied(put(count)));
     assert_eq!(engine.backlog().background_failures, 0);
