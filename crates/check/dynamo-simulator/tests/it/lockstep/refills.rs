@@ -1,10 +1,12 @@
 //! When an incomplete copy may call itself complete again (protocol rule 4).
 
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::Options;
 use dynamo_simulator::script::{self, Script, Traffic};
 use dynamo_types::{PartitionCount, PartitionId};
 
 use super::{HOUR, MINUTE, SECOND, is_stored, node};
-use crate::steps::committed;
+use crate::steps::{committed, shown, stored};
 
 const PARTITION: PartitionId = PartitionId(0);
 
@@ -95,4 +97,92 @@ fn history_104_a_node_that_was_joining_keeps_its_copy_until_the_transfer_is_deci
 
     script.faults().lost_messages.clear();
     assert!(script.wait_for(MINUTE, SECOND / 10, |script| !script.has_row(j, "k")));
+}
+
+/// Five members with data in all 16 partitions.
+fn five_members() -> Script {
+    let mut script = Script::lockstep_with(5, 3, |options| {
+        options.partitions = PartitionCount::new(16).unwrap();
+    });
+    script.wait(3 * SECOND);
+    for key in keys(&script) {
+        script.write(node(2), &key, "v", &[]);
+    }
+    script
+}
+
+fn refill(script: &mut Script, host: HostIndex) {
+    script.lose_disks(&[host]);
+    script.await_rest(MINUTE);
+}
+
+/// One key in each partition.
+fn keys(script: &Script) -> Vec<String> {
+    let key_in =
+        |id| (0..1_000).map(|n| format!("k{n}")).find(|key| script.partition_of(key) == id);
+    script.partitions().into_iter().map(|id| key_in(id).unwrap()).collect()
+}
+
+fn assert_all_keys_are_available(script: &mut Script, at: HostIndex) {
+    let strict = Options { strict: true, ..Options::default() };
+    for key in keys(script) {
+        let reply = script.get_with(at, &key, strict);
+        assert_eq!(shown(&reply), Some(vec!["v".to_owned()]), "{key}: {reply:?}");
+        stored(&script.mutate(at, &key, Some("new"), &[], strict));
+    }
+}
+
+#[test]
+fn a_refilled_node_takes_over_partitions_while_another_node_is_down() {
+    let mut script = five_members();
+    refill(&mut script, node(5));
+    script.isolate(node(3), true);
+    script.wait(10 * SECOND);
+    committed(&script.change(node(2), &[script::leave(node(1))]));
+    script.wait(MINUTE);
+    assert_all_keys_are_available(&mut script, node(2));
+}
+
+#[test]
+fn refilled_nodes_join_larger_sets_while_another_node_is_down() {
+    let mut script = five_members();
+    let (replicas, others) = script.replicas_of("k0");
+    others.into_iter().for_each(|host| refill(&mut script, host));
+    script.isolate(replicas[0], true);
+    script.wait(10 * SECOND);
+    committed(&script.resize(replicas[1], &[], 5));
+    script.wait(MINUTE);
+    assert_all_keys_are_available(&mut script, replicas[1]);
+}
+
+#[test]
+fn a_lost_disk_costs_each_partition_exactly_one_epoch() {
+    let mut script = five_members();
+    refill(&mut script, node(5));
+    script.restart(node(5));
+    script.wait(MINUTE);
+    for id in script.partitions() {
+        let register = script.register(node(1), id);
+        assert_eq!((register.epoch.number, register.movement), (2, None), "{id}");
+    }
+}
+
+#[test]
+fn a_node_outside_the_set_begins_its_epoch_once_a_majority_is_reachable() {
+    let mut script = Script::lockstep_with(4, 3, |options| {
+        options.partitions = PartitionCount::new(1).unwrap();
+    });
+    script.wait(3 * SECOND);
+    let [a, b, c, outside] = script.replicas_first("k")[..] else { panic!("four nodes") };
+    script.isolate(b, true);
+    script.isolate(c, true);
+    script.lose_disk(outside);
+    script.wait(MINUTE);
+    script.restart(outside);
+    script.wait(MINUTE);
+    assert_eq!(script.next_set(a, PARTITION), None);
+    script.isolate(b, false);
+    assert!(
+        script.wait_for(MINUTE, SECOND, |it| it.register(outside, PARTITION).epoch.number == 2)
+    );
 }

@@ -273,7 +273,7 @@ impl Transfers<'_> {
     pub(crate) fn ask_forgotten_registers(&mut self) {
         for id in self.registers.forgotten() {
             // The questions of a replica also show the others that it needs a new epoch. Any other node
-            // needs none, and a quiet partition would keep it asking for ever.
+            // stops asking once it knows the present epoch.
             let is_asking = matches!(self.registers.memory(id), Memory::Asking { .. });
             if is_asking || self.registers.is_involved(id, self.base.here) {
                 self.ask_registers_of(id);

@@ -1,8 +1,9 @@
 //! Chooses the reconfigurations that this node drives, and carries out what their drivers ask for.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_register::{Answer, Driver, DriverEffect, Goal, Stage};
+use dynamo_register::{Answer, Driver, DriverEffect, Goal, Memory, Stage};
 use dynamo_repair::budget::Work;
 use dynamo_types::{Instant, NodeId, PartitionId};
 
@@ -26,10 +27,12 @@ const TAKEOVER_INTERVALS: u32 = 10;
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 impl TransferFacts<'_> {
-    /// Whether this node has a role in the partition and has forgotten its promises, or its copy has lost
-    /// votes. It then counts again from the next epoch on.
+    /// Whether this node has forgotten its promises about the partition, or its copy has lost votes. It
+    /// counts again from the next epoch on. A node outside the replica set needs that epoch too: a later
+    /// transfer may add it to the set, and its copy would otherwise stay incomplete while any replica is down.
     pub(super) fn needs_next_epoch(&self, id: PartitionId) -> bool {
-        self.has_forgotten_role(id) || self.base.replica.copies.awaits_next_configuration(id)
+        !self.registers.remembers_promises(id)
+            || self.base.replica.copies.awaits_next_configuration(id)
     }
 
     fn has_forgotten_role(&self, id: PartitionId) -> bool {
@@ -40,6 +43,9 @@ impl TransferFacts<'_> {
     /// needs one.
     pub(super) fn goal(&self, id: PartitionId) -> Goal {
         let register = self.registers.register(id);
+        if self.renews_from_outside(id) {
+            return register.movement.map_or(Goal::Move(register.current), |_| Goal::Finish);
+        }
         // An undecided transfer may wait for this copy to be complete, which needs another configuration
         // first. So the transfer begins again.
         let blocks_transfer = register.movement.is_some()
@@ -53,6 +59,20 @@ impl TransferFacts<'_> {
             }
             goal => goal,
         }
+    }
+
+    /// Whether this node drives a new epoch with the same replicas for a partition that it does not hold.
+    /// It yields to any other reconfiguration, because that ends the epoch too.
+    fn renews_from_outside(&self, id: PartitionId) -> bool {
+        let register = self.registers.register(id);
+        let healthy = register.current.iter().filter(|node| self.base.is_healthy(*node));
+        // While the node is still asking, it would have to abstain from the new epoch as well.
+        matches!(self.registers.memory(id), Memory::Abstains { .. })
+            && !register.current.contains(self.base.here)
+            && register.movement.is_none_or(|movement| {
+                movement.next == register.current && self.state.drivers.contains_key(&id)
+            })
+            && healthy.count() >= register.majority()
     }
 
     /// The goal of the target layout, unless it changes the size of the set while no majority of the next
@@ -80,7 +100,7 @@ impl TransferFacts<'_> {
     }
 
     /// Whether this node drives a partition's reconfiguration. The first healthy node of its sets
-    /// does, and so does a member that needs the next epoch.
+    /// does, and so does a node that needs the next epoch.
     pub(super) fn drives(&self, id: PartitionId) -> bool {
         let here = self.base.here;
         if self.membership.is_removed(here) {
@@ -103,7 +123,10 @@ impl TransferFacts<'_> {
         let takes_over = place
             .and_then(|place| u32::try_from(place).ok())
             .is_some_and(|place| place > 0 && waited >= patience * place);
-        needs_epoch || takes_over || everyone.into_iter().find(up) == Some(here)
+        needs_epoch
+            || takes_over
+            || self.renews_from_outside(id)
+            || everyone.into_iter().find(up) == Some(here)
     }
 
     /// Whether a partition is misplaced, or this node has forgotten its promises for it, and
@@ -160,7 +183,13 @@ impl Transfers<'_> {
         if 2 * room < allowed {
             return;
         }
-        for id in self.registers.count().partitions() {
+        // This node's own partitions come first, because their refill waits for the new epoch.
+        let (own, others): (Vec<_>, Vec<_>) = self
+            .registers
+            .count()
+            .partitions()
+            .partition(|id| self.registers.is_involved(*id, self.base.here));
+        for id in own.into_iter().chain(others) {
             if room == 0 {
                 return;
             }
