@@ -76,8 +76,14 @@ pub enum CommandError {
     /// The score and the amount are opposite infinities.
     #[error("resulting score is not a number (NaN)")]
     ScoreNotNumber,
-    /// The value would grow beyond its limit.
-    #[error("the value would grow beyond the size limit; spread it over several keys")]
+    /// The value would grow beyond its limit, or the counter metadata of a hash has reached its own
+    /// bound. Only the latter rejects an [`IncrementField`](crate::Command::IncrementField) of an existing
+    /// field, and it passes once the key's updates have settled.
+    #[error(
+        "the value or its counter metadata would grow beyond the size limit; if an existing field was to \
+         be incremented, the cause is metadata from recent restarts, so retry once all replicas have been \
+         up for about ten minutes; otherwise spread the value over several keys"
+    )]
     TooLarge,
     /// The result exceeds [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX), and cannot be postponed.
     #[error("the result is too large; ask for fewer members")]

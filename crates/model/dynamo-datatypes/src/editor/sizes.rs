@@ -36,7 +36,7 @@ const ALLOWANCE_BYTES: usize = 128 << 10;
 pub(super) struct Sizes {
     /// What counts towards the limit.
     pub(super) value: usize,
-    /// The shares and folds of each counter beyond its first.
+    /// What the live parts take beyond `value`, such as the shares and folds of a counter beyond its first.
     spare: usize,
     /// The shares of removed counters that cannot be forgotten yet.
     removed: usize,
@@ -65,24 +65,28 @@ impl Sizes {
                 ..Self::default()
             };
         }
-        let (mut sizes, mut counted) = (Self::default(), None);
+        let (mut sizes, mut name, mut of_name) = (Self::default(), None, NameSizes::default());
         for (id, part) in state.parts.iter() {
-            let (name, counter) = (Some((id.kind, &id.name)), size_of_counter(id.kind, &id.name));
+            if name.replace((id.kind, &id.name)) != name {
+                sizes.add_name(core::mem::take(&mut of_name));
+            }
             match &part.body {
-                Body::Value(value) => sizes.value += size_of_value(id.kind, &id.name, value),
                 Body::Share(share) if !part.is_live() => {
                     if share.emptied.is_some_and(|mark| !writer.has_settled(mark)) {
-                        sizes.removed += counter;
+                        sizes.removed += size_of_counter(id.kind, &id.name);
                     }
                 }
-                Body::Share(_) | Body::Fold(_) if counted == name => sizes.spare += counter,
-                Body::Share(_) | Body::Fold(_) => {
-                    sizes.value += counter;
-                    counted = name;
-                }
+                Body::Value(_) | Body::Share(_) | Body::Fold(_) => of_name.add(id, part),
             }
         }
+        sizes.add_name(of_name);
         sizes
+    }
+
+    fn add_name(&mut self, name: NameSizes) {
+        let (value, spare) = name.counted_and_spare();
+        self.value += value;
+        self.spare += spare;
     }
 
     /// Follows the change of one part.
@@ -137,6 +141,31 @@ impl Sizes {
     }
 }
 
+/// The sizes of the live parts of one member or field.
+#[derive(Clone, Copy, Default)]
+struct NameSizes {
+    values: usize,
+    one_share: usize,
+    all: usize,
+}
+
+impl NameSizes {
+    fn add(&mut self, id: &PartId, part: &Part) {
+        let size = size_of_part(id, part);
+        self.all += size;
+        match part.body {
+            Body::Value(_) => self.values += size,
+            Body::Share(_) | Body::Fold(_) => self.one_share = size,
+        }
+    }
+
+    /// A field that was set and then incremented has a value and shares, but clients see one number.
+    fn counted_and_spare(self) -> (usize, usize) {
+        let counted = self.values.max(self.one_share);
+        (counted, self.all - counted)
+    }
+}
+
 /// About the length of a state's bytes.
 pub(crate) fn encoded_bytes(state: &State) -> usize {
     let parts = match state.parts.index() {
@@ -162,17 +191,9 @@ pub(super) fn size_of_name(state: &State, kind: Kind, name: &Bytes) -> usize {
 pub(crate) fn sizes_of_name<'a>(
     parts: impl Iterator<Item = (&'a PartId, &'a Part)>,
 ) -> (usize, usize) {
-    let (mut values, mut counter, mut shares) = (0, 0, 0);
-    for (id, part) in parts {
-        match &part.body {
-            Body::Value(value) => values += size_of_value(id.kind, &id.name, value),
-            Body::Share(_) | Body::Fold(_) => {
-                counter = size_of_counter(id.kind, &id.name);
-                shares += counter;
-            }
-        }
-    }
-    (values + counter, shares - counter)
+    let mut sizes = NameSizes::default();
+    parts.for_each(|(id, part)| sizes.add(id, part));
+    sizes.counted_and_spare()
 }
 
 pub(crate) fn size_of_counter(kind: Kind, name: &[u8]) -> usize {

@@ -346,6 +346,27 @@ fn a_full_hash_of_counters_takes_increments_after_any_number_of_restarts() {
 }
 
 #[test]
+fn a_field_that_was_set_and_then_incremented_counts_as_one_counter() {
+    // A restore writes counters as plain fields. From 513 parts on, a long update uses the index.
+    for count in [10, 600] {
+        let fields = Vec::from_iter((0..count).map(|field| &*format!("{field:03}").leak()));
+        let sets = Vec::from_iter(fields[2..].iter().map(|field| hset(field, "7")));
+        let increments = Vec::from_iter(fields.iter().rev().map(|field| hincr(field, 1)));
+        let (last, others) = increments.split_last().unwrap();
+        let mut state = State::default();
+        let mut exceeded = |run, commands: &[Command]| {
+            let mut writer = writer(run);
+            writer.bytes_max = count * (3 + 32);
+            state.update(writer, commands).exceeded
+        };
+        assert_eq!(exceeded(1, &sets), None);
+        assert_eq!(exceeded(2, others), None);
+        assert_eq!(exceeded(3, std::slice::from_ref(last)), None);
+        assert_eq!(exceeded(4, &[hset("a", "")]), Some(TooLarge));
+    }
+}
+
+#[test]
 fn removed_counters_make_room_at_once_and_pile_up_only_within_a_bound() {
     let (mut state, none) = (State::default(), DotSet::new());
     assert!(fits(&mut state, 1, &none, &ten_counters()));

@@ -119,3 +119,11 @@ fn a_large_plain_hash_takes_increments_after_a_restart() {
     });
     assert_eq!(refused, [0, 0, 1], "only the hidden shares are bounded");
 }
+
+#[test]
+fn the_error_at_the_bound_explains_the_counter_metadata() {
+    let field = Bytes::from(vec![0; NAME_BYTES]);
+    let applied = Home::filled().run(Command::IncrementField { field, by: 1 });
+    let [Outcome::Failed(error)] = applied.outcomes[..] else { panic!("{applied:?}") };
+    assert!(error.to_string().contains("metadata from recent restarts"), "{error}");
+}

@@ -167,7 +167,9 @@ pub(super) fn exceeded_limit(bucket: &Bucket, updated: &Updated) -> Option<&'sta
             Some("a script was stopped, or the scripts are too slow together")
         }
         CommandError::ResultTooLarge => Some("the replies are too large for one atomic step"),
-        CommandError::TooLarge => Some("the value would grow beyond the size limit"),
+        CommandError::TooLarge => {
+            Some("the value or its counter metadata would grow beyond the size limit")
+        }
         _ => None,
     }
     .filter(|_| is_undone)
