@@ -14,18 +14,21 @@
 //! - [`typed`]: the history of a typed value.
 //! - [`linearizability`]: the history of a key in a linearizable bucket, and its check.
 //! - [`single_client`]: the history of a plain key with one client, and its check.
+//! - [`availability`], [`sequential`]: checks for runs with one fault, from requests and replies alone.
 //! - [`invariants`]: what must hold, one file per promise. [`excuses`]: the exceptions.
 //!
 //! # What it does not do
 //! It runs no cluster, reads no disk and has no clock. Without evidence a check passes with zero
 //! checked facts, so the caller has to compare those counts with what it expects.
 
+pub mod availability;
 pub mod causality;
 pub mod evidence;
 pub mod excuses;
 pub mod history;
 pub mod invariants;
 pub mod linearizability;
+pub mod sequential;
 pub mod single_client;
 pub mod typed;
 pub mod value;
