@@ -20,6 +20,7 @@ mod long_life;
 mod long_work;
 mod media;
 mod membership;
+pub mod one_bad_node;
 mod quorums;
 mod races;
 mod renewals;
@@ -316,6 +317,9 @@ pub struct Cluster {
     context_key: ContextKey,
     cluster_id: ClusterId,
     storm: bool,
+    /// Whether every request passes through admission, and none poses as bulk work. The run then
+    /// reports disk delays itself.
+    has_plain_admission: bool,
     /// Whether clients begin further operations.
     clients_work: bool,
     /// The buckets whose quorums an operator has raised, by index.

@@ -93,6 +93,8 @@ pub struct Disk {
     stopped: bool,
     /// The factor by which every access is slower.
     pub slowness: u32,
+    /// The additional time that each sync takes.
+    pub sync_delay: Duration,
     /// Whether stores are refused for lack of space.
     pub full: bool,
     /// How many loads in a thousand fail.
@@ -122,6 +124,7 @@ impl Disk {
             old: None,
             stopped: false,
             slowness: 1,
+            sync_delay: Duration::ZERO,
             full: false,
             read_failures_per_mille: 0,
             format: Format::FIRST,
@@ -148,7 +151,13 @@ impl Disk {
         }
         let synced = self.under_way.iter().any(|s| s.durability == Durability::Synced);
         let most = if synced { self.knobs.sync_max } else { Duration::from_micros(200) };
-        Some(self.delay_up_to(most))
+        Some(self.delay_up_to(most) + if synced { self.sync_delay } else { Duration::ZERO })
+    }
+
+    /// The number of stores that were submitted and have not ended.
+    #[must_use]
+    pub fn backlog(&self) -> usize {
+        self.under_way.len() + self.queued.len()
     }
 
     /// Ends the group under way. Returns its results, and how long the next group will take.
@@ -190,7 +199,7 @@ impl Disk {
     /// Begins a late sync, and returns how long it will take.
     pub fn begin_late_sync(&mut self) -> Duration {
         self.syncing = self.unsynced.len();
-        self.delay_up_to(self.knobs.sync_max)
+        self.delay_up_to(self.knobs.sync_max) + self.sync_delay
     }
 
     /// Ends the late sync.

@@ -15,6 +15,7 @@
 //!   [`toy_scripts`] stands in for Lua.
 //! - [`observer`]: what the checks need from the run itself. [`script`]: a calm cluster that a test
 //!   drives by hand.
+//! - [`cluster::one_bad_node`]: runs with exactly one fault, which clients must not notice.
 //! - [`batch`]: many seeds and their summary. [`markers`]: how often each rare event happened.
 //!   [`trace`]: the steps of a run.
 //!

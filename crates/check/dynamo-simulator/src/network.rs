@@ -138,6 +138,7 @@ struct Frame {
 #[derive(Debug, Clone)]
 struct Link {
     cut: bool,
+    extra_delay: Duration,
     /// Whether the sending side considers the connection open.
     open: bool,
     last_arrival: [Instant; 4],
@@ -154,6 +155,7 @@ impl Link {
     fn new() -> Self {
         Self {
             cut: false,
+            extra_delay: Duration::ZERO,
             open: false,
             last_arrival: [Instant::ZERO; 4],
             written_at: [Instant::ZERO; 4],
@@ -372,7 +374,7 @@ impl Network {
         if self.storm && self.random.chance(self.knobs.straggling_per_mille) {
             delay += self.random.duration(Duration::ZERO, Duration::from_millis(500));
         }
-        delay
+        delay + self.link(from, to).extra_delay
     }
 
     fn schedule_arrival(
@@ -468,6 +470,11 @@ impl Network {
     ) {
         self.link(from, to).cut = cut;
         self.update_reachability(now, from, to, queue);
+    }
+
+    /// Delays all further messages and datagrams in one direction of a link by this much.
+    pub fn set_extra_delay(&mut self, (from, to): (HostIndex, HostIndex), delay: Duration) {
+        self.link(from, to).extra_delay = delay;
     }
 
     /// Whether both sides consider their connection open.

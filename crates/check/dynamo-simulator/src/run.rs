@@ -140,7 +140,7 @@ pub fn capture_panics() {
     }));
 }
 
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
+pub(crate) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let captured = LAST_PANIC.with(|last| core::mem::take(&mut *last.borrow_mut()));
     if !captured.is_empty() {
         return captured;

@@ -21,6 +21,7 @@ use crate::cluster::Cluster;
 pub use changes::{join, leave, remove, reweight};
 pub use lockstep::Asked;
 pub use requests::Shown;
+pub(crate) use setup::calm;
 pub use traffic::Traffic;
 
 pub use crate::cluster::{Faults, Seen};

@@ -57,6 +57,7 @@ impl Cluster {
         match event {
             Event::Requested { client, request }
                 if self.attempts.get(&client.0).is_some_and(|attempt| attempt.client.is_some())
+                    || self.has_plain_admission
                     || self.linearizable.is_of_client(client.0) =>
             {
                 self.admit(host, client, request)
@@ -73,13 +74,15 @@ impl Cluster {
     }
 
     fn admit(&mut self, host: HostIndex, client: ClientId, request: Request) -> Option<Event> {
-        self.tell_disk_delays(host);
+        if !self.has_plain_admission {
+            self.tell_disk_delays(host);
+        }
         let state = &mut self.hosts[host.index()];
         let now = state.now(self.now);
         let (gate, node) = state.gate.as_mut().zip(state.machine.as_mut())?;
         gate.unanswered.insert(client, Stage::Waiting);
         // Three of four attempts pose as bulk work, so that some meet at one node.
-        let verdict = if client.0.is_multiple_of(4) {
+        let verdict = if self.has_plain_admission || client.0.is_multiple_of(4) {
             gate.admission.admit(node, now, client, request, gate.refused_reads)
         } else {
             if is_small_write(&request, gate.small_put_bytes_max) {

@@ -276,6 +276,21 @@ impl Cluster {
 
     /// Ends a process, and restarts the node after a while. Returns false if no process runs.
     pub(crate) fn crash(&mut self, host: HostIndex, crash: Crash) -> bool {
+        if !self.end_process(host, crash) {
+            return false;
+        }
+        if self.options.theme == Some(Theme::LongLife) {
+            // The operator decides whether the node starts again.
+            return true;
+        }
+        let (low, high) = (Duration::from_millis(5), Duration::from_millis(4_000));
+        let down = self.fault_random.duration_by_magnitude(low, high);
+        self.end_after(down, FaultEnd::Restart(host));
+        true
+    }
+
+    /// Ends a process without scheduling a restart. Returns false if no process runs.
+    pub(super) fn end_process(&mut self, host: HostIndex, crash: Crash) -> bool {
         let now = self.now;
         let state = self.host(host);
         let Some(machine) = state.machine.take() else { return false };
@@ -302,13 +317,6 @@ impl Cluster {
         }
         self.network.set_up(now, host, false, &mut self.queue);
         self.break_attempts(host, process);
-        if self.options.theme == Some(Theme::LongLife) {
-            // The operator decides whether the node starts again.
-            return true;
-        }
-        let (low, high) = (Duration::from_millis(5), Duration::from_millis(4_000));
-        let down = self.fault_random.duration_by_magnitude(low, high);
-        self.end_after(down, FaultEnd::Restart(host));
         true
     }
 

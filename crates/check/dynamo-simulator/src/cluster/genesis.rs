@@ -91,6 +91,7 @@ impl Cluster {
             context_key: ContextKey::derive(&config.cluster_secret),
             cluster_id: genesis.cluster,
             storm: false,
+            has_plain_admission: false,
             clients_work: false,
             raised: BTreeMap::new(),
             changing: options

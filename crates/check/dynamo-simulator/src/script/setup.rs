@@ -181,7 +181,8 @@ impl Script {
     }
 }
 
-fn calm(nodes: u8) -> SeedOptions {
+/// A cluster with a healthy network and healthy disks, and without clients or faults.
+pub(crate) fn calm(nodes: u8) -> SeedOptions {
     let milliseconds = Duration::from_millis;
     SeedOptions {
         seed: 0,

@@ -9,6 +9,8 @@ mod large;
 mod lockstep;
 mod machine_faults;
 mod member_changes;
+#[cfg(not(planted_bugs))]
+mod one_bad_node;
 mod operators;
 #[cfg(planted_bugs)]
 mod planted_bugs;

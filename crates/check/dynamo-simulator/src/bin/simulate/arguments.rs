@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use dynamo_simulator::batch::BatchPlan;
+use dynamo_simulator::cluster::one_bad_node::{Check, Fault};
 use dynamo_simulator::theme::Theme;
+use dynamo_types::Format;
 
 /// Runs clusters of Dynamo nodes under a virtual clock, with faults, and checks every promise.
 #[derive(Debug, Clone, Parser)]
@@ -34,6 +36,22 @@ pub(crate) struct Arguments {
     /// Give every seed the theme of a long life, in which all members are replaced several times.
     #[arg(long, global = true, conflicts_with = "linearizable")]
     pub(crate) long_life: bool,
+    /// Inject exactly one fault per seed, and check availability and the sequential model.
+    #[arg(long, conflicts_with_all = ["linearizable", "long_life", "seconds"])]
+    pub(crate) one_bad_node: bool,
+    /// Inject this fault in every seed.
+    #[arg(long, requires = "one_bad_node")]
+    pub(crate) fault: Option<Fault>,
+    /// The cluster size; by default 3 in odd seeds and 5 in even seeds.
+    #[arg(long, requires = "one_bad_node", value_parser = clap::value_parser!(u8).range(3..=9))]
+    pub(crate) nodes: Option<u8>,
+    /// The cluster's format; by default the newest.
+    #[arg(long, requires = "one_bad_node")]
+    #[arg(value_parser = clap::value_parser!(u16).range(5..=i64::from(Format::NEWEST.0)))]
+    pub(crate) format: Option<u16>,
+    /// Report only the findings of this check, and anomalies.
+    #[arg(long, requires = "one_bad_node")]
+    pub(crate) check: Option<Check>,
     /// Run only this seed and print its outcome.
     #[arg(long, conflicts_with_all = ["runs", "first_seed"])]
     pub(crate) seed: Option<u64>,

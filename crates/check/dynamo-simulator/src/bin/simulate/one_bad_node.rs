@@ -1,0 +1,97 @@
+//! `--one-bad-node`: runs seeds with exactly one fault, and prints what their clients saw.
+
+use std::process::ExitCode;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use dynamo_simulator::cluster::one_bad_node::{Check, Report, Scenario, Table};
+use dynamo_types::Format;
+
+use crate::arguments::Arguments;
+use crate::clock::Stopwatch;
+use crate::console::say;
+use crate::planted;
+
+pub(crate) fn run(arguments: &Arguments) -> ExitCode {
+    if let Err(why) = planted::plant_by_name(arguments.planted.as_deref()) {
+        say(&why);
+        return ExitCode::FAILURE;
+    }
+    let has_passed = match arguments.seed {
+        Some(seed) => one_seed(seed, arguments),
+        None => batch(arguments),
+    };
+    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn one_seed(seed: u64, arguments: &Arguments) -> bool {
+    let (scenario, report) = run_seed(seed, arguments, arguments.log.is_some());
+    let mut table = Table::default();
+    table.add(scenario.fault, &report);
+    say(&describe(&scenario, &report, true));
+    say(&table.to_string());
+    if let Some(path) = &arguments.log {
+        if let Err(error) =
+            std::fs::write(path, format!("{scenario}\n{}\n", report.lines.join("\n")))
+        {
+            say(&format!("cannot write {}: {error}", path.display()));
+            return false;
+        }
+        say(&format!("the event log is in {}", path.display()));
+    }
+    report.findings.is_empty()
+}
+
+fn batch(arguments: &Arguments) -> bool {
+    if arguments.log.is_some() {
+        say("cannot write an event log for a batch with --one-bad-node; add --seed");
+        return false;
+    }
+    let (plan, watch) = (arguments.plan(), Stopwatch::start());
+    let (next, failed, table) =
+        (AtomicU64::new(0), AtomicU64::new(0), Mutex::new(Table::default()));
+    let work = || {
+        let indices = core::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        for index in indices.take_while(|index| *index < plan.runs) {
+            let (scenario, report) = run_seed(plan.first_seed + index, arguments, false);
+            if !report.findings.is_empty() {
+                failed.fetch_add(1, Ordering::Relaxed);
+                say(&describe(&scenario, &report, arguments.verbose));
+            }
+            table.lock().expect("adding a report does not panic").add(scenario.fault, &report);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..plan.jobs.max(1) {
+            scope.spawn(work);
+        }
+    });
+    say(&table.into_inner().expect("adding a report does not panic").to_string());
+    let failed = failed.into_inner();
+    say(&format!("{failed} of {} seeds failed, in {:.1?}", plan.runs, watch.elapsed()));
+    if failed > 0 {
+        say("to see the findings of one seed, replace --runs and --first-seed with --seed");
+    }
+    failed == 0 && plan.runs > 0
+}
+
+fn run_seed(seed: u64, arguments: &Arguments, readable: bool) -> (Scenario, Report) {
+    let mut scenario = Scenario::new(seed, arguments.fault, arguments.nodes);
+    scenario.format = arguments.format.map_or(scenario.format, Format);
+    let mut report = scenario.run(readable);
+    if let Some(check) = arguments.check {
+        report.findings.retain(|finding| [check, Check::Anomaly].contains(&finding.check));
+    }
+    (scenario, report)
+}
+
+fn describe(scenario: &Scenario, report: &Report, lists_findings: bool) -> String {
+    let [misses, wrong, anomalies] =
+        [Check::Availability, Check::Sequential, Check::Anomaly].map(|check| report.count(check));
+    let mut lines =
+        vec![format!("{scenario}: {misses} misses, {wrong} wrong keys, {anomalies} anomalies")];
+    if lists_findings {
+        lines.extend(report.findings.iter().map(ToString::to_string));
+    }
+    lines.join("\n")
+}
