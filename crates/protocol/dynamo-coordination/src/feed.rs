@@ -98,6 +98,23 @@ impl Cursor {
             .is_none_or(|track| track.start != LogStart::At(end) || is_closed && !track.is_closed)
     }
 
+    /// Whether a page may end with these answers although other members may still answer. At most F
+    /// logs may be missing, so that the page reads one of the last F + 1 entries of every change.
+    /// A new cursor skips no member, because it would lose that member's log.
+    #[must_use]
+    pub fn may_skip_others(
+        &self,
+        roster: &Roster,
+        answers: &BTreeMap<NodeId, LogPage>,
+        tolerated_now: u8,
+    ) -> bool {
+        let mut trial = self.clone();
+        !self.is_new()
+            && trial
+                .advance(roster, answers, tolerated_now, 0)
+                .is_ok_and(|page| page.missing <= u32::from(trial.tolerated))
+    }
+
     /// Moves the cursor past at most `limit` keys of the members' answers. `tolerated_now` is the F of
     /// the smallest replica set that the coordinator knows.
     ///

@@ -7,6 +7,9 @@
 //! Each node gets one question for all the partitions that it answers for, so a small bucket takes
 //! one round trip. A node that stops early is asked again from there. A node of an older release
 //! is asked about one partition at a time.
+//!
+//! The owner decides when to [hedge](List::hedge) around a slow node, and when to
+//! [retry](List::retry) or [restart](List::restart) a partition that replicas have refused.
 
 mod cursor;
 
@@ -95,6 +98,8 @@ pub struct List {
     /// The partitions that are not finished, in ring order and without gaps.
     scans: VecDeque<PartitionScan>,
     nodes: BTreeMap<NodeId, NodeWork>,
+    /// Nodes that were overdue. Their answers still count, but the page does not rely on them.
+    slow: BTreeSet<NodeId>,
     /// The page has all keys up to this position.
     settled: Option<Position>,
     /// Merged records after `settled`. While they could fill the page, only the replicas that hold
@@ -113,6 +118,28 @@ struct PartitionScan {
     sources: Vec<(NodeId, Option<Position>)>,
     /// The other replicas, best first.
     spares: VecDeque<NodeId>,
+    /// Replicas that refused the partition, and wait for a retry.
+    refusers: Vec<NodeId>,
+}
+
+impl PartitionScan {
+    fn new(partition: PartitionId, replicas: Vec<NodeId>, needed: u8) -> Self {
+        Self {
+            partition,
+            needed,
+            sources: Vec::new(),
+            spares: replicas.into(),
+            refusers: Vec::new(),
+        }
+    }
+
+    /// The furthest position that r replicas have reached.
+    fn frontier(&self) -> Option<Position> {
+        let progress = || self.sources.iter().filter_map(|(_, reached)| *reached);
+        let has_quorum =
+            |at: &Position| progress().filter(|other| other >= at).count() >= self.needed.into();
+        progress().filter(has_quorum).max()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -133,28 +160,21 @@ impl List {
     /// Like [`new`](Self::new), with an r for each partition in place of the plan's.
     #[must_use]
     pub fn needing(mut plan: ListPlan, r: impl Fn(PartitionId) -> u8) -> Self {
-        let mut nodes: BTreeMap<NodeId, NodeWork> = BTreeMap::new();
-        let mut scans = VecDeque::new();
-        for (partition, replicas) in core::mem::take(&mut plan.partitions) {
-            let (mut spares, needed) = (VecDeque::from(replicas), r(partition));
-            let chosen = spares.drain(..spares.len().min(needed.into()));
-            let sources: Vec<_> = chosen.map(|node| (node, None)).collect();
-            for (node, _) in &sources {
-                nodes.entry(*node).or_default().unasked.insert(partition);
-            }
-            scans.push_back(PartitionScan { partition, needed, sources, spares });
-        }
+        let partitions = core::mem::take(&mut plan.partitions).into_iter();
+        let scans =
+            partitions.map(|(id, replicas)| PartitionScan::new(id, replicas, r(id))).collect();
         let mut list = Self {
             settled: plan.after,
             plan,
             scans,
-            nodes,
+            nodes: BTreeMap::new(),
+            slow: BTreeSet::new(),
             ahead: BTreeMap::new(),
             keys: Vec::new(),
             done: false,
             effects: VecDeque::new(),
         };
-        list.advance();
+        list.add_all_sources();
         list
     }
 
@@ -165,7 +185,11 @@ impl List {
         work.open_questions = work.open_questions.saturating_sub(1);
         // Asking again would never end if the node makes no progress.
         let is_stuck = Some(reply.reached) <= question.after;
-        let counts = |partition| !is_stuck && reply.refused.binary_search(&partition).is_err();
+        let counts = |partition| {
+            !is_stuck
+                && question.partitions.binary_search(&partition).is_ok()
+                && reply.refused.binary_search(&partition).is_err()
+        };
         for &partition in &question.partitions {
             if counts(partition) {
                 self.scanned(node, partition, reply.reached);
@@ -186,18 +210,54 @@ impl List {
     /// the node's open questions.
     pub fn lost(&mut self, node: NodeId) {
         self.nodes.remove(&node);
-        let mut unfinished = Vec::new();
         for scan in &mut self.scans {
-            scan.spares.retain(|spare| *spare != node);
             let end = Some(self.plan.count.last_position(scan.partition));
-            if scan.sources.iter().any(|&(source, reached)| source == node && reached < end) {
-                unfinished.push(scan.partition);
-            }
+            scan.sources.retain(|&(source, reached)| source != node || reached == end);
+            scan.spares.retain(|spare| *spare != node);
+            scan.refusers.retain(|refuser| *refuser != node);
         }
-        for partition in unfinished {
-            self.replace(node, partition);
+        self.add_all_sources();
+    }
+
+    /// Also asks spare replicas about the partitions that these nodes have not finished. The first r
+    /// replicas to pass a key decide whether it is listed.
+    pub fn hedge(&mut self, overdue: impl IntoIterator<Item = NodeId>) {
+        self.slow.extend(overdue);
+        self.add_all_sources();
+    }
+
+    /// Whether the listing has hedged around this node.
+    #[must_use]
+    pub fn is_slow(&self, node: NodeId) -> bool {
+        self.slow.contains(&node)
+    }
+
+    /// The partitions that have run out of spare replicas, each with a replica that refused it.
+    pub fn blocking_refusals(&self) -> impl Iterator<Item = (PartitionId, NodeId)> {
+        let blocked =
+            self.scans.iter().filter(|it| !it.refusers.is_empty() && self.lacks_source(it));
+        blocked.flat_map(|scan| scan.refusers.iter().map(|node| (scan.partition, *node)))
+    }
+
+    /// Asks the replicas that have refused again, wherever they are needed.
+    pub fn retry(&mut self) {
+        for scan in &mut self.scans {
+            scan.spares.extend(scan.refusers.drain(..));
         }
-        self.advance();
+        self.add_all_sources();
+    }
+
+    /// Discards a partition's progress beyond the page, because its configuration has changed. The
+    /// owner must remove the partition from all open questions, and then call
+    /// [`answered`](Self::answered) or [`retry`](Self::retry), which ask the new replicas.
+    pub fn restart(&mut self, partition: PartitionId, replicas: Vec<NodeId>, needed: u8) {
+        let Some(index) = self.index_of(partition) else { return };
+        for work in self.nodes.values_mut() {
+            work.unasked.remove(&partition);
+        }
+        // Records in `ahead` stay: as in a get, merging a further replica's record is harmless.
+        self.scans[index] = PartitionScan::new(partition, replicas, needed);
+        self.add_sources(index);
     }
 
     /// At the deadline, ends the page where it has come to. It fails only if it has made no progress.
@@ -247,21 +307,41 @@ impl List {
         let Some(index) = self.index_of(partition) else { return };
         let scan = &mut self.scans[index];
         scan.sources.retain(|(source, _)| *source != node);
-        if let Some(spare) = scan.spares.pop_front() {
+        scan.refusers.push(node);
+        self.add_sources(index);
+    }
+
+    fn add_all_sources(&mut self) {
+        (0..self.scans.len()).for_each(|index| self.add_sources(index));
+        self.advance();
+    }
+
+    fn add_sources(&mut self, index: usize) {
+        while self.lacks_source(&self.scans[index])
+            && let Some(spare) = self.scans[index].spares.pop_front()
+        {
+            let scan = &mut self.scans[index];
             scan.sources.push((spare, None));
-            self.nodes.entry(spare).or_default().unasked.insert(partition);
+            self.nodes.entry(spare).or_default().unasked.insert(scan.partition);
         }
+    }
+
+    /// Whether fewer than r replicas have finished the partition or are expected to finish it soon.
+    fn lacks_source(&self, scan: &PartitionScan) -> bool {
+        let end = Some(self.plan.count.last_position(scan.partition));
+        let reliable = scan.sources.iter().filter(|(node, at)| *at == end || !self.is_slow(*node));
+        reliable.count() < scan.needed.into()
     }
 
     /// Moves the keys that r replicas have passed to the page, and asks for more if it is not full.
     fn advance(&mut self) {
         while !self.done {
             let Some(scan) = self.scans.front() else { return self.finish(None) };
-            if scan.sources.len() < scan.needed.into() {
+            if scan.sources.len() + scan.refusers.len() < scan.needed.into() {
                 return self.fail(|_| true);
             }
             let end = self.plan.count.last_position(scan.partition);
-            let reached = scan.sources.iter().map(|(_, reached)| *reached).min().flatten();
+            let reached = scan.frontier();
             self.settled = self.settled.max(reached);
             self.take_settled_keys();
             if reached < Some(end) {
@@ -294,6 +374,8 @@ impl List {
         let window_end = self.scans.get(PARTITIONS_AT_ONCE).map(|scan| scan.partition);
         let mut questions = Vec::new();
         for (&node, work) in &mut self.nodes {
+            // After a hedge, partitions can finish without this node.
+            work.unasked = work.unasked.split_off(&first.partition);
             if self.ahead.len() >= missing && !is_behind(node) {
                 continue;
             }

@@ -2,7 +2,7 @@
 //!
 //! Each machine has two structs. `HandoffState` holds what the machine remembers, in private fields.
 //! `Handoff<'_>` lasts for one call: it borrows that state, and the other machines that the work
-//! needs. So its fields list all that the machine can read or change. `checks` alone remembers nothing.
+//! needs. So its fields list all that the machine can read or change. `checks` and `stragglers` remember nothing.
 //!
 //! **A machine may use only the machines that stand before it in this file.** If a later machine
 //! must react, the earlier one returns the news, and the node passes it on. `cargo xtask tidy`
@@ -55,6 +55,9 @@ pub(crate) mod homes;
 
 /// Coordinates the requests for the keys of all other buckets, and changes of settings.
 pub(crate) mod requests;
+
+/// Decides how long listings and change feeds wait for a slow node.
+pub(crate) mod stragglers;
 
 /// Coordinates listings, censuses, deletions of whole buckets, and explanations.
 pub(crate) mod listings;

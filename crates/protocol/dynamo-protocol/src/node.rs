@@ -518,7 +518,7 @@ impl Node {
         transfers: Transfers {
             transfers; base, membership, registers, placement, handoff, reports, exchanges
         }
-        feeds: Feeds { feeds; base, membership, registers, buckets, exchanges, transfers }
+        feeds: Feeds { feeds; base, membership, registers, buckets, time, exchanges, transfers }
         upkeep: Upkeep { upkeep; base, membership, registers, reports, exchanges }
     }
 

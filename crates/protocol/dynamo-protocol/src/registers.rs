@@ -367,6 +367,18 @@ impl Registers {
         PeerMessage::Registers { registers: Vec::from([(id, self.register(id).encode())]) }
     }
 
+    /// One [`announcement`](Self::announcement) for several partitions; `None` if there are none.
+    pub(crate) fn announcements(
+        &self,
+        ids: impl Iterator<Item = PartitionId>,
+    ) -> Option<PeerMessage> {
+        /// Keeps the message to some tens of KiB. The next retry or gossip brings the rest.
+        const ANNOUNCED_MAX: usize = 128;
+        let registers: Vec<_> =
+            ids.take(ANNOUNCED_MAX).map(|id| (id, self.register(id).encode())).collect();
+        (!registers.is_empty()).then_some(PeerMessage::Registers { registers })
+    }
+
     /// Decodes a configuration that another node sent. `None` if it is impossible in this cluster.
     pub(crate) fn decode(&self, id: PartitionId, bytes: &[u8]) -> Option<Register> {
         let register = Register::decode(bytes).ok()?;

@@ -111,6 +111,37 @@ fn only_refused_partitions_go_to_another_replica() {
 }
 
 #[test]
+fn after_a_hedge_any_r_replicas_finish_the_page() {
+    for slow_node_wins in [false, true] {
+        let mut list = List::new(plan(8, 10));
+        let [deleted, alive] = names(2).try_into().unwrap();
+        let [first, slow] = questions(&mut list).try_into().unwrap();
+        list.answered(&first, reply(vec![key(&deleted, 1, false)], END));
+        list.hedge([slow.node]);
+        let [spare] = questions(&mut list).try_into().unwrap();
+        let winner = if slow_node_wins { slow } else { spare };
+        list.answered(&winner, reply(vec![key(&deleted, 2, true), key(&alive, 1, false)], END));
+        assert_eq!(page(&mut list), (vec![alive], None));
+    }
+}
+
+#[test]
+fn answers_from_before_a_restart_do_not_count_towards_its_quorum() {
+    let mut list = List::new(plan(1, 10));
+    let [first, mut second] = questions(&mut list).try_into().unwrap();
+    list.answered(&first, reply(vec![], END));
+    list.restart(PartitionId(0), (1..=5).map(NodeId).collect(), 3);
+    second.partitions.clear();
+    list.answered(&second, reply(vec![], END));
+    let again: [Question; 3] = questions(&mut list).try_into().unwrap();
+    for question in again {
+        assert_eq!(list.poll_effect(), None);
+        list.answered(&question, reply(vec![], END));
+    }
+    assert_eq!(page(&mut list), (vec![], None));
+}
+
+#[test]
 fn a_lost_replica_is_replaced_and_without_a_quorum_the_listing_fails() {
     let mut list = List::new(plan(1, 10));
     questions(&mut list);

@@ -27,6 +27,8 @@ use crate::machines::base::Base;
 use crate::machines::buckets::BucketsState;
 use crate::machines::exchanges::ExchangesState;
 use crate::machines::membership::MembershipState;
+use crate::machines::stragglers::Stragglers;
+use crate::machines::time::TimeState;
 use crate::machines::transfers::TransfersState;
 use crate::registers::Registers;
 use followers::Follower;
@@ -55,6 +57,7 @@ pub(crate) struct Feeds<'a> {
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
     pub(crate) buckets: &'a BucketsState,
+    pub(crate) time: &'a TimeState,
     pub(crate) exchanges: &'a ExchangesState,
     pub(crate) transfers: &'a TransfersState,
 }
@@ -103,6 +106,10 @@ impl Feeds<'_> {
             self.review_waits();
             self.state.has_news = true;
         }
+    }
+
+    fn stragglers(&self) -> Stragglers<'_> {
+        Stragglers { base: self.base, time: self.time }
     }
 
     fn roster(&self) -> Roster {

@@ -2,7 +2,7 @@
 //!
 //! | request | module |
 //! |---|---|
-//! | listing | `lists` |
+//! | listing | `lists`, and `pacing` for the timing of its hedges and retries |
 //! | sizes of all buckets | `censuses` |
 //! | deletion of a bucket's keys | `deletions`, which lists a page and hands its deletes to `Node` |
 //! | explanation of what each replica has of a key | `explains`, and `counts` for the lengths of typed versions |
@@ -12,6 +12,7 @@ mod counts;
 mod deletions;
 mod explains;
 mod lists;
+mod pacing;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -25,6 +26,7 @@ use crate::machines::buckets::BucketsState;
 use crate::machines::exchanges::ExchangesState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
+use crate::machines::stragglers::Stragglers;
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
 use censuses::CensusOperation;
@@ -83,11 +85,8 @@ impl Listings<'_> {
     pub(crate) fn operation_timeout(&mut self, id: OperationId) {
         let now = self.base.now.monotonic;
         match self.end(id) {
-            Some(Operation::List(mut list)) => {
-                list.machine.handle_timeout(now);
-                self.drive_list(id, list);
-            }
-            Some(Operation::Census(census)) => self.finish_census(*census),
+            Some(Operation::List(list)) => self.list_timeout(id, list),
+            Some(Operation::Census(census)) => self.drive_census(id, census),
             Some(Operation::Deletion(deletion)) => self.finish_deletion(*deletion),
             Some(Operation::Explain(mut explain)) => {
                 explain.machine.handle_timeout(now);
@@ -120,9 +119,9 @@ impl Listings<'_> {
 
     fn keep(&mut self, id: OperationId, operation: Operation) {
         let at = match &operation {
-            Operation::List(list) => list.machine.poll_timeout(),
+            Operation::List(list) => Some(self.list_wakes_at(list)),
             Operation::ListQuestion { deadline, .. } => Some(*deadline),
-            Operation::Census(census) => Some(census.deadline),
+            Operation::Census(census) => Some(census.wakes_at),
             Operation::Deletion(deletion) => Some(deletion.deadline),
             Operation::Explain(explain) => explain.machine.poll_timeout(),
             Operation::Count(count) => Some(count.deadline),
@@ -143,6 +142,10 @@ impl Listings<'_> {
 
     fn end(&mut self, id: OperationId) -> Option<Operation> {
         self.state.operations.end(&mut self.base.operations, id)
+    }
+
+    fn stragglers(&self) -> Stragglers<'_> {
+        Stragglers { base: self.base, time: self.time }
     }
 
     fn holder(&mut self) -> Holder<'_> {

@@ -51,6 +51,8 @@ pub(crate) struct TimeState {
     stored_time: Option<WallTime>,
     /// The monotonic clock of each connected member.
     monotonic: BTreeMap<NodeId, MonotonicClock>,
+    /// The shortest round trip on each connected member's current link.
+    round_trips: BTreeMap<NodeId, Duration>,
 }
 
 pub(crate) struct Time<'a> {
@@ -80,6 +82,7 @@ impl TimeState {
             ask_clocks_at: now.monotonic,
             stored_time,
             monotonic: BTreeMap::new(),
+            round_trips: BTreeMap::new(),
         }
     }
 
@@ -91,6 +94,12 @@ impl TimeState {
     /// The member's next link may lead to another process.
     pub(crate) fn forget_monotonic_clock(&mut self, member: NodeId) {
         self.monotonic.remove(&member);
+        self.round_trips.remove(&member);
+    }
+
+    /// The network's normal round-trip time to a member; zero until it is measured.
+    pub(crate) fn round_trip(&self, member: NodeId) -> Duration {
+        self.round_trips.get(&member).copied().unwrap_or_default()
     }
 
     pub(crate) fn cluster_time(&self) -> ClusterTime {
@@ -182,6 +191,8 @@ impl Time<'_> {
             self.base.counters.messages_refused += 1;
             return;
         }
+        let shortest = self.state.round_trips.entry(from).or_insert(Duration::MAX);
+        *shortest = now.saturating_since(asked_at).min(*shortest);
         self.state.clocks.heard(now, from, wall, Some(now.saturating_since(asked_at)));
         self.store_time();
     }

@@ -51,7 +51,7 @@ impl Node {
         self.base.link_broke(node);
         self.start.peer_lost(node);
         self.holder.peer_lost(node);
-        self.feeds.peer_lost(node);
+        self.feeds.peer_lost(self.base.now.monotonic, node);
         self.handoff().handoff_event(HandoffEvent::Down(node));
         self.exchanges().repair_event(AntiEntropyEvent::PeerLost { node });
         self.settling().link_changed(node);

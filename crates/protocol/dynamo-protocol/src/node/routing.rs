@@ -495,7 +495,9 @@ impl Node {
             PeerMessage::AskLog { operation, question } => {
                 self.feeds().log_asked(from, operation, question)
             }
-            PeerMessage::LogRead { operation, page } => self.feeds.log_read(from, operation, page),
+            PeerMessage::LogRead { operation, page } => {
+                self.feeds.log_read(self.base.now.monotonic, from, operation, page)
+            }
             PeerMessage::AskLogEnds => self.feeds().log_ends_asked(from),
             PeerMessage::LogEnds { ends, is_closed } => {
                 self.feeds().log_ends_received(from, &ends, is_closed)

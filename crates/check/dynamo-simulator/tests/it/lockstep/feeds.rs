@@ -10,6 +10,9 @@ use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::script::{self, Script, Traffic};
 use dynamo_types::{Bucket, Key, PartitionCount, Profile, Retention};
 
+use super::listings::{
+    LATENCY_MAX, reply_within, silence, with_each_silent_node, with_remote_node,
+};
 use super::{DAY, MINUTE, SECOND, bucket, is_stored, leave, node, put_with_w, set, with_spares};
 use crate::steps::{AT_REST, committed, keys, milliseconds, put_all};
 
@@ -443,4 +446,56 @@ fn a_coordinator_begins_fewer_rounds_for_followers_that_are_far_behind() {
             script.wait(milliseconds(75));
         }
     }
+}
+
+#[test]
+fn a_page_skips_one_silent_member_and_keeps_its_position() {
+    let prepare = |nodes| {
+        let mut script = Script::lockstep(nodes, 3);
+        let follower = Follower::new(&mut script);
+        put_all(&mut script, &[node(1)], &keys("k", 30));
+        (script, follower)
+    };
+    with_each_silent_node(prepare, |script, mut follower| {
+        let reply = reply_within(script, LATENCY_MAX, Request::Changes(follower.0.clone()));
+        let Reply::Changes(page) = reply else { panic!("no page: {reply:?}") };
+        assert_eq!((page.keys.len(), page.missing), (30, 1));
+        follower.0.cursor = Some(page.cursor);
+        *script.faults() = Default::default();
+        script.deliver_pages();
+        let (repeated, missing) = follower.read(script, node(1));
+        assert_eq!((repeated.is_empty(), missing), (false, 0));
+    });
+}
+
+#[test]
+fn a_page_skips_no_member_for_a_new_cursor_a_long_poll_or_a_second_missing_log() {
+    let cases: [fn(&mut Script, &mut Follower); 4] = [
+        |_, follower| follower.0.cursor = None,
+        |_, follower| follower.0.wait_ms = 1,
+        |script, _| script.isolate(node(3), true),
+        |script, _| {
+            let row = log_rows(script, node(3)).remove(0);
+            assert!(script.damage_row(node(3), Column::Meta, row));
+        },
+    ];
+    for prepare in cases {
+        let mut script = Script::lockstep(3, 3);
+        let mut follower = Follower::new(&mut script);
+        script.write(node(1), "k", "value", &[]);
+        prepare(&mut script, &mut follower);
+        silence(&mut script, node(2));
+        let asked = script.ask(node(1), Request::Changes(follower.0));
+        script.wait(milliseconds(700));
+        assert_eq!(script.answer(asked), None);
+        script.wait(milliseconds(200));
+        assert!(matches!(script.answer(asked), Some(Reply::Changes(_))));
+    }
+}
+
+#[test]
+fn a_page_waits_for_a_remote_site() {
+    let mut script = with_remote_node(milliseconds(300));
+    let mut follower = Follower::new(&mut script);
+    assert_eq!(follower.read(&mut script, node(1)), (named([]), 0));
 }

@@ -1,13 +1,15 @@
 //! The index of names, and what rests on it: listings, the sizes of buckets, and their deletion.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{BucketSize, Failure, Invalid, Options, PeerMessage, Reply, Request};
 use dynamo_protocol::{Column, rows};
+use dynamo_simulator::network::Sites;
 use dynamo_simulator::options::Programs;
-use dynamo_simulator::script::{self, Script, name};
+use dynamo_simulator::script::{self, Script, Traffic, name};
 use dynamo_types::{
     Bucket, BucketSettings, Format, Key, ObjectName, PartitionCount, Position, Profile,
 };
@@ -16,7 +18,10 @@ use super::{
     MINUTE, SECOND, bucket, is_invalid, is_stored, messages, node, row_keys, settings_of,
     with_spares,
 };
-use crate::steps::{committed, keys};
+use crate::steps::{committed, keys, milliseconds};
+
+/// The longest that a request may take while one node is faulty.
+pub(super) const LATENCY_MAX: Duration = Duration::from_millis(300);
 
 /// A cluster whose nodes have their index.
 fn indexed(nodes: u8, n: u8) -> Script {
@@ -26,18 +31,25 @@ fn indexed(nodes: u8, n: u8) -> Script {
     script
 }
 
-fn fill(script: &mut Script, bucket: &str, keys: &[String]) {
+fn fill(script: &mut Script, bucket: &'static str, keys: &[String]) {
     for key in keys {
         let mut put = script.mutation(key, Some("value"), &[]);
-        put.name = ObjectName { bucket: Bucket::new(bucket.to_owned()).unwrap(), ..put.name };
-        assert!(is_stored(&script.request(node(1), Request::Mutate(put))));
+        put.name = ObjectName { bucket: Bucket::parse(bucket).unwrap(), ..put.name };
+        assert!(is_stored(script.request(node(1), Request::Mutate(put)).plain()));
     }
 }
 
 fn list(script: &mut Script, at: HostIndex, r: Option<u8>) -> BTreeSet<String> {
-    let (prefix, options) = (Bytes::new(), Options { r, ..Options::default() });
-    let request = Request::List { bucket: bucket(), after: None, prefix, limit: 1000, options };
-    let Reply::Page(page) = script.request(at, request) else { panic!("not a page") };
+    listed(script.request(at, listing("plain", "", r)))
+}
+
+fn listing(bucket: &'static str, prefix: &'static str, r: Option<u8>) -> Request {
+    let (bucket, options) = (Bucket::parse(bucket).unwrap(), Options { r, ..Options::default() });
+    Request::List { bucket, after: None, prefix: Bytes::from(prefix), limit: 1000, options }
+}
+
+fn listed(reply: Reply) -> BTreeSet<String> {
+    let Reply::Page(page) = reply else { panic!("not a page: {reply:?}") };
     assert!(!page.more);
     page.keys.iter().map(|key| String::from_utf8(key.as_bytes().to_vec()).unwrap()).collect()
 }
@@ -64,6 +76,59 @@ fn delete_page(script: &mut Script, after: Option<Key>) -> Reply {
 
 fn index_rows(script: &Script, at: HostIndex) -> usize {
     row_keys(script, at, Column::Meta).iter().filter_map(rows::parse_index_key).count()
+}
+
+/// Sends a request to node 1, which must answer within `limit`.
+#[track_caller]
+pub(super) fn reply_within(script: &mut Script, limit: Duration, request: Request) -> Reply {
+    let asked = script.ask(node(1), request);
+    script.wait_for(limit, milliseconds(10), |script| script.answer(asked).is_some());
+    script.answer(asked).expect("the reply comes in time").clone()
+}
+
+/// Drops all traffic of a node. Unlike a pause in lockstep, this leaves its connections open.
+pub(super) fn silence(script: &mut Script, bad: HostIndex) {
+    let links = script.hosts().into_iter().flat_map(|other| [(bad, other), (other, bad)]);
+    script.faults().silent_links.extend(links);
+}
+
+/// Runs `check` once for each node and each fault that keeps its answers from node 1 without closing
+/// a connection. Every run gets a new cluster from `prepare`.
+pub(super) fn with_each_silent_node<T>(
+    prepare: impl Fn(u8) -> (Script, T),
+    check: impl Fn(&mut Script, T),
+) {
+    let faults: [fn(&mut Script, HostIndex); 3] = [
+        |script, bad| _ = script.faults().held_pages.insert(bad),
+        |script, bad| _ = script.faults().silent_links.insert((bad, node(1))),
+        silence,
+    ];
+    for nodes in [3, 5] {
+        for bad in 1..=nodes {
+            // Only the disk of the coordinator can fail while it still serves clients.
+            for fault in if bad == 1 { &faults[..1] } else { &faults[..] } {
+                let (mut script, prepared) = prepare(nodes);
+                fault(&mut script, node(bad));
+                check(&mut script, prepared);
+            }
+        }
+    }
+}
+
+/// Three replicas, of which node 2 is in another site.
+pub(super) fn with_remote_node(round_trip: Duration) -> Script {
+    in_sites(3, Sites { count: 2, round_trip })
+}
+
+fn in_sites(nodes: u8, sites: Sites) -> Script {
+    let mut script =
+        Script::lockstep_with(nodes, nodes, |options| options.network.sites = Some(sites));
+    script.wait(10 * SECOND);
+    script
+}
+
+fn scans_sent(script: &mut Script) -> usize {
+    messages(script).filter(|message| matches!(message, PeerMessage::ScanBucket(_))).count()
 }
 
 #[test]
@@ -298,4 +363,128 @@ fn a_node_that_has_lost_rows_distrusts_its_index_also_after_another_restart() {
     assert!(!script.has_unrecorded_loss(node(1)));
     script.restart(node(1));
     assert!(!script.node(node(1)).is_indexed());
+}
+
+#[test]
+fn listings_hedge_around_one_silent_node() {
+    let all = keys("k", 30);
+    let prepare = |nodes| {
+        let mut script = indexed(nodes, 3);
+        fill(&mut script, "plain", &all);
+        fill(&mut script, ":locks", &all);
+        (script, ())
+    };
+    with_each_silent_node(prepare, |script, ()| {
+        for (bucket, r) in [("plain", None), ("plain", Some(1)), (":locks", None)] {
+            let reply = reply_within(script, LATENCY_MAX, listing(bucket, "", r));
+            assert_eq!(listed(reply), set_of(&all));
+        }
+    });
+}
+
+#[test]
+fn bucket_sizes_do_not_wait_long_for_one_silent_node() {
+    let prepare = |nodes| {
+        let mut script = indexed(nodes, 3);
+        fill(&mut script, "plain", &keys("k", 5));
+        (script, ())
+    };
+    with_each_silent_node(prepare, |script, ()| {
+        let request = Request::BucketSizes { after: None, options: Options::default() };
+        let reply = reply_within(script, LATENCY_MAX, request);
+        assert!(matches!(reply, Reply::BucketSizes { sizes, .. } if sizes.len() == 1));
+    });
+}
+
+#[test]
+fn a_linearizable_listing_waits_only_once_for_the_publications_of_a_silent_leader() {
+    for (nodes, leader) in [(3, 2), (3, 3), (5, 2), (5, 3), (5, 4), (5, 5)] {
+        let mut script = indexed(nodes, 3);
+        let publications = (1..=nodes).map(|to| (node(leader), node(to), Traffic::Writes));
+        script.faults().lost_messages.extend(publications);
+        let all = keys("k", 20);
+        fill(&mut script, ":locks", &all);
+        silence(&mut script, node(leader));
+        let reply = reply_within(&mut script, SECOND, listing(":locks", "", None));
+        assert_eq!(listed(reply), set_of(&all));
+    }
+}
+
+#[test]
+fn equally_slow_replicas_cause_no_hedge() {
+    let mut script = indexed(3, 3);
+    script.faults().held_pages.extend([1, 2, 3].map(node));
+    let asked = script.ask(node(1), listing("plain", "", None));
+    script.wait(SECOND);
+    script.deliver_pages();
+    assert!(matches!(script.answer(asked), Some(Reply::Page(_))));
+    assert_eq!(scans_sent(&mut script), 1);
+}
+
+#[test]
+fn a_long_scan_of_a_single_replica_causes_no_hedge() {
+    let mut script = indexed(3, 3);
+    fill(&mut script, "plain", &keys("k", 1100));
+    script.faults().held_pages.insert(node(1));
+    let asked = script.ask(node(1), listing("plain", "absent", Some(1)));
+    while script.answer(asked).is_none() {
+        script.wait(milliseconds(45));
+        script.deliver_pages();
+    }
+    assert_eq!(listed(script.answer(asked).unwrap().clone()), BTreeSet::new());
+    assert_eq!(scans_sent(&mut script), 0);
+}
+
+#[test]
+fn a_remote_site_causes_no_hedge() {
+    let mut script = in_sites(4, Sites { count: 2, round_trip: milliseconds(150) });
+    listed(reply_within(&mut script, LATENCY_MAX, listing("plain", "", Some(3))));
+    assert_eq!(scans_sent(&mut script), 2);
+}
+
+#[test]
+fn a_replica_that_refused_is_asked_again_while_the_spare_is_silent() {
+    let mut script = indexed(3, 3);
+    let all = keys("k", 10);
+    fill(&mut script, "plain", &all);
+    silence(&mut script, node(3));
+    script.faults().failing_loads.insert(node(2));
+    let asked = script.ask(node(1), listing("plain", "", None));
+    script.wait(SECOND);
+    assert!(scans_sent(&mut script) < 20, "retries pause");
+    script.faults().failing_loads.clear();
+    script.wait(LATENCY_MAX);
+    assert_eq!(listed(script.answer(asked).unwrap().clone()), set_of(&all));
+}
+
+/// Calls `check` at every founder in turn, for as long as two nodes take to join.
+fn during_joins(all: &[String], check: impl Fn(&mut Script, HostIndex)) {
+    let mut script = Script::with_spares(3, 2);
+    fill(&mut script, "plain", all);
+    for joiner in [4, 5] {
+        committed(&script.change(node(1), &[script::join(node(joiner))]));
+        let members = Vec::from_iter((1..=joiner).map(node));
+        let limit = script.elapsed() + MINUTE;
+        while script.unrest(&members).is_some() {
+            assert!(script.elapsed() < limit, "the join ends");
+            (1..=3).for_each(|at| check(&mut script, node(at)));
+        }
+    }
+}
+
+#[test]
+fn no_listing_fails_during_a_join() {
+    let all = keys("k", 20);
+    for r in [2, 3] {
+        during_joins(&all, |script, at| assert_eq!(list(script, at, Some(r)), set_of(&all)));
+    }
+}
+
+#[test]
+fn bucket_sizes_do_not_fail_during_a_join() {
+    during_joins(&keys("k", 20), |script, at| {
+        let options = Options { r: Some(3), ..Options::default() };
+        let reply = script.request(at, Request::BucketSizes { after: None, options });
+        assert!(matches!(reply, Reply::BucketSizes { .. }), "{reply:?}");
+    });
 }

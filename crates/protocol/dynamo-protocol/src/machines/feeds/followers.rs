@@ -70,6 +70,8 @@ pub(super) struct Round {
     places: u64,
     awaited: BTreeSet<NodeId>,
     answers: BTreeMap<NodeId, LogPage>,
+    /// How long the latest of the answers took.
+    answers_took: Duration,
 }
 
 impl Follower {
@@ -85,18 +87,27 @@ impl Follower {
 
 impl FeedsState {
     /// A member, which may be this node, has answered. Without a page it counts as silent.
-    pub(crate) fn log_read(&mut self, from: NodeId, id: OperationId, page: Option<LogPage>) {
+    pub(crate) fn log_read(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        id: OperationId,
+        page: Option<LogPage>,
+    ) {
         if let Some(Follower { stage: Stage::Asking(round), .. }) = self.followers.get_mut(&id)
             && round.awaited.remove(&from)
         {
-            round.answers.extend(page.map(|page| (from, page)));
+            if let Some(page) = page {
+                round.answers.insert(from, page);
+                round.answers_took = now.saturating_since(round.began);
+            }
             self.has_news |= round.awaited.is_empty();
         }
     }
 
-    pub(crate) fn peer_lost(&mut self, node: NodeId) {
+    pub(crate) fn peer_lost(&mut self, now: Instant, node: NodeId) {
         for id in Vec::from_iter(self.followers.keys().copied()) {
-            self.log_read(node, id, None);
+            self.log_read(now, node, id, None);
         }
     }
 }
@@ -173,7 +184,23 @@ impl Feeds<'_> {
     fn is_over(&self, follower: &Follower, round: &Round) -> bool {
         let waited = self.base.now.monotonic.saturating_since(round.began);
         let is_hopeless = || !round.awaited.iter().any(|node| self.base.is_healthy(*node));
-        round.awaited.is_empty() || waited >= follower.round_time || waited >= TICK && is_hopeless()
+        round.awaited.is_empty()
+            || waited >= follower.round_time
+            || waited >= TICK && is_hopeless()
+            || self.may_skip_stragglers(follower, round, waited)
+    }
+
+    /// The cursor keeps a skipped member's position, so a later page reads its entries. A long poll
+    /// skips no member: the unread entries would wake it again immediately.
+    fn may_skip_stragglers(&self, follower: &Follower, round: &Round, waited: Duration) -> bool {
+        let is_overdue =
+            |node: &NodeId| waited >= self.stragglers().skip_after(*node, round.answers_took);
+        follower.request.wait_ms == 0
+            && round.awaited.iter().all(is_overdue)
+            && follower.cursor.as_ref().is_some_and(|cursor| {
+                let tolerated = self.registers.least_spare_replicas();
+                cursor.may_skip_others(&round.roster, &round.answers, tolerated)
+            })
     }
 
     /// Returns the places that the round takes: none if the request is refused instead.
@@ -209,8 +236,14 @@ impl Feeds<'_> {
         let places = 1 + behind.min(request.limit.into()) / KEYS_PER_PLACE;
         // A new operation, so that a late answer to the last round does not count.
         let operation = self.base.new_operation();
-        follower.stage =
-            Stage::Asking(Round { roster, began, places, awaited, answers: BTreeMap::new() });
+        follower.stage = Stage::Asking(Round {
+            roster,
+            began,
+            places,
+            awaited,
+            answers: BTreeMap::new(),
+            answers_took: Duration::ZERO,
+        });
         self.state.followers.insert(operation, follower);
         for (node, start) in starts {
             let mut question = question.clone();

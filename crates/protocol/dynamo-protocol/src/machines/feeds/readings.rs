@@ -182,7 +182,7 @@ impl Feeds<'_> {
 
     fn answer(&mut self, &Reading { asker, operation, .. }: &Reading, page: Option<LogPage>) {
         if asker == self.base.here {
-            self.state.log_read(asker, operation, page);
+            self.state.log_read(self.base.now.monotonic, asker, operation, page);
         } else {
             self.base.send(asker, Lane::Background, PeerMessage::LogRead { operation, page });
         }

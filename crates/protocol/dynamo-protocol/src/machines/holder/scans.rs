@@ -38,8 +38,6 @@ const UNPUBLISHED_MAX: usize = 2048;
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Bytes of the records that one answer may load. Their values are read although none is sent.
 const READ_BYTES_MAX: usize = 64 << 20;
-/// Configurations that a node sends after a question with outdated ones. Gossip brings the others.
-const ANNOUNCEMENTS_MAX: usize = 16;
 
 /// A scan under way.
 #[derive(Debug)]
@@ -141,8 +139,8 @@ impl Holder<'_> {
         };
         if let Asker::Peer(node) = scan.asker {
             let stale = scan.question.partitions.iter().filter(|asked| is_stale(asked));
-            for (id, _) in stale.take(ANNOUNCEMENTS_MAX) {
-                self.base.send(node, Lane::Background, self.registers.announcement(*id));
+            if let Some(message) = self.registers.announcements(stale.map(|(id, _)| *id)) {
+                self.base.send(node, Lane::Background, message);
             }
         }
         let unfit = scan.question.partitions.extract_if(.., |asked| {

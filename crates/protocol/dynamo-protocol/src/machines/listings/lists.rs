@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_coordination::listing::{List, ListEffect, ListPlan, Question};
@@ -18,10 +19,12 @@ use dynamo_types::{
 };
 use dynamo_versioning::Content;
 
+use super::pacing::{Backoff, Pace};
 use super::{Listings, Operation};
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
+use crate::machines::stragglers::REVIEW_INTERVAL;
 
 /// A page to list.
 #[derive(Debug)]
@@ -65,11 +68,21 @@ pub(crate) enum ListPurpose {
 /// A listing under way.
 #[derive(Debug)]
 pub(super) struct ListOperation {
-    pub(super) machine: List,
+    machine: List,
     listing: Listing,
-    /// The configuration and the size of the set for which each partition's replicas and r were chosen.
-    chosen_under: Vec<(RegisterTag, Replication)>,
-    questions: BTreeMap<OperationId, Question>,
+    /// The configuration under which each partition's replicas and r were chosen. All questions carry
+    /// this tag, so a quorum never combines answers from two configurations (protocol rule 8).
+    chosen_under: Vec<RegisterTag>,
+    questions: BTreeMap<OperationId, OpenQuestion>,
+    pace: Pace,
+    retry: Backoff,
+}
+
+#[derive(Debug)]
+struct OpenQuestion {
+    question: Question,
+    asked_at: Instant,
+    time_limit: Duration,
 }
 
 impl Listings<'_> {
@@ -105,7 +118,8 @@ impl Listings<'_> {
         self.base.counters.lists_coordinated += 1;
         let count = self.registers.count();
         let first = listing.after.map_or(PartitionId(0), |after| count.partition_of(after));
-        let ranked = self.base.ranked(self.membership.members().iter().map(|(node, _)| node));
+        let members = || self.membership.members().iter().map(|(node, _)| node);
+        let ranked = self.best_first(members());
         let ranks: BTreeMap<NodeId, usize> = ranked.iter().copied().zip(0..).collect();
         let with_replicas = |partition| {
             let set = self.registers.read_set(partition);
@@ -113,24 +127,111 @@ impl Listings<'_> {
             replicas.sort_by_key(|node| ranks[node]);
             (partition, replicas)
         };
+        let n = self.registers.shown_replication();
         let plan = ListPlan {
             bucket: listing.bucket.clone(),
             reconciliation: listing.reconciliation,
             after: listing.after,
             count,
             partitions: count.partitions().filter(|id| *id >= first).map(with_replicas).collect(),
-            older_nodes: ranked.into_iter().filter(|node| !self.knows_listing(*node)).collect(),
-            needed: listing.needed.of(self.registers.shown_replication()),
+            older_nodes: members().filter(|node| !self.knows_listing(*node)).collect(),
+            needed: listing.needed.of(n),
             limit: listing.limit,
             wall: self.time.cluster_time().likely,
             deadline: listing.deadline,
         };
         let machine = List::needing(plan, |id| listing.needed.of(self.registers.read_size(id)));
-        let under = |id| (self.registers.tag(id), self.registers.read_size(id));
-        let chosen_under = count.partitions().map(under).collect();
+        let has_one_source = listing.needed.of(n) == 1 && n.get() > 1;
+        let list = ListOperation {
+            machine,
+            chosen_under: count.partitions().map(|id| self.registers.tag(id)).collect(),
+            questions: BTreeMap::new(),
+            pace: Pace::new(
+                self.base.now.monotonic,
+                listing.bucket.is_linearizable(),
+                has_one_source,
+            ),
+            retry: Backoff::default(),
+            listing,
+        };
         let id = self.base.new_operation();
-        let list = ListOperation { machine, listing, chosen_under, questions: BTreeMap::new() };
         self.drive_list(id, Box::new(list));
+    }
+
+    /// The reachable nodes among `nodes`, in the order in which to ask them.
+    fn best_first(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
+        let mut ranked = self.base.ranked(nodes);
+        ranked.sort_by_key(|node| self.stragglers().is_impaired(*node));
+        ranked
+    }
+
+    pub(super) fn list_wakes_at(&self, list: &ListOperation) -> Instant {
+        let now = self.base.now.monotonic;
+        let hedges = self.hedge_times(list).map(|(_, at)| at.clamp(now, now + REVIEW_INTERVAL));
+        hedges.chain(list.retry.due_at()).fold(list.listing.deadline, Instant::min)
+    }
+
+    /// When each node that the listing still relies on becomes overdue.
+    fn hedge_times(&self, list: &ListOperation) -> impl Iterator<Item = (NodeId, Instant)> {
+        let awaited =
+            list.questions.values().filter(|open| !list.machine.is_slow(open.question.node));
+        let nodes = awaited.clone().map(|open| open.question.node);
+        let is_last = nodes.clone().min() == nodes.max();
+        awaited.map(move |open| {
+            let (node, work) =
+                (open.question.node, list.pace.work_allowed(open.time_limit, is_last));
+            (node, open.asked_at + self.stragglers().hedge_after(node, work))
+        })
+    }
+
+    pub(super) fn list_timeout(&mut self, id: OperationId, mut list: Box<ListOperation>) {
+        let now = self.base.now.monotonic;
+        list.machine.handle_timeout(now);
+        // The retry comes first: a restart must not meet questions that are queued but not yet open.
+        if list.retry.take_due(now) {
+            self.retry_refused(&mut list);
+        }
+        let overdue = self.hedge_times(&list).filter(|(_, at)| *at <= now);
+        let overdue: Vec<NodeId> = overdue.map(|(node, _)| node).collect();
+        if !overdue.is_empty() {
+            list.machine.hedge(overdue);
+        }
+        self.drive_list(id, list);
+    }
+
+    fn retry_refused(&mut self, list: &mut ListOperation) {
+        let mut refused: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
+        for (partition, node) in list.machine.blocking_refusals() {
+            refused.entry(node).or_default().push(partition);
+        }
+        for (node, partitions) in refused {
+            self.restart_reconfigured(list, &partitions);
+            // The replica may have the older configuration. On this lane, the newer one arrives
+            // before the next question.
+            if node != self.base.here
+                && let Some(message) = self.registers.announcements(partitions.into_iter())
+            {
+                self.base.send(node, Lane::Background, message);
+            }
+        }
+        list.machine.retry();
+    }
+
+    /// Chooses the replicas and r again for each of these partitions whose configuration has changed.
+    fn restart_reconfigured(&self, list: &mut ListOperation, refused: &[PartitionId]) {
+        for &id in refused.iter().filter(|id| self.registers.count().contains(**id)) {
+            let tag = self.registers.tag(id);
+            if core::mem::replace(&mut list.chosen_under[usize::from(id.0)], tag) == tag {
+                continue;
+            }
+            for OpenQuestion { question, .. } in list.questions.values_mut() {
+                if let Ok(index) = question.partitions.binary_search(&id) {
+                    question.partitions.remove(index);
+                }
+            }
+            let needed = list.listing.needed.of(self.registers.read_size(id));
+            list.machine.restart(id, self.best_first(self.registers.read_set(id).iter()), needed);
+        }
     }
 
     /// Whether a node, which may be this one, takes the questions of `dynamo_messages::listing`.
@@ -139,16 +240,24 @@ impl Listings<'_> {
     }
 
     /// Carries out a listing's effects, and keeps the listing while it waits for answers.
-    pub(super) fn drive_list(&mut self, id: OperationId, mut list: Box<ListOperation>) {
+    fn drive_list(&mut self, id: OperationId, mut list: Box<ListOperation>) {
+        let now = self.base.now.monotonic;
         let outcome = loop {
             match list.machine.poll_effect() {
-                None => return self.keep(id, Operation::List(list)),
+                None => {
+                    if list.machine.blocking_refusals().next().is_some() {
+                        list.retry.schedule(now);
+                    }
+                    return self.keep(id, Operation::List(list));
+                }
                 Some(ListEffect::Ask(question)) => {
                     let operation = self.base.new_operation();
                     let deadline = list.listing.deadline;
                     self.keep(operation, Operation::ListQuestion { list: id, deadline });
-                    self.ask_for_keys(operation, &list, &question);
-                    list.questions.insert(operation, question);
+                    let time_limit = list.pace.time_limit(question.node, now, deadline);
+                    let open = OpenQuestion { question, asked_at: now, time_limit };
+                    self.ask_for_keys(operation, &list, &open);
+                    list.questions.insert(operation, open);
                 }
                 Some(ListEffect::Page { keys, next }) => break Ok((keys, next)),
                 Some(ListEffect::Failed { reached, needed }) => {
@@ -195,16 +304,13 @@ impl Listings<'_> {
         Reply::Listed { keys: keys.into_iter().map(listed).collect(), next }
     }
 
-    fn ask_for_keys(&mut self, operation: OperationId, list: &ListOperation, question: &Question) {
+    fn ask_for_keys(&mut self, operation: OperationId, list: &ListOperation, open: &OpenQuestion) {
+        let question = &open.question;
         let (&Question { node, after, limit, .. }, listing) = (question, &list.listing);
         let (bucket, prefix) = (listing.bucket.clone(), listing.prefix.clone());
-        let remaining_ms = self.base.remaining_ms(listing.deadline);
-        // The chosen replicas are no quorum of a set of another size, so they must refuse then.
+        let remaining_ms = self.base.remaining_ms(open.asked_at + open.time_limit);
         let tagged =
-            question.partitions.iter().map(|&id| match list.chosen_under[usize::from(id.0)] {
-                (tag, size) if size != self.registers.read_size(id) => (id, tag),
-                _ => (id, self.registers.tag(id)),
-            });
+            question.partitions.iter().map(|&id| (id, list.chosen_under[usize::from(id.0)]));
         let partitions: Vec<_> = tagged.collect();
         match partitions[..] {
             [(partition, register)] if !self.knows_listing(node) => {
@@ -266,11 +372,20 @@ impl Listings<'_> {
             return;
         };
         let Some(mut list) = self.take_list(id) else { return };
-        if list.questions.get(&operation).is_some_and(|question| question.node == from)
-            && let Some(question) = list.questions.remove(&operation)
-        {
+        if let Some(open) = list.questions.get(&operation).filter(|it| it.question.node == from) {
+            let reply = reply(&open.question);
+            if reply.refused.len() < open.question.partitions.len() {
+                list.pace.note_scan(from);
+            }
+            if !list.machine.is_slow(from) {
+                list.pace
+                    .note_timely_answer(self.base.now.monotonic.saturating_since(open.asked_at));
+            }
+            // A replica with another configuration has sent it just before this refusal.
+            self.restart_reconfigured(&mut list, &reply.refused);
+            let open = list.questions.remove(&operation).expect("a restart closes no question");
             self.end(operation);
-            list.machine.answered(&question, reply(&question));
+            list.machine.answered(&open.question, reply);
         }
         self.drive_list(id, list);
     }
@@ -281,7 +396,7 @@ impl Listings<'_> {
         mut list: Box<ListOperation>,
         node: NodeId,
     ) {
-        list.questions.retain(|_, question| question.node != node);
+        list.questions.retain(|_, open| open.question.node != node);
         list.machine.lost(node);
         self.drive_list(id, list);
     }
