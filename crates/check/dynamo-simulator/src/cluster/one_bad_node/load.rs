@@ -13,7 +13,7 @@ use dynamo_checker::sequential::Operation::{
 };
 use dynamo_checker::sequential::{self, Call, Operation, Output, Rules, UNKNOWN_WRITES_MAX};
 use dynamo_messages::Reply;
-use dynamo_types::{Instant, QuorumMet};
+use dynamo_types::{Instant, Position, QuorumMet};
 
 use super::requests::Action;
 use super::requests::Target::{self, Linearizable, LinearizableTyped, Redis, Siblings, Timestamp};
@@ -28,8 +28,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(8);
 const EXPIRY_TOLERANCE: Duration = Duration::from_millis(500);
 /// A lifetime that outlasts the run.
 const LONG_LIFETIME: Duration = Duration::from_secs(900);
-/// The keys of each bucket that the fixed-rate clients share.
-const HOT_KEYS: u64 = 4;
+/// The prefixes of the keys that the fixed-rate clients share. Each yields at most two keys per bucket.
+const HOT_KEYS: u64 = 2;
+/// Bounds the search for a key, because the bad node may be the first replica of no partition.
+const KEY_CANDIDATES_MAX: usize = 32;
 /// Additional sessions that start just before the fault, so that it interrupts some writes.
 const SESSIONS_AT_FAULT: usize = 36;
 /// The puts of the longest session: more than the versions that one key can hold.
@@ -76,9 +78,12 @@ pub(super) struct Pending {
 #[derive(Debug)]
 pub(super) struct Session {
     target: Target,
+    key: String,
     has_idempotency_keys: bool,
     remaining: VecDeque<Operation>,
     pause_max: Duration,
+    /// The earliest time of the second request.
+    continues_at: Instant,
     route: Route,
     /// The context of the previous reply, if that was a get.
     context: Option<String>,
@@ -92,8 +97,8 @@ pub(super) struct Session {
 enum Route {
     /// To any node that must serve it.
     Random,
-    /// To the bad node, and afterwards to random nodes.
-    BadNodeFirst,
+    /// To the bad node for the call with this index, and otherwise to a random node.
+    BadNodeAt(usize),
     /// To this node of the healed cluster.
     Healed(HostIndex),
 }
@@ -108,10 +113,12 @@ impl Run<'_> {
         let mut start = LOAD_BEGINS;
         while start < self.load_ends() {
             self.draw_session(start);
-            start = start + if start < self.window.ended { interval / 3 } else { interval };
+            start = start + if start < self.window.ended { interval / 5 } else { interval };
         }
         for _ in 0..SESSIONS_AT_FAULT {
-            let lead = self.random.duration(Duration::ZERO, 5 * PAUSE_MIN);
+            let write_time = 4 * self.cluster.options.network.delay_max;
+            let lead_max = *self.random.pick(&[write_time, write_time, 5 * PAUSE_MIN]);
+            let lead = self.random.duration(Duration::ZERO, lead_max);
             self.draw_session(began - lead);
         }
         if self.random.chance(200) {
@@ -124,24 +131,28 @@ impl Run<'_> {
     /// Sessions are short, because each write can hide the loss of the previous write.
     fn draw_session(&mut self, start: Instant) {
         let (first, second) = (Set(100, None), Set(200, None));
-        match self.random.below(10) {
+        match self.random.below(11) {
             // The context of the get makes the bad node the preferred coordinator of the put.
             0..3 => {
                 let last = *self.random.pick(&[Delete, second]);
                 let route =
-                    if start < self.window.began { Route::BadNodeFirst } else { Route::Random };
-                self.add_session(start, Timestamp, vec![Get, first, last, Get]).route = route;
+                    if start < self.window.began { Route::BadNodeAt(0) } else { Route::Random };
+                let session =
+                    self.add_session(start - 5 * PAUSE_MIN, Timestamp, vec![Get, first, last, Get]);
+                (session.route, session.continues_at) = (route, start);
             }
             // A `SET` that runs on two coordinators must keep the expiry.
             3..5 => {
-                let route = *self.random.pick(&[Route::BadNodeFirst, Route::Random]);
+                let route = *self.random.pick(&[Route::BadNodeAt(0), Route::Random]);
                 let operations = vec![first, Expire(LONG_LIFETIME), TimeToLive];
                 self.add_session(start, Redis, operations).route = route;
             }
             // A slow replica still has the first value when the third command arrives.
-            5 => {
+            5..8 => {
                 let last = *self.random.pick(&[Delete, Increment, Expire(LONG_LIFETIME)]);
-                self.add_session(start, Redis, vec![first, second, last, Get]);
+                let serves = self.scenario.must_serve(self.scenario.bad);
+                let route = if serves { Route::BadNodeAt(2) } else { Route::Random };
+                self.add_session(start, Redis, vec![first, second, last, Get]).route = route;
             }
             _ => {
                 let target =
@@ -177,17 +188,32 @@ impl Run<'_> {
     ) -> &mut Session {
         let index = self.sessions.len();
         self.tasks.push(start, Task::ContinueSession(index));
+        let key = self.draw_key(target, &format!("session{index}"));
         self.sessions.push(Session {
             target,
+            key,
             has_idempotency_keys: self.random.chance(if target == Timestamp { 700 } else { 200 }),
             remaining: operations.into(),
             pause_max: PAUSE_MIN * *self.random.pick(&[2, 2, 10, 60]),
+            continues_at: start,
             route: Route::Random,
             context: None,
             calls: Vec::new(),
             attempts: Vec::new(),
         });
         &mut self.sessions[index]
+    }
+
+    /// Draws a key with this prefix. Most keys have the bad node as their first replica.
+    fn draw_key(&mut self, target: Target, prefix: &str) -> String {
+        let (bad, accepts_any) = (self.cluster.host(self.scenario.bad).id, self.random.chance(400));
+        let is_suitable = |key: &String| {
+            let position = Position::of_object(&target.object(key));
+            accepts_any
+                || self.cluster.config.layout.replicas_of(position).1.iter().next() == Some(bad)
+        };
+        let mut keys = (0..KEY_CANDIDATES_MAX).map(|suffix| format!("{prefix}-{suffix}"));
+        keys.find(is_suitable).unwrap_or_else(|| prefix.to_owned())
     }
 
     pub(super) fn send_at_fixed_rate(&mut self, action: Action) {
@@ -198,9 +224,13 @@ impl Run<'_> {
         let key = match action {
             // Puts without a context would fill a hot key with siblings.
             Action::Object { target, .. } if target == Siblings || self.random.chance(300) => {
-                format!("new{}", self.cluster.attempt_counter)
+                let prefix = format!("new{}", self.cluster.attempt_counter);
+                self.draw_key(target, &prefix)
             }
-            Action::Object { .. } => format!("hot{}", self.random.below(HOT_KEYS)),
+            Action::Object { target, .. } => {
+                let prefix = format!("hot{}", self.random.below(HOT_KEYS));
+                self.draw_key(target, &prefix)
+            }
             Action::List | Action::Scan | Action::Feed => "*".to_owned(),
         };
         let cursor = if action == Action::Feed { self.cursor.clone() } else { None };
@@ -216,13 +246,13 @@ impl Run<'_> {
             return;
         }
         let Session { target, has_idempotency_keys: has_idempotency_key, route, .. } = *session;
-        if matches!(route, Route::BadNodeFirst) {
-            session.route = Route::Random;
-        }
+        let is_other_call = matches!(route, Route::BadNodeAt(call) if call != session.calls.len());
+        let route = if is_other_call { Route::Random } else { route };
         // In a linearizable bucket, a context would make the write conditional.
         let context = session.context.take().filter(|_| target == Timestamp);
         let action = Action::Object { target, operation, has_idempotency_key };
-        self.send(action, format!("session{index}"), context, route, Some(index));
+        let key = session.key.clone();
+        self.send(action, key, context, route, Some(index));
     }
 
     fn send(
@@ -239,7 +269,7 @@ impl Run<'_> {
                 let hosts = self.cluster.host_indices().filter(|host| scenario.must_serve(*host));
                 (*self.random.pick(&hosts.collect::<Vec<_>>()), true)
             }
-            Route::BadNodeFirst => (scenario.bad, scenario.must_serve(scenario.bad)),
+            Route::BadNodeAt(_) => (scenario.bad, scenario.must_serve(scenario.bad)),
             Route::Healed(host) => (host, true),
         };
         let request = action.request(&key, token, &mut self.random);
@@ -300,7 +330,7 @@ impl Run<'_> {
             session.attempts.push((host, attempt, status));
             session.context = context;
             let pause = self.random.duration(PAUSE_MIN, session.pause_max);
-            self.schedule(pause, Task::ContinueSession(index));
+            self.tasks.push(session.continues_at.max(ended + pause), Task::ContinueSession(index));
         }
     }
 
@@ -316,8 +346,8 @@ impl Run<'_> {
     }
 
     pub(super) fn check_sessions(&mut self, repaired_at: Instant) {
-        for (index, session) in self.sessions.iter().enumerate() {
-            let bucket = session.target.bucket();
+        for session in &self.sessions {
+            let (bucket, key) = (session.target.bucket(), &session.key);
             let rules = Rules {
                 consistent_from: if bucket.is_linearizable() { Instant::ZERO } else { repaired_at },
                 delete_may_lose_count: !bucket.is_linearizable()
@@ -329,8 +359,7 @@ impl Run<'_> {
                 Err(violation) => {
                     let keys =
                         if session.has_idempotency_keys { " with idempotency keys" } else { "" };
-                    let text =
-                        format!("{bucket}/session{index}{keys}: {violation}{}", session.history());
+                    let text = format!("{bucket}/{key}{keys}: {violation}{}", session.history());
                     self.report.add(Check::Sequential, text);
                 }
             }

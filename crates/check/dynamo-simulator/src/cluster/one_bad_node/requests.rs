@@ -38,6 +38,11 @@ impl Target {
         };
         Bucket::parse(name).expect("the name is valid")
     }
+
+    pub(super) fn object(self, key: &str) -> ObjectName {
+        let key = Key::new(key.to_owned()).expect("the key is short");
+        ObjectName { bucket: self.bucket(), key }
+    }
 }
 
 /// A request without its key.
@@ -113,8 +118,7 @@ impl Action {
             }
             Self::Feed => Request::Changes(FeedRequest::new(Target::Timestamp.bucket(), token)),
             Self::Object { target, operation, has_idempotency_key } => {
-                let key = Key::new(key.to_owned()).expect("the key is short");
-                let name = ObjectName { bucket: target.bucket(), key };
+                let name = target.object(key);
                 let id = RequestId((u128::from(random.bits()) << 64) | u128::from(random.bits()));
                 // The HTTP listener cannot rule out an earlier attempt with the same idempotency key.
                 let retry = has_idempotency_key && operation.is_write();

@@ -95,7 +95,7 @@ impl Scenario {
             Fault::None => duration = (0, 0),
             Fault::ShortPause if random.chance(600) => duration = (1_200, 1_400),
             Fault::ShortPause => duration = (100, 2_500),
-            Fault::SlowDisk => delay = (300, 1_200),
+            Fault::SlowDisk => delay = *random.pick(&[(300, 1_200), (1_100, 1_200)]),
             Fault::SlowLink => {
                 delay = (350, 450);
                 direction = *random.pick(&[Direction::Outgoing, Direction::Incoming, direction]);
@@ -104,7 +104,7 @@ impl Scenario {
             Fault::OneWayIn => direction = Direction::Incoming,
             Fault::Stop | Fault::Kill | Fault::Pause | Fault::HungDisk | Fault::Partial => {}
         }
-        let [warm_up, duration, delay, interval] = [(1_000, 2_000), duration, delay, (150, 450)]
+        let [warm_up, duration, delay, interval] = [(1_000, 2_000), duration, delay, (400, 1_000)]
             .map(|(low, high)| Duration::from_millis(random.between(low, high)));
         let (peer, format) = (*random.pick(&hosts), Format::NEWEST);
         Self {
