@@ -12,12 +12,13 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Expiry, Limits, WallTime};
+use dynamo_types::{ActorId, Expiry, Limits, RequestId, WallTime};
 use dynamo_versioning::{Dot, DotSet, Hlc};
 
 use self::journal::{Journal, Moment};
 use self::sizes::{Sizes, size_of_counter, size_of_name, size_of_value};
 use crate::budget::Budget;
+use crate::command::Command;
 use crate::contents::Kind;
 use crate::outcome::CommandError;
 use crate::scripts::Interpreter;
@@ -37,6 +38,9 @@ const JOURNAL_MAX: usize = 1 << 16;
 pub struct Writer<'a> {
     /// The name of the update. No other update of the key may ever have it.
     pub dot: Dot,
+    /// The name of the generation that the update begins, if it begins one. The default is `dot`;
+    /// see [`generation_of`](Self::generation_of).
+    pub generation: Dot,
     /// Orders concurrent writes. It must exceed the timestamps of all updates in the state.
     pub timestamp: Hlc,
     /// The time by which keys expire.
@@ -84,6 +88,7 @@ impl Writer<'_> {
     pub fn new(dot: Dot, timestamp: Hlc, now: WallTime) -> Self {
         Self {
             dot,
+            generation: dot,
             timestamp,
             now,
             previous: None,
@@ -100,6 +105,19 @@ impl Writer<'_> {
             counts_lifetimes: false,
             budget: None,
         }
+    }
+
+    /// The generation for an update of a store that may run a plain `SET` on two nodes. Both runs begin
+    /// the same generation, so a later `EXPIRE` applies to both even if it has seen only one.
+    #[must_use]
+    pub fn generation_of(request: RequestId, commands: &[Command], dot: Dot) -> Dot {
+        if !Command::only_overwrite(commands) {
+            return dot;
+        }
+        // Either half of an id may be a counter, so spread one half before combining them. No update's
+        // dot has the counter 0.
+        let (high, low) = ((request.0 >> 64) as u64, request.0 as u64);
+        Dot::new(ActorId(high.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ low), 0)
     }
 
     fn has_settled(&self, dot: Dot) -> bool {
@@ -434,7 +452,7 @@ impl<'a> Editor<'a> {
         let lives = self.state.lives();
         let longest = lives.iter().max_by_key(|(name, life)| (life.until, *name));
         let longest = longest.map(|(name, life)| (*name, *life));
-        longest.unwrap_or((self.writer.dot, Life { shortenings: 0, until }))
+        longest.unwrap_or((self.writer.generation, Life { shortenings: 0, until }))
     }
 
     /// Writes the deadline again with every addition. A concurrent `DEL` removes the old deadline,

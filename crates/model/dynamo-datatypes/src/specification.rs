@@ -15,6 +15,7 @@ use dynamo_versioning::{Dot, Hlc};
 
 use crate::command::{Command, allows, outranks};
 use crate::contents::{Contents, Kind, Score, Snapshot};
+use crate::editor::Writer;
 use crate::numbers::parse_integer;
 use crate::outcome::{CommandError, Outcome};
 use crate::state::NEVER;
@@ -95,7 +96,17 @@ impl Specification {
         now: WallTime,
         commands: &[Command],
     ) -> (Vec<Outcome>, Effect) {
-        let mut update = Update { key: self.clone(), dot, timestamp, now, facts: 0 };
+        self.update_by(&Writer::new(dot, timestamp, now), commands)
+    }
+
+    /// Like [`update`](Self::update), with the dot, generation, timestamp and time of a writer.
+    ///
+    /// # Panics
+    /// On a command that the specification does not know.
+    #[must_use]
+    pub fn update_by(&self, writer: &Writer<'_>, commands: &[Command]) -> (Vec<Outcome>, Effect) {
+        let Writer { dot, generation, timestamp, now, .. } = *writer;
+        let mut update = Update { key: self.clone(), dot, generation, timestamp, now, facts: 0 };
         let run = |command| {
             update.key.remove_hidden(now);
             update.run(command).unwrap_or_else(Outcome::Failed)
@@ -210,6 +221,7 @@ impl Specification {
 struct Update {
     key: Specification,
     dot: Dot,
+    generation: Dot,
     timestamp: Hlc,
     now: WallTime,
     facts: usize,
@@ -240,7 +252,7 @@ impl Update {
             }
             Command::Set { only_if, .. } if !allows(*only_if, exists) => Outcome::Flag(false),
             Command::Set { value, expiry, .. } => {
-                let new = expiry.map(|expiry| (self.dot, (0, self.moment(expiry))));
+                let new = expiry.map(|expiry| (self.generation, (0, self.moment(expiry))));
                 let generation = new.unwrap_or(self.generation());
                 self.clear();
                 self.add(Kind::String, &Bytes::new(), generation, Change::Value(value.clone()));
@@ -316,7 +328,7 @@ impl Update {
 
     fn generation(&self) -> (Dot, (u64, WallTime)) {
         let longest = self.key.lives().into_iter().max_by_key(|(name, life)| (life.1, *name));
-        longest.unwrap_or((self.dot, (0, NEVER)))
+        longest.unwrap_or((self.generation, (0, NEVER)))
     }
 
     fn clear(&mut self) {

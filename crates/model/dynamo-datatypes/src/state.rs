@@ -55,7 +55,7 @@ pub(crate) struct Tag {
 }
 
 /// When the parts of one generation expire. An update that finds the key absent begins a generation,
-/// which is named by the update's dot.
+/// whose name is [`Writer::generation`](crate::Writer::generation).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Deadline {
     pub(crate) generation: Dot,

@@ -8,6 +8,9 @@ use crate::peer::OperationId;
 /// The format that introduced [`Attempt`], the twins of records, and the outcomes in an update's digest.
 pub const ATTEMPTS_FROM: Format = Format(5);
 
+/// The format that introduced [`Attempt::Resent`].
+pub const RESENDING_FROM: Format = Format(6);
+
 /// How an attempt relates to the other attempts at a write that its application has sent once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -28,6 +31,14 @@ pub enum Attempt {
         sent: Hlc,
         /// The coordinator and the configuration of that attempt, if it was `Cancellable`.
         cancellable: Option<(NodeId, RegisterTag)>,
+    },
+    /// A put or delete in a last-write-wins bucket that its application may have sent before. Unless a
+    /// replica recognises it, it is a new write, and no duplicate of an earlier one. Only nodes send this.
+    Resent {
+        /// Chosen by the entry node, and mixed into the version's body digest.
+        salt: u32,
+        /// If the entry node has an attempt in doubt: the clock in the envelope of that attempt.
+        takes_over: Option<Hlc>,
     },
 }
 

@@ -23,6 +23,7 @@ pub mod comparison;
 pub mod encoding;
 pub mod feed;
 mod forwarded;
+pub mod health;
 pub mod linearizable;
 pub mod listing;
 pub mod needs;
@@ -32,7 +33,7 @@ pub mod repair;
 pub mod revocation;
 pub mod samples;
 
-pub use attempts::{ATTEMPTS_FROM, Attempt, Cancellation};
+pub use attempts::{ATTEMPTS_FROM, Attempt, Cancellation, RESENDING_FROM};
 pub use batch::{BATCHES_FROM, Batch, CachedReply, EntryAnswer};
 pub use client::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView,
@@ -52,6 +53,7 @@ pub use encoding::{
     encode_peer,
 };
 pub use forwarded::Forwarded;
+pub use health::{HEALTH_FROM, HealthReport};
 pub use linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM, Precondition, Vote, Voted};
 pub use listing::{BucketScan, BucketScanReply, BucketSize, CensusReply};
 pub use needs::Needs;

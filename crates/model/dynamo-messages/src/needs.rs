@@ -3,7 +3,7 @@
 use dynamo_types::{Bucket, Format};
 use dynamo_versioning::{Content, Record};
 
-use crate::attempts::ATTEMPTS_FROM;
+use crate::attempts::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
 use crate::batch::BATCHES_FROM;
 use crate::client::{
     EXTRAS_FROM, RENEWALS_FROM, RESIZING_FROM, Reply, ReplyExtras, Request, SCRIPTS_FROM,
@@ -11,6 +11,7 @@ use crate::client::{
 };
 use crate::comparison::COMPARISONS_FROM;
 use crate::feed::FEEDS_FROM;
+use crate::health::HEALTH_FROM;
 use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
 use crate::listing::{BucketScanReply, LISTING_FROM};
 use crate::patches::{PATCHES_FROM, has_patchable};
@@ -73,6 +74,12 @@ impl PeerMessage {
     /// The nodes that must know the format of this message before a node may send it.
     #[must_use]
     pub fn needs(&self) -> Needs {
+        if let Self::ForwardToHome { request, .. } = self
+            && let Request::Extended { extras, .. } = &**request
+            && matches!(extras.attempt, Some(Attempt::Resent { .. }))
+        {
+            return Needs::Cluster(RESENDING_FROM);
+        }
         if self.has_record(Record::has_lifetimes) {
             return Needs::Cluster(LIFETIMES_FROM);
         }
@@ -122,6 +129,7 @@ impl PeerMessage {
             Self::CompareValues { .. } | Self::ValuesCompared { .. } => {
                 Needs::Link(COMPARISONS_FROM)
             }
+            Self::Health(_) => Needs::Link(HEALTH_FROM),
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }

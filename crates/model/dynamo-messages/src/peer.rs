@@ -16,6 +16,7 @@ use crate::batch::{Batch, CachedReply, EntryAnswer};
 use crate::client::{Mutation, Reply, Request, RequestExtras, Update};
 use crate::comparison::Fingerprint;
 use crate::feed::{LogPage, LogPosition, LogQuestion};
+use crate::health::HealthReport;
 use crate::linearizable::{Vote, Voted};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::patches::VersionName;
@@ -501,6 +502,8 @@ pub enum PeerMessage {
         /// As in [`LogPage::is_closed`].
         is_closed: bool,
     },
+    /// The sender's health, sent on every change and every few seconds.
+    Health(HealthReport),
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

@@ -22,10 +22,12 @@
 //! | `answers` | what each node has answered |
 //! | `values` | which nodes send values, and which send only dots |
 //! | `checks` | versions that a replica may have garbage-collected |
+//! | `stalls` | replicas that are slow to answer, to send values or to end a check |
 
 mod answers;
 mod checks;
 mod interface;
+mod stalls;
 mod values;
 
 use alloc::collections::VecDeque;
@@ -68,6 +70,8 @@ pub struct Get {
     far: FarNodes,
     fastest: Option<NodeId>,
     hedge_at: Option<Instant>,
+    /// When the get replaces slow replicas; `None` once it has stalled.
+    stalls_at: Option<Instant>,
     stand_in_at: Option<Instant>,
     degraded: Option<DegradedGet>,
     /// Whether the answer had fewer than r nodes.
@@ -112,6 +116,7 @@ impl Get {
             far,
             fastest: None,
             hedge_at,
+            stalls_at: stand_in_at,
             stand_in_at,
             degraded,
             has_degraded: false,
@@ -177,9 +182,8 @@ impl Get {
         }
         match self.phase {
             Phase::Asking if now >= self.plan.deadline => {
-                // The last of r answers may have arrived after the stand-in delay.
+                self.stalls_at = None;
                 self.give_up_unanswered_checks();
-                self.give_up_unanswered_fetches();
                 self.settle(now);
                 if self.phase == Phase::Asking {
                     self.fail();
@@ -192,17 +196,18 @@ impl Get {
                         self.effects.push_back(GetEffect::WantHedge);
                     }
                 }
+                let has_stalled = self.stalls_at.take_if(|at| now >= *at).is_some();
                 if self.stand_in_at.is_some_and(|at| now >= at) {
                     if !self.awaits_last_explanation() {
                         self.give_up_unanswered_checks();
                     }
-                    self.give_up_unanswered_fetches();
+                    self.drop_unfinished();
                     self.stand_in_at = None;
-                    let answered = self.answers.whole().count() - self.owing_values().count();
-                    for _ in answered..usize::from(self.plan.needed) {
-                        self.ask_next();
-                    }
+                    self.replace_unfinished(self.candidates());
                     self.settle(now);
+                } else if has_stalled {
+                    self.settle(now);
+                    self.replace_unfinished(self.plan.replicas.len());
                 }
             }
             Phase::Answered { repair_at } if now >= repair_at => self.repair(),
@@ -218,9 +223,9 @@ impl Get {
                 let may_help = self.next < self.candidates()
                     || self.checks.are_under_way()
                     || self.owing_values().next().is_some();
-                let stand_in_at = self.stand_in_at.filter(|_| may_help);
+                let replaces_at = self.stalls_at.or(self.stand_in_at).filter(|_| may_help);
                 let earlier =
-                    self.hedge_at.into_iter().chain(stand_in_at).chain(self.far.spared_until);
+                    self.hedge_at.into_iter().chain(replaces_at).chain(self.far.spared_until);
                 let earlier =
                     earlier.chain(self.degraded.and_then(|degraded| degraded.waits_until));
                 Some(earlier.fold(self.plan.deadline, Instant::min))
@@ -385,10 +390,16 @@ impl Get {
 
     fn try_to_answer(&mut self, now: Instant) {
         let record = self.answers.merged();
-        if self.plan.values && self.answers.lack_values_of(&record) {
-            return self.fetch_values();
+        let lacks_values = self.plan.values && self.answers.lack_values_of(&record);
+        if lacks_values {
+            self.fetch_values();
         }
-        if !self.check_collection(&record) {
+        if lacks_values || !self.check_collection(&record) {
+            if self.drop_unfinished() {
+                self.settle(now);
+            } else if self.stalls_at.is_none() {
+                self.replace_unfinished(self.plan.replicas.len());
+            }
             return;
         }
         if self.checks.is_unexplained(&record) {

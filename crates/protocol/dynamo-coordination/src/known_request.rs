@@ -78,6 +78,8 @@ pub struct KnownRequestCheck {
     /// The pieces of each node's answer that have arrived.
     pieces: BTreeMap<NodeId, PieceTally>,
     patience_ends: Option<Instant>,
+    /// Nodes that are awaited only while too few others have answered.
+    suspects: Vec<NodeId>,
     /// From when on fewer answers are enough, and how many.
     lowered: Option<(Instant, u8)>,
     effect: Option<KnownRequestEffect>,
@@ -107,6 +109,7 @@ impl KnownRequestCheck {
             lacks_values: false,
             pieces: BTreeMap::new(),
             patience_ends: None,
+            suspects: Vec::new(),
             lowered: None,
             effect: None,
             done: false,
@@ -120,6 +123,12 @@ impl KnownRequestCheck {
     #[must_use]
     pub fn lowering(self, lowered: Option<(Instant, u8)>) -> Self {
         Self { lowered, ..self }
+    }
+
+    /// Stops waiting for these nodes as soon as enough others have answered.
+    #[must_use]
+    pub fn suspecting(self, suspects: Vec<NodeId>) -> Self {
+        Self { suspects, ..self }
     }
 
     /// Takes an answer, or one piece of it, from a node.
@@ -212,7 +221,8 @@ impl KnownRequestCheck {
         if self.done {
             return;
         }
-        if self.waiting.is_empty() {
+        let awaits_only_suspects = self.waiting.iter().all(|node| self.suspects.contains(node));
+        if self.waiting.is_empty() || awaits_only_suspects && self.missing().is_none() {
             self.finish();
         } else if let Some(now) = now
             && self.missing().is_none()

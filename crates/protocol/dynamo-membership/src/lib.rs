@@ -10,8 +10,8 @@
 //! - *Settings* are what operators decide about buckets: the [`BucketTable`].
 //! - *Liveness* is the shared opinion of the nodes about each other ([`Swim`]).
 //! - *Time* is the median of the members' wall clocks, by which versions expire ([`ClusterClock`]).
-//! - *Health* is what one node has lately seen of its peers ([`PeerHealth`], [`LatencyTracker`]).
-//!   It is never passed on.
+//! - *Health* is what one node has lately seen of its peers ([`PeerHealth`], [`LatencyTracker`],
+//!   [`Probes`]). Nodes exchange only their suspects, from which each computes the same [`Ranking`].
 //!
 //! Placement and settings are values that merge to the same result in any order, so any node can
 //! pass them on. Liveness and health are opinions: they influence which nodes are asked and which
@@ -21,7 +21,7 @@
 //!
 //! Reading order: [`genesis`], [`members`], [`gossip`], [`bucket_entry`], [`bucket_row`],
 //! [`bucket_table`], [`wanted_layout`], [`cluster_change`], [`peer_health`], [`latency_tracker`],
-//! [`swim`], [`cluster_clock`], [`format_upgrade`], [`revocations`].
+//! [`probes`], [`ranking`], [`swim`], [`cluster_clock`], [`format_upgrade`], [`revocations`].
 //!
 //! **Not here:** sending any of this (the protocol crate), the text of a genesis file (the node),
 //! and the partition configurations by which a partition is transferred (`dynamo-register`).
@@ -43,6 +43,8 @@ pub mod gossip;
 pub mod latency_tracker;
 pub mod members;
 pub mod peer_health;
+pub mod probes;
+pub mod ranking;
 pub mod revocations;
 pub mod swim;
 pub mod wanted_layout;
@@ -61,13 +63,15 @@ pub use gossip::{DecodeGossipError, Gossip, GossipConfig, GossipEffect, GossipEv
 pub use latency_tracker::LatencyTracker;
 pub use members::{Member, MemberDetails, MemberStatus, Members, Stamp};
 pub use peer_health::PeerHealth;
+pub use probes::Probes;
+pub use ranking::{Rank, Ranking};
 pub use revocations::RevocationList;
 pub use swim::{
     DecodeSwimError, Liveness, Swim, SwimConfig, SwimEffect, SwimEvent, SwimIdentity, SwimRefusal,
 };
 pub use wanted_layout::{DecodeWantedError, WantedLayout};
 
-pub use dynamo_messages::ClusterChange;
+pub use dynamo_messages::{ClusterChange, HealthReport};
 pub use dynamo_ring::{
     Layout, LayoutError, Plan, RebalanceError, ReplicaSet, ReplicaSetError, RingMember, Zone,
 };

@@ -194,4 +194,8 @@ dynamo_types::counters! {
     feed_pages,
     /// Followers that this node told that changes may be missing.
     feed_cursors_lost,
+    /// How often this node began to suspect a connected member because its probes were late.
+    peers_suspected,
+    /// How often this node began to report its disk as much slower than the other members' disks.
+    own_disk_judged_slow,
 }

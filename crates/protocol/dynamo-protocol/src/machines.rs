@@ -50,6 +50,9 @@ pub(crate) mod sampling;
 /// Checks each request before it begins.
 pub(crate) mod checks;
 
+/// Ranks the members by their health, and holds writes back while their primary is probed.
+pub(crate) mod health;
+
 /// Orders the requests for the keys of linearizable buckets.
 pub(crate) mod homes;
 

@@ -34,6 +34,7 @@ use crate::machines::checks::Checks;
 use crate::machines::exchanges::{Exchanges, ExchangesState};
 use crate::machines::feeds::{Feeds, FeedsState};
 use crate::machines::handoff::{Handoff, HandoffState};
+use crate::machines::health::{Health, HealthState};
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::homes::{Homes, HomesState};
 use crate::machines::listings::{Listings, ListingsState};
@@ -96,6 +97,7 @@ pub struct Node {
     exchanges: ExchangesState,
     settling: SettlingState,
     sampling: SamplingState,
+    health: HealthState,
     homes: HomesState,
     requests: RequestsState,
     listings: ListingsState,
@@ -153,6 +155,7 @@ impl Node {
             exchanges: ExchangesState::new(&config, rng.next_u64()),
             settling: SettlingState::new(now.monotonic),
             sampling: SamplingState::default(),
+            health: HealthState::new(now.monotonic),
             homes: HomesState::new(config.layout.partition_count(), actor),
             requests: RequestsState::new(),
             listings: ListingsState::new(),
@@ -195,6 +198,7 @@ impl Node {
             Event::LoopLag(lag) => self.swim_event(SwimEvent::LoopLag(lag)),
             Event::Stopping => {
                 self.swim_event(SwimEvent::Stopping);
+                self.health.stop(now.monotonic);
                 self.feeds().stop();
             }
             Event::Requested { client, request } => self.requested(client, request),
@@ -213,6 +217,7 @@ impl Node {
         self.end_start_if_due();
         self.base.replica.continue_collecting();
         self.settle();
+        self.review_health();
     }
 
     /// Does the work that is due. Poll the effects afterwards.
@@ -231,6 +236,7 @@ impl Node {
             self.background_tick();
             self.settle();
         }
+        self.review_health();
         self.requests().short_gets_timeout();
         self.settle();
         while let Some(operation) = self.base.operations.due(now.monotonic) {
@@ -247,6 +253,7 @@ impl Node {
         self.transfers_timeout();
         self.transfers().resume_transfers();
         self.settle();
+        self.review_health();
     }
 
     /// When [`handle_timeout`](Self::handle_timeout) is due.
@@ -254,6 +261,7 @@ impl Node {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let occasional = [
             self.base.replica.poll_timeout(),
+            self.base.probes.poll_timeout(),
             self.membership.poll_timeout(),
             self.revocations.poll_timeout(),
             self.start.poll_timeout(),
@@ -263,8 +271,12 @@ impl Node {
             self.requests.poll_timeout(),
             self.feeds.poll_timeout(),
         ];
-        let regular =
-            [self.time.poll_timeout(), self.transfers.poll_timeout(), self.upkeep.poll_timeout()];
+        let regular = [
+            self.time.poll_timeout(),
+            self.health.poll_timeout(),
+            self.transfers.poll_timeout(),
+            self.upkeep.poll_timeout(),
+        ];
         occasional.into_iter().flatten().chain(regular).min()
     }
 
@@ -417,7 +429,7 @@ impl Node {
     /// Notes how long a new write waits for the disk of a member, which may be this node. Zero says
     /// that the disk keeps up. Any other delay expires after a second, so repeat it while it lasts.
     pub fn note_disk_delay(&mut self, now: Now, node: NodeId, delay: Duration) {
-        self.requests().note_disk_delay(now, node, delay);
+        self.health().note_disk_delay(now.monotonic, node, delay);
     }
 
     /// Whether a put would wait for half of its timeout or longer until w disks have stored it. The
@@ -508,17 +520,19 @@ impl Node {
         exchanges: Exchanges { exchanges; base, membership, registers, reports }
         settling: Settling { settling; base, membership, registers, placement, exchanges }
         sampling: Sampling { sampling; base, membership, registers, buckets, time, holder }
+        health: Health { health; base, membership, registers, placement }
         homes: Homes {
-            homes; base, membership, registers, placement, buckets, time, holder, exchanges
+            homes; base, membership, registers, placement, buckets, time, holder, exchanges, health
         }
         requests: Requests {
-            requests; base, membership, registers, placement, buckets, time, holder, exchanges, sampling
+            requests; base, membership, registers, placement, buckets, time, holder, exchanges, sampling,
+            health
         }
         listings: Listings { listings; base, membership, registers, buckets, time, holder, exchanges }
         transfers: Transfers {
             transfers; base, membership, registers, placement, handoff, reports, exchanges
         }
-        feeds: Feeds { feeds; base, membership, registers, buckets, time, exchanges, transfers }
+        feeds: Feeds { feeds; base, membership, registers, buckets, exchanges, transfers }
         upkeep: Upkeep { upkeep; base, membership, registers, reports, exchanges }
     }
 

@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_datatypes::specification::{Effect, Specification};
-use dynamo_datatypes::{Command, CommandError, Outcome, State};
+use dynamo_datatypes::{Command, CommandError, Outcome, State, Writer};
 use dynamo_messages::Updated;
 use dynamo_types::{ActorId, Instant, RequestId, WallTime};
 use dynamo_versioning::{Dot, DotSet, Hlc};
@@ -136,7 +136,10 @@ impl<'a> Replay<'a> {
         let (commands, outcomes) = available(run, step.is_complete);
         let unused = (Dot::new(ActorId(0), 0), Hlc(u64::MAX));
         let (dot, timestamp) = run.version.as_ref().map_or(unused, |(dot, hlc, _)| (*dot, *hlc));
-        let (wanted, effect) = self.specified(&known).update(dot, timestamp, run.now, &commands);
+        let mut writer = Writer::new(dot, timestamp, run.now);
+        writer.generation =
+            run.request.map_or(dot, |request| Writer::generation_of(request, &run.commands, dot));
+        let (wanted, effect) = self.specified(&known).update_by(&writer, &commands);
         self.checked += 1;
         if outcomes != wanted {
             let base = &step.base;

@@ -117,6 +117,8 @@ impl Codec for Attempt {
             Self::TakesOver { age_ms, sent, cancellable: Some((coordinator, register)) } => {
                 (4, age_ms, sent.0, coordinator.0, register.0.get())
             }
+            Self::Resent { salt, takes_over: None } => (5, salt, 0, 0, 0),
+            Self::Resent { salt, takes_over: Some(sent) } => (6, salt, sent.0, 0, 0),
         }
     }
 
@@ -132,6 +134,7 @@ impl Codec for Attempt {
                 let cancellable = Some((NodeId(coordinator.to_native()), register?));
                 Ok(Self::TakesOver { age_ms, sent, cancellable })
             }
+            5 | 6 => Ok(Self::Resent { salt: age_ms, takes_over: (*kind == 6).then_some(sent) }),
             other => Err(field.refuse_number(*other)),
         }
     }

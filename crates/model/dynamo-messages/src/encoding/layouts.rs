@@ -40,6 +40,7 @@ use crate::comparison::{FINGERPRINTS_MAX, Fingerprint};
 use crate::feed::{
     FeedPage, FeedRefusal, FeedRequest, LOGS_MAX, LogPage, LogPosition, LogQuestion,
 };
+use crate::health::{HealthReport, SUSPECTS_MAX};
 use crate::linearizable::{Vote, Voted};
 use crate::listing::*;
 use crate::patches::VersionName;
@@ -208,6 +209,7 @@ messages! {
         210 "log read" => LogRead { operation: OperationId, page: Option<LogPage> },
         211 "ask log ends" => AskLogEnds,
         212 "log ends" => LogEnds { ends: List<(Bucket, LogPosition), LOGS_MAX>, is_closed: bool },
+        213 "health" => Health(report: HealthReport),
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
@@ -216,6 +218,7 @@ messages! {
 }
 
 structures! {
+    HealthReport { is_impaired: bool, suspects: List<NodeId, SUSPECTS_MAX> }
     ReplicaWrite {
         operation: Option<OperationId>,
         name: ObjectName,

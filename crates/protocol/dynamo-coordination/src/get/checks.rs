@@ -41,6 +41,11 @@ impl Checks {
         self.owing.contains(&node)
     }
 
+    /// Whether a replica has reported a collected version, and has yet to say what replaced it.
+    pub(super) fn awaits_explanation_from(&self, node: NodeId) -> bool {
+        self.to_leave_out.contains_key(&node)
+    }
+
     /// Versions that some replica has collected. They are removed from every answer.
     pub(super) fn collected(&self) -> &BTreeSet<Dot> {
         &self.collected

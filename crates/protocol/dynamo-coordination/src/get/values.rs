@@ -107,13 +107,4 @@ impl Get {
     pub(super) fn owing_values(&self) -> impl Iterator<Item = NodeId> {
         self.answers.whole().map(|answer| answer.node).filter(|node| self.waiting.contains(node))
     }
-
-    /// Gives up on nodes that still owe values, if enough other replicas have answered.
-    pub(super) fn give_up_unanswered_fetches(&mut self) {
-        let owing: Vec<NodeId> = self.owing_values().collect();
-        let others = self.replica_answers().filter(|answer| !owing.contains(&answer.node));
-        if others.count() >= usize::from(self.plan.needed) {
-            owing.into_iter().for_each(|node| self.give_up_on(node));
-        }
-    }
 }

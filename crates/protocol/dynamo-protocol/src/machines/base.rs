@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_membership::PeerHealth;
+use dynamo_membership::{PeerHealth, Probes, Rank, Ranking};
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::small_map::SmallMap;
@@ -46,6 +46,10 @@ pub(crate) struct Base {
     pub(crate) counters: Counters,
     pub(crate) replica: Replica,
     pub(crate) health: PeerHealth,
+    pub(crate) probes: Probes,
+    /// Only the `health` machine changes the ranking and `has_slow_disk`.
+    pub(crate) ranking: Ranking,
+    pub(crate) has_slow_disk: bool,
     pub(crate) operations: Operations,
     /// Seals and opens the contexts of clients.
     pub(crate) context_key: ContextKey,
@@ -103,6 +107,9 @@ impl Base {
             counters,
             replica,
             health: PeerHealth::new(),
+            probes: Probes::default(),
+            ranking: Ranking::default(),
+            has_slow_disk: false,
             operations: Operations::default(),
             context_key: ContextKey::derive(&config.cluster_secret),
             is_starting: true,
@@ -127,27 +134,56 @@ impl Base {
         node == self.here || self.health.is_healthy(node, self.now.monotonic)
     }
 
+    /// Whether requests should use this node only if they cannot do without it (protocol rule 19).
+    pub(crate) fn is_avoided(&self, node: NodeId) -> bool {
+        if node == self.here {
+            return self.has_slow_disk;
+        }
+        self.ranking.rank(node) == Rank::Impaired || self.probes.is_suspected(node)
+    }
+
+    /// The reachable ones among these replicas, with the primary first. Replicas of equal rank keep their
+    /// order, so nodes that have the same health reports choose the same primary.
+    pub(crate) fn primaries(&self, mut replicas: Vec<NodeId>) -> Vec<NodeId> {
+        replicas.retain(|node| self.is_reachable(*node));
+        replicas.sort_by_key(|node| (self.ranking.rank(*node), !self.is_healthy(*node)));
+        replicas
+    }
+
+    /// Whether a write that cannot be retried must wait until its primary has answered a probe.
+    pub(crate) fn must_probe(&mut self, primary: NodeId) -> bool {
+        !self.probes.clear_for_write(primary, self.now.monotonic)
+    }
+
+    /// Notes a request whose reply shows how quick a peer is.
+    pub(crate) fn request_sent(&mut self, node: NodeId) {
+        self.health.request_sent(node, self.now.monotonic);
+        self.probes.request_sent(node, self.now.monotonic);
+    }
+
     /// Whether a node is in another site. See [`PeerHealth::is_far`].
     pub(crate) fn is_far(&self, node: NodeId) -> bool {
         node != self.here && self.health.is_far(node)
     }
 
     /// The reachable ones among these nodes, best first: this node, then those of its zone unless
-    /// they are slow, then the fastest.
+    /// they are slow, then the fastest. [Avoided](Self::is_avoided) nodes come last.
     pub(crate) fn ranked(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         let mut ranked: Vec<NodeId> = nodes.filter(|node| self.is_reachable(*node)).collect();
         ranked.sort_by_key(|node| *node != self.here);
         let own = usize::from(ranked.first() == Some(&self.here));
         self.health.rank_in_place(&mut ranked[own..], self.now.monotonic);
+        ranked.sort_by_key(|node| self.is_avoided(*node));
         ranked
     }
 
     /// Sorts a node as [`ranked`](Self::ranked) does: less is better. `None` if it cannot be reached.
-    pub(crate) fn rank_of(&self, node: NodeId) -> Option<(bool, u64)> {
+    pub(crate) fn rank_of(&self, node: NodeId) -> Option<(bool, bool, u64)> {
         if node == self.here {
-            return Some((false, 0));
+            return Some((self.has_slow_disk, false, 0));
         }
-        let rank = || (!self.is_healthy(node), self.health.score(node, self.now.monotonic));
+        let score = || self.health.score(node, self.now.monotonic);
+        let rank = || (self.is_avoided(node), !self.is_healthy(node), score());
         self.health.is_connected(node).then(rank)
     }
 

@@ -28,7 +28,6 @@ use crate::machines::buckets::BucketsState;
 use crate::machines::exchanges::ExchangesState;
 use crate::machines::membership::MembershipState;
 use crate::machines::stragglers::Stragglers;
-use crate::machines::time::TimeState;
 use crate::machines::transfers::TransfersState;
 use crate::registers::Registers;
 use followers::Follower;
@@ -57,7 +56,6 @@ pub(crate) struct Feeds<'a> {
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
     pub(crate) buckets: &'a BucketsState,
-    pub(crate) time: &'a TimeState,
     pub(crate) exchanges: &'a ExchangesState,
     pub(crate) transfers: &'a TransfersState,
 }
@@ -109,7 +107,7 @@ impl Feeds<'_> {
     }
 
     fn stragglers(&self) -> Stragglers<'_> {
-        Stragglers { base: self.base, time: self.time }
+        Stragglers { base: self.base }
     }
 
     fn roster(&self) -> Roster {

@@ -42,6 +42,7 @@ use crate::machines::base::{Base, Owner, Table, take_by_kind};
 use crate::machines::buckets::BucketsState;
 use crate::machines::checks::KeyRequest;
 use crate::machines::exchanges::ExchangesState;
+use crate::machines::health::HealthState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
@@ -82,6 +83,7 @@ pub(crate) struct Homes<'a> {
     pub(crate) time: &'a TimeState,
     pub(crate) holder: &'a mut HolderState,
     pub(crate) exchanges: &'a mut ExchangesState,
+    pub(crate) health: &'a mut HealthState,
 }
 
 /// An operation on a linearizable bucket.

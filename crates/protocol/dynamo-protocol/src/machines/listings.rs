@@ -145,7 +145,7 @@ impl Listings<'_> {
     }
 
     fn stragglers(&self) -> Stragglers<'_> {
-        Stragglers { base: self.base, time: self.time }
+        Stragglers { base: self.base }
     }
 
     fn holder(&mut self) -> Holder<'_> {

@@ -54,6 +54,7 @@ use crate::machines::base::{Base, Owner, Table};
 use crate::machines::buckets::BucketsState;
 use crate::machines::checks::{Action, KeyRequest};
 use crate::machines::exchanges::ExchangesState;
+use crate::machines::health::HealthState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::homes::KeyFound;
 use crate::machines::membership::MembershipState;
@@ -67,7 +68,6 @@ use operations::Operation;
 use read_batches::NewGet;
 use settings::{GATED_MAX, Gated};
 use short_gets::ShortGets;
-use slow_disks::SlowDisks;
 
 #[derive(Debug)]
 pub(crate) struct RequestsState {
@@ -84,7 +84,6 @@ pub(crate) struct RequestsState {
     read_latency: LatencyTracker,
     hedges: HedgeBudget,
     read_repair: ReadRepair,
-    slow_disks: SlowDisks,
 }
 
 pub(crate) struct Requests<'a> {
@@ -98,6 +97,7 @@ pub(crate) struct Requests<'a> {
     pub(crate) holder: &'a mut HolderState,
     pub(crate) exchanges: &'a mut ExchangesState,
     pub(crate) sampling: &'a mut SamplingState,
+    pub(crate) health: &'a mut HealthState,
 }
 
 impl RequestsState {
@@ -112,7 +112,6 @@ impl RequestsState {
             read_latency: LatencyTracker::new(),
             hedges: HedgeBudget::new(),
             read_repair: ReadRepair::new(),
-            slow_disks: SlowDisks::default(),
         }
     }
 

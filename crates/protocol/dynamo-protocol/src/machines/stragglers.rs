@@ -9,7 +9,6 @@ use core::time::Duration;
 use dynamo_types::NodeId;
 
 use crate::machines::base::Base;
-use crate::machines::time::TimeState;
 
 /// How often a waiting request checks whether a node has become impaired.
 pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_millis(50);
@@ -20,13 +19,12 @@ const SKIP_MARGIN: Duration = Duration::from_millis(125);
 
 pub(crate) struct Stragglers<'a> {
     pub(crate) base: &'a Base,
-    pub(crate) time: &'a TimeState,
 }
 
 impl Stragglers<'_> {
     /// Whether a node, which may be this one, is already known to be faulty.
-    pub(crate) fn is_impaired(&self, node: NodeId) -> bool {
-        !self.base.is_healthy(node)
+    fn is_impaired(&self, node: NodeId) -> bool {
+        self.base.is_avoided(node) || !self.base.is_healthy(node)
     }
 
     /// How long after a question another replica is asked too, if the node's work may take `work`.
@@ -50,6 +48,6 @@ impl Stragglers<'_> {
 
     /// A long answer may need a second round trip while the congestion window grows.
     fn transit(&self, node: NodeId) -> Duration {
-        self.time.round_trip(node) * 2
+        self.base.probes.round_trip(node).unwrap_or_default() * 2
     }
 }

@@ -51,8 +51,6 @@ pub(crate) struct TimeState {
     stored_time: Option<WallTime>,
     /// The monotonic clock of each connected member.
     monotonic: BTreeMap<NodeId, MonotonicClock>,
-    /// The shortest round trip on each connected member's current link.
-    round_trips: BTreeMap<NodeId, Duration>,
 }
 
 pub(crate) struct Time<'a> {
@@ -82,7 +80,6 @@ impl TimeState {
             ask_clocks_at: now.monotonic,
             stored_time,
             monotonic: BTreeMap::new(),
-            round_trips: BTreeMap::new(),
         }
     }
 
@@ -94,12 +91,6 @@ impl TimeState {
     /// The member's next link may lead to another process.
     pub(crate) fn forget_monotonic_clock(&mut self, member: NodeId) {
         self.monotonic.remove(&member);
-        self.round_trips.remove(&member);
-    }
-
-    /// The network's normal round-trip time to a member; zero until it is measured.
-    pub(crate) fn round_trip(&self, member: NodeId) -> Duration {
-        self.round_trips.get(&member).copied().unwrap_or_default()
     }
 
     pub(crate) fn cluster_time(&self) -> ClusterTime {
@@ -173,6 +164,7 @@ impl Time<'_> {
         if self.base.is_reachable(member) && self.membership.may_ask(member, KNOWN_FROM) {
             let asked_at = self.base.now.monotonic;
             let wall = self.state.clocks.own(asked_at);
+            self.base.probes.probe_sent(member, asked_at);
             self.base.send(member, LANE, PeerMessage::AskClock { asked_at, wall });
         }
     }
@@ -191,8 +183,7 @@ impl Time<'_> {
             self.base.counters.messages_refused += 1;
             return;
         }
-        let shortest = self.state.round_trips.entry(from).or_insert(Duration::MAX);
-        *shortest = now.saturating_since(asked_at).min(*shortest);
+        self.base.probes.probe_answered(from, asked_at, now);
         self.state.clocks.heard(now, from, wall, Some(now.saturating_since(asked_at)));
         self.store_time();
     }

@@ -25,6 +25,7 @@ impl Node {
             return;
         }
         self.base.health.connected(node, self.base.now.monotonic);
+        self.health().link_changed(node);
         self.start().peer_connected(node);
         self.time.forget_monotonic_clock(node);
         // Ask for the clock first: the expiry of new versions depends on the cluster's time.
@@ -49,6 +50,7 @@ impl Node {
             return;
         }
         self.base.link_broke(node);
+        self.health().link_changed(node);
         self.start.peer_lost(node);
         self.holder.peer_lost(node);
         self.feeds.peer_lost(self.base.now.monotonic, node);
@@ -66,6 +68,27 @@ impl Node {
                 Some(Owner::Listings) => self.listings().operation_lost_peer(id, node),
                 Some(Owner::Handoff(_) | Owner::Transfers) | None => {}
             }
+        }
+    }
+
+    /// Sends the probes and reports that are due, and routes waiting writes by the new ranking.
+    pub(super) fn review_health(&mut self) {
+        self.send_probes();
+        let has_changed = self.health().review();
+        let released = self.health.held_writes.release(&self.base, has_changed);
+        if has_changed || !released.is_empty() {
+            self.requests().withdraw_from_slow_disk();
+            for write in released {
+                self.route_held(write);
+            }
+            self.settle();
+            self.send_probes();
+        }
+    }
+
+    fn send_probes(&mut self) {
+        for node in self.base.probes.handle_timeout(self.base.now.monotonic) {
+            self.time().ask_clock(node);
         }
     }
 
@@ -146,7 +169,9 @@ impl Node {
         self.time().choose_clocks();
         let current = self.membership.current_members().map(|(node, _)| node).collect();
         self.swim_event(SwimEvent::Members(current));
+        self.health.request_review(self.base.now.monotonic);
         for node in &removed {
+            self.health().link_changed(*node);
             self.handoff().handoff_event(HandoffEvent::Down(*node));
         }
         if !removed.is_empty() {

@@ -20,6 +20,7 @@ use crate::event::{ClientId, LoadedRow};
 use crate::machines::base::replies::{OVERLOADED, Origin};
 use crate::machines::base::{Base, Owner, Page, ScanOwner, invalid};
 use crate::machines::checks::KeyRequest;
+use crate::machines::health::HeldWrite;
 use crate::machines::holder::{OwnAnswer, OwnReply};
 use crate::machines::listings::ListPurpose;
 use crate::machines::membership::{Screened, UNCONFIRMED};
@@ -47,6 +48,7 @@ impl Node {
         let released = self.start().end_if_due();
         if was_starting && !self.base.is_starting {
             self.base.replica.copies.note_peers_tried();
+            self.health.request_review(self.base.now.monotonic);
             self.transfers().ask_forgotten_registers();
         }
         for (client, request) in released {
@@ -216,6 +218,16 @@ impl Node {
         }
         self.dispatch(origin, request, self.base.deadline_in(remaining_ms));
         Ok(())
+    }
+
+    /// Routes a write that has waited for a probe, or fails it if its time is up.
+    pub(super) fn route_held(&mut self, HeldWrite { origin, request, deadline }: HeldWrite) {
+        if self.base.now.monotonic < deadline {
+            return self.dispatch(origin, request, deadline);
+        }
+        let failure = Failure::NotEnoughReplicas { reached: 0, needed: 1 };
+        let failure = self.base.write_refused(origin, request.is_retry, 1, failure);
+        self.base.answer(origin, Reply::Failed(failure));
     }
 
     fn dispatch(&mut self, origin: Origin, request: KeyRequest, deadline: Instant) {
@@ -502,6 +514,7 @@ impl Node {
             PeerMessage::LogEnds { ends, is_closed } => {
                 self.feeds().log_ends_received(from, &ends, is_closed)
             }
+            PeerMessage::Health(report) => self.health().report_received(from, report),
             PeerMessage::FormatInUse { format } => self.format_heard(format),
         }
     }

@@ -78,6 +78,8 @@ pub(crate) struct LocalPut {
     pub(crate) expects_twin: bool,
     /// Takes the place of the present time in the version's timestamp.
     pub(crate) stamp: Option<Hlc>,
+    /// For a put or delete with a `stamp`: from when it is refused if the record has a later write.
+    pub(crate) overdue_at: Option<Instant>,
     /// The version also replaces the held writes up to this timestamp, which lose against each of its twins.
     pub(crate) covers_until: Option<Hlc>,
 }
@@ -198,7 +200,7 @@ pub(crate) enum PutRefusal {
     UnreadableState(dynamo_datatypes::DecodeError),
     /// The siblings of a typed value merge into more than a message can carry.
     MergedStateTooLarge,
-    /// An overdue `SET` or `DEL` has met a later write.
+    /// An overdue attempt has met a later write.
     Overtaken,
     /// The request id was used for a different put.
     RequestIdReused,

@@ -198,10 +198,21 @@ pub(crate) fn with_recap(body: BodyDigest, recap: Recap) -> BodyDigest {
     BodyDigest(body.0 ^ recap.to_bits())
 }
 
+/// The digest of a put or delete that its application may have sent before. Replicas recognise a retry
+/// regardless of the salt, but link two versions as duplicates only if their whole digests are equal.
+pub(crate) fn with_salt(body: BodyDigest, salt: u32) -> BodyDigest {
+    BodyDigest(body.0 ^ u128::from(salt))
+}
+
 /// The outcomes in a stored digest, which are empty unless the bucket is typed. `None` if the digest
 /// belongs to another body.
 pub(crate) fn recap_in(bucket: &Bucket, stored: BodyDigest, body: BodyDigest) -> Option<Recap> {
-    Recap::from_bits(stored.0 ^ body.0).filter(|_| bucket.is_typed() || stored == body)
+    let difference = stored.0 ^ body.0;
+    if bucket.is_typed() {
+        return Recap::from_bits(difference);
+    }
+    let is_salt = u32::try_from(difference).is_ok();
+    Recap::from_bits(0).filter(|_| is_salt)
 }
 
 pub(super) fn known_request(entry: &JournalEntry) -> KnownRequest {

@@ -16,6 +16,8 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Hlc};
 
+use crate::replica::with_salt;
+
 /// A get, put, delete, renewal or update, in any kind of bucket.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyRequest {
@@ -121,6 +123,9 @@ impl KeyRequest {
                 BodyDigest::of(&body, None, &DotSet::new())
             }
         };
+        if let Some(Attempt::Resent { salt, .. }) = self.attempt {
+            return Some(Identity { request, digest: with_salt(body, salt) });
+        }
         Some(Identity {
             request,
             digest: self.condition.map_or(body, |it| with_condition(body, it)),

@@ -1,10 +1,11 @@
-//! Brings a request to the home of its partition: the first healthy replica that reaches a majority.
+//! Brings a request to the home of its partition: the best-ranked replica that reaches a majority.
 //!
 //! A write goes to the next candidate only after a certain refusal. If two homes ran it, it could take
 //! effect twice, and undo a write in between. A read may go to any number of them.
 
 use alloc::boxed::Box;
 use alloc::vec::{self, Vec};
+use core::time::Duration;
 
 use dynamo_messages::{ATTEMPTS_FROM, Failure, OperationId, Reply};
 use dynamo_types::small_map::SmallMap;
@@ -15,6 +16,10 @@ use crate::effect::Lane;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::Origin;
 use crate::machines::checks::{Action, KeyRequest};
+use crate::machines::health::HeldWrite;
+
+/// How often a waiting read checks whether its home has been demoted.
+const READ_REVIEW: Duration = Duration::from_millis(100);
 
 /// A request that this node has handed to a home.
 #[derive(Debug)]
@@ -28,6 +33,8 @@ pub(super) struct Relay {
     /// The most replicas that a refusing candidate has reached.
     reached: u8,
     deadline: Instant,
+    /// When the next candidate is asked, even if the ranking has not changed.
+    patience_ends: Instant,
     pub(super) wakes_at: Instant,
 }
 
@@ -55,6 +62,12 @@ impl Homes<'_> {
         if candidates.first() == Some(&self.base.here) && self.check_may_lead(partition).is_ok() {
             return self.enqueue(Some(origin), request, deadline);
         }
+        if let Some(&home) = candidates.first()
+            && request.is_write()
+            && self.base.must_probe(home)
+        {
+            return self.health.held_writes.hold(home, HeldWrite { origin, request, deadline });
+        }
         self.base.counters.puts_forwarded += u64::from(request.is_write());
         let relay = Relay {
             origin,
@@ -63,6 +76,7 @@ impl Homes<'_> {
             asked: SmallMap::default(),
             reached: 0,
             deadline,
+            patience_ends: deadline,
             wakes_at: deadline,
         };
         let id = self.base.new_operation();
@@ -72,11 +86,7 @@ impl Homes<'_> {
     /// The reachable replicas that gets ask, the healthy ones first. Nodes that agree on health agree
     /// on the home. If they do not, two homes take turns, which is slow but safe.
     pub(super) fn home_candidates(&self, partition: PartitionId) -> Vec<NodeId> {
-        let replicas = self.registers.read_set(partition);
-        let mut candidates: Vec<NodeId> =
-            replicas.iter().filter(|node| self.base.is_reachable(*node)).collect();
-        candidates.sort_by_key(|node| !self.base.is_healthy(*node));
-        candidates
+        self.base.primaries(self.registers.read_set(partition).iter().collect())
     }
 
     fn ask_next_home(&mut self, id: OperationId, mut relay: Box<Relay>) {
@@ -91,7 +101,9 @@ impl Homes<'_> {
         };
         if !relay.request.is_write() {
             // A second home would outbid the first, so wait half of the remaining time before asking it.
-            relay.wakes_at = now + (left / 2).max(self.base.config.timing.hop_timeout).min(left);
+            relay.patience_ends =
+                now + (left / 2).max(self.base.config.timing.hop_timeout).min(left);
+            relay.wakes_at = relay.patience_ends.min(now + READ_REVIEW);
         }
         relay.asked.insert(node, now);
         // The home gives up a little sooner, so that its certain refusal arrives in time.
@@ -107,7 +119,7 @@ impl Homes<'_> {
         let settings =
             self.buckets.row_to_forward(self.base, format, (node, lane), &request.name.bucket);
         let message = request.to_message(id, self.base.remaining_ms(deadline), settings, format);
-        self.base.health.request_sent(node, now);
+        self.base.request_sent(node);
         self.base.send(node, lane, message);
         self.keep(id, Task::Relay(relay));
     }
@@ -122,10 +134,11 @@ impl Homes<'_> {
     /// A candidate, which may be this node, has answered.
     pub(crate) fn relay_replied(&mut self, id: OperationId, from: NodeId, reply: Reply) {
         let Some(mut relay) = self.take_relay(id) else { return };
-        if relay.asked.remove(&from).is_none() {
+        let Some(sent) = relay.asked.remove(&from) else {
             return self.keep(id, Task::Relay(relay));
-        }
+        };
         if from != self.base.here {
+            self.base.probes.request_answered(from, sent, self.base.now.monotonic);
             // The reply has waited for a vote, so do not record its time as the home's latency.
             self.base.health.request_answered_late(from, self.base.now.monotonic);
         }
@@ -144,12 +157,23 @@ impl Homes<'_> {
         }
     }
 
-    pub(super) fn relay_timeout(&mut self, id: OperationId, relay: Box<Relay>) {
-        if self.base.now.monotonic < relay.deadline {
-            self.ask_next_home(id, relay);
-        } else {
-            self.give_up_relay(id, &relay);
+    pub(super) fn relay_timeout(&mut self, id: OperationId, mut relay: Box<Relay>) {
+        let now = self.base.now.monotonic;
+        if now >= relay.deadline {
+            return self.give_up_relay(id, &relay);
         }
+        // Only reads wake before their deadline.
+        let rank = |node: &NodeId| self.base.ranking.rank(*node);
+        let next = relay.candidates.as_slice().iter().map(rank).min();
+        let is_outranked = relay.asked.keys().all(|node| next.is_some_and(|it| it < rank(node)));
+        if is_outranked || now >= relay.patience_ends {
+            return self.ask_next_home(id, relay);
+        }
+        for node in relay.asked.keys() {
+            self.base.probes.request_sent(*node, now);
+        }
+        relay.wakes_at = relay.patience_ends.min(now + READ_REVIEW);
+        self.keep(id, Task::Relay(relay));
     }
 
     pub(super) fn relay_lost_peer(&mut self, id: OperationId, mut relay: Box<Relay>, node: NodeId) {

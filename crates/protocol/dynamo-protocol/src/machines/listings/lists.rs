@@ -160,9 +160,7 @@ impl Listings<'_> {
 
     /// The reachable nodes among `nodes`, in the order in which to ask them.
     fn best_first(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
-        let mut ranked = self.base.ranked(nodes);
-        ranked.sort_by_key(|node| self.stragglers().is_impaired(*node));
-        ranked
+        self.base.ranked(nodes)
     }
 
     pub(super) fn list_wakes_at(&self, list: &ListOperation) -> Instant {

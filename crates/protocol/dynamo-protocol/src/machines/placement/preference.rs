@@ -108,18 +108,16 @@ impl Preference<'_> {
         candidates
     }
 
-    /// Nodes that may coordinate an update. The first is the key's **home**: its first healthy
+    /// Nodes that may coordinate an update. The first is the key's **home**: its best-ranked
     /// replica. The order is the same on all nodes that agree on health, so one slot orders the
     /// updates of all clients.
     pub(crate) fn homes(&mut self, position: Position) -> Vec<NodeId> {
         let partition = self.registers.partition_of(position);
         let here = self.base.here;
-        let mut homes = self.registers.holders(partition);
-        homes.retain(|node| self.base.is_reachable(*node));
+        let mut homes = self.base.primaries(self.registers.holders(partition));
         if !self.registers.remembers_promises(partition) {
             homes.retain(|node| *node != here);
         }
-        homes.sort_by_key(|node| !self.base.is_healthy(*node));
         if planted(PlantedBug::EveryReplicaIsHome) {
             homes.sort_by_key(|node| *node != here);
         }
@@ -140,7 +138,8 @@ impl Preference<'_> {
             return None;
         }
         let first = self.registers.read_set(partition).first();
-        (first != self.base.here && self.base.is_healthy(first)).then_some(first)
+        let is_usable = self.base.is_healthy(first) && !self.base.is_avoided(first);
+        (first != self.base.here && is_usable).then_some(first)
     }
 
     /// Nodes that could keep a copy now, beginning with the read set: at most N. If copies count by

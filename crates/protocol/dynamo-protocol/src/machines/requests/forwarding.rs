@@ -80,7 +80,10 @@ impl Requests<'_> {
     /// Advances the hybrid clock, so that the envelope tells the coordinator when an attempt was sent.
     fn note_sending(&mut self, forward: &mut ForwardOperation) {
         let now = self.base.replica.clock.tick(self.base.now.wall, Hlc::ZERO);
-        if matches!(forward.request.attempt, None | Some(Attempt::Cancellable(_))) {
+        if matches!(
+            forward.request.attempt,
+            None | Some(Attempt::Cancellable(_) | Attempt::Resent { takes_over: None, .. })
+        ) {
             forward.sent = now;
         }
     }
@@ -92,6 +95,7 @@ impl Requests<'_> {
         let settings =
             self.buckets.row_to_forward(self.base, format, (node, lane), &request.name.bucket);
         let message = request.to_message(id, self.base.remaining_ms(*deadline), settings, format);
+        self.base.probes.request_sent(node, self.base.now.monotonic);
         self.base.send(node, lane, message);
     }
 
@@ -119,6 +123,7 @@ impl Requests<'_> {
     /// A candidate, which may be this node, answered a forwarded write.
     pub(crate) fn forward_replied(&mut self, mut id: OperationId, from: NodeId, reply: Reply) {
         let Some(mut forward) = self.take_forward(id) else { return };
+        self.base.probes.request_answered(from, forward.began, self.base.now.monotonic);
         if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
             && forward.cancellable.take_if(|(node, _)| *node == from).is_some()
         {
@@ -141,6 +146,10 @@ impl ForwardOperation {
     fn next_attempt(&mut self, node: NodeId, now: Instant) -> Option<Attempt> {
         if let Some((_, register)) = self.cancellable.filter(|(first, _)| *first == node) {
             return Some(Attempt::Cancellable(register));
+        }
+        if let Some(Attempt::Resent { salt, .. }) = self.request.attempt {
+            let takes_over = self.machine.has_attempt_in_doubt().then_some(self.sent);
+            return Some(Attempt::Resent { salt, takes_over });
         }
         let cancellable = self.cancellable.take();
         let age_ms =

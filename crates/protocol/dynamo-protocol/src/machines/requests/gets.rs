@@ -23,7 +23,7 @@ use super::read_batches::GetTerms;
 use super::replication::STALE_MAX;
 use super::settings::GatedReply;
 use crate::machines::base::lane_of;
-use crate::machines::base::replies::{Origin, sibling_reply};
+use crate::machines::base::replies::{OVERLOADED, Origin, sibling_reply};
 use crate::machines::holder::{OwnAnswer, pieces};
 use crate::machines::homes::{KeyFound, KeyRead};
 use crate::replica::{CheckOrigin, CheckVerdict, IncomingWrite, Job, Place, ReplyTo};
@@ -232,8 +232,18 @@ impl Requests<'_> {
                 }
                 GetEffect::Answer { record, fastest } => {
                     self.sampling().get_answered(id, &record);
-                    if let Some(purpose) = get.purpose.take() {
-                        self.get_answered(purpose, &get.query, record, &get.result(fastest));
+                    match get.purpose.take() {
+                        Some(GetPurpose::Write(intent))
+                            if get.machine.has_degraded()
+                                && get.known.is_none()
+                                && self.is_quorum_in_reach(&get) =>
+                        {
+                            self.refuse(&intent, OVERLOADED);
+                        }
+                        Some(purpose) => {
+                            self.get_answered(purpose, &get.query, record, &get.result(fastest));
+                        }
+                        None => {}
                     }
                 }
                 GetEffect::Failed { reached, needed } => match get.purpose.take() {
@@ -241,6 +251,10 @@ impl Requests<'_> {
                         self.check_known(*intent, get.known);
                     }
                     Some(purpose) if get.is_local => self.widen_get(purpose, &get),
+                    Some(GetPurpose::Write(intent)) if self.is_quorum_in_reach(&get) => {
+                        self.base.counters.gets_failed += 1;
+                        self.refuse(&intent, Failure::NotEnoughReplicas { reached, needed });
+                    }
                     Some(purpose) => {
                         self.get_failed(purpose, Failure::NotEnoughReplicas { reached, needed })
                     }
@@ -258,6 +272,20 @@ impl Requests<'_> {
         self.keep(id, Operation::Get(get));
     }
 
+    /// Whether r replicas answer probes, and have working disks and complete copies. A write must then not
+    /// build on fewer answers, even in a bucket that may degrade: it would miss acknowledged writes.
+    fn is_quorum_in_reach(&self, get: &GetOperation) -> bool {
+        let Query { ref name, position, ref options, .. } = get.query;
+        let replicas = self.registers.read_set(self.registers.partition_of(position));
+        let is_usable = |node: &NodeId| {
+            self.base.is_reachable(*node)
+                && !self.base.is_avoided(*node)
+                && !get.unusable.contains(node)
+        };
+        let needed = self.quorums(name, options).r(replicas.replication());
+        replicas.iter().filter(is_usable).count() >= usize::from(needed)
+    }
+
     fn ask_for_get(
         &mut self,
         id: OperationId,
@@ -267,7 +295,7 @@ impl Requests<'_> {
     ) {
         if node != self.base.here {
             get.asked.insert(node, self.base.now.monotonic);
-            self.base.health.request_sent(node, self.base.now.monotonic);
+            self.base.request_sent(node);
         }
         let question =
             self.question(id, (get.purpose.as_ref(), &get.query, get.register), value_bytes_max);
@@ -443,6 +471,9 @@ impl Requests<'_> {
             && get.register == self.registers.tag(partition)
             && self.registers.read_set(partition).contains(from);
         get.note_twins(&outcome);
+        if outcome == ReadOutcome::Unsure && !get.unusable.contains(&from) {
+            get.unusable.push(from);
+        }
         // Measure the first piece only: the others arrive with it.
         if let Some(asked_at) = get.asked.remove(&from) {
             let inline = INLINE_VALUE_BYTES as usize;
@@ -461,6 +492,7 @@ impl Requests<'_> {
     ) {
         let now = self.base.now.monotonic;
         let latency = now.saturating_since(asked_at);
+        self.base.probes.request_answered(from, asked_at, now);
         if has_long_value {
             self.base.health.long_value_received(from, now, latency);
         } else {

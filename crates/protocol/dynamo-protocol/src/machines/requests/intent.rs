@@ -4,8 +4,10 @@
 //! compiler lists the decisions that a new kind needs.
 
 use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
 
-use dynamo_messages::Options;
+use dynamo_messages::{Attempt, Options};
 use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
 
@@ -13,6 +15,7 @@ use super::rivals::{Rivals, Sending};
 use super::terms::Terms;
 use super::updates::Commands;
 use crate::machines::base::replies::Origin;
+use crate::machines::checks::{Action, KeyRequest};
 
 #[derive(Debug)]
 pub(super) enum Write {
@@ -101,6 +104,27 @@ pub(super) struct WriteIntent {
     pub(super) needed: u8,
     /// Set when the version is made, or found.
     pub(super) terms: Terms,
+    /// These three fields are those of the request, in case another node must coordinate it.
+    pub(super) contexts: Vec<String>,
+    pub(super) is_retry: bool,
+    pub(super) attempt: Option<Attempt>,
+}
+
+impl WriteIntent {
+    /// The request of a write that has not run.
+    pub(super) fn into_request(self) -> KeyRequest {
+        let Self { name, options, scope, contexts, is_retry, attempt, .. } = self;
+        let action = match self.write {
+            Write::Put { content, expiry } => Action::Put { content, expiry },
+            Write::Delete { .. } => Action::Delete,
+            Write::Renew { expiry, .. } => Action::Renew(expiry),
+            Write::Update(commands) => commands.to_action(),
+        };
+        // Without the client's contexts, `context` holds only what the write's own get has read.
+        let seen = if contexts.is_empty() { ClientContext::default() } else { self.context };
+        let (id, first) = (Some(self.request), KeyRequest::new(name, action, options));
+        KeyRequest { scope, contexts, seen, id, is_retry, attempt, ..first }
+    }
 }
 
 /// How far a coordinator has searched for earlier attempts of a write, without finding one.

@@ -11,8 +11,10 @@ use core::time::Duration;
 use dynamo_coordination::get::INLINE_VALUE_BYTES;
 use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, KnownRequestPlan};
 use dynamo_coordination::put::{Copy, Placement};
-use dynamo_messages::{ATTEMPTS_FROM, Failure, Invalid, KnownRequest, OperationId, ReplicaRead};
-use dynamo_types::{Durability, Expiry, NodeId, QuorumScope, Reconciliation};
+use dynamo_messages::{
+    ATTEMPTS_FROM, Attempt, Failure, Invalid, KnownRequest, OperationId, ReplicaRead,
+};
+use dynamo_types::{Durability, Expiry, NodeId, ObjectName, QuorumScope, Reconciliation};
 use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
 use super::Requests;
@@ -61,8 +63,14 @@ impl Requests<'_> {
                 known: Some(intent.request),
                 remaining_ms: self.base.remaining_ms(intent.deadline),
             };
+            self.base.probes.request_sent(*node, self.base.now.monotonic);
             self.holder().ask_replica(*node, intent.position, question);
         }
+        // A silent coordinator knows most about its own attempt, so an attempt in doubt waits for it.
+        let is_skipped = |node: &NodeId| {
+            intent.rivals != Rivals::InDoubt && self.base.probes.is_suspected(*node)
+        };
+        let suspects = members.iter().chain(&stand_ins).copied().filter(is_skipped).collect();
         let plan = KnownRequestPlan {
             members,
             stand_ins,
@@ -76,8 +84,9 @@ impl Requests<'_> {
         let fewest =
             self.relaxed_quorum(&intent.name, &intent.options, intent.scope).fewest_nodes();
         let at = self.within(intent.deadline, self.base.config.timing.stand_in_delay / 2);
-        let machine =
-            KnownRequestCheck::knowing(plan, known).lowering(fewest.map(|fewest| (at, fewest)));
+        let machine = KnownRequestCheck::knowing(plan, known)
+            .lowering(fewest.map(|fewest| (at, fewest)))
+            .suspecting(suspects);
         self.drive_retry_check(id, Box::new(RetryCheck { machine, intent }));
     }
 
@@ -159,7 +168,7 @@ impl Requests<'_> {
             // The get may have missed a local write, which `local` would promise to have seen.
             intent.scope = Some(QuorumScope::Any);
         }
-        let spares_versions = self.is_last_write_wins(&intent) && self.expects_twin(&intent);
+        let spares_versions = self.is_last_write_wins(&intent.name) && self.expects_twin(&intent);
         match &mut intent.write {
             Write::Put { .. } | Write::Delete { .. } => {
                 // A delete that its twin may outlive hides what it has read by its timestamp alone (history 151).
@@ -193,15 +202,17 @@ impl Requests<'_> {
         }
     }
 
-    fn is_last_write_wins(&self, intent: &WriteIntent) -> bool {
-        self.buckets.get(&intent.name.bucket).settings.reconciliation
-            == Reconciliation::LastWriteWins
+    pub(super) fn is_last_write_wins(&self, name: &ObjectName) -> bool {
+        self.buckets.get(&name.bucket).settings.reconciliation == Reconciliation::LastWriteWins
     }
 
     /// Whether another attempt at this put or delete may have made a version too.
     fn expects_twin(&self, intent: &WriteIntent) -> bool {
-        // A replica that remembers the first attempt makes a twin of an application's retry (history 146).
-        let may_be_second = intent.earlier.lacks_answers && self.is_last_write_wins(intent);
+        // A replica that remembers the first attempt makes a twin of an application's retry (history 146),
+        // unless the retry has a salted digest.
+        let may_be_second = intent.earlier.lacks_answers
+            && !matches!(intent.attempt, Some(Attempt::Resent { .. }))
+            && self.is_last_write_wins(&intent.name);
         (intent.rivals == Rivals::InDoubt || may_be_second)
             && matches!(intent.write, Write::Put { .. } | Write::Delete { .. })
             && self.membership.format() >= ATTEMPTS_FROM
@@ -209,6 +220,9 @@ impl Requests<'_> {
 
     /// Hands a write to its key's slot.
     pub(super) fn mint(&mut self, mut intent: WriteIntent) {
+        if self.should_reroute(&intent) {
+            return self.reroute(intent);
+        }
         self.refresh_quorum(&mut intent);
         let position = intent.position;
         let partition = self.registers.partition_of(position);
@@ -235,7 +249,7 @@ impl Requests<'_> {
         };
         let format = self.membership.format();
         let (is_last_write_wins, expects_twin) =
-            (self.is_last_write_wins(&intent), self.expects_twin(&intent));
+            (self.is_last_write_wins(&intent.name), self.expects_twin(&intent));
         let expiry = expiry.or(settings.expiry.map(Expiry::After));
         let expires_at = expiry.and_then(|expiry| expiry.moment(self.base.now.wall));
         let place = self.preference().own_place(position);
@@ -246,6 +260,9 @@ impl Requests<'_> {
         // With `buffered`, one of the other holders syncs its copy. Only a lone holder must sync
         // its own.
         let durability = if holders == 1 { Durability::Synced } else { settings.durability };
+        // With the time at which it was forwarded, a late attempt loses against later writes.
+        let competes_by_time = is_last_write_wins && matches!(kind, PutKind::Given);
+        let forwarded_at = intent.sending.forwarded_at.filter(|_| competes_by_time);
         let put = LocalPut {
             operation: id,
             register,
@@ -272,11 +289,13 @@ impl Requests<'_> {
             },
             format,
             expects_twin,
-            stamp: intent.sending.stamp,
+            stamp: intent.sending.stamp.or(forwarded_at),
+            overdue_at: forwarded_at.and_then(|_| self.overdue_at(intent.sending)),
             covers_until: (is_last_write_wins && expects_twin).then_some(intent.sending.first),
         };
         let name = intent.name.clone();
-        self.keep(id, Operation::Minting(Box::new(Minting { intent, place, register })));
+        let minting = Minting { intent, place, register, is_rerouted: false };
+        self.keep(id, Operation::Minting(Box::new(minting)));
         self.base.replica.submit_at(position, &name, place, Job::Put(put));
     }
 
@@ -358,6 +377,9 @@ impl Requests<'_> {
         let Some(minting) = self.take_minting(id) else { return };
         let mut intent = minting.intent;
         self.end(id);
+        if minting.is_rerouted && refusal == PutRefusal::Overloaded {
+            return self.reroute(intent);
+        }
         if refusal == PutRefusal::Stale && self.base.now.monotonic < intent.deadline {
             // Nothing was stored or sent, so begin again under the current partition configuration.
             return match intent.write {

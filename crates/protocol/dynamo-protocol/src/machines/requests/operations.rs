@@ -52,6 +52,8 @@ pub(super) struct GetOperation {
     pub(super) known: Option<KnownRequest>,
     /// Whether another replica has served the get, so that an update can no longer be cancelled.
     pub(super) has_witness: bool,
+    /// The nodes that have answered that their copy cannot be used.
+    pub(super) unusable: Vec<NodeId>,
     /// The versions in the answers that may have a twin.
     pub(super) twins: Vec<KnownRequest>,
     /// When each replica was asked.
@@ -74,6 +76,8 @@ pub(super) struct Minting {
     pub(super) place: Place,
     /// The partition configuration that the put acts under.
     pub(super) register: RegisterTag,
+    /// Whether this node has withdrawn the put from its slot, so that another node coordinates it.
+    pub(super) is_rerouted: bool,
 }
 
 /// A put whose version exists: minted just now, or by an earlier attempt.

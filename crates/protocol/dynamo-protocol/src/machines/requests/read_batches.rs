@@ -24,6 +24,8 @@ use crate::machines::sampling::GetStart;
 /// With at most this many operations under way, the node counts as nearly idle. A get then asks all
 /// replicas at once: the capacity is free, and a slow replica delays nobody.
 const NEARLY_IDLE: usize = 2;
+/// A get replaces slow replicas after this time, or after twice the usual time if that is longer.
+const STALL_DELAY_MIN: Duration = Duration::from_millis(50);
 /// So many gets share one ranking of the peers. The next ones see the load of those.
 const GETS_PER_RANKING: usize = 128;
 
@@ -69,7 +71,7 @@ struct Turn {
     is_idle: bool,
     hedge_delay: Duration,
     /// The rank of each node that a get has needed, or `None` if it cannot be reached. Less is better.
-    ranks: SmallMap<NodeId, Option<(bool, u64)>>,
+    ranks: SmallMap<NodeId, Option<(bool, bool, u64)>>,
 }
 
 impl Turn {
@@ -185,9 +187,14 @@ impl Requests<'_> {
             }
         }
         let all = u8::try_from(replicas.len()).unwrap_or(needed);
+        let mut at_once = needed;
+        if turn.is_idle {
+            let preferred = replicas.iter().filter(|node| !self.base.is_avoided(**node)).count();
+            at_once = u8::try_from(preferred).unwrap_or(all).max(needed);
+        }
         let terms = GetTerms {
             replicas,
-            at_once: if turn.is_idle { all.max(needed) } else { needed },
+            at_once,
             needed,
             needs_values,
             uses_fallbacks,
@@ -236,12 +243,14 @@ impl Requests<'_> {
             values: terms.needs_values,
         };
         Box::new(GetOperation {
-            machine: Get::degrading(plan, far, terms.degraded, terms.began),
+            machine: Get::degrading(plan, far, terms.degraded, terms.began)
+                .stalling_at(terms.began + STALL_DELAY_MIN.max(2 * terms.hedge_delay)),
             purpose,
             query,
             is_local: terms.is_local,
             known: None,
             has_witness: false,
+            unusable: Vec::new(),
             twins: Vec::new(),
             asked: SmallMap::default(),
             asked_since: Vec::new(),

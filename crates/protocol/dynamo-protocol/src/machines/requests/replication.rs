@@ -33,7 +33,7 @@ impl Requests<'_> {
     pub(crate) fn minted(&mut self, id: OperationId, applied: Applied) {
         // If the put has ended, its client was answered. The version stands all the same.
         let Some(minting) = self.take_minting(id) else { return };
-        let Minting { intent, place, register } = *minting;
+        let Minting { intent, place, register, .. } = *minting;
         let is_stale = register != self.registers.tag(self.registers.partition_of(intent.position));
         let context = ClientContext::of_put(&applied, Some(self.base.here));
         self.sampling().put_sent(id, &intent.name.bucket, intent.position, applied.dot);
@@ -201,7 +201,7 @@ impl Requests<'_> {
             remaining_ms,
         };
         put.sent.insert(copy.holder, self.base.now.monotonic);
-        self.base.health.request_sent(copy.holder, self.base.now.monotonic);
+        self.base.request_sent(copy.holder);
         self.send_write(put, copy, write, (attempt, acknowledging));
     }
 
@@ -306,6 +306,7 @@ impl Requests<'_> {
         }
         if let Some(sent) = put.sent.remove(&from) {
             let now = self.base.now.monotonic;
+            self.base.probes.request_answered(from, sent, now);
             if put.durability == Durability::Buffered
                 && outcome == (WriteOutcome::Stored { synced: true })
             {

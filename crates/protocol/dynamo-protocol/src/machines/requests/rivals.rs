@@ -1,7 +1,9 @@
 //! Tells from a write's envelope whether other attempts may run, and when it was first sent (protocol rule 15).
 
+use core::time::Duration;
+
 use dynamo_datatypes::Command;
-use dynamo_messages::{ATTEMPTS_FROM, Attempt};
+use dynamo_messages::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
 use dynamo_types::{Instant, RegisterTag, WallTime};
 use dynamo_versioning::Hlc;
 
@@ -33,15 +35,17 @@ pub(super) struct Sending {
     pub(super) first: Hlc,
     /// For an update that may run twice: the timestamp with which it does not win against a later write.
     pub(super) stamp: Option<Hlc>,
+    /// When another node forwarded this attempt, by that node's hybrid clock.
+    pub(super) forwarded_at: Option<Hlc>,
 }
 
 impl Rivals {
     pub(super) fn of(request: &KeyRequest, sending: Sending) -> Self {
         match request.attempt {
-            None if sending.is_overdue && !matches!(request.action, Action::Update { .. }) => {
-                Self::InDoubt
+            None | Some(Attempt::Resent { takes_over: None, .. }) => {
+                let is_update = matches!(request.action, Action::Update { .. });
+                if sending.is_overdue && !is_update { Self::InDoubt } else { Self::None }
             }
-            None => Self::None,
             Some(Attempt::Cancellable(register)) => Self::MayCancel(register),
             Some(_) => Self::InDoubt,
         }
@@ -62,6 +66,9 @@ impl Requests<'_> {
         // The second attempt beats the first, because later commands build on the one that has answered.
         let (first, stamp) = match attempt {
             Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
+            Some(Attempt::Resent { takes_over, .. }) => {
+                (takes_over.or(forwarded_at).unwrap_or(Hlc::ZERO), None)
+            }
             Some(Attempt::InDoubt { age_ms }) => {
                 let (sent, age) =
                     (forwarded_at.map_or_else(now, Hlc::wall), u64::from(age_ms) * 1000);
@@ -75,7 +82,28 @@ impl Requests<'_> {
             && matches!(&request.action, Action::Update { commands, .. } if Command::only_overwrite(commands));
         let (clock, wall) = (&mut self.base.replica.clock, self.base.now.wall);
         let stamp = overwrites.then(|| stamp.unwrap_or_else(|| clock.tick(wall, Hlc::ZERO)));
-        Sending { is_overdue, overdue_from, first, stamp }
+        Sending { is_overdue, overdue_from, first, stamp, forwarded_at }
+    }
+
+    /// When a forwarded attempt becomes overdue, or the present time if it is overdue already.
+    pub(super) fn overdue_at(&self, sending: Sending) -> Option<Instant> {
+        let micros_left = sending.overdue_from?.0.saturating_sub(self.time.cluster_time().likely.0);
+        Some(self.base.now.monotonic + Duration::from_micros(micros_left))
+    }
+
+    /// Marks an application's possible retry of a put or delete as a write of its own, if the last write
+    /// wins. Otherwise every such write would be in doubt while any node is down (history 155).
+    pub(super) fn mark_if_resent(&mut self, request: &mut KeyRequest) {
+        if request.is_retry
+            && request.attempt.is_none()
+            && matches!(request.action, Action::Put { .. } | Action::Delete)
+            && self.membership.format() >= RESENDING_FROM
+            && self.is_last_write_wins(&request.name)
+        {
+            // Operation ids start at a random number in each process.
+            let salt = (self.base.new_operation().0 as u32).max(1);
+            request.attempt = Some(Attempt::Resent { salt, takes_over: None });
+        }
     }
 
     /// Whether a strict write meets every get of the bucket, and can still do without one replica.

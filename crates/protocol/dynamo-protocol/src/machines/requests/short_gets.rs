@@ -112,7 +112,7 @@ impl Requests<'_> {
         {
             return None;
         }
-        let own = if terms.replicas[0] == self.base.here {
+        let own = if terms.asked_at_once().contains(&self.base.here) {
             Some(self.holder().cached_record(key.0, key.1, purpose.request())?)
         } else if self.base.replica.chains.latest(key).is_some() {
             // The general get asks for patches.
@@ -136,7 +136,7 @@ impl Requests<'_> {
             let limit =
                 first_value_limit(place, terms.needed, terms.needs_values, self.base.is_far(node));
             let question = self.question(id, (Some(&purpose), &query, terms.register), limit);
-            self.base.health.request_sent(node, terms.began);
+            self.base.request_sent(node);
             self.base.send(node, lane_of(query.position), PeerMessage::Read(question));
         }
         let answers = own.map(|record| (here, record)).into_iter().collect();

@@ -4,38 +4,18 @@
 //! These delays only choose the coordinator and advise the shell, so a wrong one costs time or a
 //! refusal, and never a promise.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use dynamo_messages::Options;
-use dynamo_types::{Format, Instant, NodeId, Now, ObjectName, Position};
+use dynamo_types::{NodeId, Now, ObjectName, Position};
 
 use super::Requests;
-
-/// How long a delay counts unless it is repeated. The message that ends it may get lost.
-const DELAY_LIFETIME: Duration = Duration::from_secs(1);
-
-/// The delay of each slow disk, and when it expires. At most one entry for each member.
-#[derive(Debug, Default)]
-pub(super) struct SlowDisks(BTreeMap<NodeId, (Duration, Instant)>);
-
-impl SlowDisks {
-    fn delay(&self, node: NodeId, now: Instant) -> Duration {
-        let current = self.0.get(&node).filter(|(_, until)| now < *until);
-        current.map_or(Duration::ZERO, |(delay, _)| *delay)
-    }
-}
+use super::intent::WriteIntent;
+use super::operations::Operation;
+use crate::machines::base::Owner;
+use crate::machines::base::replies::{OVERLOADED, Origin};
 
 impl Requests<'_> {
-    pub(crate) fn note_disk_delay(&mut self, now: Now, node: NodeId, delay: Duration) {
-        if delay.is_zero() {
-            self.state.slow_disks.0.remove(&node);
-        } else if self.membership.members().get(node).is_some() {
-            self.state.slow_disks.0.insert(node, (delay, now.monotonic + DELAY_LIFETIME));
-        }
-    }
-
     /// See [`Node::are_disks_too_slow_for`](crate::Node::are_disks_too_slow_for).
     pub(crate) fn are_disks_too_slow_for(
         &mut self,
@@ -43,10 +23,9 @@ impl Requests<'_> {
         name: &ObjectName,
         options: &Options,
     ) -> bool {
-        if self.state.slow_disks.0.is_empty() {
+        if !self.health.disks.has_delays(now.monotonic) {
             return false;
         }
-        self.state.slow_disks.0.retain(|_, (_, until)| now.monotonic < *until);
         let quorums = self.quorums(name, options).checked();
         let (Ok(quorums), Ok(deadline)) = (quorums, self.base.deadline(options)) else {
             return false;
@@ -65,7 +44,7 @@ impl Requests<'_> {
             fallbacks = self.preference().healthy_fallbacks(partition, holders.len());
             fallbacks.retain(|node| !holders.contains(node));
         }
-        let is_quick = |node: &NodeId| self.state.slow_disks.delay(*node, now.monotonic) < patience;
+        let is_quick = |node: &NodeId| self.health.disks.delay(*node, now.monotonic) < patience;
         let local = self.relaxed_quorum(name, options, None).local;
         if local.is_some_and(|local| local.is_met_by(|node| is_quick(&node))) {
             return false;
@@ -77,25 +56,47 @@ impl Requests<'_> {
         holders.len() + fallbacks.len() < needed
     }
 
-    /// Moves a replica to the front of a put's coordinators if its disk is much quicker than that of
-    /// the first. A key's next put waits until the coordinator has stored the previous one.
-    pub(super) fn avoid_slow_coordinator(&self, position: Position, candidates: &mut [NodeId]) {
-        let delay = |node: NodeId| self.state.slow_disks.delay(node, self.base.now.monotonic);
-        let Some(slow) = candidates.first().map(|first| delay(*first)).filter(|d| !d.is_zero())
-        else {
+    /// If this node's disk is slow, takes the writes that have not run out of their slots. Each would wait
+    /// until the disk has stored the key's previous write.
+    pub(crate) fn withdraw_from_slow_disk(&mut self) {
+        if !self.base.has_slow_disk {
             return;
-        };
-        // A put that its coordinator answers too late is sent again, which adds to the load.
-        let delay_max = (slow / 2).min(self.base.config.timing.hop_timeout / 2);
-        let partition = self.registers.partition_of(position);
-        let is_better = |node: &NodeId| {
-            // A silent peer tells no delay, and neither does one of an older release.
-            let tells_delay = *node == self.base.here
-                || self.base.is_healthy(*node) && self.membership.may_ask(*node, Format(3));
-            tells_delay && self.registers.is_holder(partition, *node) && delay(*node) <= delay_max
-        };
-        if let Some(place) = candidates.iter().position(is_better) {
-            candidates[..=place].rotate_right(1);
+        }
+        for id in self.base.operations.timed() {
+            if self.base.operations.owner(id) == Some(Owner::Requests)
+                && let Some(mut minting) = self.take_minting(id)
+            {
+                if self.should_reroute(&minting.intent) {
+                    minting.is_rerouted = true;
+                    let WriteIntent { position, ref name, request, .. } = minting.intent;
+                    self.base.replica.withdraw(position, name, request);
+                }
+                self.keep(id, Operation::Minting(minting));
+            }
+        }
+    }
+
+    /// Whether a write would wait for this node's slow disk, although a better replica could coordinate it.
+    pub(super) fn should_reroute(&mut self, intent: &WriteIntent) -> bool {
+        let WriteIntent { position, ref name, ref options, scope, .. } = *intent;
+        if !self.base.has_slow_disk || !self.base.replica.is_changing(position) {
+            return false;
+        }
+        let relaxed = self.relaxed_quorum(name, options, scope);
+        let is_update = intent.write.commands().is_some();
+        let best = self.coordinators(position, is_update, &intent.context, &relaxed);
+        best.first().is_some_and(|node| !self.base.is_avoided(*node))
+    }
+
+    /// Lets another node coordinate a write that has not run here.
+    pub(super) fn reroute(&mut self, intent: WriteIntent) {
+        let WriteIntent { origin, deadline, .. } = intent;
+        match origin {
+            // The forwarding node tries its next candidate.
+            Origin::Peer { .. } | Origin::Forward(_) => self.refuse(&intent, OVERLOADED),
+            Origin::Client(_) | Origin::Deletion(_) | Origin::Repair => {
+                self.begin_write(origin, intent.into_request(), deadline);
+            }
         }
     }
 }

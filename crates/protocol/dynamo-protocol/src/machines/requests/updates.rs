@@ -7,7 +7,6 @@ use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use dynamo_datatypes::{Command, CommandError, Outcome, Recap};
 use dynamo_messages::{EntryAnswer, Failure, OperationId, Reply, Updated};
@@ -85,6 +84,10 @@ impl Commands {
         self.read_met = get.quorum_met();
     }
 
+    pub(super) fn to_action(&self) -> Action {
+        Action::Update { commands: self.list.to_vec(), atomic: self.atomic }
+    }
+
     fn is_idempotent(&self) -> bool {
         self.list.iter().all(Command::is_idempotent)
     }
@@ -147,8 +150,7 @@ impl Requests<'_> {
         } else {
             self.preference().homes(position)
         };
-        let update = Action::Update { commands: commands.list.to_vec(), atomic: commands.atomic };
-        let first = KeyRequest::new(intent.name.clone(), update, options);
+        let first = KeyRequest::new(intent.name.clone(), commands.to_action(), options);
         self.forward(
             origin,
             KeyRequest { id: Some(request), scope, ..first },
@@ -167,12 +169,10 @@ impl Requests<'_> {
         let is_shared = self.base.replica.chains.holds((position, name), &commands.read);
         let time = self.time.cluster_time();
         let stamp = intent.sending.stamp.filter(|_| intent.rivals == Rivals::None);
-        let micros_left =
-            stamp.and(intent.sending.overdue_from).map(|from| from.0.saturating_sub(time.likely.0));
+        let overdue_at = stamp.and(self.overdue_at(intent.sending));
+        let is_overdue = overdue_at == Some(self.base.now.monotonic);
         // An update that becomes overdue in its slot must come back here, to get its `overdue_stamp`.
-        let overdue_at = micros_left
-            .filter(|left| *left > 0)
-            .map(|left| self.base.now.monotonic + Duration::from_micros(left));
+        let overdue_at = overdue_at.filter(|_| !is_overdue);
         Box::new(LocalUpdate {
             name: name.clone(),
             commands: match lengthened(&commands.list, clock_doubt(time)) {
@@ -182,7 +182,7 @@ impl Requests<'_> {
             bytes: commands.size + held_by(&commands.read, is_shared),
             atomic: commands.atomic,
             has_rival: matches!(intent.rivals, Rivals::InDoubt | Rivals::Cancelled),
-            overdue_stamp: stamp.filter(|_| micros_left == Some(0)),
+            overdue_stamp: stamp.filter(|_| is_overdue),
             stale_at: commands.stale_at.map(|at| at.min(overdue_at.unwrap_or(at))),
             awaits_store: false,
             needs_new_get: false,

@@ -5,6 +5,7 @@
 
 use alloc::vec::Vec;
 
+use dynamo_datatypes::Command;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, Invalid, Options, RESIZING_FROM};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, Position, RegisterTag, Replication};
@@ -19,6 +20,7 @@ use super::updates::Commands;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::{Origin, enough};
 use crate::machines::checks::{Action, Identity, KeyRequest};
+use crate::machines::health::HeldWrite;
 use crate::registers::sets_of;
 
 impl Requests<'_> {
@@ -31,6 +33,7 @@ impl Requests<'_> {
     ) {
         // A renewal comes without an id, and the messages that forward it need one.
         request.id.get_or_insert_with(|| self.base.new_request_id());
+        self.mark_if_resent(&mut request);
         let KeyRequest { ref name, position, ref options, scope, .. } = request;
         let size = self.read_size(position);
         let (r, needed) = match self.quorums(name, options).checked() {
@@ -42,18 +45,17 @@ impl Requests<'_> {
             let failure = self.base.write_refused(origin, request.is_retry, needed, failure);
             return self.fail(origin, failure);
         }
-        let mut candidates = match request.action {
-            Action::Get | Action::Put { .. } | Action::Delete | Action::Renew(_) => {
-                self.quickest_coordinators(position, &request.seen)
-            }
-            // Commands see each other's results only if one node runs them all.
-            Action::Update { .. } => self.preference().homes(position),
-        };
-        if let Some(local) = &relaxed.local {
-            candidates.sort_by_key(|node| !local.replicas().contains(node));
-        }
+        let is_update = matches!(request.action, Action::Update { .. });
+        let candidates = self.coordinators(position, is_update, &request.seen, &relaxed);
         if candidates.first() == Some(&self.base.here) {
             return self.coordinate(origin, request, needed, deadline);
+        }
+        if let (Some(&home), Action::Update { commands, .. }) =
+            (candidates.first(), &request.action)
+            && !Command::only_overwrite(commands)
+            && self.base.must_probe(home)
+        {
+            return self.health.held_writes.hold(home, HeldWrite { origin, request, deadline });
         }
         let answers = relaxed.local.as_ref().map_or(r, |local| local.needed());
         let cancellable = self.cancellable_under(&request, answers);
@@ -63,6 +65,26 @@ impl Requests<'_> {
             request.entry_answer = self.entry_answer(&request, home, register);
         }
         self.forward(origin, request, (candidates, cancellable), needed, deadline);
+    }
+
+    /// The nodes that may coordinate a write, best first.
+    pub(super) fn coordinators(
+        &mut self,
+        position: Position,
+        is_update: bool,
+        seen: &ClientContext,
+        relaxed: &RelaxedQuorum,
+    ) -> Vec<NodeId> {
+        // Commands see each other's results only if one node runs them all.
+        let mut candidates = if is_update {
+            self.preference().homes(position)
+        } else {
+            self.quickest_coordinators(position, seen)
+        };
+        if let Some(local) = &relaxed.local {
+            candidates.sort_by_key(|node| !local.replicas().contains(node));
+        }
+        candidates
     }
 
     /// The configuration under which an update can be forwarded so that the replicas can cancel it. That
@@ -106,11 +128,11 @@ impl Requests<'_> {
         // unless that takes the put to another site for nothing.
         let is_near = candidates.first().is_some_and(|first| !self.base.is_far(*first));
         let fastest = context.fastest.filter(|node| !(is_near && self.base.is_far(*node)));
+        let fastest = fastest.filter(|node| !self.base.is_avoided(*node));
         let fastest = fastest.and_then(|f| candidates.iter().position(|node| *node == f));
         if let Some(place) = fastest {
             candidates[..=place].rotate_right(1);
         }
-        self.avoid_slow_coordinator(position, &mut candidates);
         candidates
     }
 
@@ -193,6 +215,9 @@ impl Requests<'_> {
             deadline,
             needed,
             terms: Terms::default(),
+            contexts: request.contexts,
+            is_retry,
+            attempt,
         };
         match attempt {
             // By the time that an overdue takeover asks, the replicas may have forgotten what they answered.

@@ -178,6 +178,7 @@ impl Turn<'_> {
         let timestamp = clock.tick(wall, base.hlc_max().max(held.stored.record.hlc_max()));
         let partition = self.copies.partition(self.partition);
         let mut writer = Writer::new(partition.next_dot(self.key.position), timestamp, update.now);
+        writer.generation = Writer::generation_of(job.put.request, &update.commands, writer.dot);
         writer.previous = last_own_write(held, self.key.place, partition.mint());
         writer.is_partial = !is_complete && !update.has_read_replica;
         writer.bytes_max = update.value_bytes_max;

@@ -60,6 +60,13 @@ impl Turn<'_> {
                 refused(PutRefusal::RequestIdReused)
             });
         }
+        // Another coordinator may have answered by now. A version's timestamp exceeds all others in its
+        // record, so this one would win against the client's next write (history 154).
+        if job.overdue_at.is_some_and(|at| now.monotonic >= at)
+            && Some(held.stored.record.hlc_max()) > job.stamp
+        {
+            return self.effects.push_back(refused(PutRefusal::Overtaken));
+        }
         self.result.changed |= self.forget_twins(&mut held.stored.record);
         if job.expects_twin && held.stored.record.twin_count() >= TWINS_MAX {
             return self.effects.push_back(refused(PutRefusal::Overloaded));

@@ -1,0 +1,326 @@
+//! Detects within half a second that a connected peer has become slow or silent.
+//!
+//! Prompt replies to ordinary requests prove that a peer works, so a healthy link needs no probes.
+//! When a reply is overdue, the node sends a *probe*: a question that needs no disk. After three late
+//! probes in a row, it *suspects* the peer. Five seconds of timely probes clear the suspicion, so
+//! no client request is used as a trial.
+//!
+//! Each probe is sent only after the previous one has timed out. A pause of this node therefore makes
+//! one probe late at most, and a peer that stalls once for less than 450 ms is not suspected.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_types::{Instant, NodeId};
+
+/// A reply is prompt if it takes at most this much longer than the link's round trip.
+const PROMPT: Duration = Duration::from_millis(50);
+/// A probe is late after this time plus two round trips, which allows for one retransmission.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
+/// The number of consecutive late probes after which a peer is suspected.
+const LATE_PROBES_MAX: u8 = 3;
+/// The pause between two probes of a suspect.
+const SUSPECT_PROBE_PAUSE: Duration = Duration::from_millis(250);
+/// How long a suspect must answer all probes in time. An intermittent fault then moves primaries once.
+const PROBATION: Duration = Duration::from_secs(5);
+
+/// The probes of all connected peers. It keeps one entry for each link, and ignores other nodes.
+#[derive(Debug, Default)]
+pub struct Probes {
+    peers: BTreeMap<NodeId, Peer>,
+    /// No peer needs attention before this time.
+    due: Option<Instant>,
+    has_changed: bool,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    /// The quickest reply on this link. Nothing is late before it is known.
+    round_trip: Option<Duration>,
+    last_request: Option<Instant>,
+    /// When the reply to a request becomes overdue.
+    overdue_at: Option<Instant>,
+    /// When a probe is due, regardless of replies.
+    probe_at: Option<Instant>,
+    /// When the unanswered probe was sent.
+    pending: Option<Instant>,
+    /// Until when the last reply counts as proof that the peer works.
+    confirmed_until: Option<Instant>,
+    /// Late probes since the last timely reply.
+    late: u8,
+    /// Late probes since the last answer to any probe, however late.
+    unanswered: u8,
+    /// The earliest end of the suspicion, while the peer is suspected.
+    suspected_until: Option<Instant>,
+}
+
+impl Probes {
+    /// Starts watching a new link. It may lead to a new process, so earlier findings are dropped.
+    pub fn connected(&mut self, node: NodeId) {
+        self.peers.insert(node, Peer::default());
+        self.has_changed = true;
+    }
+
+    /// Stops watching a peer.
+    pub fn disconnected(&mut self, node: NodeId) {
+        self.peers.remove(&node);
+        self.has_changed = true;
+    }
+
+    /// Notes a request. The peer is probed unless a prompt reply follows.
+    pub fn request_sent(&mut self, node: NodeId, now: Instant) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        peer.last_request = Some(now);
+        if peer.overdue_at.is_none() {
+            peer.overdue_at = Some(peer.prompt_until(now));
+            self.due = earlier(self.due, peer.due());
+        }
+    }
+
+    /// Notes the reply to a request that was sent at `sent` or later.
+    pub fn request_answered(&mut self, node: NodeId, sent: Instant, now: Instant) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        if now <= peer.prompt_until(sent) {
+            peer.measure(sent, now);
+            peer.confirm(sent, now);
+        }
+    }
+
+    /// Makes a probe due now, unless one is pending.
+    pub fn request_probe(&mut self, node: NodeId, now: Instant) {
+        self.update(node, |peer| peer.probe_at = Some(now));
+    }
+
+    /// Notes a probe that the caller has sent on its own initiative.
+    pub fn probe_sent(&mut self, node: NodeId, now: Instant) {
+        self.update(node, |peer| peer.pending = peer.pending.or(Some(now)));
+    }
+
+    /// Notes the answer to the probe that was sent at `sent`.
+    pub fn probe_answered(&mut self, node: NodeId, sent: Instant, now: Instant) {
+        self.update(node, |peer| {
+            peer.measure(sent, now);
+            peer.unanswered = 0;
+            if peer.pending.take_if(|pending| *pending <= sent).is_some() {
+                peer.confirm(sent, now);
+                peer.suspected_until.take_if(|until| *until <= now);
+                peer.probe_at = peer.suspected_until.map(|_| now + SUSPECT_PROBE_PAUSE);
+            }
+        });
+    }
+
+    /// Whether to send the peer a write that cannot be retried. If not, a probe becomes due, and the
+    /// result changes once the peer has answered or is suspected.
+    ///
+    /// A peer in a remote site always passes, because a probe would add a long round trip.
+    pub fn clear_for_write(&mut self, node: NodeId, now: Instant) -> bool {
+        // Renew the proof before it expires, so that a steady stream of writes never waits.
+        if !self.needs_probe(node, now + PROMPT / 2) {
+            return true;
+        }
+        self.request_probe(node, now);
+        !self.needs_probe(node, now)
+    }
+
+    /// Whether [`clear_for_write`](Self::clear_for_write) would return false.
+    #[must_use]
+    pub fn needs_probe(&self, node: NodeId, now: Instant) -> bool {
+        self.peers.get(&node).is_some_and(|peer| {
+            peer.confirmed_until < Some(now)
+                && peer.suspected_until.is_none()
+                && peer.round_trip.is_some_and(|round_trip| round_trip < PROMPT)
+        })
+    }
+
+    /// The normal round-trip time of the link to a peer, once a probe has been answered.
+    #[must_use]
+    pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.peers.get(&node)?.round_trip
+    }
+
+    /// Whether the peer is connected, but has recently failed to answer probes in time.
+    #[must_use]
+    pub fn is_suspected(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.suspected_until.is_some())
+    }
+
+    /// Whether a suspect does not answer at all, rather than late.
+    #[must_use]
+    pub fn is_silent(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.findings() == (true, true))
+    }
+
+    /// Whether a link, a suspicion or a silence has begun or ended since the last call.
+    pub fn take_change(&mut self) -> bool {
+        core::mem::take(&mut self.has_changed)
+    }
+
+    /// When [`handle_timeout`](Self::handle_timeout) is due.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Returns the peers that the caller must probe now.
+    pub fn handle_timeout(&mut self, now: Instant) -> Vec<NodeId> {
+        let mut to_probe = Vec::new();
+        if self.due.take_if(|due| *due <= now).is_none() {
+            return to_probe;
+        }
+        for (node, peer) in &mut self.peers {
+            let before = peer.findings();
+            if peer.handle_timeout(now) {
+                to_probe.push(*node);
+            }
+            self.has_changed |= peer.findings() != before;
+            self.due = earlier(self.due, peer.due());
+        }
+        to_probe
+    }
+
+    fn update(&mut self, node: NodeId, change: impl FnOnce(&mut Peer)) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let before = peer.findings();
+        change(peer);
+        self.has_changed |= peer.findings() != before;
+        self.due = earlier(self.due, peer.due());
+    }
+}
+
+impl Peer {
+    /// Whether the peer is suspected, and whether it is silent.
+    fn findings(&self) -> (bool, bool) {
+        (self.suspected_until.is_some(), self.unanswered >= LATE_PROBES_MAX)
+    }
+
+    fn prompt_until(&self, sent: Instant) -> Instant {
+        sent + self.round_trip.unwrap_or_default() + PROMPT
+    }
+
+    /// Only a probe sets the first value, because a program of format 1 answers no probes.
+    fn measure(&mut self, sent: Instant, now: Instant) {
+        if self.round_trip.is_some() || self.pending.is_some() {
+            self.round_trip = earlier(self.round_trip, Some(now.saturating_since(sent)));
+        }
+    }
+
+    fn confirm(&mut self, sent: Instant, now: Instant) {
+        self.late = 0;
+        self.confirmed_until = self.confirmed_until.max(Some(self.prompt_until(sent).max(now)));
+        let later_request = self.last_request.filter(|last| *last > sent);
+        self.overdue_at = self.overdue_at.and(later_request).map(|last| self.prompt_until(last));
+    }
+
+    fn due(&self) -> Option<Instant> {
+        let round_trip = self.round_trip?;
+        match self.pending {
+            Some(sent) => Some(sent + PROBE_TIMEOUT + 2 * round_trip),
+            None if self.suspected_until.is_some() => self.probe_at,
+            None => earlier(self.probe_at, self.overdue_at),
+        }
+    }
+
+    /// Returns whether a probe must be sent.
+    fn handle_timeout(&mut self, now: Instant) -> bool {
+        if self.due().is_none_or(|due| now < due) {
+            return false;
+        }
+        if self.pending.take().is_some() {
+            self.late = self.late.saturating_add(1);
+            self.unanswered = self.unanswered.saturating_add(1);
+            if self.late >= LATE_PROBES_MAX || self.suspected_until.is_some() {
+                self.suspected_until = Some(now + PROBATION);
+                self.probe_at = Some(now + SUSPECT_PROBE_PAUSE);
+                return false;
+            }
+        }
+        (self.pending, self.probe_at, self.overdue_at) = (Some(now), None, None);
+        true
+    }
+}
+
+fn earlier<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
+    a.into_iter().chain(b).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: NodeId = NodeId(2);
+
+    fn at(ms: u64) -> Instant {
+        Instant::ZERO + Duration::from_millis(ms)
+    }
+
+    fn with_round_trip(ms: u64) -> Probes {
+        let mut probes = Probes::default();
+        probes.connected(PEER);
+        probes.probe_sent(PEER, at(0));
+        probes.probe_answered(PEER, at(0), at(ms));
+        probes
+    }
+
+    /// Sends one request at 1,000 ms, which gets no reply. Returns when the suspicion begins and ends.
+    fn suspicion(mut probes: Probes, answered_at: impl Fn(u64) -> u64) -> Vec<u64> {
+        probes.request_sent(PEER, at(1_000));
+        let (mut sent, mut changes) = (Vec::new(), Vec::new());
+        for now in 1_000..20_000 {
+            let was_suspected = probes.is_suspected(PEER);
+            for probe in sent.extract_if(.., |probe| answered_at(*probe) <= now) {
+                probes.probe_answered(PEER, at(probe), at(now));
+            }
+            sent.extend(probes.handle_timeout(at(now)).iter().map(|_| now));
+            changes.extend((probes.is_suspected(PEER) != was_suspected).then_some(now));
+        }
+        changes
+    }
+
+    #[test]
+    fn prompt_replies_need_no_probe() {
+        let mut probes = with_round_trip(1);
+        for now in (10..2_000).step_by(10) {
+            probes.request_sent(PEER, at(now));
+            probes.request_answered(PEER, at(now), at(now + 5));
+            assert!(probes.clear_for_write(PEER, at(now + 5)));
+            assert_eq!(probes.handle_timeout(at(now + 5)), []);
+        }
+    }
+
+    #[test]
+    fn a_silent_or_slow_peer_is_suspected_after_half_a_second() {
+        assert_eq!(suspicion(with_round_trip(0), |_| u64::MAX), [1_500]);
+        assert_eq!(suspicion(with_round_trip(0), |sent| sent + 160), [1_500]);
+    }
+
+    #[test]
+    fn a_short_stall_and_a_remote_site_raise_no_suspicion() {
+        assert!(suspicion(with_round_trip(0), |sent| sent.max(1_490)).is_empty());
+        assert!(suspicion(with_round_trip(300), |sent| sent + 600).is_empty());
+    }
+
+    #[test]
+    fn suspicion_ends_after_five_seconds_of_timely_probes() {
+        let changes = suspicion(with_round_trip(0), |sent| sent.max(3_000));
+        assert!(matches!(changes[..], [1_500, 7_600..=8_300]), "{changes:?}");
+    }
+
+    #[test]
+    fn a_pause_of_this_node_raises_no_suspicion() {
+        let mut probes = with_round_trip(0);
+        probes.probe_sent(PEER, at(1_000));
+        assert_eq!(probes.handle_timeout(at(60_000)), [PEER]);
+        assert!(!probes.is_suspected(PEER));
+    }
+
+    #[test]
+    fn a_write_on_an_idle_link_waits_for_a_probe_unless_the_peer_is_remote() {
+        let mut probes = with_round_trip(1);
+        assert!(!probes.clear_for_write(PEER, at(1_000)));
+        assert_eq!(probes.handle_timeout(at(1_000)), [PEER]);
+        probes.probe_answered(PEER, at(1_000), at(1_100));
+        assert!(probes.clear_for_write(PEER, at(1_100)));
+        assert!(with_round_trip(80).clear_for_write(PEER, at(1_000)));
+    }
+}

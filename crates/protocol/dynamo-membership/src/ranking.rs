@@ -1,0 +1,142 @@
+//! Ranks the members by their [health reports](HealthReport), so that all nodes choose the same primary.
+//!
+//! The ranking only orders nodes, and never excludes one. If all nodes are equally bad, as under
+//! uniform overload, they all have the same rank and no primary moves.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use core::time::Duration;
+
+use dynamo_messages::HealthReport;
+use dynamo_types::{Instant, NodeId};
+
+/// How long a suspicion may remain unconfirmed before the link takes the blame. The other nodes need
+/// 450 ms to probe both ends, and usually find one of them impaired.
+const BAD_LINK_AFTER: Duration = Duration::from_millis(600);
+
+/// How well a node would serve as a primary. Less is better.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Rank {
+    /// Nothing is known against the node.
+    Healthy,
+    /// The node is one end of a bad link, and neither end is impaired.
+    BadLink,
+    /// The node reports itself as impaired, or most other nodes suspect it.
+    Impaired,
+}
+
+/// The rank of every member, including this node. It keeps entries only for nodes in the last reports.
+#[derive(Debug, Default)]
+pub struct Ranking {
+    demoted: BTreeMap<NodeId, Rank>,
+    /// When each end of a reported link is demoted.
+    link_ends: BTreeMap<NodeId, Instant>,
+    due: Option<Instant>,
+}
+
+impl Ranking {
+    /// The rank as of the last [`update`](Self::update).
+    #[must_use]
+    pub fn rank(&self, node: NodeId) -> Rank {
+        self.demoted.get(&node).copied().unwrap_or(Rank::Healthy)
+    }
+
+    /// When [`update`](Self::update) is due even if no report changes.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Ranks the members again, and returns whether any rank has changed. Pass the report of this node,
+    /// `here`, and of every peer that still answers. The report of a silent peer may be outdated.
+    pub fn update(
+        &mut self,
+        now: Instant,
+        here: NodeId,
+        reports: &BTreeMap<NodeId, &HealthReport>,
+    ) -> bool {
+        let impaired = impaired(reports);
+        let mut demoted: BTreeMap<NodeId, Rank> =
+            impaired.iter().map(|node| (*node, Rank::Impaired)).collect();
+        let mut link_ends = BTreeMap::new();
+        for (reporter, report) in reports {
+            // A node that suspects most of its peers is probably the cause itself.
+            let suspected = report.suspects.iter().filter(|node| reports.contains_key(node));
+            if impaired.contains(reporter) || 2 * suspected.count() >= reports.len() {
+                continue;
+            }
+            for suspect in report.suspects.iter().filter(|node| !impaired.contains(node)) {
+                // A recovering node stays demoted until the last suspicion has ended.
+                if *reporter == here || self.demoted.contains_key(suspect) {
+                    demoted.insert(*suspect, Rank::BadLink);
+                }
+                for end in [reporter, suspect] {
+                    let at = self.link_ends.get(end).copied().unwrap_or(now + BAD_LINK_AFTER);
+                    link_ends.insert(*end, at);
+                }
+            }
+        }
+        let confirmed = link_ends.iter().filter(|(_, at)| **at <= now);
+        demoted.extend(confirmed.map(|(node, _)| (*node, Rank::BadLink)));
+        self.due = link_ends.values().copied().filter(|at| *at > now).min();
+        self.link_ends = link_ends;
+        core::mem::replace(&mut self.demoted, demoted) != self.demoted
+    }
+}
+
+fn impaired(reports: &BTreeMap<NodeId, &HealthReport>) -> BTreeSet<NodeId> {
+    let mut votes: BTreeMap<NodeId, usize> = BTreeMap::new();
+    for suspect in reports.values().flat_map(|report| &report.suspects) {
+        *votes.entry(*suspect).or_default() += 1;
+    }
+    votes
+        .retain(|node, votes| 2 * *votes > reports.len() - usize::from(reports.contains_key(node)));
+    let by_own_report = reports.iter().filter(|(_, report)| report.is_impaired);
+    by_own_report.map(|(node, _)| *node).chain(votes.into_keys()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::Rank::{BadLink, Healthy, Impaired};
+    use super::*;
+
+    /// The ranks of nodes 1 to 3 as `here` sees them: immediately, and a second later.
+    fn ranks(here: u64, suspects: &[(u64, &[u64])]) -> [[Rank; 3]; 2] {
+        let report = |nodes: &[u64]| HealthReport::new(false, nodes.iter().copied().map(NodeId));
+        let owned: Vec<_> = suspects.iter().map(|(by, nodes)| (*by, report(nodes))).collect();
+        let reports = owned.iter().map(|(by, report)| (NodeId(*by), report)).collect();
+        let mut ranking = Ranking::default();
+        [0, 1].map(|seconds| {
+            ranking.update(Instant::ZERO + Duration::from_secs(seconds), NodeId(here), &reports);
+            [1, 2, 3].map(|node| ranking.rank(NodeId(node)))
+        })
+    }
+
+    #[test]
+    fn all_nodes_blame_the_node_whose_links_are_all_slow() {
+        for here in 1..=3 {
+            let ranks = ranks(here, &[(1, &[2, 3]), (2, &[1]), (3, &[1])]);
+            assert_eq!(ranks, [[Impaired, Healthy, Healthy]; 2]);
+        }
+    }
+
+    #[test]
+    fn all_nodes_prefer_the_node_that_reaches_both_ends_of_a_broken_link() {
+        let agreed = [BadLink, BadLink, Healthy];
+        assert_eq!(ranks(1, &[(1, &[2]), (3, &[])]), [[Healthy, BadLink, Healthy], agreed]);
+        assert_eq!(ranks(3, &[(1, &[2]), (2, &[1]), (3, &[])]), [[Healthy; 3], agreed]);
+    }
+
+    #[test]
+    fn uniform_overload_changes_no_order() {
+        assert_eq!(ranks(1, &[(1, &[2, 3]), (2, &[]), (3, &[])]), [[Healthy; 3]; 2]);
+        assert_eq!(ranks(1, &[(1, &[2, 3]), (2, &[1, 3]), (3, &[1, 2])]), [[Impaired; 3]; 2]);
+    }
+
+    #[test]
+    fn a_node_that_hears_nobody_prefers_itself() {
+        assert_eq!(ranks(2, &[(2, &[1, 3])]), [[Impaired, Healthy, Impaired]; 2]);
+    }
+}
