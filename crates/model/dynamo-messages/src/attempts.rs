@@ -33,9 +33,9 @@ pub enum Attempt {
         cancellable: Option<(NodeId, RegisterTag)>,
     },
     /// A put or delete in a last-write-wins bucket that its application may have sent before. Unless a
-    /// replica recognises it, it is a new write, and no duplicate of an earlier one. Only nodes send this.
+    /// replica recognises it, it is a new write. Only nodes send this.
     Resent {
-        /// Chosen by the entry node, and mixed into the version's body digest.
+        /// The low 32 bits of the entry node's time in milliseconds. They become part of the body digest.
         salt: u32,
         /// If the entry node has an attempt in doubt: the clock in the envelope of that attempt.
         takes_over: Option<Hlc>,

@@ -20,8 +20,10 @@ const PROMPT: Duration = Duration::from_millis(50);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 /// The number of consecutive late probes after which a peer is suspected.
 const LATE_PROBES_MAX: u8 = 3;
-/// The pause between two probes of a suspect.
-const SUSPECT_PROBE_PAUSE: Duration = Duration::from_millis(250);
+/// A long round trip is measured this often on a new link, because a starting node answers slowly.
+const SAMPLES_MIN: u8 = 4;
+/// The pause between these measurements, and between two probes of a suspect.
+const PROBE_PAUSE: Duration = Duration::from_millis(250);
 /// How long a suspect must answer all probes in time. An intermittent fault then moves primaries once.
 const PROBATION: Duration = Duration::from_secs(5);
 
@@ -36,8 +38,9 @@ pub struct Probes {
 
 #[derive(Debug, Default)]
 struct Peer {
-    /// The quickest reply on this link. Nothing is late before it is known.
+    /// The quickest probe on this link. Nothing is late before it is known.
     round_trip: Option<Duration>,
+    samples: u8,
     last_request: Option<Instant>,
     /// When the reply to a request becomes overdue.
     overdue_at: Option<Instant>,
@@ -82,7 +85,6 @@ impl Probes {
     pub fn request_answered(&mut self, node: NodeId, sent: Instant, now: Instant) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         if now <= peer.prompt_until(sent) {
-            peer.measure(sent, now);
             peer.confirm(sent, now);
         }
     }
@@ -100,12 +102,15 @@ impl Probes {
     /// Notes the answer to the probe that was sent at `sent`.
     pub fn probe_answered(&mut self, node: NodeId, sent: Instant, now: Instant) {
         self.update(node, |peer| {
-            peer.measure(sent, now);
+            peer.round_trip = earlier(peer.round_trip, Some(now.saturating_since(sent)));
+            peer.samples = peer.samples.saturating_add(1);
             peer.unanswered = 0;
             if peer.pending.take_if(|pending| *pending <= sent).is_some() {
                 peer.confirm(sent, now);
                 peer.suspected_until.take_if(|until| *until <= now);
-                peer.probe_at = peer.suspected_until.map(|_| now + SUSPECT_PROBE_PAUSE);
+                let is_uncertain = peer.samples < SAMPLES_MIN && peer.round_trip > Some(PROMPT / 5);
+                let goes_on = is_uncertain || peer.suspected_until.is_some();
+                peer.probe_at = goes_on.then(|| now + PROBE_PAUSE);
             }
         });
     }
@@ -198,13 +203,6 @@ impl Peer {
         sent + self.round_trip.unwrap_or_default() + PROMPT
     }
 
-    /// Only a probe sets the first value, because a program of format 1 answers no probes.
-    fn measure(&mut self, sent: Instant, now: Instant) {
-        if self.round_trip.is_some() || self.pending.is_some() {
-            self.round_trip = earlier(self.round_trip, Some(now.saturating_since(sent)));
-        }
-    }
-
     fn confirm(&mut self, sent: Instant, now: Instant) {
         self.late = 0;
         self.confirmed_until = self.confirmed_until.max(Some(self.prompt_until(sent).max(now)));
@@ -231,7 +229,7 @@ impl Peer {
             self.unanswered = self.unanswered.saturating_add(1);
             if self.late >= LATE_PROBES_MAX || self.suspected_until.is_some() {
                 self.suspected_until = Some(now + PROBATION);
-                self.probe_at = Some(now + SUSPECT_PROBE_PAUSE);
+                self.probe_at = Some(now + PROBE_PAUSE);
                 return false;
             }
         }

@@ -19,8 +19,8 @@ const BAD_LINK_AFTER: Duration = Duration::from_millis(600);
 pub enum Rank {
     /// Nothing is known against the node.
     Healthy,
-    /// The node is one end of a bad link, and neither end is impaired.
-    BadLink,
+    /// The node is an end of this many bad links, of which neither end is impaired.
+    BadLinks(usize),
     /// The node reports itself as impaired, or most other nodes suspect it.
     Impaired,
 }
@@ -58,7 +58,8 @@ impl Ranking {
         let impaired = impaired(reports);
         let mut demoted: BTreeMap<NodeId, Rank> =
             impaired.iter().map(|node| (*node, Rank::Impaired)).collect();
-        let mut link_ends = BTreeMap::new();
+        let mut partners: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut urgent = BTreeSet::new();
         for (reporter, report) in reports {
             // A node that suspects most of its peers is probably the cause itself.
             let suspected = report.suspects.iter().filter(|node| reports.contains_key(node));
@@ -68,16 +69,20 @@ impl Ranking {
             for suspect in report.suspects.iter().filter(|node| !impaired.contains(node)) {
                 // A recovering node stays demoted until the last suspicion has ended.
                 if *reporter == here || self.demoted.contains_key(suspect) {
-                    demoted.insert(*suspect, Rank::BadLink);
+                    urgent.insert(*suspect);
                 }
-                for end in [reporter, suspect] {
-                    let at = self.link_ends.get(end).copied().unwrap_or(now + BAD_LINK_AFTER);
-                    link_ends.insert(*end, at);
-                }
+                partners.entry(*reporter).or_default().insert(*suspect);
+                partners.entry(*suspect).or_default().insert(*reporter);
             }
         }
-        let confirmed = link_ends.iter().filter(|(_, at)| **at <= now);
-        demoted.extend(confirmed.map(|(node, _)| (*node, Rank::BadLink)));
+        let mut link_ends = BTreeMap::new();
+        for (node, partners) in partners {
+            let at = self.link_ends.get(&node).copied().unwrap_or(now + BAD_LINK_AFTER);
+            link_ends.insert(node, at);
+            if at <= now || urgent.contains(&node) {
+                demoted.insert(node, Rank::BadLinks(partners.len()));
+            }
+        }
         self.due = link_ends.values().copied().filter(|at| *at > now).min();
         self.link_ends = link_ends;
         core::mem::replace(&mut self.demoted, demoted) != self.demoted
@@ -99,7 +104,7 @@ fn impaired(reports: &BTreeMap<NodeId, &HealthReport>) -> BTreeSet<NodeId> {
 mod tests {
     use alloc::vec::Vec;
 
-    use super::Rank::{BadLink, Healthy, Impaired};
+    use super::Rank::{BadLinks, Healthy, Impaired};
     use super::*;
 
     /// The ranks of nodes 1 to 3 as `here` sees them: immediately, and a second later.
@@ -124,9 +129,15 @@ mod tests {
 
     #[test]
     fn all_nodes_prefer_the_node_that_reaches_both_ends_of_a_broken_link() {
-        let agreed = [BadLink, BadLink, Healthy];
-        assert_eq!(ranks(1, &[(1, &[2]), (3, &[])]), [[Healthy, BadLink, Healthy], agreed]);
+        let agreed = [BadLinks(1), BadLinks(1), Healthy];
+        assert_eq!(ranks(1, &[(1, &[2]), (3, &[])]), [[Healthy, BadLinks(1), Healthy], agreed]);
         assert_eq!(ranks(3, &[(1, &[2]), (2, &[1]), (3, &[])]), [[Healthy; 3], agreed]);
+    }
+
+    #[test]
+    fn a_node_with_two_bad_links_ranks_below_their_other_ends() {
+        let [_, later] = ranks(4, &[(1, &[2, 3]), (2, &[1]), (3, &[1]), (4, &[]), (5, &[])]);
+        assert_eq!(later, [BadLinks(2), BadLinks(1), BadLinks(1)]);
     }
 
     #[test]

@@ -38,6 +38,7 @@ mod loads;
 mod logs;
 mod reading;
 mod retries;
+mod salts;
 mod schedule;
 mod sightings;
 mod slots;
@@ -92,7 +93,8 @@ pub(crate) use jobs::{
 };
 pub(crate) use loads::LoadOwner;
 pub(crate) use reading::Reading;
-pub(crate) use retries::{recap_in, with_recap, with_salt};
+pub(crate) use retries::{recap_in, with_recap};
+pub(crate) use salts::{salt_at, with_salt};
 pub(crate) use schedule::{Overflow, Trial, Waiter};
 pub(crate) use slots::Place;
 pub(crate) use task::{Computation, Task, TaskKind, interpreter_for};

@@ -42,6 +42,8 @@ pub(crate) fn samples() -> Vec<(&'static str, PeerMessage)> {
         ("forward_in_doubt", forward(Attempt::InDoubt { age_ms: 500 })),
         ("forward_takeover", takeover(None)),
         ("forward_takeover_of_cancellable", takeover(Some((NodeId(13), register)))),
+        ("forward_resent", forward(Attempt::Resent { salt: 14, takes_over: None })),
+        ("forward_resent_takeover", forward(Attempt::Resent { salt: 14, takes_over: Some(sent) })),
         ("cancel_attempt", PeerMessage::CancelAttempt(cancellation)),
         ("attempt_cancelled", PeerMessage::AttemptCancelled { operation, is_cancelled: true }),
         ("ask_outlived", PeerMessage::AskOutlived { question, twins }),

@@ -138,11 +138,14 @@ impl Health<'_> {
         let has_new_report = self.update_own_report(&members);
         self.send_report();
 
+        // An older program ignores the ranking, so any demotion would leave a key with two primaries.
+        let peers = self.membership.connected(self.base);
+        let is_shared = peers.iter().all(|node| self.membership.may_ask(*node, HEALTH_FROM));
         let (state, Base { probes, ranking, .. }) = (&mut *self.state, &mut *self.base);
         let current =
             state.reports.iter().filter(|(it, _)| members.contains(it) && !probes.is_silent(**it));
         let reports = current.map(|(node, report)| (*node, report)).chain([(here, &state.own)]);
-        let has_new_ranks = ranking.update(now, here, &reports.collect());
+        let has_new_ranks = ranking.update(now, here, &reports.filter(|_| is_shared).collect());
         let timers = [slow_until, ranking.poll_timeout()];
         state.review_at = timers.into_iter().flatten().fold(state.resend_at, Instant::min);
         state.paused_until =

@@ -21,6 +21,7 @@ use dynamo_types::{Bucket, Instant, Position, RequestId};
 use dynamo_versioning::BodyDigest;
 
 use super::keyed_queue::{HashKey, KeyedQueue};
+use super::salts::is_same_body;
 use crate::rows::JournalEntry;
 
 /// A node notices within this time that a member is away, and a silent coordinator's puts are taken over
@@ -198,21 +199,13 @@ pub(crate) fn with_recap(body: BodyDigest, recap: Recap) -> BodyDigest {
     BodyDigest(body.0 ^ recap.to_bits())
 }
 
-/// The digest of a put or delete that its application may have sent before. Replicas recognise a retry
-/// regardless of the salt, but link two versions as duplicates only if their whole digests are equal.
-pub(crate) fn with_salt(body: BodyDigest, salt: u32) -> BodyDigest {
-    BodyDigest(body.0 ^ u128::from(salt))
-}
-
 /// The outcomes in a stored digest, which are empty unless the bucket is typed. `None` if the digest
 /// belongs to another body.
 pub(crate) fn recap_in(bucket: &Bucket, stored: BodyDigest, body: BodyDigest) -> Option<Recap> {
-    let difference = stored.0 ^ body.0;
     if bucket.is_typed() {
-        return Recap::from_bits(difference);
+        return Recap::from_bits(stored.0 ^ body.0);
     }
-    let is_salt = u32::try_from(difference).is_ok();
-    Recap::from_bits(0).filter(|_| is_salt)
+    Recap::from_bits(0).filter(|_| is_same_body(stored, body))
 }
 
 pub(super) fn known_request(entry: &JournalEntry) -> KnownRequest {

@@ -62,7 +62,7 @@ fn a_node_with_a_slow_disk_lets_another_replica_coordinate() {
 #[test]
 fn a_put_is_not_forwarded_while_all_disks_are_about_as_slow() {
     let mut script = Script::lockstep(3, 3);
-    for (slow, ms) in [(1, 620), (2, 600), (3, 300)] {
+    for (slow, ms) in [(3, 300), (2, 600), (1, 620)] {
         slow_down(&mut script, slow, Duration::from_millis(ms));
     }
     script.write(node(1), "k", "v", &[]);

@@ -2,8 +2,9 @@
 
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{Attempt, Mutation, Options, Reply, Request, RequestExtras};
+use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::{Script, Traffic};
-use dynamo_types::Profile;
+use dynamo_types::{Format, Profile};
 
 use super::{HOUR, MINUTE, SECOND, is_stored};
 use crate::steps::{shown, stored, strict};
@@ -224,16 +225,19 @@ fn history_142_a_delayed_attempt_in_doubt_does_not_replace_the_delete_of_its_twi
 
 #[test]
 fn history_146_a_retry_that_is_outlived_takes_no_later_write_with_it() {
-    third_write_survives_retry_of(Some("first"));
+    assert_eq!(after_unrecognised_retry(Some("first"), Programs::Old(Format(5))), ["third"]);
+    assert_eq!(after_unrecognised_retry(Some("first"), Programs::New), ["first"]);
 }
 
 #[test]
 fn history_151_a_repeated_delete_without_a_context_takes_no_later_write_with_it() {
-    third_write_survives_retry_of(None);
+    assert_eq!(after_unrecognised_retry(None, Programs::Old(Format(5))), ["third"]);
+    assert_eq!(after_unrecognised_retry(None, Programs::New), [""; 0]);
 }
 
-fn third_write_survives_retry_of(first: Option<&str>) {
-    let mut script = Script::lockstep(3, 3);
+/// Either the third write or the retry must win, and never the second write.
+fn after_unrecognised_retry(first: Option<&str>, programs: Programs) -> Vec<String> {
+    let mut script = Script::lockstep_with(3, 3, |options| options.programs = programs);
     script.set_profile(Profile::Timestamp);
     let [a, _, c] = script.hosts()[..] else { panic!() };
     script.isolate(c, true);
@@ -249,7 +253,7 @@ fn third_write_survives_retry_of(first: Option<&str>) {
     assert_eq!(shown(&script.get(c, "k", Some(1))).unwrap(), Vec::from_iter(first));
     script.isolate(c, false);
     script.wait(MINUTE);
-    assert_eq!(shown(&script.get(a, "k", Some(3))).unwrap(), ["third"]);
+    shown(&script.get(a, "k", Some(3))).unwrap().iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -267,5 +271,80 @@ fn a_delete_in_doubt_without_a_twin_hides_the_value_until_both_are_collected() {
         assert!(script.elapsed() < HOUR, "the rows stay");
         script.wait(10 * SECOND);
         assert!(shown(&script.get(a, "k", Some(3))).unwrap().is_empty());
+    }
+}
+
+#[test]
+fn history_155_a_key_takes_any_number_of_possible_retries_while_a_node_is_down() {
+    let mut script = Script::lockstep(4, 3);
+    script.set_profile(Profile::Timestamp);
+    let (replicas, others) = script.replicas_of("k");
+    script.isolate(replicas[2], true);
+    let first = Mutation { retry: true, ..script.mutation("k", Some("first"), &[]) };
+    stored(&script.request(others[0], Request::Mutate(first.clone())));
+    for at in [replicas[0], others[0]].repeat(150) {
+        let put = Mutation { retry: true, ..script.mutation("k", Some("later"), &[]) };
+        stored(&script.request(at, Request::Mutate(put)));
+    }
+    // A real retry is still recognised.
+    stored(&script.request(replicas[1], Request::Mutate(first)));
+    assert_eq!(script.read(replicas[0], "k").values, ["later"]);
+    assert_eq!(script.record(replicas[0], "k").siblings().len(), 1);
+}
+
+#[test]
+fn an_original_in_a_hint_stays_deleted_after_its_retry_is_deleted_and_collected() {
+    for may_be_retry in [false, true] {
+        let mut script = Script::lockstep(4, 3);
+        script.set_profile(Profile::Timestamp);
+        let (replicas, others) = script.replicas_of("k");
+        script.isolate(others[0], true);
+        let options = Options { w: Some(1), ..Options::default() };
+        let put = Mutation { retry: may_be_retry, options, ..script.mutation("k", Some("v"), &[]) };
+        stored(&script.request(others[0], Request::Mutate(put.clone())));
+        script.wait(SECOND);
+        let retry = Request::Mutate(Mutation { retry: true, ..put });
+        let context = stored(&script.request(replicas[0], retry));
+        script.delete(replicas[0], "k", &[&context]);
+        script.wait(2 * MINUTE);
+        script.isolate(others[0], false);
+        script.wait(MINUTE);
+        assert_eq!(shown(&script.get(replicas[0], "k", Some(3))).unwrap(), [""; 0]);
+    }
+}
+
+#[test]
+fn history_154_a_first_attempt_that_runs_late_loses_against_the_next_write() {
+    for is_next_write_known in [false, true] {
+        let mut script = Script::lockstep(4, 3);
+        script.set_profile(Profile::Timestamp);
+        let (replicas, others) = script.replicas_of("k");
+        let (late, entry, other) = (replicas[0], others[0], replicas[1]);
+        let context = script.write(late, "k", "old", &[]);
+        // Only the forwarded put reaches its coordinator, and much later.
+        keep_versions_from(&mut script, late);
+        for host in script.hosts() {
+            script.faults().lost_messages.insert((late, host, Traffic::Reads));
+        }
+        script.faults().held_messages.insert((entry, late, Traffic::Forwards));
+        let options = Options { w: Some(1), ..Options::default() };
+        let put = Mutation { options, ..script.mutation("k", Some("first"), &[&context]) };
+        let asked = script.ask(entry, Request::Mutate(put));
+        script.wait(SECOND);
+        stored(script.answer(asked).unwrap());
+
+        // A write in doubt replaces nothing, so only its timestamp protects it.
+        let mut extras = RequestExtras::default();
+        extras.attempt = Some(Attempt::InDoubt { age_ms: 0 });
+        let next = Mutation { retry: true, options, ..script.mutation("k", Some("next"), &[]) };
+        let at = if is_next_write_known { late } else { other };
+        let asked = script.ask(at, Request::Mutate(next).with(extras));
+        script.wait(SECOND / 2);
+        stored(script.answer(asked).unwrap());
+        script.release_messages();
+        script.wait(SECOND);
+        script.faults().lost_messages.clear();
+        script.wait(MINUTE);
+        assert_eq!(shown(&script.get(other, "k", Some(3))).unwrap(), ["next"]);
     }
 }

@@ -1,5 +1,6 @@
 //! Updates of typed values (protocol rule 10).
 
+mod bad_nodes;
 mod collections;
 pub(crate) mod entry_answers;
 mod hidden_shares;

@@ -159,10 +159,10 @@ impl Homes<'_> {
         took: Duration,
         receipt: Receipt,
     ) {
-        let now = self.next_timestamp(Hlc::ZERO);
+        let (now, won_at) = (self.next_timestamp(Hlc::ZERO), self.base.now.monotonic);
         let home = self.home(partition);
         // After a takeover, the batch is the one that this home had proposed before it was outbid.
-        let fate = match home.vote_won(round, took, now) {
+        let fate = match home.vote_won(round, (won_at, took), now) {
             Won::Promise(next) => return self.begin_vote(partition, next),
             Won::Lead(fate) => fate,
         };
@@ -229,8 +229,8 @@ impl Homes<'_> {
     pub(super) fn vote_outbid(&mut self, partition: PartitionId, round: &Round) {
         self.base.counters.ledger_ballots_outbid += 1;
         self.resign(partition, round);
-        let hop_timeout = self.base.config.timing.hop_timeout;
-        let until = self.base.now.monotonic + self.home(partition).pause(hop_timeout);
+        let (now, hop_timeout) = (self.base.now.monotonic, self.base.config.timing.hop_timeout);
+        let until = now + self.home(partition).pause(now, hop_timeout);
         let id = self.base.new_operation();
         self.keep(id, Task::Pause { partition, until });
     }

@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use dynamo_ledger::{ForcedPlan, Proposer, Round, Version, Won};
 use dynamo_messages::OperationId;
-use dynamo_types::ObjectName;
+use dynamo_types::{Instant, ObjectName};
 use dynamo_versioning::{Dot, Hlc};
 
 use super::reads::{Batch, KeyFound};
@@ -43,8 +43,9 @@ pub(super) struct Home {
     publishing: BTreeSet<ObjectName>,
     /// How many replicas the last round has reached, if it lacks its majority.
     stalled: Option<u8>,
-    /// How long the last successful round took.
+    /// How long the last successful round took, and when it ended.
     round_time: Duration,
+    won_at: Instant,
     /// Whether the home shall decide an empty entry, so that the ledger keeps nothing of its keys.
     shall_clear_ledger: bool,
 }
@@ -90,6 +91,7 @@ impl Home {
             publishing: BTreeSet::new(),
             stalled: None,
             round_time: Duration::ZERO,
+            won_at: Instant::ZERO,
             shall_clear_ledger: false,
         }
     }
@@ -207,8 +209,13 @@ impl Home {
     }
 
     /// A majority has agreed. If the home now leads, answer [the batch](Self::take_proposed).
-    pub(super) fn vote_won(&mut self, round: Round, took: Duration, now: Hlc) -> Won {
-        (self.stalled, self.round_time) = (None, took);
+    pub(super) fn vote_won(
+        &mut self,
+        round: Round,
+        (at, took): (Instant, Duration),
+        now: Hlc,
+    ) -> Won {
+        (self.stalled, self.won_at, self.round_time) = (None, at, took);
         self.proposer.won(round, now)
     }
 
@@ -229,7 +236,12 @@ impl Home {
     }
 
     /// Pauses, and returns for how long. The time is random, or two homes would outbid each other for ever.
-    pub(super) fn pause(&mut self, hop_timeout: Duration) -> Duration {
+    pub(super) fn pause(&mut self, now: Instant, hop_timeout: Duration) -> Duration {
+        // A home that returns after a fault is outbid by an old ballot, and not by an active rival. Its
+        // last round is then either old, or has outlasted its timer because the process was paused.
+        if self.round_time > hop_timeout || now > self.won_at + hop_timeout + self.round_time {
+            self.round_time = Duration::ZERO;
+        }
         self.stage = Stage::Waiting;
         let least = (self.round_time * PAUSE_ROUNDS).max(PAUSE_MIN).min(hop_timeout);
         least + least * u32::from(self.proposer.chance() as u8) / 256

@@ -119,7 +119,7 @@ impl Listings<'_> {
         let count = self.registers.count();
         let first = listing.after.map_or(PartitionId(0), |after| count.partition_of(after));
         let members = || self.membership.members().iter().map(|(node, _)| node);
-        let ranked = self.best_first(members());
+        let ranked = self.base.ranked(members());
         let ranks: BTreeMap<NodeId, usize> = ranked.iter().copied().zip(0..).collect();
         let with_replicas = |partition| {
             let set = self.registers.read_set(partition);
@@ -156,11 +156,6 @@ impl Listings<'_> {
         };
         let id = self.base.new_operation();
         self.drive_list(id, Box::new(list));
-    }
-
-    /// The reachable nodes among `nodes`, in the order in which to ask them.
-    fn best_first(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
-        self.base.ranked(nodes)
     }
 
     pub(super) fn list_wakes_at(&self, list: &ListOperation) -> Instant {
@@ -228,7 +223,7 @@ impl Listings<'_> {
                 }
             }
             let needed = list.listing.needed.of(self.registers.read_size(id));
-            list.machine.restart(id, self.best_first(self.registers.read_set(id).iter()), needed);
+            list.machine.restart(id, self.base.ranked(self.registers.read_set(id).iter()), needed);
         }
     }
 

@@ -66,6 +66,12 @@ impl Requests<'_> {
                         self.send_attempt(id, &mut forward, node);
                     }
                 }
+                ForwardEffect::Reply(reply) if self.may_start_over(&forward, &reply) => {
+                    self.end(id);
+                    let (is_retry, attempt, entry_answer) = (forward.was_sent_before, None, None);
+                    let request = KeyRequest { is_retry, attempt, entry_answer, ..forward.request };
+                    return self.begin_write(forward.origin, request, deadline);
+                }
                 ForwardEffect::Reply(reply) => self.answer(forward.origin, reply),
             }
         }
@@ -75,6 +81,17 @@ impl Requests<'_> {
         if let Some(attempt) = here {
             self.coordinate_forwarded(Origin::Forward(id), attempt, deadline);
         }
+    }
+
+    /// Whether an update has failed only because its candidates were asked while an attempt was in doubt,
+    /// and that attempt has since been withdrawn. Each round takes a `hop_timeout`, so the deadline
+    /// bounds their number.
+    fn may_start_over(&self, forward: &ForwardOperation, reply: &Reply) -> bool {
+        matches!(reply, Reply::Failed(Failure::Overloaded { .. }))
+            && matches!(forward.request.action, Action::Update { .. })
+            && matches!(forward.request.attempt, Some(Attempt::TakesOver { .. }))
+            && matches!(forward.origin, Origin::Client(_))
+            && self.base.now.monotonic < forward.deadline
     }
 
     /// Advances the hybrid clock, so that the envelope tells the coordinator when an attempt was sent.

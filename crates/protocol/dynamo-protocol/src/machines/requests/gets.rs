@@ -236,7 +236,7 @@ impl Requests<'_> {
                         Some(GetPurpose::Write(intent))
                             if get.machine.has_degraded()
                                 && get.known.is_none()
-                                && self.is_quorum_in_reach(&get) =>
+                                && self.is_quorum_in_reach(&get, intent.origin) =>
                         {
                             self.refuse(&intent, OVERLOADED);
                         }
@@ -251,7 +251,9 @@ impl Requests<'_> {
                         self.check_known(*intent, get.known);
                     }
                     Some(purpose) if get.is_local => self.widen_get(purpose, &get),
-                    Some(GetPurpose::Write(intent)) if self.is_quorum_in_reach(&get) => {
+                    Some(GetPurpose::Write(intent))
+                        if self.is_quorum_in_reach(&get, intent.origin) =>
+                    {
                         self.base.counters.gets_failed += 1;
                         self.refuse(&intent, Failure::NotEnoughReplicas { reached, needed });
                     }
@@ -274,7 +276,11 @@ impl Requests<'_> {
 
     /// Whether r replicas answer probes, and have working disks and complete copies. A write must then not
     /// build on fewer answers, even in a bucket that may degrade: it would miss acknowledged writes.
-    fn is_quorum_in_reach(&self, get: &GetOperation) -> bool {
+    fn is_quorum_in_reach(&self, get: &GetOperation, origin: Origin) -> bool {
+        // If even the forwarding node is silent, this node is probably the one that is partitioned.
+        if matches!(origin, Origin::Peer { node, .. } if self.base.probes.is_silent(node)) {
+            return true;
+        }
         let Query { ref name, position, ref options, .. } = get.query;
         let replicas = self.registers.read_set(self.registers.partition_of(position));
         let is_usable = |node: &NodeId| {

@@ -67,9 +67,8 @@ impl Requests<'_> {
             self.holder().ask_replica(*node, intent.position, question);
         }
         // A silent coordinator knows most about its own attempt, so an attempt in doubt waits for it.
-        let is_skipped = |node: &NodeId| {
-            intent.rivals != Rivals::InDoubt && self.base.probes.is_suspected(*node)
-        };
+        let is_skipped =
+            |node: &NodeId| intent.rivals != Rivals::InDoubt && self.base.probes.is_silent(*node);
         let suspects = members.iter().chain(&stand_ins).copied().filter(is_skipped).collect();
         let plan = KnownRequestPlan {
             members,

@@ -9,6 +9,7 @@ use dynamo_versioning::Hlc;
 
 use super::Requests;
 use crate::machines::checks::{Action, KeyRequest};
+use crate::replica::salt_at;
 
 /// The other attempts that a node or a native client makes on its own (protocol rule 15).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,15 +94,14 @@ impl Requests<'_> {
 
     /// Marks an application's possible retry of a put or delete as a write of its own, if the last write
     /// wins. Otherwise every such write would be in doubt while any node is down (history 155).
-    pub(super) fn mark_if_resent(&mut self, request: &mut KeyRequest) {
+    pub(super) fn mark_if_resent(&self, request: &mut KeyRequest) {
         if request.is_retry
             && request.attempt.is_none()
             && matches!(request.action, Action::Put { .. } | Action::Delete)
             && self.membership.format() >= RESENDING_FROM
             && self.is_last_write_wins(&request.name)
         {
-            // Operation ids start at a random number in each process.
-            let salt = (self.base.new_operation().0 as u32).max(1);
+            let salt = salt_at(self.base.now.wall);
             request.attempt = Some(Attempt::Resent { salt, takes_over: None });
         }
     }

@@ -79,7 +79,11 @@ impl Requests<'_> {
     /// Whether a write would wait for this node's slow disk, although a better replica could coordinate it.
     pub(super) fn should_reroute(&mut self, intent: &WriteIntent) -> bool {
         let WriteIntent { position, ref name, ref options, scope, .. } = *intent;
-        if !self.base.has_slow_disk || !self.base.replica.is_changing(position) {
+        // A forwarding operation chooses this node only after the better candidates have failed.
+        if !self.base.has_slow_disk
+            || matches!(intent.origin, Origin::Forward(_))
+            || !self.base.replica.is_changing(position)
+        {
             return false;
         }
         let relaxed = self.relaxed_quorum(name, options, scope);

@@ -128,7 +128,11 @@ impl Requests<'_> {
         // unless that takes the put to another site for nothing.
         let is_near = candidates.first().is_some_and(|first| !self.base.is_far(*first));
         let fastest = context.fastest.filter(|node| !(is_near && self.base.is_far(*node)));
-        let fastest = fastest.filter(|node| !self.base.is_avoided(*node));
+        let fastest = fastest.filter(|node| {
+            // An older program reports the delay of its disk, but no health.
+            let delay = self.health.disks.delay(*node, self.base.now.monotonic);
+            !self.base.is_avoided(*node) && delay.is_zero()
+        });
         let fastest = fastest.and_then(|f| candidates.iter().position(|node| *node == f));
         if let Some(place) = fastest {
             candidates[..=place].rotate_right(1);

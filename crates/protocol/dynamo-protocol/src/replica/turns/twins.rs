@@ -7,6 +7,7 @@ use dynamo_types::{BucketKind, RequestId, WallTime};
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Record, Sibling, apply_renewal};
 
 use super::Turn;
+use crate::replica::salts::ends_with;
 use crate::replica::slots::{Place, RowContent};
 
 impl Turn<'_> {
@@ -67,7 +68,7 @@ impl Turn<'_> {
 
     fn remembered(&self, request: RequestId, digest: BodyDigest) -> Option<Dot> {
         let known = self.retries.find(self.key.position, request)?;
-        (known.digest == digest).then_some(known.dot)
+        ends_with(digest, known.digest).then_some(known.dot)
     }
 
     pub(super) fn is_complete_copy(&self) -> bool {

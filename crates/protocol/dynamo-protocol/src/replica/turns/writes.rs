@@ -63,7 +63,7 @@ impl Turn<'_> {
         // Another coordinator may have answered by now. A version's timestamp exceeds all others in its
         // record, so this one would win against the client's next write (history 154).
         if job.overdue_at.is_some_and(|at| now.monotonic >= at)
-            && Some(held.stored.record.hlc_max()) > job.stamp
+            && Some(held.stored.record.hlc_max().max(job.put.context_hlc)) > job.stamp
         {
             return self.effects.push_back(refused(PutRefusal::Overtaken));
         }

@@ -121,3 +121,17 @@ fn a_home_that_is_reverted_with_its_memory_ends_at_its_first_round() {
     assert_eq!((rig.script.answer(asked), rig.script.counters(a).ledger_takeovers), (None, 0));
     assert_eq!(rig.send(b, patient(create("k", "w"))), lost_to(winner));
 }
+
+#[test]
+fn requests_just_after_the_silent_death_of_their_home_succeed_within_a_second() {
+    for request in [delete("k"), get("k")] {
+        let (mut rig, [a, b, c]) = Rig::new();
+        rig.delete(b, "k");
+        rig.script.faults().silent_links.extend([(a, b), (a, c), (b, a), (c, a)]);
+        rig.script.wait(SECOND / 10);
+        let asked = rig.ask(b, request);
+        rig.script.wait(SECOND * 7 / 10);
+        let reply = rig.script.answer(asked);
+        assert!(reply.is_some_and(|it| !matches!(it, Reply::Failed(_))), "{reply:?}");
+    }
+}

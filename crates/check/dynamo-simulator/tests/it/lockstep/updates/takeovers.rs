@@ -9,7 +9,7 @@ fn remove(member: &'static str) -> Command {
 }
 
 /// Three replicas, the home first, that have been at rest for a while.
-fn at_rest() -> (Typed, [HostIndex; 3]) {
+pub(super) fn at_rest() -> (Typed, [HostIndex; 3]) {
     let mut cluster = Typed::new(3);
     cluster.script.wait(MINUTE);
     let replicas = cluster.three();
