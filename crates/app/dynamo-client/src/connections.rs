@@ -1,5 +1,7 @@
 //! Links to nodes, and the requests that wait for replies on them.
 
+mod probes;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -15,16 +17,22 @@ use dynamo_transport::{
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Content;
 use tokio::sync::{Notify, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::clock;
+use crate::health::Health;
 use crate::outcome::AttemptError;
 use crate::routing::{Candidate, Latency};
 
 /// Puts with values of at least this size travel on the second lane, so that small requests need
 /// not wait behind them. Writing this many bytes takes about half a millisecond.
 const LARGE_VALUE_BYTES: usize = 64 * 1024;
+
+/// How many disconnected nodes stay suspected. Removed nodes never reconnect, so the table needs a
+/// bound. Forgetting a node only means that it is used again a few seconds earlier.
+const DISCONNECTED_SUSPECTS_MAX: usize = 256;
 
 /// A link to a node, with the requests that wait for its replies.
 #[derive(Debug)]
@@ -35,6 +43,11 @@ pub(crate) struct NodeLink {
     id: LinkId,
     sender: LinkSender,
     state: Mutex<LinkState>,
+    /// Notified when a reply arrives during a probe, and when the link breaks.
+    replied: Notify,
+    /// Notified while the node is suspected.
+    suspected: Notify,
+    wake_monitor: Arc<Notify>,
 }
 
 #[derive(Debug)]
@@ -54,10 +67,13 @@ struct LinkState {
     replied_at: Option<Instant>,
     /// Since when the node has owed a reply and has sent none. A caller that gives up does not reset it.
     unanswered_since: Option<Instant>,
+    health: Health,
+    /// The id of the latest probe. Probes count only for `health`, and not for the fields above.
+    probe_id: Option<u64>,
 }
 
 impl NodeLink {
-    fn new(node: NodeId, link: &Link) -> Self {
+    fn new(node: NodeId, link: &Link, health: Health, wake_monitor: Arc<Notify>) -> Self {
         let state = LinkState {
             waiting: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -67,6 +83,8 @@ impl NodeLink {
             busy_since: clock::now(),
             replied_at: None,
             unanswered_since: None,
+            health,
+            probe_id: None,
         };
         Self {
             node,
@@ -74,6 +92,9 @@ impl NodeLink {
             id: link.id,
             sender: link.sender.clone(),
             state: Mutex::new(state),
+            replied: Notify::new(),
+            suspected: Notify::new(),
+            wake_monitor,
         }
     }
 
@@ -141,8 +162,10 @@ impl NodeLink {
             if hold.is_zero() {
                 if state.waiting.is_empty() {
                     state.busy_since = due_at;
+                    self.wake_monitor.notify_one();
                 }
                 state.unanswered_since.get_or_insert(due_at);
+                state.health.request_sent(due_at);
                 state.waiting.insert(id, answer);
             } else {
                 state.held.insert(id, answer);
@@ -164,6 +187,9 @@ impl NodeLink {
         let (now, mut state) = (clock::now(), self.state());
         if hold.is_zero() {
             state.latency.record(now, now - due_at);
+            if result.is_ok() {
+                state.health.record_latency(now, now - due_at);
+            }
         } else if result == Err(AttemptError::TimedOut) {
             // Only the time after the end of the hold counts against the node.
             state.latency.record(now, now - due_at);
@@ -222,9 +248,18 @@ impl NodeLink {
 
     fn answer(&self, id: u64, reply: Reply) {
         let waiting = {
-            let mut state = self.state();
+            let (now, mut state) = (clock::now(), self.state());
             let waiting = state.waiting.remove(&id).or_else(|| state.held.remove(&id));
-            state.unanswered_since = (!state.waiting.is_empty()).then(clock::now);
+            let (is_probe, owes_more) = (state.probe_id == Some(id), !state.waiting.is_empty());
+            if state.health.is_probing() {
+                self.replied.notify_waiters();
+            }
+            if is_probe {
+                state.health.probe_answered(now);
+                return state.health.reply_arrived(now, owes_more);
+            }
+            state.health.reply_arrived(now, owes_more);
+            state.unanswered_since = owes_more.then_some(now);
             waiting
         };
         if waiting.is_none_or(|waiting| waiting.send(reply).is_err()) {
@@ -238,6 +273,7 @@ impl NodeLink {
         state.broken = true;
         state.waiting.clear();
         state.held.clear();
+        self.replied.notify_waiters();
     }
 }
 
@@ -307,6 +343,8 @@ pub(crate) struct Connections {
     pub(crate) broken: Notify,
     /// The first such reason. A client keeps its certificate, so the reason stays true.
     pub(crate) certificate_problem: OnceLock<String>,
+    /// Notified when a link may have stopped being idle.
+    wake_monitor: Arc<Notify>,
 }
 
 impl Connections {
@@ -342,6 +380,10 @@ impl Connections {
         // The map's key is the link, because a node's old link may outlive its new one for a
         // moment.
         let mut links = BTreeMap::new();
+        let mut suspects = BTreeMap::new();
+        // The set aborts the monitor when this future is dropped.
+        let mut monitor = JoinSet::new();
+        monitor.spawn(self.clone().monitor());
         while let Some(event) = events.next().await {
             match event {
                 Event::Connected(link) => {
@@ -350,10 +392,16 @@ impl Connections {
                         link.sender.close();
                         continue;
                     };
-                    let connected = Arc::new(NodeLink::new(node, &link));
+                    let health = suspects
+                        .remove(&node)
+                        .or_else(|| self.link(node)?.state().health.after_reconnect())
+                        .unwrap_or_else(|| Health::new(link.sender.statistics().rtt));
+                    let connected =
+                        Arc::new(NodeLink::new(node, &link, health, self.wake_monitor.clone()));
                     links.insert(link.id, connected.clone());
                     self.nodes().insert(node, connected);
                     self.connected.notify_waiters();
+                    self.wake_monitor.notify_one();
                 }
                 Event::Frames { link, frames, .. } => {
                     let Some(link) = links.get(&link) else { continue };
@@ -373,6 +421,11 @@ impl Connections {
                         let mut nodes = self.nodes();
                         if nodes.get(&gone.node).is_some_and(|known| known.id == gone.id) {
                             nodes.remove(&gone.node);
+                            let health = gone.state().health.after_reconnect();
+                            suspects.extend(health.map(|health| (gone.node, health)));
+                            if suspects.len() > DISCONNECTED_SUSPECTS_MAX {
+                                suspects.pop_first();
+                            }
                         }
                         drop(nodes);
                         self.broken.notify_one();

@@ -9,6 +9,13 @@
 //! when it connects, every ten seconds, and whenever a connection breaks. Any node can serve any
 //! request, so a stale table costs time, but never an answer.
 //!
+//! # Unresponsive nodes
+//! The client probes a node whose reply is overdue, and suspects it after about 200 ms of silence.
+//! Pending reads then move to another node. Writes that are safe to retry follow 500 ms after they
+//! were sent. Other writes are sent only to a node that has just replied, which costs one extra
+//! round trip on an idle connection. A suspected node is avoided until it has answered probes in
+//! time for three seconds.
+//!
 //! # What is retried, and what an error means
 //! Within its timeout, a request is tried at several coordinators. All attempts of a put carry one
 //! request id, so the cluster makes one version of them. Retries draw on a budget of a tenth of the
@@ -39,8 +46,8 @@
 //!   changed keys, and commands for typed values; `version`: versions and conditions.
 //! - [`error`]: one enumeration of errors for each operation; `outcome`: what is known after
 //!   several attempts.
-//! - `routing`: the choice of the node to ask; `retry`: the retry budget and the pauses. Both do no
-//!   IO.
+//! - `routing`: the choice of the node to ask; `retry`: the retry budget and the pauses; `health`: the
+//!   failure detector. None of them does I/O.
 //! - `connections`: links to nodes and the replies on them; `upkeep`: members, partition table and
 //!   reconnects.
 //!
@@ -54,6 +61,7 @@ mod clock;
 pub mod config;
 mod connections;
 pub mod error;
+mod health;
 pub mod operation;
 mod outcome;
 mod retry;

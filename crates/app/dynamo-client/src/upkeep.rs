@@ -15,6 +15,7 @@ use tracing::debug;
 use crate::clock;
 use crate::connections::{Connections, peer_name};
 use crate::error::SeedError;
+use crate::health::Status;
 use crate::routing::{Candidate, PartitionTable};
 
 /// How long a node may take to send its members or its partition table.
@@ -170,8 +171,10 @@ impl Upkeep {
     /// else from another node. Returns `None` if the client has learned nothing.
     pub(crate) async fn refresh(&self) -> Option<Informant> {
         let mut candidates = self.connections.candidates();
-        candidates.sort_by_key(|&Candidate { node, cost, .. }| {
-            (!self.cluster.has_joined(node), !self.cluster.is_member(node), cost)
+        candidates.sort_by_cached_key(|&Candidate { node, cost, .. }| {
+            let is_avoided =
+                self.connections.link(node).is_none_or(|link| link.status() != Status::Healthy);
+            (!self.cluster.has_joined(node), !self.cluster.is_member(node), is_avoided, cost)
         });
         let mut informant = None;
         for Candidate { node, .. } in candidates {

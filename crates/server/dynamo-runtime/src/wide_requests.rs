@@ -64,6 +64,8 @@ impl WideRequests {
             Get { .. } | Mutate(_) | Update(_) | Renew { .. } => return Verdict::Start(request),
             // The state machine bounds the rounds of feeds. A follower that waits must hold no place here.
             Request::Changes(_) => return Verdict::Start(request),
+            // This is a single lookup, and native clients use it as their liveness probe.
+            Request::GetBucket { .. } => return Verdict::Start(request),
             List { .. } | ListFrom { .. } | DeleteKeys { .. } | BucketSizes { .. } => {
                 &mut self.listings
             }

@@ -1,5 +1,6 @@
 //! The attempts at one request: which node gets each, how long it may take, and when to give up.
 
+use std::future::pending;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tracing::debug;
 use super::{Client, Inner, TIMEOUT_MAX};
 use crate::clock;
 use crate::connections::NodeLink;
+use crate::health::{PROMPT, Status};
 use crate::outcome::{AttemptError, Failed, Next};
 use crate::retry::{RetryBudgets, pause};
 use crate::routing::{Candidate, choose};
@@ -22,6 +24,17 @@ const REPLY_TRANSIT_MAX: Duration = Duration::from_millis(200);
 /// A home that has owed a reply for this long, and has sent none, is probably dead. Passing it over
 /// by mistake costs one hop, while asking a dead node leaves a write's outcome unknown.
 const HOME_SILENCE_MAX: Duration = Duration::from_millis(500);
+
+/// A write is not retried at another node sooner than this after it was sent. The nodes order the
+/// two attempts by assuming that much time between them (protocol rule 15).
+const WRITE_FAILOVER_MIN: Duration = Duration::from_millis(500);
+
+/// A write that can be retried probes its node first if the last prompt reply is older than this.
+/// Otherwise it would pay [`WRITE_FAILOVER_MIN`] for a fault that began long ago.
+const IDLE_MAX: Duration = Duration::from_secs(1);
+
+/// Such a write is sent anyway after this time, by which a single bad node would be suspected.
+const PROBE_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// Where a request goes, and how long it may take.
 #[derive(Debug, Clone, Default)]
@@ -46,9 +59,21 @@ pub(crate) struct CallOptions {
     /// Whether the request must not be repeated after an attempt that may have taken effect. Its
     /// one attempt may take the whole timeout.
     pub(crate) once: bool,
+    /// Whether this is a read-modify-write update. A retry can only look up its first attempt.
+    pub(crate) reads_first: bool,
 }
 
 impl CallOptions {
+    /// How soon an attempt at a suspected node may be abandoned. `None` if another node could not
+    /// safely run the request again, so that waiting for the reply is the better choice.
+    fn failover_after(&self) -> Option<Duration> {
+        if !self.changes {
+            return Some(Duration::ZERO);
+        }
+        let is_safe = self.name.is_some() && !self.reads_first && !self.is_linearizable();
+        is_safe.then_some(WRITE_FAILOVER_MIN)
+    }
+
     fn is_linearizable(&self) -> bool {
         self.name.as_ref().is_some_and(|name| name.bucket.is_linearizable())
     }
@@ -125,7 +150,7 @@ impl Client {
         let (mut attempts, mut preferred) = (0, options.preferred);
         let (mut asked, mut first_began) = (Vec::from_iter(options.avoided), None);
         loop {
-            let Some(link) = self.reach(&options, preferred, &asked, deadline).await else {
+            let Some(link) = self.reach_live(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
             };
             attempts += 1;
@@ -147,10 +172,15 @@ impl Client {
                 wait_ms: u32::try_from(rest.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX),
                 is_abroad: !options.is_linearizable() && self.is_abroad(link.node),
             };
-            let error = match link
-                .ask_as(self.is_bulk, request(attempt), left.min(allowed + REPLY_TRANSIT_MAX))
-                .await
-            {
+            let wait = left.min(allowed + REPLY_TRANSIT_MAX);
+            let failover_after = options.failover_after().filter(|_| attempts < inner.attempts_max);
+            let failover_at = failover_after.map(|after| began + after);
+            let result = tokio::select! {
+                biased;
+                result = link.ask_as(self.is_bulk, request(attempt), wait) => result,
+                () = self.failover(&options, &link, failover_at) => Err(AttemptError::TimedOut),
+            };
+            let error = match result {
                 Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
                 Ok(reply) => return Ok((link.node, reply)),
                 Err(error) => error,
@@ -171,7 +201,7 @@ impl Client {
                 // (protocol rule 7).
                 preferred = (next == Next::SameFirst && options.changes).then_some(link.node);
             }
-            let was_silent = link.is_silent_since(began);
+            let was_silent = link.is_silent_since(began) || link.status() == Status::Suspected;
             if attempts >= inner.attempts_max || !inner.budgets().spend(&failed.last, was_silent) {
                 return Err(failed);
             }
@@ -193,6 +223,55 @@ impl Inner {
 impl Client {
     fn is_abroad(&self, node: NodeId) -> bool {
         self.zone.as_ref().is_some_and(|zone| !self.inner.cluster.is_in_zone(node, zone))
+    }
+
+    /// Waits until the link's node is suspected and another node can take the request, and at least
+    /// until `earliest`. Never returns if `earliest` is `None`.
+    async fn failover(&self, options: &CallOptions, link: &NodeLink, earliest: Option<Instant>) {
+        let Some(mut check_at) = earliest else { return pending().await };
+        loop {
+            link.suspicion().await;
+            sleep_until(check_at).await;
+            let other = self.choose(options, None, &[link.node]);
+            if link.status() == Status::Suspected
+                && other.is_some_and(|other| other.status() != Status::Suspected)
+            {
+                return;
+            }
+            check_at = clock::now() + PROMPT;
+        }
+    }
+
+    /// Like [`reach`](Self::reach), but a write first checks that its node is alive. A write that was
+    /// never sent can safely go elsewhere, while one sent to a dead node has an unknown outcome.
+    async fn reach_live(
+        &self,
+        options: &CallOptions,
+        preferred: Option<NodeId>,
+        asked: &[NodeId],
+        deadline: Instant,
+    ) -> Option<Arc<NodeLink>> {
+        let can_fail_over = options.failover_after().is_some();
+        let age_max = if can_fail_over { IDLE_MAX } else { PROMPT };
+        loop {
+            let link = self.reach(options, preferred, asked, deadline).await?;
+            if options.changes
+                && options.only.is_none()
+                && self.inner.connections.count() > 1
+                && let Some(replied) = link.probe_if_stale(age_max)
+            {
+                let now = clock::now();
+                let send_anyway_at = now + PROBE_WAIT_MAX.min((deadline - now) / 2);
+                tokio::select! {
+                    biased;
+                    () = sleep_until(deadline) => return None,
+                    () = replied => {}
+                    () = self.failover(options, &link, Some(now)) => continue,
+                    () = sleep_until(send_anyway_at), if can_fail_over => {}
+                }
+            }
+            return Some(link);
+        }
     }
 
     /// Waits until there is a connected node to ask. `None` if there is none before the deadline.
@@ -226,6 +305,27 @@ impl Client {
         if let Some(only) = options.only {
             return self.inner.connections.link(only);
         }
+        let best = self.choose_among(options, preferred, asked, |_| true)?;
+        if best.status() == Status::Healthy {
+            return Some(best);
+        }
+        let status = |node| self.inner.connections.link(node).map(|link| link.status());
+        let is_healthy = |node| status(node) == Some(Status::Healthy);
+        let replies = |node| status(node) != Some(Status::Suspected);
+        // A recovering node is a better choice than one at which this request has already failed.
+        self.choose_among(options, preferred, asked, is_healthy)
+            .filter(|link| !asked.contains(&link.node))
+            .or_else(|| self.choose_among(options, preferred, asked, replies))
+            .or(Some(best))
+    }
+
+    fn choose_among(
+        &self,
+        options: &CallOptions,
+        preferred: Option<NodeId>,
+        asked: &[NodeId],
+        is_eligible: impl Fn(NodeId) -> bool,
+    ) -> Option<Arc<NodeLink>> {
         let table = options.name.as_ref().and_then(|_| self.inner.cluster.table());
         let replicas = match (&table, &options.name) {
             (Some(table), Some(name)) => table.replicas(&name.bucket, &name.key),
@@ -233,7 +333,7 @@ impl Client {
         };
         // Every other node would forward the request to the home, whatever its zone or its speed.
         if options.is_linearizable() {
-            let fresh = replicas.iter().filter(|node| !asked.contains(node));
+            let fresh = replicas.iter().filter(|node| !asked.contains(node) && is_eligible(**node));
             let mut links = fresh.filter_map(|node| self.inner.connections.link(*node));
             if let Some(home) = links.find(|link| link.silence() < HOME_SILENCE_MAX) {
                 return Some(home);
@@ -250,12 +350,14 @@ impl Client {
             asked.iter().copied().filter(|node| preferred != Some(*node)).collect();
         // Usually the few replicas are enough, so the cost does not grow with the cluster.
         let mut candidates = self.inner.connections.candidates_among(replicas);
+        candidates.retain(|candidate| is_eligible(candidate.node));
         let fresh = |candidate: &Candidate| !asked.contains(&candidate.node);
         let is_preferred = |candidate: &Candidate| preferred == Some(candidate.node);
         if !candidates.iter().any(fresh)
             || preferred.is_some() && !candidates.iter().any(is_preferred)
         {
             candidates = self.inner.connections.candidates();
+            candidates.retain(|candidate| is_eligible(candidate.node));
             // A new node, or a removed seed that still runs, is idle and would win by cost. Either may
             // know little of the cluster.
             let cluster = &self.inner.cluster;

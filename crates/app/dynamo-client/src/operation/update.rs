@@ -115,8 +115,11 @@ impl<T> Update<T> {
                 if changes { attempt.extras_of_write(extras) } else { attempt.extras(extras) };
             Request::Update(update).with(extras)
         };
-        let (_, reply) =
-            client.call(CallOptions { changes, ..call }, request).await.map_err(error)?;
+        let reads_first = changes && !Command::only_overwrite(&update.commands);
+        let (_, reply) = client
+            .call(CallOptions { changes, reads_first, ..call }, request)
+            .await
+            .map_err(error)?;
         let (updated, extras) = match reply.into_parts() {
             (Reply::Updated(updated), extras) => (updated, extras),
             (Reply::ConditionFailed { current }, _) => {

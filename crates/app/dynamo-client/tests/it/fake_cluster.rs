@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dynamo_client::{Bucket, Client, ClientConfig, Key};
+use dynamo_client::{Bucket, BucketSettings, Client, ClientConfig, Key, Profile};
 use dynamo_messages::{
     ClusterView, Failure, MemberView, ObjectReply, Receipt, Reply, Request, RingView,
 };
@@ -31,6 +31,7 @@ pub(crate) struct FakeCluster {
 struct State {
     script: Box<Script>,
     asked: Vec<(NodeId, Request)>,
+    paused: Option<NodeId>,
     view: Option<(ClusterView, RingView)>,
     /// What each removed node knew when it was removed.
     last_views: BTreeMap<NodeId, (ClusterView, RingView)>,
@@ -40,7 +41,7 @@ const PARTITIONS: u32 = 8;
 
 impl FakeCluster {
     /// Starts `count` nodes, numbered from 1. `script` decides how they answer every request except
-    /// those for the members and the partition table.
+    /// probes and those for the members and the partition table.
     pub(crate) fn start(
         count: u64,
         script: impl FnMut(NodeId, &Request) -> Behaviour + Send + 'static,
@@ -57,6 +58,7 @@ impl FakeCluster {
         let state = State {
             script: Box::new(script),
             asked: Vec::new(),
+            paused: None,
             view: None,
             last_views: BTreeMap::new(),
         };
@@ -89,6 +91,11 @@ impl FakeCluster {
         view.members
             .push(MemberView { state: "removed".into(), ..fake_node::member(node, address) });
         state.last_views.insert(node, (view, ring));
+    }
+
+    /// Makes a node ignore all requests, including probes. Its connections stay open.
+    pub(crate) fn set_paused(&self, node: Option<NodeId>) {
+        self.state.lock().unwrap().paused = node;
     }
 
     /// Lists a member as joining.
@@ -183,7 +190,7 @@ impl FakeCluster {
         config
     }
 
-    /// All requests so far, except those for the members and the partition table.
+    /// All requests so far, except probes and those for the members and the partition table.
     pub(crate) fn asked(&self) -> Vec<(NodeId, Request)> {
         self.state.lock().unwrap().asked.clone()
     }
@@ -192,7 +199,11 @@ impl FakeCluster {
 impl State {
     fn behave(&mut self, node: NodeId, request: &Request) -> Behaviour {
         let (view, ring) = self.last_views.get(&node).or(self.view.as_ref()).unwrap().clone();
-        match request {
+        let behaviour = match request {
+            Request::GetBucket { bucket } if bucket.to_string() == "probe" => {
+                let settings = BucketSettings::of_profile(Profile::default(), view.replication);
+                Behaviour::Answer(Reply::Bucket { bucket: bucket.clone(), settings, version: 0 })
+            }
             Request::Cluster => {
                 Behaviour::Answer(Reply::Cluster(ClusterView { answered_by: node, ..view }))
             }
@@ -201,7 +212,8 @@ impl State {
                 self.asked.push((node, other.clone()));
                 (self.script)(node, other)
             }
-        }
+        };
+        if self.paused == Some(node) { Behaviour::Silence } else { behaviour }
     }
 }
 

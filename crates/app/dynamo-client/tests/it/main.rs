@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
 
+mod bad_node;
 mod changes;
 mod fake_cluster;
 mod fake_node;

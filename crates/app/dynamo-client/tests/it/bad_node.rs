@@ -1,0 +1,71 @@
+//! Requests while one node is connected but answers nothing. No attempt times out in these tests,
+//! so only the failure detector can move a request.
+
+use std::time::Duration;
+
+use dynamo_client::{Bucket, Client};
+use dynamo_messages::{Attempt, Request};
+
+use crate::fake_cluster::{Behaviour, FakeCluster, healthy, in_turn, object, until};
+
+async fn patient_client(cluster: &FakeCluster) -> Client {
+    let mut config = cluster.config();
+    (config.timeout, config.attempt_timeout) = (Duration::from_secs(20), Duration::MAX);
+    let client = Client::connect(config).await.unwrap();
+    until("all nodes are connected", || client.connected_nodes().len() == 3).await;
+    client
+}
+
+#[tokio::test]
+async fn a_read_leaves_a_paused_node_which_is_avoided_until_it_recovers() {
+    let cluster = FakeCluster::start(3, healthy);
+    let client = patient_client(&cluster).await;
+    let (bucket, key) = (Bucket::parse(":locks").unwrap(), object(1).1);
+    let primary = cluster.home(&bucket, &key);
+    cluster.set_paused(Some(primary));
+    for _ in 0..10 {
+        client.get(&bucket, &key).await.unwrap();
+    }
+    assert_eq!(cluster.asked().iter().filter(|(node, _)| *node == primary).count(), 1);
+
+    cluster.set_paused(None);
+    let returns = async {
+        while cluster.asked().last().unwrap().0 != primary {
+            client.get(&bucket, &key).await.unwrap();
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), returns).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_put_is_retried_elsewhere_but_not_within_half_a_second() {
+    let cluster = FakeCluster::start(3, in_turn(vec![Behaviour::Silence]));
+    let (bucket, key) = object(1);
+    let put = tokio::spawn(patient_client(&cluster).await.put(&bucket, &key, "v").send());
+    until("the put has arrived", || cluster.asked().len() == 1).await;
+    cluster.set_paused(Some(cluster.asked()[0].0));
+    put.await.unwrap().unwrap();
+    let asked = cluster.asked();
+    let [(first, _), (second, Request::Extended { extras, .. })] = &asked[..] else {
+        panic!("{asked:?}");
+    };
+    assert_ne!(first, second);
+    assert!(matches!(extras.attempt, Some(Attempt::InDoubt { age_ms: 500.. })), "{extras:?}");
+}
+
+#[tokio::test]
+async fn a_linearizable_write_is_never_sent_to_a_node_that_paused_while_idle() {
+    let cluster = FakeCluster::start(3, healthy);
+    let client = patient_client(&cluster).await;
+    let (bucket, key) = (Bucket::parse(":locks").unwrap(), object(1).1);
+    let primary = cluster.home(&bucket, &key);
+    // These replies establish that the node is nearby, even if the handshake was slow.
+    for _ in 0..20 {
+        client.cluster_at(primary).await.unwrap();
+    }
+    cluster.set_paused(Some(primary));
+    let paused_at = tokio::time::Instant::now();
+    until("the last reply is stale", || paused_at.elapsed() > Duration::from_millis(50)).await;
+    client.put(&bucket, &key, "v").await.unwrap();
+    assert!(matches!(cluster.asked()[..], [(node, _)] if node != primary));
+}
