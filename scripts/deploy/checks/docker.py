@@ -2,6 +2,7 @@
 
 import os
 import re
+from collections.abc import Callable
 from pathlib import Path
 
 from commands import attempt, demand, expect, output_of, wait_until
@@ -91,6 +92,30 @@ def behind_nginx() -> None:
     print("a compare-and-set passes through nginx")
 
 
+def rolling_restart(control: Callable[[str, int], None], port: int = 8080) -> None:
+    """Requests through nginx succeed while each node is stopped in turn. `control` stops or starts a node."""
+    client = Client("127.0.0.1", TOKEN)
+    for node in (1, 2, 3):
+        control("stop", node)
+        # Linearizable writes come first, so that one of them finds the stopped node before nginx avoids it.
+        for bucket in (":users", "carts"):
+            paths = [f"/v1/kv/{bucket}/restart-{node}-{number}" for number in range(6)]
+            for path in paths:
+                expect(f"a put without node {node}", client.http("PUT", path, "tea", port), (204, ""))
+            for path in paths:
+                expect(f"a get without node {node}", client.http("GET", path, port=port), (200, "tea"))
+        control("start", node)
+    print("no request through nginx fails during a rolling restart")
+
+
+def control_container(action: str, node: int) -> None:
+    compose = ["docker", "compose", "--file=scripts/deploy/compose.yaml"]
+    container = output_of(*compose, "ps", "--all", "--quiet", f"node-{node}").strip()
+    output_of("docker", action, container)
+    if action == "start":
+        output_of(*compose, "run", "--rm", "dynamo", "cluster", "wait")
+
+
 if __name__ == "__main__":
     with showing_logs():
         serve("dockerd", "dockerd")
@@ -100,3 +125,4 @@ if __name__ == "__main__":
         grown_node()
         three_nodes()
         behind_nginx()
+        rolling_restart(control_container)
