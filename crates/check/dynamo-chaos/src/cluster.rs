@@ -163,6 +163,16 @@ impl Cluster {
         Self::behind_proxy(nodes, knobs, seed).await
     }
 
+    /// Creates the files of `count` nodes with the default settings, behind the proxy.
+    pub(crate) async fn create_with_defaults(
+        program: &NodeProgram,
+        directory: &Path,
+        count: u8,
+    ) -> Result<Self> {
+        let options = format!("--replication {REPLICATION} --partitions {PARTITIONS}");
+        Self::behind_proxy(init(program, directory, count, &options)?, &[], 0).await
+    }
+
     /// Creates the files of `total` nodes that have the default settings and reach each other
     /// directly. The first `members` are in the genesis file; the others may join.
     pub(crate) fn create_direct(

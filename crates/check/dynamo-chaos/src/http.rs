@@ -131,7 +131,7 @@ impl HttpClient {
         Self { sender: Sender::new(HttpAccess::default()), patience }
     }
 
-    async fn ask(
+    pub(crate) async fn ask(
         &self,
         (method, address, path): (Method, SocketAddr, &str),
         headers: &[(&str, String)],
@@ -306,7 +306,7 @@ fn page_answer(answer: &RawAnswer) -> Answer {
     }
 }
 
-fn problem(answer: &RawAnswer) -> Answer {
+pub(crate) fn problem(answer: &RawAnswer) -> Answer {
     #[derive(Deserialize)]
     struct Body {
         r#type: String,

@@ -14,7 +14,7 @@
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
-//! - `restarts`, `linearizable`, `long_life`, `once`: the scenarios of these names, likewise.
+//! - `restarts`, `linearizable`, `long_life`, `once`, [`one_bad_node`]: the scenarios of these names, likewise.
 //! - [`calls`]: how a request has ended. `clients`: runs the clients of these scenarios.
 //!   `redis`: connects them.
 //! - `starts`: tells clients when a node listens.
@@ -48,6 +48,7 @@ pub mod nemesis;
 pub mod network;
 pub mod observations;
 mod once;
+pub mod one_bad_node;
 pub mod paper;
 pub mod proxy;
 mod redis;

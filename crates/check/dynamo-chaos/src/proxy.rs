@@ -10,7 +10,7 @@
 //! stands for this pair. If B answers to that socket, the answer reaches A from B's front. Each
 //! direction obeys the rule of its own link, whichever of the two nodes dialled.
 //!
-//! Packets of native clients pass without any fault: scenarios disturb only links between nodes.
+//! Packets of native clients pass undisturbed and uncounted, unless [`Proxy::CLIENTS`] has a rule.
 //!
 //! The seed decides what happens to the first packet of each link, to its second, and so on. When
 //! packets arrive is up to the nodes and the machine, so a run repeats in kind, not packet by
@@ -76,6 +76,9 @@ struct State {
 }
 
 impl Proxy {
+    /// Stands for all native clients at one end of a link.
+    pub const CLIENTS: HostIndex = HostIndex(u8::MAX);
+
     /// Starts a proxy for nodes that send from these addresses. All links are clear.
     ///
     /// # Errors
@@ -95,7 +98,7 @@ impl Proxy {
         for (_, front) in nodes {
             fronts.push(bind(*front).await?);
         }
-        let nodes = || (0u8..).map(HostIndex).take(hosts.len());
+        let nodes = || (0u8..).map(HostIndex).take(hosts.len()).chain([Self::CLIENTS]);
         let pairs = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
         let link = |(from, to): (HostIndex, HostIndex)| {
             ((from, to), Link::new(Stream::new(seed, &format!("link {from} {to}"))))

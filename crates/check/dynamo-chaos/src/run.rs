@@ -34,7 +34,7 @@ use crate::session::{Session, Way};
 use crate::starts::Protocol;
 use crate::verdict::{self, Judgement, Verdict};
 use crate::workload::Workload;
-use crate::{linearizable, long_life, once, restarts, typed};
+use crate::{linearizable, long_life, once, one_bad_node, restarts, typed};
 
 /// How many clients use HTTP.
 const HTTP_CLIENTS: u16 = 6;
@@ -72,6 +72,10 @@ pub struct RunOptions {
     pub redis_database: u32,
     /// Whether the scenarios `long-life` and `once` have their full sizes.
     pub full: bool,
+    /// The number of nodes in the scenario `one-bad-node`.
+    pub nodes: u8,
+    /// The faults of the scenario `one-bad-node` to run. An empty list selects all of them.
+    pub faults: Vec<String>,
 }
 
 /// The result of a run.
@@ -94,13 +98,25 @@ pub struct RunReport {
     /// How long after healing all replicas agreed and no hint was left; none if this never
     /// happened.
     pub settled_after: Option<Duration>,
+    /// The lines of the scenario's latency tables, if it has any.
+    pub tables: Vec<String>,
 }
 
 impl RunReport {
     /// A report without faults, requests and packets.
     pub(crate) fn new(judgement: Judgement, worked: Duration) -> Self {
         let (journal, faults, network, requests, blurred_keys, settled_after) = Default::default();
-        Self { judgement, journal, faults, worked, network, requests, blurred_keys, settled_after }
+        Self {
+            judgement,
+            journal,
+            faults,
+            worked,
+            network,
+            requests,
+            blurred_keys,
+            settled_after,
+            tables: Vec::new(),
+        }
     }
 
     /// Adds the journal, and keeps a bad verdict beside the logs, where it outlasts the console.
@@ -128,6 +144,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     }
     if options.scenario.procedure == Some(Procedure::Once) {
         return Box::pin(once::run(options)).await;
+    }
+    if options.scenario.procedure == Some(Procedure::OneBadNode) {
+        return Box::pin(one_bad_node::run(options)).await;
     }
     if options.scenario.is_long_life() {
         return Box::pin(long_life::run(options)).await;

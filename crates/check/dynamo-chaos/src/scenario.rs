@@ -77,6 +77,8 @@ pub enum Procedure {
     LongLife,
     /// Clients that never retry write, read and delete new keys, under one fault after the other.
     Once,
+    /// One node has one fault at a time, and no request may fail or be slow.
+    OneBadNode,
 }
 
 const MIXED_PROCESS: [ProcessFault; 4] =
@@ -100,7 +102,7 @@ const MIXED_NETWORK: [NetworkFault; 8] = [
 ];
 
 /// All scenarios.
-pub const ALL: [Scenario; 15] = [
+pub const ALL: [Scenario; 16] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
@@ -170,6 +172,13 @@ pub const ALL: [Scenario; 15] = [
         procedure: Some(Procedure::Once),
     },
     Scenario {
+        name: "one-bad-node",
+        about: "no request may fail or be slow while one node is down, slow or partitioned",
+        process: &[],
+        network: &[],
+        procedure: Some(Procedure::OneBadNode),
+    },
+    Scenario {
         name: "linearizable",
         about: "conditional writes and locks under mixed faults, with a join and a leave",
         process: &MIXED_PROCESS,
@@ -224,6 +233,12 @@ impl Scenario {
     #[must_use]
     pub fn is_long_life(&self) -> bool {
         self.procedure == Some(Procedure::LongLife)
+    }
+
+    /// Whether the scenario checks latency, so that nothing else may run at the same time.
+    #[must_use]
+    pub fn needs_idle_machine(&self) -> bool {
+        self.procedure == Some(Procedure::OneBadNode)
     }
 
     /// Whether the members change.

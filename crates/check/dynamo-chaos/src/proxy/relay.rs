@@ -11,7 +11,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::delay_line::Held;
-use super::{ANY_PORT, Shared, bind};
+use super::{ANY_PORT, Proxy, Rule, Shared, bind};
 use crate::clock;
 
 /// The largest size of a UDP datagram.
@@ -86,7 +86,9 @@ pub(super) async fn serve_front(shared: Arc<Shared>, receiver: HostIndex) {
         let packet = &buffer[..length];
         match sender {
             Sender::Node(sender) => pass(&shared, (sender, receiver), packet, &relay, to).await,
-            Sender::Foreign(_) => pass_foreign(&shared, packet, &relay, to).await,
+            Sender::Foreign(_) => {
+                pass_foreign(&shared, (Proxy::CLIENTS, receiver), packet, &relay, to).await
+            }
         }
     }
 }
@@ -136,7 +138,9 @@ async fn serve_relay(
         let packet = &buffer[..length];
         match sender {
             Sender::Node(sender) => pass(&shared, (receiver, sender), packet, &front, to).await,
-            Sender::Foreign(_) => pass_foreign(&shared, packet, &front, to).await,
+            Sender::Foreign(_) => {
+                pass_foreign(&shared, (receiver, Proxy::CLIENTS), packet, &front, to).await
+            }
         }
     }
 }
@@ -179,8 +183,17 @@ async fn pass(
     }
 }
 
-async fn pass_foreign(shared: &Shared, packet: &[u8], from: &UdpSocket, to: Option<SocketAddr>) {
-    if let Some(to) = to {
+async fn pass_foreign(
+    shared: &Shared,
+    link: (HostIndex, HostIndex),
+    packet: &[u8],
+    from: &Arc<UdpSocket>,
+    to: Option<SocketAddr>,
+) {
+    let has_rule = shared.lock().links.get(&link).is_some_and(|link| link.rule != Rule::CLEAR);
+    if has_rule {
+        pass(shared, link, packet, from, to).await;
+    } else if let Some(to) = to {
         shared.send(packet, from, to).await;
     }
 }

@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
+use clap::builder::PossibleValuesParser;
 use dynamo_chaos::audit::Convergence;
 use dynamo_chaos::drill::DrillOptions;
 use dynamo_chaos::network::NetworkOptions;
+use dynamo_chaos::one_bad_node::fault_names;
 use dynamo_chaos::paper::PaperOptions;
 use dynamo_chaos::scenario::{self, Scenario};
 use dynamo_chaos::soak::SoakOptions;
@@ -23,6 +25,8 @@ const FULL_SECONDS: u64 = 1740;
 const SECONDS: u64 = 30;
 /// By default, a rolling restart stops each of its three nodes once.
 const RESTARTS: u8 = 3;
+/// With three nodes, the bad node is a replica of every key.
+const NODES: u8 = 3;
 /// `cargo xtask paper` also runs the experiments of `dynamo-experiments`.
 const PAPER_ON_MODELS: &str = "\
 Two more experiments start no nodes, and take only --seed and --out:
@@ -74,7 +78,8 @@ pub(crate) struct Arguments {
     /// Where the files of clusters go.
     #[arg(long, value_name = "DIRECTORY", default_value = "target/chaos")]
     pub(crate) dir: PathBuf,
-    /// Which scenario, or `all`: `long-life` beside the others, which run in turn.
+    /// Which scenario, or `all`: `long-life` beside the others, which run in turn. `all` omits
+    /// `one-bad-node`, which needs an idle machine.
     #[arg(long, value_name = "NAME|all", default_value = "all", value_parser = scenarios)]
     pub(crate) scenario: Scenarios,
     /// How long clients work under faults, in each scenario. An upgrade takes about a minute even if
@@ -104,6 +109,12 @@ pub(crate) struct Arguments {
     /// linearizable, so it shows that the check can fail.
     #[arg(long, value_name = "NUMBER", default_value_t = REDIS_DATABASE, value_parser = database)]
     pub(crate) redis_database: u32,
+    /// The number of nodes in the scenario `one-bad-node`.
+    #[arg(long, default_value_t = NODES, value_parser = clap::value_parser!(u8).range(3..=9))]
+    pub(crate) nodes: u8,
+    /// Run only these faults of the scenario `one-bad-node`, separated by commas.
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(fault_names()))]
+    pub(crate) faults: Vec<String>,
     /// Print everything that was done.
     #[arg(long)]
     pub(crate) verbose: bool,
@@ -115,7 +126,8 @@ pub(crate) struct Scenarios(pub(crate) Vec<Scenario>);
 
 fn scenarios(name: &str) -> Result<Scenarios, String> {
     if name == "all" {
-        return Ok(Scenarios(scenario::ALL.to_vec()));
+        let all = scenario::ALL.into_iter().filter(|scenario| !scenario.needs_idle_machine());
+        return Ok(Scenarios(all.collect()));
     }
     let known = || {
         let lines = scenario::ALL.map(|scenario| format!("{}: {}", scenario.name, scenario.about));
@@ -156,6 +168,12 @@ impl Arguments {
         }
         if self.redis_database != REDIS_DATABASE {
             command.push_str(&format!(" --redis-database {}", self.redis_database));
+        }
+        if self.nodes != NODES {
+            command.push_str(&format!(" --nodes {}", self.nodes));
+        }
+        if !self.faults.is_empty() {
+            command.push_str(&format!(" --faults {}", self.faults.join(",")));
         }
         command
     }

@@ -19,6 +19,7 @@ pub(crate) fn report(arguments: &Arguments, scenario: &Scenario, report: &RunRep
     if arguments.verbose {
         report.journal.iter().for_each(|line| println!("  {line}"));
     }
+    report.tables.iter().for_each(|line| println!("  {line}"));
     let faults: Vec<String> =
         report.faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
     let seconds = report.worked.as_secs_f64();
@@ -70,7 +71,7 @@ pub(crate) fn failure(
     }
     let directory = directory.display();
     eprintln!(
-        "  logs: {directory}/node-*/log; all keys: {directory}/{HISTORIES}; verdict: {directory}/{VERDICT}"
+        "  logs: {directory}/**/node-*/log; all keys: {directory}/{HISTORIES}; verdict: {directory}/{VERDICT}"
     );
     eprintln!("  to repeat the faults (timing will differ): {}", arguments.again(scenario));
 }

@@ -192,6 +192,8 @@ async fn run_in_turn(arguments: &Arguments, scenarios: &[Scenario]) -> Result<Ex
             restarts: arguments.restarts,
             redis_database: arguments.redis_database,
             full: arguments.full,
+            nodes: arguments.nodes,
+            faults: arguments.faults.clone(),
         };
         println!("{}: {}", scenario.name, scenario.about);
         let report = run::run(&options).await;
