@@ -29,6 +29,10 @@ const HOME_SILENCE_MAX: Duration = Duration::from_millis(500);
 /// two attempts by assuming that much time between them (protocol rule 15).
 const WRITE_FAILOVER_MIN: Duration = Duration::from_millis(500);
 
+/// How long any other write waits for a suspected node. Only that node's reply can prevent an unknown
+/// outcome, so this is as long as the nodes' default request timeout.
+const SUSPECT_WAIT_MAX: Duration = Duration::from_secs(2);
+
 /// A write that can be retried probes its node first if the last prompt reply is older than this.
 /// Otherwise it would pay [`WRITE_FAILOVER_MIN`] for a fault that began long ago.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -64,14 +68,20 @@ pub(crate) struct CallOptions {
 }
 
 impl CallOptions {
-    /// How soon an attempt at a suspected node may be abandoned. `None` if another node could not
-    /// safely run the request again, so that waiting for the reply is the better choice.
-    fn failover_after(&self) -> Option<Duration> {
+    /// How soon an attempt at a suspected node is abandoned. Administrative changes keep waiting.
+    fn abandon_after(&self) -> Option<Duration> {
         if !self.changes {
-            return Some(Duration::ZERO);
+            Some(Duration::ZERO)
+        } else if self.is_retryable_write() {
+            Some(WRITE_FAILOVER_MIN)
+        } else {
+            self.name.is_some().then_some(SUSPECT_WAIT_MAX)
         }
-        let is_safe = self.name.is_some() && !self.reads_first && !self.is_linearizable();
-        is_safe.then_some(WRITE_FAILOVER_MIN)
+    }
+
+    /// Whether another node can safely run this write again.
+    fn is_retryable_write(&self) -> bool {
+        self.name.is_some() && !self.reads_first && !self.is_linearizable()
     }
 
     fn is_linearizable(&self) -> bool {
@@ -173,8 +183,8 @@ impl Client {
                 is_abroad: !options.is_linearizable() && self.is_abroad(link.node),
             };
             let wait = left.min(allowed + REPLY_TRANSIT_MAX);
-            let failover_after = options.failover_after().filter(|_| attempts < inner.attempts_max);
-            let failover_at = failover_after.map(|after| began + after);
+            let abandon_after = options.abandon_after().filter(|_| attempts < inner.attempts_max);
+            let failover_at = abandon_after.map(|after| began + after);
             let result = tokio::select! {
                 biased;
                 result = link.ask_as(self.is_bulk, request(attempt), wait) => result,
@@ -251,7 +261,7 @@ impl Client {
         asked: &[NodeId],
         deadline: Instant,
     ) -> Option<Arc<NodeLink>> {
-        let can_fail_over = options.failover_after().is_some();
+        let can_fail_over = options.is_retryable_write();
         let age_max = if can_fail_over { IDLE_MAX } else { PROMPT };
         loop {
             let link = self.reach(options, preferred, asked, deadline).await?;

@@ -69,3 +69,16 @@ async fn a_linearizable_write_is_never_sent_to_a_node_that_paused_while_idle() {
     client.put(&bucket, &key, "v").await.unwrap();
     assert!(matches!(cluster.asked()[..], [(node, _)] if node != primary));
 }
+
+#[tokio::test]
+async fn a_linearizable_write_at_a_suspected_node_ends_as_unknown_without_a_retry() {
+    let cluster = FakeCluster::start(3, in_turn(vec![Behaviour::Silence]));
+    let (bucket, key) = (Bucket::parse(":locks").unwrap(), object(1).1);
+    let put = patient_client(&cluster).await.put(&bucket, &key, "v").timeout(Duration::MAX);
+    let put = tokio::spawn(put.send());
+    until("the put has arrived", || cluster.asked().len() == 1).await;
+    cluster.set_paused(Some(cluster.asked()[0].0));
+    until("the put has ended", || put.is_finished()).await;
+    assert!(!put.await.unwrap().unwrap_err().is_not_applied());
+    assert_eq!(cluster.asked().len(), 1);
+}
