@@ -59,7 +59,8 @@ pub struct Figures {
     pub copies: Vec<RefusedCopy>,
     /// Set if this process is itself a second one. No member hears from it then.
     pub copy_refusal: Option<CopyRefusal>,
-    /// Whether the member's disk has lately been too slow for a put with the default timeout.
+    /// Whether the member's disk has lately been persistently slow, or too slow for a put with the
+    /// default timeout.
     pub disk_behind: bool,
     /// Whether the member has lately refused a put because disks were too slow, its own or others.
     pub refuses_puts: bool,

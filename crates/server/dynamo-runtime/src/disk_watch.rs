@@ -24,6 +24,18 @@ const PACE_BYTES_MIN: usize = 1 << 20;
 /// How long trouble stays in the report, so that an operator sees trouble that comes and goes.
 const REMEMBERED: Duration = Duration::from_secs(10);
 
+/// A commit is slow if it takes this long, plus [`COMMIT_TIME_PER_MIB`]. Even a hard disk syncs in a
+/// fraction of this time.
+const SLOW_COMMIT: Duration = Duration::from_millis(250);
+const COMMIT_TIME_PER_MIB: Duration = Duration::from_millis(20);
+
+/// A slow commit adds this much to the disk's score, and a fast one subtracts 1. Commits without a sync
+/// are fast even on a bad disk, so they must not reset the score.
+const SLOW_COMMIT_SCORE: u32 = 10;
+
+/// The score at which the disk is reported. It takes five slow commits, which no single stall causes.
+const SLOW_SCORE_MAX: u32 = 5 * SLOW_COMMIT_SCORE;
+
 /// Follows the commit queue from the event loop, without a lock or a clock of its own.
 #[derive(Debug, Default)]
 pub(crate) struct DiskWatch {
@@ -33,6 +45,7 @@ pub(crate) struct DiskWatch {
     queued: VecDeque<(Instant, usize)>,
     queued_bytes: usize,
     last_group: Option<Group>,
+    slow_score: u32,
     delay: Duration,
     review_at: Option<Instant>,
     behind_at: Option<Instant>,
@@ -66,7 +79,9 @@ impl DiskWatch {
         let began = self.last_group.map_or(submitted, |last| last.ended.max(submitted));
         let bytes: usize = self.queued.drain(..batches).map(|(_, bytes)| bytes).sum();
         self.queued_bytes -= bytes;
-        self.last_group = Some(Group { ended: now, took: now.saturating_since(began), bytes });
+        let group = Group { ended: now, took: now.saturating_since(began), bytes };
+        self.last_group = Some(group);
+        self.score(group);
         if !self.delay.is_zero() && self.queued.is_empty() {
             // The disk has caught up, so accept puts again at once.
             self.review_at = Some(now);
@@ -121,6 +136,19 @@ impl DiskWatch {
         }
     }
 
+    /// Detects a disk that is persistently slow, although no write comes close to its timeout.
+    fn score(&mut self, group: Group) {
+        let mebibytes = u32::try_from(group.bytes >> 20).unwrap_or(u32::MAX);
+        self.slow_score = if group.took >= SLOW_COMMIT + COMMIT_TIME_PER_MIB * mebibytes {
+            SLOW_SCORE_MAX.min(self.slow_score + SLOW_COMMIT_SCORE)
+        } else {
+            self.slow_score.saturating_sub(1)
+        };
+        if self.slow_score == SLOW_SCORE_MAX {
+            self.behind_at = Some(group.ended);
+        }
+    }
+
     fn estimate(&self, now: Instant, is_stalled: impl FnOnce() -> bool) -> Duration {
         let Some(&(oldest, _)) = self.queued.front() else { return Duration::ZERO };
         let waited = now.saturating_since(oldest);
@@ -162,6 +190,30 @@ mod tests {
         assert_eq!(watch.review(at(410), || true), Some(Duration::ZERO));
         assert_eq!(watch.wake_at(), None);
         assert!(watch.report(at(10_399)).is_behind && !watch.report(at(10_400)).is_behind);
+    }
+
+    /// Whether the disk is reported at any time while it commits groups that take these milliseconds.
+    fn is_reported(bytes: usize, commits: &[u64]) -> bool {
+        let (mut watch, mut now) = (watch(), 0);
+        commits.iter().any(|took| {
+            watch.submitted(at(now), bytes);
+            now += took;
+            watch.review(at(now), || false);
+            watch.group_ended(at(now), 1);
+            watch.report(at(now)).is_behind
+        })
+    }
+
+    #[test]
+    fn persistently_slow_syncs_are_reported() {
+        assert!(is_reported(100, &[300; 5]));
+        assert!(is_reported(100, &[400, 0, 0, 0].repeat(8)), "some commits need no sync");
+    }
+
+    #[test]
+    fn occasional_stalls_and_large_commits_are_not_reported() {
+        assert!(!is_reported(100, &[&[900, 400][..], &[5; 50]].concat().repeat(20)));
+        assert!(!is_reported(16 << 20, &[400; 20]));
     }
 
     #[test]

@@ -11,7 +11,8 @@ pub struct DiskReport {
     pub delay: Duration,
     /// Bytes of the writes that wait or are being written.
     pub queued_bytes: usize,
-    /// Whether this disk has lately been too slow for a put with the default timeout.
+    /// Whether this disk has lately been persistently slow, or too slow for a put with the
+    /// default timeout.
     pub is_behind: bool,
     /// Whether this disk has lately refused a write for lack of space.
     pub was_full: bool,
