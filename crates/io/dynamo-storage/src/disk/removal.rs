@@ -46,6 +46,10 @@ const WAITING_MAX: usize = 16;
 /// is freed all at once, but files live longer than that unless the write buffer is tiny.
 const SCAN_PAUSE: Duration = Duration::from_secs(1);
 
+/// With less free space than this, files get no second link. A small reserve is no sufficient margin:
+/// compaction can write hundreds of megabytes between two scans, while the links keep all its input.
+const FREE_BYTES_MIN: u64 = 512 << 20;
+
 /// Starts the thread that frees space. When it stops, the next opening frees what is left
 /// ([`finish`]).
 pub(super) fn start(common: Arc<Common>) -> io::Result<Worker> {
@@ -56,7 +60,7 @@ pub(super) fn start(common: Arc<Common>) -> io::Result<Worker> {
         while !stop.wait(if freed { Duration::ZERO } else { SCAN_PAUSE }) {
             // A nearly full disk needs each file's space at once: between two scans, a compaction
             // could write more than the reserve.
-            let scanned = if common.reserve.is_near() {
+            let scanned = if is_space_short(&common) {
                 files.release().map(|()| false)
             } else {
                 files.scan(&pause)
@@ -74,11 +78,15 @@ pub(super) fn start(common: Arc<Common>) -> io::Result<Worker> {
 /// Gives up the gradual removal of the present files, if the disk is nearly full. Call it before
 /// work that could fill the disk before the thread's next scan. That scan also retries after an error.
 pub(super) fn release_if_needed(common: &Common) {
-    if common.reserve.is_near()
+    if is_space_short(common)
         && let Err(error) = HeldFiles::new(&common.options.directory).release()
     {
         tracing::warn!(%error, "cannot free the space of deleted files at once");
     }
+}
+
+fn is_space_short(common: &Common) -> bool {
+    common.reserve.is_near() || common.reserve.free().bytes < FREE_BYTES_MIN
 }
 
 /// Deletes at once the files that a stop or a crash left over. Runs before the database is opened

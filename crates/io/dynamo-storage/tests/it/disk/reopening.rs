@@ -140,6 +140,20 @@ fn a_start_on_a_nearly_full_disk_drops_the_links_for_gradual_removal() {
     check(&engine, 1);
 }
 
+/// Compaction can fill such a disk between two scans of the links, however small the reserve is.
+#[test]
+fn a_small_disk_keeps_no_links_for_gradual_removal() {
+    let Some(disk) = Small::mount("size=64m") else { return };
+    let options = disk.options(1);
+    drop(RocksDbEngine::open(&options).unwrap());
+    let links = options.directory.join("removed");
+    fs::create_dir_all(&links).unwrap();
+    let file = NamedTempFile::new_in(&options.directory).unwrap();
+    fs::hard_link(file.path(), links.join("1")).unwrap();
+    let _engine = RocksDbEngine::open(&options).unwrap();
+    assert_eq!(fs::read_dir(links).unwrap().count(), 0);
+}
+
 #[test]
 fn reads_scans_and_buffered_writes_do_not_notice_a_reopening() {
     let place = tempfile::tempdir().unwrap();
