@@ -15,13 +15,16 @@ use dynamo_membership::{Member, MemberStatus, RevocationList};
 use dynamo_service::MemberNames;
 use dynamo_transport::{Endpoint, PeerName};
 use dynamo_types::NodeId;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 
 /// How soon to resolve a host name again while its node has no link.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// After this many [`RETRY`] pauses, the name of a linked node is resolved again too.
 const REFRESH_PAUSES: u32 = 30;
+
+/// Addresses of one host name that are tried. Each costs a concurrent handshake, and few machines have more.
+const ADDRESSES_MAX: usize = 16;
 
 /// The address of one node, and the task that resolves it.
 #[derive(Debug)]
@@ -206,10 +209,10 @@ async fn keep_resolved(endpoint: Weak<Endpoint>, name: PeerName, address: String
     while let Some(is_linked) = endpoint.upgrade().map(|endpoint| endpoint.is_linked(&name)) {
         if schedule.is_due(is_linked) {
             match (resolve(&address, only_ipv4).await, endpoint.upgrade()) {
-                (Ok(found), Some(endpoint)) if schedule.accept(found) => {
-                    endpoint.add_peer(&name, found)
+                (Ok(found), Some(endpoint)) => {
+                    update_address(&endpoint, &name, &found, &mut schedule).await;
                 }
-                (Ok(_), _) => {}
+                (Ok(_), None) => {}
                 (Err(error), _) => {
                     tracing::warn!(%name, address, %error, "cannot resolve a member's address");
                 }
@@ -217,6 +220,50 @@ async fn keep_resolved(endpoint: Weak<Endpoint>, name: PeerName, address: String
         }
         tokio::time::sleep(RETRY).await;
     }
+}
+
+/// Gives the transport, which dials one address per node, the best of a host name's addresses.
+async fn update_address(
+    endpoint: &Arc<Endpoint>,
+    name: &PeerName,
+    addresses: &[SocketAddr],
+    schedule: &mut Schedule,
+) {
+    let current = schedule.answer.filter(|current| addresses.contains(current));
+    let needs_probe = addresses.len() > 1 && (current.is_none() || !endpoint.is_linked(name));
+    let probed = if needs_probe { probe(endpoint, name, addresses).await } else { None };
+    if let Some(best) = probed.or(current).or(addresses.first().copied())
+        && schedule.accept(best)
+    {
+        endpoint.add_peer(name, best);
+    }
+}
+
+/// Tries all addresses concurrently, and returns the first at which the node answers. Failing that,
+/// returns one that refuses the handshake or belongs to another node, so that the dialler reports it.
+async fn probe(
+    endpoint: &Arc<Endpoint>,
+    name: &PeerName,
+    addresses: &[SocketAddr],
+) -> Option<SocketAddr> {
+    let mut probes = JoinSet::new();
+    for &address in addresses {
+        let endpoint = Arc::clone(endpoint);
+        probes.spawn(async move { (address, endpoint.identify(address).await) });
+    }
+    let mut refusing = None;
+    while let Some(probed) = probes.join_next().await {
+        match probed {
+            Ok((address, Ok(found))) if found == *name => return Some(address),
+            Ok((address, Err(error))) if !error.is_refusal() => {
+                tracing::debug!(%name, %address, %error, "cannot reach an address of a member");
+            }
+            // The maximum does not depend on the order of the replies, so the choice is stable.
+            Ok((address, _)) => refusing = refusing.max(Some(address)),
+            Err(error) => tracing::debug!(%name, %error, "an address probe did not finish"),
+        }
+    }
+    refusing
 }
 
 /// When to resolve a host name, and when to pass the answer to the transport.
@@ -246,16 +293,67 @@ impl Schedule {
     }
 }
 
-async fn resolve(address: &str, only_ipv4: bool) -> io::Result<SocketAddr> {
-    let mut found = tokio::net::lookup_host(address).await?;
-    let found = found.find(|found| found.is_ipv4() || !only_ipv4);
+async fn resolve(address: &str, only_ipv4: bool) -> io::Result<Vec<SocketAddr>> {
+    let found = tokio::net::lookup_host(address).await?;
+    let usable = found.filter(|found| found.is_ipv4() || !only_ipv4);
+    let usable: Vec<_> = usable.take(ADDRESSES_MAX).collect();
     let missing = "it has no IPv4 address, and this node listens on IPv4 only: see `listen`";
-    found.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, missing))
+    if usable.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::NotFound, missing));
+    }
+    Ok(usable)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::net::UdpSocket;
+
+    use dynamo_transport::certificates::Authority;
+    use dynamo_transport::{EndpointConfig, Event, Events, HelloConfig, Limits, Role};
+
     use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(30);
+
+    fn bind(authority: &Authority, name: &str) -> (Arc<Endpoint>, Events) {
+        let issued = authority.issue(Role::Node, &PeerName::new(name).unwrap()).unwrap();
+        let config = EndpointConfig {
+            listen: SocketAddr::from(([127, 0, 0, 1], 0)),
+            identity: issued.identity().unwrap(),
+            trust: authority.trust().unwrap(),
+            hello: HelloConfig { version_min: 1, version_max: 1, fingerprint: vec![1] },
+            // Waiting for a dead address would exceed the deadline.
+            limits: Limits {
+                handshake_timeout: 2 * DEADLINE,
+                idle_timeout: 2 * DEADLINE,
+                ..Limits::default()
+            },
+        };
+        let (endpoint, events) = Endpoint::bind(config).unwrap();
+        (Arc::new(endpoint), events)
+    }
+
+    #[tokio::test]
+    async fn a_member_is_reached_although_its_first_addresses_are_dead_or_wrong() {
+        let authority = Authority::create("test").unwrap();
+        let dead = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let [(member, _member_events), (other, _other_events)] =
+            ["member", "other"].map(|name| bind(&authority, name));
+        let name = &member.identity().name;
+        let addresses =
+            [dead.local_addr(), other.local_address(), member.local_address()].map(Result::unwrap);
+        // In the second case, the address that was chosen earlier has died.
+        for (own, answer) in [("a", None), ("b", Some(addresses[0]))] {
+            let (endpoint, mut events) = bind(&authority, own);
+            let mut schedule = Schedule { answer, pauses_left: REFRESH_PAUSES };
+            let connect = async {
+                update_address(&endpoint, name, &addresses, &mut schedule).await;
+                events.next().await
+            };
+            let event = tokio::time::timeout(DEADLINE, connect).await.unwrap();
+            assert!(matches!(event, Some(Event::Connected { .. })) && endpoint.is_linked(name));
+        }
+    }
 
     #[test]
     fn a_name_is_resolved_at_every_pause_without_a_link_and_rarely_with_one() {
@@ -270,8 +368,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_socket_for_ipv4_is_given_no_other_address() {
-        assert!(resolve("localhost:7100", true).await.unwrap().is_ipv4());
-        assert!(resolve("[::1]:7100", false).await.unwrap().is_ipv6());
+        assert!(resolve("localhost:7100", true).await.unwrap().iter().all(SocketAddr::is_ipv4));
+        assert!(resolve("[::1]:7100", false).await.unwrap()[0].is_ipv6());
         resolve("[::1]:7100", true).await.unwrap_err();
     }
 }
