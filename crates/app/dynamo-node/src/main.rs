@@ -31,7 +31,9 @@ fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    match execute(arguments.command, &matches) {
+    let outcome = execute(arguments.command, &matches);
+    logging::flush();
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if is_closed_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -51,7 +53,7 @@ fn is_closed_pipe(error: &anyhow::Error) -> bool {
 
 fn report(error: &str) {
     // If standard error cannot be written, the exit code still reports the failure.
-    let _written = writeln!(io::stderr(), "dynamo-node: {error}");
+    let _written = logging::print_line(&format!("dynamo-node: {error}"));
 }
 
 fn execute(command: Command, matches: &ArgMatches) -> Result<()> {
@@ -211,6 +213,8 @@ fn config(arguments: &ConfigArguments) -> Result<()> {
     start_log(&settings::Settings { log_filter: "warn".to_owned(), ..settings.clone() });
     let checked = run::check(&settings)?;
     run::check_machine(&settings, &checked)?;
+    // Warnings come before the verdict.
+    logging::flush();
     writeln!(
         stdout(),
         "{}: sound, node {} of cluster {}",

@@ -69,6 +69,7 @@ pub fn run_with_reload(
         Threads::start(settings.thread_count(cores)).map_err(system("start the runtime"))?;
     let served = threads.block_on(serve_until_stopped(settings, Arc::new(load), &threads));
     threads.stop();
+    logging::flush();
     served
 }
 

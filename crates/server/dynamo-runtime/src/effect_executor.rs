@@ -221,7 +221,7 @@ impl EffectExecutor {
                      start the node again if no service manager does"
                 );
                 // A regular end would still answer requests and store what is queued.
-                std::process::abort();
+                dynamo_service::log_queue::flush_and_abort();
             }
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
                 self.scan(ScanRequest { scan, column, from, to, rows_max, bytes_max }, false)

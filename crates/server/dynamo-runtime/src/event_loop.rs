@@ -203,7 +203,7 @@ impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             tracing::error!("the state machine panicked: the process ends");
-            std::process::abort();
+            dynamo_service::log_queue::flush_and_abort();
         }
     }
 }

@@ -67,7 +67,7 @@ impl DataFormat {
         if let Err(error) = self.prepare(format, engine) {
             let error = error.as_ref();
             tracing::error!(error, %format, "this node cannot change its data to the cluster's format");
-            std::process::abort();
+            dynamo_service::log_queue::flush_and_abort();
         }
         if let Some(endpoint) = self.endpoint.upgrade() {
             endpoint.require_node_version(format.0);

@@ -1,7 +1,7 @@
 //! The audit log: who administered the node, who signed in, and who was refused.
 //!
 //! Its lines have the target `audit` and the level `info`, so the log's limit on repeated warnings
-//! does not apply. An administrative operation always gets its line. Anybody can cause refusals, so
+//! does not apply. Administrative operations are never rate-limited. Anybody can cause refusals, so
 //! they have limits of their own. No line holds a token, a query, a key or a value.
 
 mod details;

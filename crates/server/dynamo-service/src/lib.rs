@@ -38,6 +38,7 @@ pub mod clock;
 mod door;
 mod expiries;
 pub mod input;
+pub mod log_queue;
 pub mod mailbox;
 mod member_names;
 pub mod memory;

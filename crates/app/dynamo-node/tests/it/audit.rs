@@ -110,7 +110,7 @@ fn text_of_users_forges_neither_lines_nor_fields() {
         let change = format!(r#"{{"changes": [{{"join": "{forged}"}}]}}"#);
         assert_eq!(ask(("POST", "/v1/cluster/plan"), &change), 409);
         assert_eq!(ask(("GET", "/v1/kv/%0AFORGED\u{2028}"), ""), 403);
-        let log = cluster.log(1);
+        let log = cluster.wait_for_log(1, "refusal");
         assert_eq!((log.lines().count(), log.matches("FORGED").count()), (2, 4), "{log}");
         assert!(log.chars().all(|c| matches!(c, ' '..='~' | '\n')), "{log}");
         assert!(!log.contains(r#"outcome="ok""#), "{log}");

@@ -182,7 +182,7 @@ fn a_revocation_reaches_a_member_that_was_away_and_outlasts_restarts() {
     let revoked = post(&cluster, "shop/certificate.pem").json();
     assert_eq!(revoked["holder"], "shop.admin.dynamo");
     assert_eq!(revoked["unconfirmed"], json!(["node-3"]));
-    assert!(cluster.log(1).contains("revoke shop.admin.dynamo"), "the audit log names it");
+    cluster.wait_for_log(1, "revoke shop.admin.dynamo");
     cluster.kill(1);
     cluster.run(3);
     cluster.wait(3, "there", |_| true);
@@ -197,7 +197,9 @@ fn a_revocation_reaches_a_member_that_was_away_and_outlasts_restarts() {
     assert_refused(&cluster);
     let is_audited =
         |line: &str| line.contains("audit") && line.contains("certificate was revoked");
-    assert!(cluster.log(3).lines().any(|line| is_audited(line) && line.contains("shop.admin")));
+    until("the refusal is audited", || {
+        cluster.log(3).lines().any(|line| is_audited(line) && line.contains("shop.admin"))
+    });
 
     cluster.terminate(3);
     cluster.kill(2);

@@ -201,6 +201,15 @@ impl Cluster {
         std::fs::read_to_string(self.nodes.log(number)).unwrap_or_default()
     }
 
+    /// Waits until a node's log has a complete line with `expected`, and returns the log. A background
+    /// thread writes the log, so a line may appear after the reply to its request.
+    pub(crate) fn wait_for_log(&self, number: usize, expected: &str) -> String {
+        until(expected, || {
+            self.log(number).split_once(expected).is_some_and(|(_, rest)| rest.contains('\n'))
+        });
+        self.log(number)
+    }
+
     /// Sends SIGHUP, and waits until the node has logged `expected` once more.
     pub(crate) fn reload(&self, number: usize, expected: &str) {
         let count = || self.log(number).matches(expected).count();

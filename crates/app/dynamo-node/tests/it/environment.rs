@@ -1,12 +1,15 @@
 //! What a machine can do to a node: limits, a broken log, a full disk, other editors, new addresses.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs::{self, File, Permissions};
+use std::io::{ErrorKind, Read as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::process::Command;
 
 use crate::cluster::{Cluster, errors, until};
-use crate::http_client::{get, request};
+use crate::http_client::{Connection, get, request};
 use crate::large_keys::wait_connected;
+
+const DROPPED_LINES: &str = "dynamo_log_lines_dropped_total";
 
 /// Starts a node from a shell that runs `prelude` first, and waits until the node serves.
 fn run_after(cluster: &mut Cluster, number: usize, prelude: &str) {
@@ -22,6 +25,43 @@ fn run_after(cluster: &mut Cluster, number: usize, prelude: &str) {
 fn a_node_survives_a_log_that_cannot_be_written() {
     let mut cluster = Cluster::create(3);
     run_after(&mut cluster, 1, "exec 2>/dev/full");
+    until("failed writes are counted", || cluster.metric(1, DROPPED_LINES) > 0);
+    assert!(cluster.terminate(1).success());
+}
+
+#[test]
+fn an_unread_log_blocks_neither_requests_nor_shutdown_and_dropped_lines_are_counted() {
+    let mut cluster = Cluster::create_alone("log.filter = 'error'", &[]);
+    let path = cluster.path("pipe");
+    assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
+    let mut pipe =
+        File::options().read(true).custom_flags(nix::libc::O_NONBLOCK).open(&path).unwrap();
+    run_after(&mut cluster, 1, &format!("exec 2>'{}'", path.display()));
+    cluster.wait_ready(1);
+
+    // Each request logs an audit line of about 4 KiB.
+    let changes = vec![serde_json::json!({"leave": "x".repeat(60)}); 60];
+    let plan = serde_json::json!({"changes": changes}).to_string();
+    let flood = |count: u64| {
+        let mut connection = Connection::open(cluster.http(1));
+        for _ in 0..count {
+            let reply = connection.request("POST", "/v1/cluster/plan", &[], Some(plan.as_bytes()));
+            assert_eq!(reply.status, 409);
+        }
+    };
+    flood(1500);
+    assert_eq!(request(cluster.http(1), "PUT", "/v1/kv/b/k", &[], Some(b"v")).status, 204);
+    let dropped = cluster.metric(1, DROPPED_LINES);
+    assert!(dropped > 0);
+
+    let mut log = String::new();
+    until("the audit log reports its gap", || {
+        assert_eq!(pipe.read_to_string(&mut log).unwrap_err().kind(), ErrorKind::WouldBlock);
+        log.ends_with(&format!("audit: dropped lines count={dropped}\n"))
+    });
+    assert_eq!(log.matches("audit: administration").count() as u64 + dropped, 1500);
+
+    flood(300);
     assert!(cluster.terminate(1).success());
 }
 
@@ -29,7 +69,7 @@ fn a_node_survives_a_log_that_cannot_be_written() {
 fn the_soft_limit_on_open_files_rises_and_connections_fit_the_hard_one() {
     let mut cluster = Cluster::create(3);
     run_after(&mut cluster, 1, "ulimit -Sn 100; ulimit -Hn 1024");
-    assert!(cluster.log(1).contains("limit=1024 connections_max=448"));
+    cluster.wait_for_log(1, "limit=1024 connections_max=448");
 }
 
 #[test]
@@ -40,14 +80,14 @@ fn the_variables_of_a_kubernetes_service_cause_only_warnings() {
         1,
         "export DYNAMO_SERVICE_HOST=127.0.0.1 DYNAMO_PORT=tcp://127.0.0.1:1",
     );
-    assert!(cluster.log(1).contains("ignoring environment variable DYNAMO_PORT"));
+    cluster.wait_for_log(1, "ignoring environment variable DYNAMO_PORT");
 }
 
 #[test]
 fn data_and_tokens_are_private_and_wider_permissions_cause_warnings() {
     let mut cluster = Cluster::create_on_machines(3);
     run_after(&mut cluster, 1, "umask 022");
-    cluster.kill(1);
+    assert!(cluster.terminate(1).success());
     assert!(!cluster.log(1).contains("chmod"));
     let path = |name| cluster.path("node-1").join(name);
     let mode = |name| path(name).metadata().unwrap().permissions().mode() & 0o777;
@@ -57,6 +97,7 @@ fn data_and_tokens_are_private_and_wider_permissions_cause_warnings() {
         fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
     }
     run_after(&mut cluster, 1, "umask 022");
+    assert!(cluster.terminate(1).success());
     assert_eq!(cluster.log(1).matches("chmod go=").count(), widened.len());
 }
 

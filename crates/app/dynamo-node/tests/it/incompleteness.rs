@@ -16,6 +16,7 @@ fn killed() -> Cluster {
         let put = request(cluster.http(1), "PUT", &target, &[], Some(&[7; 300]));
         assert_eq!(put.status, 204, "{put:?}");
     }
+    cluster.wait_for_log(1, "listening");
     cluster.kill(1);
     cluster
 }
@@ -25,7 +26,7 @@ fn start_again(cluster: &mut Cluster) -> String {
     std::fs::remove_file(cluster.path("node-1/log")).unwrap();
     cluster.run(1);
     cluster.wait_ready(1);
-    cluster.log(1)
+    cluster.wait_for_log(1, "listening")
 }
 
 /// Waits until the other nodes have filled the first one, and checks that it still knows this after

@@ -50,7 +50,7 @@ fn a_node_joins_gets_its_share_and_another_leaves() {
     assert_eq!(cluster.member(1, added)["replicas"], 0);
     cluster
         .wait(added, "joining", |ready| ready.status == 200 && ready.json()["state"] == "joining");
-    assert!(cluster.log(added).contains("this node is joining"), "{}", cluster.log(added));
+    cluster.wait_for_log(added, "this node is joining");
 
     change(&cluster, 1, &json!([{ "join": format!("node-{added}") }]));
     until("it has its share", || cluster.member(2, added)["state"] == "member");
@@ -66,11 +66,7 @@ fn a_node_joins_gets_its_share_and_another_leaves() {
     let refused = get(cluster.http(2), "/v1/kv/b/k");
     assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
     assert!(refused.json()["detail"].as_str().unwrap().contains("was removed"));
-    assert!(
-        cluster.log(2).contains("this node was removed from the cluster"),
-        "{}",
-        cluster.log(2)
-    );
+    cluster.wait_for_log(2, "this node was removed from the cluster");
     assert!(cluster.terminate(2).success());
     for at in [1, 3, added] {
         keys.iter().for_each(|key| check(&cluster, at, key));

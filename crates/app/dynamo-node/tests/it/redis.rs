@@ -93,7 +93,7 @@ fn pipelined_increments_at_all_nodes_get_distinct_numbers_and_outlast_a_killed_n
     assert_eq!(second.call("SET session s EX 1000"), "OK");
     assert_eq!(first.call("FLUSHDB"), "OK");
     assert_eq!(second.call("EXISTS hits session"), "0");
-    assert!(cluster.log(1).contains("flushdb"), "the audit log has the flush");
+    cluster.wait_for_log(1, "flushdb");
     assert!(cluster.terminate(1).success());
 }
 

@@ -135,8 +135,8 @@ fn liveness_is_shown_and_a_start_does_not_wait_for_dead_members() {
     cluster.run(3);
     cluster.wait_ready(3);
     until("it is back", || has(&cluster, 2, "node-3", "liveness", "up"));
-    let log = cluster.log(2);
-    assert!(log.contains("liveness=\"down\"") && log.contains("liveness=\"up\""), "{log}");
+    cluster.wait_for_log(2, "liveness=\"down\"");
+    cluster.wait_for_log(2, "liveness=\"up\"");
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn a_script_that_one_node_has_loaded_runs_atomically_through_all() {
 
 #[test]
 fn a_refused_script_changes_nothing_and_has_a_code_of_its_own() {
-    let cluster = redis::start();
+    let mut cluster = redis::start();
     for database in [0, 100] {
         let [mut client, mut other, _] = clients(&cluster, database);
         for (rest, expected) in [
@@ -95,6 +95,7 @@ fn a_refused_script_changes_nothing_and_has_a_code_of_its_own() {
 
     let mut client = Client::connect(&cluster, 1);
     (0..100).for_each(|_| check(&mut client, "EVAL 'return 1' 2 a b", "CROSSSLOT"));
+    assert!(cluster.terminate(1).success());
     let lines = cluster.log(1).matches("e0e1f9fabfc9d4800c877a703b823ac0578ff8db").count();
     assert!((1..100).contains(&lines), "{lines} lines");
 }

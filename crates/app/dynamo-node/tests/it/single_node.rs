@@ -34,9 +34,9 @@ fn a_single_node_makes_its_files_and_finds_its_data_again() {
             status
         );
         assert_eq!(cluster.status_with_token(1, "not-the-token-of-this-node"), 401);
-        assert!(cluster.log(1).contains("one copy (N = 1)"));
+        cluster.wait_for_log(1, "one copy (N = 1)");
         let client = directory.join("client/client.toml");
-        assert!(cluster.log(1).contains(&format!("dynamo --config {}", client.display())));
+        cluster.wait_for_log(1, &format!("dynamo --config {}", client.display()));
         assert!(client.is_file() && cluster.terminate(1).success());
     }
     let mut check = with_addresses(&cluster, &["config", "--check", "--single-node"]);

@@ -188,7 +188,7 @@ fn a_node_starts_on_a_new_volume_and_need_not_write_to_its_identity() {
     std::fs::remove_dir_all(cluster.path("node-1/data")).unwrap();
     cluster.run(1);
     cluster.wait(1, "there again", |_| true);
-    assert!(cluster.log(1).contains("this node ran before and its database is gone"));
+    cluster.wait_for_log(1, "this node ran before and its database is gone");
 }
 
 #[test]

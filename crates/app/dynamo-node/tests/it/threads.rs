@@ -28,7 +28,7 @@ async fn all_listeners_of_a_cluster_serve_at_once() {
         let ready = secure().and_then(|mut open| open.try_request("GET", "/readyz", &[], None));
         ready.is_ok_and(|response| response.status == 200)
     });
-    assert!(cluster.log(1).contains("threads=3"));
+    cluster.wait_for_log(1, "threads=3");
 
     let mut counters = [1, 1, 2, 2].map(|number| redis::Client::connect(&cluster, number));
     counters.iter_mut().for_each(|client| client.send(&"INCR hits\n".repeat(250)));

@@ -1,4 +1,4 @@
-//! CPU time and memory of this process, as the operating system reports them.
+//! CPU time, memory and dropped log lines of this process.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use nix::sys::resource::{Usage, UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 
 use super::text::TextFormat;
+use crate::log_queue::STANDARD_ERROR;
 
 /// User and system time of the calling thread.
 #[must_use]
@@ -23,6 +24,10 @@ pub fn process_cpu() -> Option<(Duration, Duration)> {
 }
 
 pub(super) fn render(page: &mut TextFormat, state_machine_cpu: Option<Duration>) {
+    let dropped = STANDARD_ERROR.dropped();
+    let samples = [("general", dropped.general), ("audit", dropped.audit)];
+    let help = "Log lines dropped because standard error was blocked or failed.";
+    page.family("dynamo_log_lines_dropped_total", "counter", help, "log", samples);
     if let Some(time) = state_machine_cpu {
         let help = "User and system time of the thread that runs the state machine.";
         page.counter("dynamo_state_machine_cpu_seconds", help, time.as_secs_f64());
