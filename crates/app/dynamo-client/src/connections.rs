@@ -45,7 +45,7 @@ pub(crate) struct NodeLink {
     state: Mutex<LinkState>,
     /// Notified when a reply arrives during a probe, and when the link breaks.
     replied: Notify,
-    /// Notified while the node is suspected.
+    /// Notified at each review while the node is suspected and another node is not.
     suspected: Notify,
     wake_monitor: Arc<Notify>,
 }
@@ -53,11 +53,11 @@ pub(crate) struct NodeLink {
 #[derive(Debug)]
 struct LinkState {
     /// The requests that wait, by id. The client's limit on requests in flight bounds them.
-    waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
+    waiting: BTreeMap<u64, Pending>,
     /// The requests that the node holds back until a key changes, by id. It owes no reply to them yet,
     /// so they say nothing about its speed. The node refuses them beyond a few hundred. If it dies
     /// meanwhile, the transport's idle timeout breaks the link.
-    held: BTreeMap<u64, oneshot::Sender<Reply>>,
+    held: BTreeMap<u64, Pending>,
     next_id: u64,
     broken: bool,
     latency: Latency,
@@ -70,6 +70,13 @@ struct LinkState {
     health: Health,
     /// The id of the latest probe. Probes count only for `health`, and not for the fields above.
     probe_id: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Pending {
+    answer: oneshot::Sender<Reply>,
+    /// From this time on, the request times out if its node is suspected and another node is not.
+    abandon_at: Option<Instant>,
 }
 
 impl NodeLink {
@@ -137,21 +144,25 @@ impl NodeLink {
         request: Request,
         wait: Duration,
     ) -> Result<Reply, AttemptError> {
-        self.ask_as(false, request, wait).await
+        self.ask_as(false, request, wait, None).await
     }
 
     /// Like [`ask`](Self::ask), and tells the node whether the request is part of bulk work.
+    /// After `abandon_after`, the request also times out if the node is suspected.
     pub(crate) async fn ask_as(
         &self,
         is_bulk: bool,
         request: Request,
         wait: Duration,
+        abandon_after: Option<Duration>,
     ) -> Result<Reply, AttemptError> {
         let request = self.readable(request)?;
         let lane = lane_of(&request);
         let hold = hold_of(&request);
-        let due_at = clock::now() + hold;
+        let sent_at = clock::now();
+        let due_at = sent_at + hold;
         let (answer, answered) = oneshot::channel();
+        let pending = Pending { answer, abandon_at: abandon_after.map(|after| sent_at + after) };
         let id = {
             let mut state = self.state();
             if state.broken {
@@ -166,23 +177,24 @@ impl NodeLink {
                 }
                 state.unanswered_since.get_or_insert(due_at);
                 state.health.request_sent(due_at);
-                state.waiting.insert(id, answer);
+                state.waiting.insert(id, pending);
             } else {
-                state.held.insert(id, answer);
+                state.held.insert(id, pending);
             }
             id
         };
         // Removes the request from its map in every case, even if the caller drops the future.
         let _guard = WaitingGuard { link: self, id };
         let frame = encode_client(&ClientFrame::Request { id, request });
+        self.note_size(&frame);
         self.sender.send(lane, frame).map_err(|error| match error {
             SendError::QueueFull => AttemptError::QUEUE_FULL,
             SendError::Gone | SendError::TooLong { .. } => AttemptError::NotSent,
         })?;
         let result = match tokio::time::timeout(hold + wait, answered).await {
             Ok(Ok(reply)) => Ok(reply),
-            Ok(Err(_)) => Err(AttemptError::Lost),
-            Err(_) => Err(AttemptError::TimedOut),
+            Ok(Err(_)) if self.state().broken => Err(AttemptError::Lost),
+            Ok(Err(_)) | Err(_) => Err(AttemptError::TimedOut),
         };
         let (now, mut state) = (clock::now(), self.state());
         if hold.is_zero() {
@@ -190,7 +202,7 @@ impl NodeLink {
             if result.is_ok() {
                 state.health.record_latency(now, now - due_at);
             }
-        } else if result == Err(AttemptError::TimedOut) {
+        } else if result == Err(AttemptError::TimedOut) && now >= due_at {
             // Only the time after the end of the hold counts against the node.
             state.latency.record(now, now - due_at);
             if state.replied_at.is_none_or(|at| at < due_at) {
@@ -246,6 +258,12 @@ impl NodeLink {
         Err(AttemptError::Refused(Failure::Invalid { reason: Invalid::Unsupported, detail }))
     }
 
+    fn note_size(&self, frame: &Bytes) {
+        if frame.len() >= LARGE_VALUE_BYTES {
+            self.state().health.record_large_value(clock::now());
+        }
+    }
+
     fn answer(&self, id: u64, reply: Reply) {
         let waiting = {
             let (now, mut state) = (clock::now(), self.state());
@@ -262,7 +280,7 @@ impl NodeLink {
             state.unanswered_since = owes_more.then_some(now);
             waiting
         };
-        if waiting.is_none_or(|waiting| waiting.send(reply).is_err()) {
+        if waiting.is_none_or(|waiting| waiting.answer.send(reply).is_err()) {
             debug!(node = %self.node, id, "a reply that nobody waits for any more");
         }
     }
@@ -441,6 +459,7 @@ impl Connections {
 }
 
 fn accept(link: &NodeLink, frame: Bytes) {
+    link.note_size(&frame);
     match decode_client(frame) {
         Ok(ClientFrame::Reply { id, reply }) => link.answer(id, reply),
         Ok(ClientFrame::Request { .. }) => {

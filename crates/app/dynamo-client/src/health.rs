@@ -12,6 +12,10 @@ use tokio::time::Instant;
 pub(crate) const PROMPT: Duration = Duration::from_millis(50);
 /// How long a probed node may stay silent. With [`PROMPT`], a read still finishes within 300 ms.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
+/// Replaces [`PROBE_TIMEOUT`] for [`CONGESTION_TIME`] after a large value. Its packets can overflow
+/// socket buffers, and the link is then silent until QUIC retransmits them.
+const CONGESTED_PROBE_TIMEOUT: Duration = Duration::from_millis(600);
+const CONGESTION_TIME: Duration = Duration::from_secs(2);
 /// A node that is short of memory may drop a reply, so an unanswered probe is eventually replaced.
 const PROBE_LOST_AFTER: Duration = Duration::from_secs(2);
 /// How often a suspected node is probed.
@@ -48,6 +52,8 @@ pub(crate) struct Health {
     status: Status,
     /// The shortest round trip so far.
     round_trip: Duration,
+    /// When the last reply arrived.
+    replied_at: Option<Instant>,
     /// When the last prompt reply arrived.
     prompt_at: Option<Instant>,
     /// Since when the node has owed a reply without any sign of life.
@@ -55,6 +61,7 @@ pub(crate) struct Health {
     /// When the unanswered probe was sent. There is at most one.
     probe_sent_at: Option<Instant>,
     probe_answered_at: Option<Instant>,
+    large_value_at: Option<Instant>,
     /// The traffic when the unanswered probe was first reviewed, or at the last progress since.
     traffic: Option<Traffic>,
 }
@@ -64,10 +71,12 @@ impl Health {
         Self {
             status: Status::Healthy,
             round_trip,
+            replied_at: None,
             prompt_at: None,
             silent_since: None,
             probe_sent_at: None,
             probe_answered_at: None,
+            large_value_at: None,
             traffic: None,
         }
     }
@@ -91,10 +100,11 @@ impl Health {
         self.probe_sent_at.is_some()
     }
 
-    /// Whether a write must wait for a probe, because no prompt reply arrived within `age_max`.
+    /// Whether a write must wait for a probe, because no reply arrived within `age_max`.
+    /// Slow replies count too, or every write to a saturated node would wait for a probe.
     /// A distant node is exempt: the probe would add a long round trip to the write.
     pub(crate) fn needs_probe(&self, now: Instant, age_max: Duration) -> bool {
-        self.round_trip <= PROMPT && !self.was_prompt_within(now, age_max)
+        self.round_trip <= PROMPT && self.replied_at.is_none_or(|at| now - at > age_max)
     }
 
     pub(crate) fn request_sent(&mut self, now: Instant) {
@@ -108,6 +118,7 @@ impl Health {
 
     /// Any reply, however late, ends the silence.
     pub(crate) fn reply_arrived(&mut self, now: Instant, owes_more: bool) {
+        self.replied_at = Some(now);
         self.silent_since = (owes_more || self.is_probing()).then_some(now);
     }
 
@@ -136,6 +147,11 @@ impl Health {
         self.silent_since = self.silent_since.and(Some(now));
     }
 
+    /// Notes that a large request was sent, or that a large reply arrived.
+    pub(crate) fn record_large_value(&mut self, now: Instant) {
+        self.large_value_at = Some(now);
+    }
+
     /// Counts a transfer in progress as a sign of life. An upload counts only if it is acknowledged.
     pub(crate) fn record_traffic(&mut self, now: Instant, traffic: Traffic) {
         let before = *self.traffic.get_or_insert(traffic);
@@ -148,7 +164,9 @@ impl Health {
 
     /// Updates the status, and returns whether to send a probe.
     pub(crate) fn review(&mut self, now: Instant, nodes: Summary) -> bool {
-        if self.has_ignored_probe_for(now, PROBE_TIMEOUT) && nodes.are_others_prompt() {
+        let is_congested = self.large_value_at.is_some_and(|at| now - at < CONGESTION_TIME);
+        let timeout = if is_congested { CONGESTED_PROBE_TIMEOUT } else { PROBE_TIMEOUT };
+        if self.has_ignored_probe_for(now, timeout) && nodes.are_others_prompt() {
             self.status = Status::Suspected;
         }
         if let Some(sent_at) = self.probe_sent_at {
@@ -293,11 +311,19 @@ mod tests {
     }
 
     #[test]
-    fn a_write_needs_a_recent_prompt_reply_unless_the_node_is_distant() {
+    fn a_link_with_large_values_may_be_silent_for_longer() {
+        let mut nodes = Nodes::new([0; 3]);
+        nodes.all[0].record_large_value(nodes.now);
+        assert_eq!(nodes.run(649, [NEVER, 1, 1]), Status::Healthy);
+        assert_eq!(nodes.run(1, [NEVER, 1, 1]), Status::Suspected);
+    }
+
+    #[test]
+    fn a_write_needs_a_recent_reply_unless_the_node_is_distant() {
         let (now, mut node) = (crate::clock::now(), Health::new(ms(1)));
-        node.record_latency(now, ms(400));
         assert!(node.needs_probe(now, PROMPT));
-        node.record_latency(now, ms(5));
+        node.reply_arrived(now, true);
+        node.record_latency(now, ms(400));
         assert!(!node.needs_probe(now + ms(50), PROMPT) && node.needs_probe(now + ms(51), PROMPT));
         assert!(!Health::new(ms(51)).needs_probe(now, PROMPT));
     }

@@ -1,6 +1,5 @@
 //! The attempts at one request: which node gets each, how long it may take, and when to give up.
 
-use std::future::pending;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -33,7 +32,7 @@ const WRITE_FAILOVER_MIN: Duration = Duration::from_millis(500);
 /// outcome, so this is as long as the nodes' default request timeout.
 const SUSPECT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A write that can be retried probes its node first if the last prompt reply is older than this.
+/// A write that can be retried probes its node first if the last reply is older than this.
 /// Otherwise it would pay [`WRITE_FAILOVER_MIN`] for a fault that began long ago.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
@@ -70,7 +69,9 @@ pub(crate) struct CallOptions {
 impl CallOptions {
     /// How soon an attempt at a suspected node is abandoned. Administrative changes keep waiting.
     fn abandon_after(&self) -> Option<Duration> {
-        if !self.changes {
+        if self.only.is_some() {
+            None
+        } else if !self.changes {
             Some(Duration::ZERO)
         } else if self.is_retryable_write() {
             Some(WRITE_FAILOVER_MIN)
@@ -184,12 +185,7 @@ impl Client {
             };
             let wait = left.min(allowed + REPLY_TRANSIT_MAX);
             let abandon_after = options.abandon_after().filter(|_| attempts < inner.attempts_max);
-            let failover_at = abandon_after.map(|after| began + after);
-            let result = tokio::select! {
-                biased;
-                result = link.ask_as(self.is_bulk, request(attempt), wait) => result,
-                () = self.failover(&options, &link, failover_at) => Err(AttemptError::TimedOut),
-            };
+            let result = link.ask_as(self.is_bulk, request(attempt), wait, abandon_after).await;
             let error = match result {
                 Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
                 Ok(reply) => return Ok((link.node, reply)),
@@ -235,23 +231,6 @@ impl Client {
         self.zone.as_ref().is_some_and(|zone| !self.inner.cluster.is_in_zone(node, zone))
     }
 
-    /// Waits until the link's node is suspected and another node can take the request, and at least
-    /// until `earliest`. Never returns if `earliest` is `None`.
-    async fn failover(&self, options: &CallOptions, link: &NodeLink, earliest: Option<Instant>) {
-        let Some(mut check_at) = earliest else { return pending().await };
-        loop {
-            link.suspicion().await;
-            sleep_until(check_at).await;
-            let other = self.choose(options, None, &[link.node]);
-            if link.status() == Status::Suspected
-                && other.is_some_and(|other| other.status() != Status::Suspected)
-            {
-                return;
-            }
-            check_at = clock::now() + PROMPT;
-        }
-    }
-
     /// Like [`reach`](Self::reach), but a write first checks that its node is alive. A write that was
     /// never sent can safely go elsewhere, while one sent to a dead node has an unknown outcome.
     async fn reach_live(
@@ -276,7 +255,7 @@ impl Client {
                     biased;
                     () = sleep_until(deadline) => return None,
                     () = replied => {}
-                    () = self.failover(options, &link, Some(now)) => continue,
+                    () = link.suspicion() => continue,
                     () = sleep_until(send_anyway_at), if can_fail_over => {}
                 }
             }

@@ -34,6 +34,9 @@ impl Connections {
             }
             let summary = Summary::of(now, links.iter().map(|link| link.state().health));
             links.iter().for_each(|link| link.review(now, summary));
+            if links.iter().any(|link| link.status() != Status::Suspected) {
+                links.iter().for_each(|link| link.abandon_requests(now));
+            }
             if links.into_iter().all(|link| link.state().health.is_idle()) {
                 self.wake_monitor.notified().await;
             }
@@ -46,15 +49,12 @@ impl NodeLink {
         self.state().health.status()
     }
 
-    /// Waits until the node is suspected.
+    /// Waits until a review finds that this node is suspected and another node is not.
     pub(crate) async fn suspicion(&self) {
-        let suspected = self.suspected.notified();
-        if self.status() != Status::Suspected {
-            suspected.await;
-        }
+        self.suspected.notified().await;
     }
 
-    /// Probes the node unless it has replied promptly within `age_max`. The returned future waits
+    /// Probes the node unless it has replied within `age_max`. The returned future waits
     /// until any reply arrives or the link breaks. Concurrent callers share one probe.
     pub(crate) fn probe_if_stale(&self, age_max: Duration) -> Option<impl Future<Output = ()>> {
         let (now, mut state) = (clock::now(), self.state());
@@ -79,9 +79,17 @@ impl NodeLink {
         if state.health.review(now, summary) {
             self.send_probe(now, &mut state);
         }
+        if before == Status::Healthy && state.health.status() == Status::Suspected {
+            debug!(node = %self.node, "avoiding a node that does not answer its probe");
+        }
+    }
+
+    /// Releases the requests that should stop waiting for this node, if it is suspected.
+    fn abandon_requests(&self, now: Instant) {
+        let state = &mut *self.state();
         if state.health.status() == Status::Suspected {
-            if before == Status::Healthy {
-                debug!(node = %self.node, "avoiding a node that does not answer its probe");
+            for requests in [&mut state.waiting, &mut state.held] {
+                requests.retain(|_, request| request.abandon_at.is_none_or(|at| now < at));
             }
             self.suspected.notify_waiters();
         }
