@@ -207,7 +207,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(clock_messages::samples());
     messages.extend(crate::comparison_messages::samples());
     messages.extend(crate::attempt_messages::samples());
-    let report = dynamo_messages::HealthReport::new(true, [NodeId(2), NodeId(3)]);
+    let report = HealthReport::new(true, [NodeId(2), NodeId(3)]);
     messages.push(("health", PeerMessage::Health(report)));
     messages.extend(crate::batch_messages::samples());
     messages.push((

@@ -5,6 +5,7 @@ mod disks;
 mod held_writes;
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::{HEALTH_FROM, HealthReport, PeerMessage};
@@ -28,14 +29,16 @@ const REVIEW_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub(crate) struct HealthState {
-    pub(crate) disks: Disks,
-    pub(crate) held_writes: HeldWrites,
+    disks: Disks,
+    held_writes: HeldWrites,
     is_stopping: bool,
     /// This node's report as of the last review, and the connected members that have received it.
     own: HealthReport,
     told: BTreeSet<NodeId>,
     /// The last report of each connected member.
     reports: BTreeMap<NodeId, HealthReport>,
+    /// The nodes whose last link led to a program that sends no reports.
+    older: BTreeSet<NodeId>,
     review_at: Instant,
     paused_until: Instant,
     resend_at: Instant,
@@ -58,6 +61,7 @@ impl HealthState {
             own: HealthReport::default(),
             told: BTreeSet::new(),
             reports: BTreeMap::new(),
+            older: BTreeSet::new(),
             review_at: now,
             paused_until: now,
             resend_at: now,
@@ -66,6 +70,24 @@ impl HealthState {
 
     pub(crate) fn poll_timeout(&self) -> Instant {
         self.held_writes.poll_timeout().map_or(self.review_at, |at| at.min(self.review_at))
+    }
+
+    pub(crate) fn disks(&self) -> &Disks {
+        &self.disks
+    }
+
+    /// Holds a write back until its primary has answered a probe, or is suspected.
+    pub(crate) fn hold(&mut self, primary: NodeId, write: HeldWrite) {
+        self.held_writes.hold(primary, write);
+    }
+
+    pub(crate) fn holds_writes(&self) -> bool {
+        !self.held_writes.is_empty()
+    }
+
+    /// Takes the writes that must be routed again, or have timed out. Routing may hold a write again.
+    pub(crate) fn release_writes(&mut self, base: &Base, has_new_ranking: bool) -> Vec<HeldWrite> {
+        self.held_writes.release(base, has_new_ranking)
     }
 
     /// Call this when anything has changed that the report or the ranking depends on.
@@ -86,6 +108,11 @@ impl Health<'_> {
         self.state.told.remove(&node);
         if self.base.is_reachable(node) {
             self.base.probes.connected(node);
+            if self.membership.may_ask(node, HEALTH_FROM) {
+                self.state.older.remove(&node);
+            } else {
+                self.state.older.insert(node);
+            }
         } else {
             self.base.probes.disconnected(node);
         }
@@ -139,8 +166,7 @@ impl Health<'_> {
         self.send_report();
 
         // An older program ignores the ranking, so any demotion would leave a key with two primaries.
-        let peers = self.membership.connected(self.base);
-        let is_shared = peers.iter().all(|node| self.membership.may_ask(*node, HEALTH_FROM));
+        let is_shared = self.state.older.is_disjoint(&members);
         let (state, Base { probes, ranking, .. }) = (&mut *self.state, &mut *self.base);
         let current =
             state.reports.iter().filter(|(it, _)| members.contains(it) && !probes.is_silent(**it));

@@ -75,7 +75,7 @@ impl Node {
     pub(super) fn review_health(&mut self) {
         self.send_probes();
         let has_changed = self.health().review();
-        let released = self.health.held_writes.release(&self.base, has_changed);
+        let released = self.health.release_writes(&self.base, has_changed);
         if has_changed || !released.is_empty() {
             self.requests().withdraw_from_slow_disk();
             for write in released {

@@ -229,7 +229,7 @@ impl Node {
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.base.operations.waiting() + self.requests.unlisted_gets() == 0
-            && self.health.held_writes.is_empty()
+            && !self.health.holds_writes()
             && !self.start.holds_requests()
             && !self.feeds.has_followers()
             && self.base.is_outbox_empty()

@@ -294,7 +294,8 @@ fn history_155_a_key_takes_any_number_of_possible_retries_while_a_node_is_down()
 
 #[test]
 fn an_original_in_a_hint_stays_deleted_after_its_retry_is_deleted_and_collected() {
-    for may_be_retry in [false, true] {
+    let by_native_client = Some(Attempt::InDoubt { age_ms: u32::MAX });
+    for (may_be_retry, attempt) in [(false, None), (true, None), (true, by_native_client)] {
         let mut script = Script::lockstep(4, 3);
         script.set_profile(Profile::Timestamp);
         let (replicas, others) = script.replicas_of("k");
@@ -303,7 +304,9 @@ fn an_original_in_a_hint_stays_deleted_after_its_retry_is_deleted_and_collected(
         let put = Mutation { retry: may_be_retry, options, ..script.mutation("k", Some("v"), &[]) };
         stored(&script.request(others[0], Request::Mutate(put.clone())));
         script.wait(SECOND);
-        let retry = Request::Mutate(Mutation { retry: true, ..put });
+        let mut extras = RequestExtras::default();
+        extras.attempt = attempt;
+        let retry = Request::Mutate(Mutation { retry: true, ..put }).with(extras);
         let context = stored(&script.request(replicas[0], retry));
         script.delete(replicas[0], "k", &[&context]);
         script.wait(2 * MINUTE);

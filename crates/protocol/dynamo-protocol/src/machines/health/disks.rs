@@ -51,11 +51,8 @@ impl Disks {
     }
 
     /// Whether any member has recently reported a delay.
-    pub(crate) fn has_delays(&mut self, now: Instant) -> bool {
-        if !self.delays.is_empty() {
-            self.delays.retain(|_, delay| now < delay.expires_at);
-        }
-        !self.delays.is_empty()
+    pub(crate) fn has_delays(&self, now: Instant) -> bool {
+        self.delays.values().any(|delay| now < delay.expires_at)
     }
 
     /// Returns whether this delay shows that the node's own disk is slow. At least half of its `peers`

@@ -20,7 +20,7 @@ pub(crate) struct HeldWrite {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct HeldWrites {
+pub(super) struct HeldWrites {
     /// The writes for each primary, oldest first. They count against `NodeConfig::requests_max`.
     by_primary: BTreeMap<NodeId, Vec<HeldWrite>>,
     /// No write has an earlier deadline. `None` if no write is held.
@@ -28,13 +28,13 @@ pub(crate) struct HeldWrites {
 }
 
 impl HeldWrites {
-    pub(crate) fn hold(&mut self, primary: NodeId, write: HeldWrite) {
+    pub(super) fn hold(&mut self, primary: NodeId, write: HeldWrite) {
         let earliest = self.earliest_deadline.get_or_insert(write.deadline);
         *earliest = write.deadline.min(*earliest);
         self.by_primary.entry(primary).or_default().push(write);
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.by_primary.is_empty()
     }
 
@@ -42,8 +42,7 @@ impl HeldWrites {
         self.earliest_deadline
     }
 
-    /// Takes the writes that must be routed again, or have timed out. Routing may hold a write again.
-    pub(crate) fn release(&mut self, base: &Base, has_new_ranking: bool) -> Vec<HeldWrite> {
+    pub(super) fn release(&mut self, base: &Base, has_new_ranking: bool) -> Vec<HeldWrite> {
         let Some(earliest) = self.earliest_deadline else { return Vec::new() };
         let now = base.now.monotonic;
         let mut released = Vec::new();

@@ -66,7 +66,7 @@ impl Homes<'_> {
             && request.is_write()
             && self.base.must_probe(home)
         {
-            return self.health.held_writes.hold(home, HeldWrite { origin, request, deadline });
+            return self.health.hold(home, HeldWrite { origin, request, deadline });
         }
         self.base.counters.puts_forwarded += u64::from(request.is_write());
         let relay = Relay {

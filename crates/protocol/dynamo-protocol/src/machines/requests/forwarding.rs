@@ -68,7 +68,10 @@ impl Requests<'_> {
                 }
                 ForwardEffect::Reply(reply) if self.may_start_over(&forward, &reply) => {
                     self.end(id);
-                    let (is_retry, attempt, entry_answer) = (forward.was_sent_before, None, None);
+                    // The application's own retry may have withdrawn the first attempt.
+                    let is_retry = forward.was_sent_before
+                        || matches!(reply, Reply::Failed(Failure::Overloaded { .. }));
+                    let (attempt, entry_answer) = (None, None);
                     let request = KeyRequest { is_retry, attempt, entry_answer, ..forward.request };
                     return self.begin_write(forward.origin, request, deadline);
                 }
@@ -84,11 +87,13 @@ impl Requests<'_> {
     }
 
     /// Whether an update has failed only because its candidates were asked while an attempt was in doubt,
-    /// and that attempt has since been withdrawn. Each round takes a `hop_timeout`, so the deadline
+    /// and that attempt has since been refused. Each round takes a `hop_timeout`, so the deadline
     /// bounds their number.
     fn may_start_over(&self, forward: &ForwardOperation, reply: &Reply) -> bool {
-        matches!(reply, Reply::Failed(Failure::Overloaded { .. }))
-            && matches!(forward.request.action, Action::Update { .. })
+        matches!(
+            reply,
+            Reply::Failed(Failure::Overloaded { .. } | Failure::NotEnoughReplicas { .. })
+        ) && matches!(forward.request.action, Action::Update { .. })
             && matches!(forward.request.attempt, Some(Attempt::TakesOver { .. }))
             && matches!(forward.origin, Origin::Client(_))
             && self.base.now.monotonic < forward.deadline

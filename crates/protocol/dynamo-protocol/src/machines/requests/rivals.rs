@@ -95,8 +95,9 @@ impl Requests<'_> {
     /// Marks an application's possible retry of a put or delete as a write of its own, if the last write
     /// wins. Otherwise every such write would be in doubt while any node is down (history 155).
     pub(super) fn mark_if_resent(&self, request: &mut KeyRequest) {
+        // The native client gives the greatest age to its own retries of such a write.
         if request.is_retry
-            && request.attempt.is_none()
+            && matches!(request.attempt, None | Some(Attempt::InDoubt { age_ms: u32::MAX }))
             && matches!(request.action, Action::Put { .. } | Action::Delete)
             && self.membership.format() >= RESENDING_FROM
             && self.is_last_write_wins(&request.name)

@@ -23,7 +23,7 @@ impl Requests<'_> {
         name: &ObjectName,
         options: &Options,
     ) -> bool {
-        if !self.health.disks.has_delays(now.monotonic) {
+        if !self.health.disks().has_delays(now.monotonic) {
             return false;
         }
         let quorums = self.quorums(name, options).checked();
@@ -44,7 +44,7 @@ impl Requests<'_> {
             fallbacks = self.preference().healthy_fallbacks(partition, holders.len());
             fallbacks.retain(|node| !holders.contains(node));
         }
-        let is_quick = |node: &NodeId| self.health.disks.delay(*node, now.monotonic) < patience;
+        let is_quick = |node: &NodeId| self.health.disks().delay(*node, now.monotonic) < patience;
         let local = self.relaxed_quorum(name, options, None).local;
         if local.is_some_and(|local| local.is_met_by(|node| is_quick(&node))) {
             return false;

@@ -55,7 +55,7 @@ impl Requests<'_> {
             && !Command::only_overwrite(commands)
             && self.base.must_probe(home)
         {
-            return self.health.held_writes.hold(home, HeldWrite { origin, request, deadline });
+            return self.health.hold(home, HeldWrite { origin, request, deadline });
         }
         let answers = relaxed.local.as_ref().map_or(r, |local| local.needed());
         let cancellable = self.cancellable_under(&request, answers);
@@ -128,14 +128,20 @@ impl Requests<'_> {
         // unless that takes the put to another site for nothing.
         let is_near = candidates.first().is_some_and(|first| !self.base.is_far(*first));
         let fastest = context.fastest.filter(|node| !(is_near && self.base.is_far(*node)));
-        let fastest = fastest.filter(|node| {
-            // An older program reports the delay of its disk, but no health.
-            let delay = self.health.disks.delay(*node, self.base.now.monotonic);
-            !self.base.is_avoided(*node) && delay.is_zero()
-        });
+        let fastest = fastest.filter(|node| !self.base.is_avoided(*node));
         let fastest = fastest.and_then(|f| candidates.iter().position(|node| *node == f));
         if let Some(place) = fastest {
             candidates[..=place].rotate_right(1);
+        }
+        // The ranking is off while an older program is a member, but all programs report disk delays.
+        let lags = |node| !self.health.disks().delay(node, self.base.now.monotonic).is_zero();
+        if let [first, second, ..] = candidates[..]
+            && first != self.base.here
+            && lags(first)
+            && !(lags(second) || self.base.is_avoided(second))
+            && self.registers.is_holder(self.registers.partition_of(position), second)
+        {
+            candidates.swap(0, 1);
         }
         candidates
     }
