@@ -1,7 +1,5 @@
 //! Log lines to standard error, and what happens on a panic.
 
-mod repeats;
-
 use std::io::{self, Write};
 use std::sync::OnceLock;
 use std::thread;
@@ -9,13 +7,12 @@ use std::time::Duration;
 
 use dynamo_config::settings::{AUDIT_TARGET, LogFormat, Settings, parse_filter};
 use dynamo_service::log_queue::{LogKind, STANDARD_ERROR};
+use dynamo_service::log_repeats::Repeats;
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
-
-use repeats::Repeats;
 
 /// The period within which repeated warnings are limited.
 const REPEAT_PERIOD: Duration = Duration::from_secs(60);

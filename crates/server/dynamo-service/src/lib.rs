@@ -39,6 +39,7 @@ mod door;
 mod expiries;
 pub mod input;
 pub mod log_queue;
+pub mod log_repeats;
 pub mod mailbox;
 mod member_names;
 pub mod memory;

@@ -13,15 +13,18 @@ const LINES_MAX: u64 = 30;
 
 /// The message and the number of events of each statement in this period. The program's statements
 /// bound the map.
-pub(super) struct Repeats(Mutex<BTreeMap<&'static str, (String, u64)>>);
+#[derive(Debug, Default)]
+pub struct Repeats(Mutex<BTreeMap<&'static str, (String, u64)>>);
 
 impl Repeats {
-    pub(super) const fn new() -> Self {
+    /// A layer that has counted nothing yet.
+    #[must_use]
+    pub const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
 
     /// Ends the period. Returns the messages that were suppressed, and how often.
-    pub(super) fn take_suppressed(&self) -> Vec<(String, u64)> {
+    pub fn take_suppressed(&self) -> Vec<(String, u64)> {
         let counts = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         let repeated = counts.into_values().filter(|(_, count)| *count > LINES_MAX);
         repeated.map(|(message, count)| (message, count - LINES_MAX)).collect()
