@@ -150,6 +150,12 @@ fn protocol_group() -> Vec<Check> {
         seeds(1, 1_000),
         seeds(FIRST_FEED_SEED, 1_000),
         seeds(1_001, 1_000),
+        check(Simulations, "simulate", |it| {
+            simulate::run(it, &Passed::of("--one-bad-node --runs 1100 --check availability"))
+        })
+        .named("availability with one bad node".to_owned())
+        .with_inputs([Input::code(SIMULATOR)])
+        .after(&[Build::Simulator]),
     ]
 }
 

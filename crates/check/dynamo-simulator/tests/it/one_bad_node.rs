@@ -3,7 +3,11 @@
 use dynamo_simulator::cluster::one_bad_node::{Fault, Scenario};
 
 fn assert_unnoticed(fault: Fault) {
-    for (seed, nodes) in [(1, 3), (2, 5)] {
+    assert_seeds_pass(fault, &[(1, 3), (2, 5)]);
+}
+
+fn assert_seeds_pass(fault: Fault, seeds_and_sizes: &[(u64, u8)]) {
+    for &(seed, nodes) in seeds_and_sizes {
         let scenario = Scenario::new(seed, Some(fault), Some(nodes));
         let report = scenario.run(false);
         let findings: Vec<String> = report.findings.iter().map(ToString::to_string).collect();
@@ -72,4 +76,29 @@ fn clients_do_not_notice_a_node_that_cannot_receive() {
 #[test]
 fn clients_do_not_notice_a_partial_partition() {
     assert_unnoticed(Fault::Partial);
+}
+
+#[test]
+fn seed_3_a_resumed_leader_does_not_back_off_for_the_length_of_its_pause() {
+    assert_seeds_pass(Fault::Pause, &[(3, 3)]);
+}
+
+#[test]
+fn seed_7_a_recovered_leader_does_not_back_off_by_an_old_round() {
+    assert_seeds_pass(Fault::SlowLink, &[(7, 3)]);
+}
+
+#[test]
+fn seed_9_a_primary_that_receives_nothing_does_not_run_a_forwarded_update_alone() {
+    assert_seeds_pass(Fault::OneWayIn, &[(9, 3)]);
+}
+
+#[test]
+fn seed_37_a_withdrawn_update_starts_over() {
+    assert_seeds_pass(Fault::ShortPause, &[(37, 3)]);
+}
+
+#[test]
+fn seed_42_a_write_that_a_demoted_leader_refuses_goes_to_the_next() {
+    assert_seeds_pass(Fault::OneWayIn, &[(42, 5)]);
 }

@@ -5,7 +5,7 @@
 use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_messages::{Options, Reply};
+use dynamo_messages::{Failure, Options, Reply};
 use dynamo_register::Stage;
 use dynamo_simulator::script::{Script, join, leave, remove};
 use dynamo_types::{PartitionId, Profile};
@@ -30,7 +30,8 @@ fn history_16_duelling_plans_on_both_sides_of_a_split() {
         script.slow_disk(j, 20);
         script.slow_disk(k, 20);
         let mut context = script.write(a, KEY, "first", &[]);
-        let mut expected = "first".to_owned();
+        // The last acknowledged value, and the later puts with unknown outcomes that may have replaced it.
+        let mut expected = vec!["first".to_owned()];
         // This side admits a node that it will still reach after the split, and drops a member that
         // it will not.
         committed(&script.change(x, &[join(j), leave(hosts[2])]));
@@ -46,14 +47,16 @@ fn history_16_duelling_plans_on_both_sides_of_a_split() {
             let value = format!("{round}");
             let reply = script.mutate(at, KEY, Some(&value), &[&context], quick());
             if let Reply::Stored { context: covers, .. } = reply {
-                (context, expected) = (covers, value);
+                (context, expected) = (covers, vec![value]);
                 puts += 1;
+            } else if matches!(reply, Reply::Failed(Failure::OutcomeUnknown { .. })) {
+                expected.push(value);
             }
             for reader in [other, at] {
                 if let Some(values) = shown(&script.get_with(reader, KEY, quick())) {
                     assert!(
-                        values.contains(&expected),
-                        "{delay} ms: {reader} shows {values:?}, and misses {expected}"
+                        values.iter().any(|value| expected.contains(value)),
+                        "{delay} ms: {reader} shows {values:?}, and misses {expected:?}"
                     );
                     gets += 1;
                 }
@@ -65,7 +68,10 @@ fn history_16_duelling_plans_on_both_sides_of_a_split() {
         committed(&script.change(x, &[]));
         script.await_rest(AT_REST);
         for at in script.serving() {
-            assert!(script.read(at, KEY).values.contains(&expected), "at {at}");
+            assert!(
+                script.read(at, KEY).values.iter().any(|value| expected.contains(value)),
+                "at {at}"
+            );
         }
         rows_are_where_they_belong(&script, &[KEY.to_owned()]);
     }

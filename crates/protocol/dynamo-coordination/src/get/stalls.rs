@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use dynamo_types::{Instant, NodeId};
 
+use super::answers::Answer;
 use super::{Get, Phase};
 
 impl Get {
@@ -38,9 +39,12 @@ impl Get {
         if self.stalls_at.is_some() || self.answers.whole().count() <= needed {
             return false;
         }
-        // A replica that lacks a version has not finished, even if it has not been asked about it yet.
-        self.check_collection(&self.answers.merged());
-        if self.replica_answers().filter(|answer| !self.owes(answer.node)).count() < needed {
+        // If the remaining replicas differ, one of them will owe a check, so it has not finished either.
+        let differ = |(a, b): (&Answer, &Answer)| !a.record.same_versions(&b.record);
+        if self.finished().zip(self.finished().skip(1)).any(differ) {
+            self.check_collection(&self.answers.merged());
+        }
+        if self.finished().count() < needed {
             return false;
         }
         let nodes = self.answers.whole().map(|answer| answer.node);
@@ -51,6 +55,10 @@ impl Get {
             self.give_up_on(*node);
         }
         !unfinished.is_empty()
+    }
+
+    fn finished(&self) -> impl Iterator<Item = &Answer> {
+        self.replica_answers().filter(|answer| !self.owes(answer.node))
     }
 
     fn owes(&self, node: NodeId) -> bool {

@@ -561,11 +561,9 @@ fn an_ignored_check_ends_after_the_stand_in_delay_although_no_node_is_left_to_as
 
 #[test]
 fn an_ignored_check_does_not_fail_a_get_whose_last_answer_is_late() {
-    let mut get = awaiting_a_check();
-    get.handle_timeout(get.plan.stand_in_at);
-    let outcome = whole(record(&[1], b"v"));
-    get.handle(Instant(600_000_000), GetEvent::Answered { from: C, outcome });
-    assert_eq!(answered(&next_timeout(&mut get)), Some(&record(&[1], b"v")));
+    let (mut get, value) = (awaiting_a_check(), record(&[1], b"v"));
+    assert_eq!(next_timeout(&mut get), []);
+    assert_eq!(answered(&answer(&mut get, C, whole(value.clone()))), Some(&value));
 }
 
 #[test]
@@ -635,8 +633,7 @@ fn a_value_that_only_a_silent_replica_has_does_not_fail_a_get_with_r_other_answe
 
     let mut late = awaiting_a_value(2);
     assert_eq!(asks(&next_timeout(&mut late)), [C]);
-    assert_eq!(answer(&mut late, C, whole(older.clone())), []);
-    assert_eq!(answered(&next_timeout(&mut late)), Some(&older));
+    assert_eq!(answered(&answer(&mut late, C, whole(older.clone()))), Some(&older));
 }
 
 fn get_sparing_b_and_c() -> Get {

@@ -142,9 +142,14 @@ impl Homes<'_> {
             // The reply has waited for a vote, so do not record its time as the home's latency.
             self.base.health.request_answered_late(from, self.base.now.monotonic);
         }
-        // An overloaded home is final, because a rival would only slow it down.
         if let Reply::Failed(Failure::NotEnoughReplicas { reached, .. }) = reply {
             relay.reached = relay.reached.max(reached);
+            return self.ask_next_home(id, relay);
+        }
+        // A rival would only slow an overloaded home down, so its refusal is final unless it is demoted.
+        if matches!(reply, Reply::Failed(Failure::Overloaded { .. }))
+            && self.is_outranked(from, &relay)
+        {
             return self.ask_next_home(id, relay);
         }
         self.end_relay(id, &relay);
@@ -163,9 +168,7 @@ impl Homes<'_> {
             return self.give_up_relay(id, &relay);
         }
         // Only reads wake before their deadline.
-        let rank = |node: &NodeId| self.base.ranking.rank(*node);
-        let next = relay.candidates.as_slice().iter().map(rank).min();
-        let is_outranked = relay.asked.keys().all(|node| next.is_some_and(|it| it < rank(node)));
+        let is_outranked = relay.asked.keys().all(|node| self.is_outranked(*node, &relay));
         if is_outranked || now >= relay.patience_ends {
             return self.ask_next_home(id, relay);
         }
@@ -174,6 +177,12 @@ impl Homes<'_> {
         }
         relay.wakes_at = relay.patience_ends.min(now + READ_REVIEW);
         self.keep(id, Task::Relay(relay));
+    }
+
+    /// Whether a candidate that has not been asked yet now ranks above this node.
+    fn is_outranked(&self, node: NodeId, relay: &Relay) -> bool {
+        let ranking = &self.base.ranking;
+        relay.candidates.as_slice().iter().any(|next| ranking.rank(*next) < ranking.rank(node))
     }
 
     pub(super) fn relay_lost_peer(&mut self, id: OperationId, mut relay: Box<Relay>, node: NodeId) {

@@ -50,9 +50,11 @@ impl Requests<'_> {
         if candidates.first() == Some(&self.base.here) {
             return self.coordinate(origin, request, needed, deadline);
         }
-        if let (Some(&home), Action::Update { commands, .. }) =
-            (candidates.first(), &request.action)
-            && !Command::only_overwrite(commands)
+        // A native client's second attempt has already waited for a silent node, perhaps the same one.
+        let has_one_chance = matches!(request.attempt, Some(Attempt::InDoubt { .. }))
+            || matches!(&request.action, Action::Update { commands, .. } if !Command::only_overwrite(commands));
+        if let Some(&home) = candidates.first()
+            && has_one_chance
             && self.base.must_probe(home)
         {
             return self.health.hold(home, HeldWrite { origin, request, deadline });

@@ -1,5 +1,6 @@
 //! Updates while one replica is silent, has a hung disk or has lost a link (protocol rule 19).
 
+use dynamo_messages::Attempt;
 use dynamo_protocol::Event;
 use dynamo_simulator::script::Traffic;
 
@@ -130,6 +131,19 @@ fn a_write_that_times_out_while_its_primary_is_probed_fails_for_certain() {
     let reply = cluster.send(second, update);
     assert!(matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. })), "{reply:?}");
     assert_eq!(cluster.run(third, Command::Get), Outcome::Value(None));
+}
+
+#[test]
+fn the_second_attempt_of_a_native_client_does_not_wait_for_the_same_silent_node() {
+    let (mut cluster, [home, second, third]) = at_rest();
+    cluster.script.faults().silent_links.extend([(home, second), (home, third)]);
+    cluster.run(second, Command::Get);
+    cluster.script.wait(SECOND * 4 / 10);
+    let (mut update, mut extras) = (cluster.update(&[Command::set("v")]), RequestExtras::default());
+    (update.retry, extras.attempt) = (true, Some(Attempt::InDoubt { age_ms: 500 }));
+    let asked = cluster.script.ask(second, Request::Update(update).with(extras));
+    cluster.script.wait(SECOND * 4 / 10);
+    assert_eq!(cluster.outcome(asked), Flag(true));
 }
 
 #[test]
