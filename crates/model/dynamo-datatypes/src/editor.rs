@@ -20,6 +20,7 @@ use self::sizes::{Sizes, size_of_counter, size_of_name, size_of_value};
 use crate::budget::Budget;
 use crate::command::Command;
 use crate::contents::Kind;
+use crate::lives::LIMITING;
 use crate::outcome::CommandError;
 use crate::scripts::Interpreter;
 use crate::state::parts::INDEXED_ABOVE;
@@ -31,6 +32,9 @@ use crate::view::View;
 const FOLDS_ABOVE: usize = 32;
 /// So many single changes take 16 MiB of a journal. One copy of all parts then takes the place of the rest.
 const JOURNAL_MAX: usize = 1 << 16;
+/// The two runs of a forwarded `SET` get timestamps at most this many microseconds apart. No node's clock
+/// is accurate enough to order two different `SET`s that are so close.
+const DUPLICATE_WITHIN_MICROS: u64 = 100;
 
 /// What the author of an update knows.
 #[derive(Debug, Clone, Copy)]
@@ -55,6 +59,10 @@ pub struct Writer<'a> {
     /// Whether the state may lack most of the key. Commands that remove or rewrite then fail as
     /// [`Unavailable`](CommandError::Unavailable), and so do reads if the state knows nothing.
     pub is_partial: bool,
+    /// Whether earlier increments that this update has not seen expire with a string or counter that it
+    /// creates. Set this only on a complete replica, or a stray expiry could end an established counter.
+    /// A plain `SET` with a [derived generation](Self::generation_of) always has this effect.
+    pub limits_unseen_increments: bool,
     /// The size beyond which the value may not grow, in bytes. A member or field counts 16 more
     /// than its own.
     pub bytes_max: usize,
@@ -94,6 +102,7 @@ impl Writer<'_> {
             previous: None,
             settled: None,
             is_partial: false,
+            limits_unseen_increments: false,
             bytes_max: Limits::default().value_bytes_max,
             collection_bytes_max: None,
             patches_above: usize::MAX,
@@ -120,9 +129,28 @@ impl Writer<'_> {
         Dot::new(ActorId(high.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ low), 0)
     }
 
+    /// The count of shortenings with which this update's generation begins. `cleared` is the state's for a
+    /// counter, and zero for a value.
+    pub(crate) fn first_shortenings(&self, kind: Kind, cleared: Hlc) -> u64 {
+        // Both runs of a plain `SET` must begin with the same count, so its name is its mark.
+        let needs_mark = self.limits_unseen_increments && !is_of_plain_set(self.generation);
+        if needs_mark && kind == Kind::String { LIMITING.saturating_add(cleared.0) } else { 0 }
+    }
+
+    /// The `cleared` that also hides the second run of a `SET` whose timestamp is `cleared`.
+    pub(crate) fn beyond_duplicates(&self, cleared: Hlc) -> Hlc {
+        let beyond = Hlc::at(WallTime(cleared.wall().0 + DUPLICATE_WITHIN_MICROS));
+        beyond.min(self.timestamp).max(cleared)
+    }
+
     fn has_settled(&self, dot: Dot) -> bool {
         self.settled.is_some_and(|settled| settled.contains(dot))
     }
+}
+
+/// Whether [`Writer::generation_of`] derived this generation from a request id.
+pub(crate) fn is_of_plain_set(generation: Dot) -> bool {
+    generation.counter == 0
 }
 
 /// One update at work on a state without hidden parts.
@@ -159,6 +187,10 @@ impl<'a> Editor<'a> {
         let mut journal = Journal::default();
         let beginning = journal.moment(state);
         if let Cow::Owned(mut visible) = state.visible(writer.now) {
+            // This update drops the deadline that would also end a duplicate of the string (history 157).
+            if visible.live_parts().next().is_none() && state.has_expired_plain_set(writer.now) {
+                state.cleared = writer.beyond_duplicates(state.cleared);
+            }
             journal.replace_all(state, core::mem::take(visible.parts.unindexed()));
             state.deadlines = visible.deadlines;
         }
@@ -291,7 +323,7 @@ impl<'a> Editor<'a> {
 
     /// Replaces a value of any kind by a string that keeps the key's generation and deadline.
     pub(crate) fn rewrite_string(&mut self, value: Bytes) {
-        let (generation, life) = self.generation(NEVER);
+        let (generation, life) = self.generation(Kind::String, Hlc::ZERO, NEVER);
         self.clear();
         self.set_life(generation, life);
         self.add(Kind::String, Bytes::new(), generation, Body::Value(value));
@@ -345,7 +377,7 @@ impl<'a> Editor<'a> {
         name: &Bytes,
         by: i64,
     ) -> Result<(), CommandError> {
-        let (generation, life) = self.generation(NEVER);
+        let (generation, life) = self.generation(kind, self.state.cleared, NEVER);
         // A wholly reset share may move to a new generation, so a rate limiter needs only one.
         let is_usable = |(id, part): &(&PartId, &Part)| {
             id.tag.run == self.run
@@ -437,7 +469,7 @@ impl<'a> Editor<'a> {
             return;
         }
         self.expect_changes(values.len());
-        let (generation, life) = self.generation(until);
+        let (generation, life) = self.generation(kind, Hlc::ZERO, until);
         self.renew(generation, life);
         for (name, value) in values {
             self.remove_name(kind, &name);
@@ -446,13 +478,11 @@ impl<'a> Editor<'a> {
         self.state.drop_unused_deadlines();
     }
 
-    /// The generation that takes additions: the one that lives longest. If the key is absent, this
-    /// update begins one that lives `until`.
-    fn generation(&self, until: WallTime) -> (Dot, Life) {
-        let lives = self.state.lives();
-        let longest = lives.iter().max_by_key(|(name, life)| (life.until, *name));
-        let longest = longest.map(|(name, life)| (*name, *life));
-        longest.unwrap_or((self.writer.generation, Life { shortenings: 0, until }))
+    /// The generation that takes additions. If the key is absent, this update begins one that lives
+    /// `until`; see [`Writer::first_shortenings`] for the other arguments.
+    fn generation(&self, kind: Kind, cleared: Hlc, until: WallTime) -> (Dot, Life) {
+        let shortenings = self.writer.first_shortenings(kind, cleared);
+        self.state.longest_life().unwrap_or((self.writer.generation, Life { shortenings, until }))
     }
 
     /// Writes the deadline again with every addition. A concurrent `DEL` removes the old deadline,

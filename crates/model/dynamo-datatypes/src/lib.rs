@@ -30,6 +30,7 @@ mod command;
 mod contents;
 mod editor;
 mod layouts;
+mod lives;
 mod numbers;
 mod outcome;
 mod ranges;

@@ -15,7 +15,8 @@ use dynamo_versioning::{Dot, Hlc};
 
 use crate::command::{Command, allows, outranks};
 use crate::contents::{Contents, Kind, Score, Snapshot};
-use crate::editor::Writer;
+use crate::editor::{Writer, is_of_plain_set};
+use crate::lives::LIMITING;
 use crate::numbers::parse_integer;
 use crate::outcome::{CommandError, Outcome};
 use crate::state::NEVER;
@@ -106,7 +107,20 @@ impl Specification {
     #[must_use]
     pub fn update_by(&self, writer: &Writer<'_>, commands: &[Command]) -> (Vec<Outcome>, Effect) {
         let Writer { dot, generation, timestamp, now, .. } = *writer;
-        let mut update = Update { key: self.clone(), dot, generation, timestamp, now, facts: 0 };
+        let marks_strings = writer.limits_unseen_increments && !is_of_plain_set(generation);
+        let key = self.clone();
+        let mut update = Update { key, dot, generation, marks_strings, timestamp, now, facts: 0 };
+        let has_expired =
+            |generation: &Dot| self.lives().get(generation).is_some_and(|life| life.1 <= now);
+        update.key.remove_hidden(now);
+        if update.key.kind().is_none()
+            && self
+                .string_values()
+                .iter()
+                .any(|(name, _)| is_of_plain_set(*name) && has_expired(name))
+        {
+            update.key.cleared = writer.beyond_duplicates(self.cleared);
+        }
         let run = |command| {
             update.key.remove_hidden(now);
             update.run(command).unwrap_or_else(Outcome::Failed)
@@ -120,13 +134,8 @@ impl Specification {
     }
 
     fn remove_hidden(&mut self, now: WallTime) {
-        let (lives, cleared) = (self.lives(), self.cleared);
-        self.facts.retain(|_, fact| match fact {
-            Fact::Data { kind: Kind::String, change: Change::Value(_), written, .. } => {
-                *written >= cleared
-            }
-            Fact::Data { .. } | Fact::Deadline { .. } => true,
-        });
+        let lives = self.lives();
+        self.remove_cleared();
         let newest = self.kind();
         self.facts
             .retain(|_, fact| !matches!(fact, Fact::Data { kind, .. } if Some(*kind) != newest));
@@ -201,8 +210,74 @@ impl Specification {
         values
     }
 
-    /// For each generation, the greatest pair of shortenings and deadline.
+    /// The generation and timestamp of each string that no `SET` or `DEL` hides, the oldest first.
+    fn string_values(&self) -> Vec<(Dot, Hlc)> {
+        let mut values = Vec::new();
+        for fact in self.without_cleared().facts.into_values() {
+            if let Fact::Data {
+                kind: Kind::String,
+                change: Change::Value(_),
+                generation,
+                written,
+                ..
+            } = fact
+            {
+                values.push((generation, written));
+            }
+        }
+        values.sort_by_key(|(_, written)| *written);
+        values
+    }
+
+    fn without_cleared(&self) -> Self {
+        let mut key = self.clone();
+        key.remove_cleared();
+        key
+    }
+
+    fn remove_cleared(&mut self) {
+        self.facts.retain(|_, fact| match fact {
+            Fact::Data { kind: Kind::String, change: Change::Value(_), written, .. } => {
+                *written >= self.cleared
+            }
+            Fact::Data { .. } | Fact::Deadline { .. } => true,
+        });
+    }
+
+    /// Like `stored_lives`, but a marked generation of a string limits those that were last written before it
+    /// and before its deadline. It is that of the newest value, or else the longest counter with an expiry.
     fn lives(&self) -> BTreeMap<Dot, (u64, WallTime)> {
+        let mut lives = self.stored_lives();
+        if lives.len() < 2 || self.without_cleared().kind() != Some(Kind::String) {
+            return lives;
+        }
+        let mut last_writes = BTreeMap::new();
+        for fact in self.without_cleared().facts.into_values() {
+            if let Fact::Data { kind: Kind::String, generation, written, .. } = fact {
+                let last = last_writes.entry(generation).or_insert(written);
+                *last = written.max(*last);
+            }
+        }
+        let limit = match self.string_values().last() {
+            Some((name, written)) => (lives.get(name))
+                .filter(|life| is_of_plain_set(*name) || life.0 >= LIMITING)
+                .map(|life| (life.1, *written)),
+            None => (lives.iter())
+                .filter(|(_, life)| life.0 > LIMITING.saturating_add(self.cleared.0))
+                .filter_map(|(name, life)| Some((life.1, *last_writes.get(name)?)))
+                .max(),
+        };
+        let Some((limit, written)) = limit else { return lives };
+        for (name, life) in &mut lives {
+            if last_writes.get(name).is_some_and(|last| *last < written && last.wall() < limit) {
+                life.1 = life.1.min(limit);
+            }
+        }
+        lives
+    }
+
+    /// For each generation, the greatest pair of shortenings and deadline.
+    fn stored_lives(&self) -> BTreeMap<Dot, (u64, WallTime)> {
         let mut lives = BTreeMap::new();
         for fact in self.facts.values() {
             if let Fact::Deadline { generation, shortenings, until } = *fact {
@@ -222,6 +297,7 @@ struct Update {
     key: Specification,
     dot: Dot,
     generation: Dot,
+    marks_strings: bool,
     timestamp: Hlc,
     now: WallTime,
     facts: usize,
@@ -252,8 +328,9 @@ impl Update {
             }
             Command::Set { only_if, .. } if !allows(*only_if, exists) => Outcome::Flag(false),
             Command::Set { value, expiry, .. } => {
-                let new = expiry.map(|expiry| (self.generation, (0, self.moment(expiry))));
-                let generation = new.unwrap_or(self.generation());
+                let mark = if self.marks_strings { LIMITING } else { 0 };
+                let new = expiry.map(|expiry| (self.generation, (mark, self.moment(expiry))));
+                let generation = new.unwrap_or(self.generation(mark));
                 self.clear();
                 self.add(Kind::String, &Bytes::new(), generation, Change::Value(value.clone()));
                 Outcome::Flag(true)
@@ -308,7 +385,9 @@ impl Update {
         self.require(kind)?;
         let old = self.key.values().get(name).map_or(Some(0), |text| parse_integer(text));
         let new = old.ok_or(if_text)?.checked_add(by).ok_or(CommandError::Overflow)?;
-        self.add(kind, name, self.generation(), Change::Increment(by));
+        let is_marked = self.marks_strings && kind == Kind::String;
+        let mark = if is_marked { LIMITING.saturating_add(self.key.cleared.0) } else { 0 };
+        self.add(kind, name, self.generation(mark), Change::Increment(by));
         Ok(Outcome::Integer(new))
     }
 
@@ -318,7 +397,7 @@ impl Update {
         values: impl Iterator<Item = (Bytes, Bytes)>,
     ) -> Result<Outcome, CommandError> {
         self.require(kind)?;
-        let (generation, mut added) = (self.generation(), 0);
+        let (generation, mut added) = (self.generation(0), 0);
         for (name, value) in values {
             added += usize::from(!self.remove(&name));
             self.add(kind, &name, generation, Change::Value(value));
@@ -326,9 +405,10 @@ impl Update {
         Ok(Outcome::count(added))
     }
 
-    fn generation(&self) -> (Dot, (u64, WallTime)) {
-        let longest = self.key.lives().into_iter().max_by_key(|(name, life)| (life.1, *name));
-        longest.unwrap_or((self.generation, (0, NEVER)))
+    fn generation(&self, first_shortenings: u64) -> (Dot, (u64, WallTime)) {
+        let (lives, stored) = (self.key.lives().into_iter(), self.key.stored_lives());
+        let longest = lives.max_by_key(|(name, life)| (life.1, stored[name] == *life, *name));
+        longest.unwrap_or((self.generation, (first_shortenings, NEVER)))
     }
 
     fn clear(&mut self) {

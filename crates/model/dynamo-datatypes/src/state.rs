@@ -65,6 +65,7 @@ pub(crate) struct Deadline {
 /// Of concurrent deadlines the greatest counts, so a shortening beats a lengthening.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Life {
+    /// Counts from 0, or from the mark [`LIMITING`](crate::lives::LIMITING).
     pub(crate) shortenings: u64,
     pub(crate) until: WallTime,
 }

@@ -16,10 +16,11 @@ use dynamo_types::{Expiry, WallTime};
 use dynamo_versioning::Dot;
 
 use crate::contents::{Contents, Kind, Score, Snapshot, Summary};
+use crate::editor::is_of_plain_set;
 use crate::numbers::parse_integer;
 use crate::outcome::CommandError;
 use crate::state::parts::Index;
-use crate::state::{Body, Deadline, Life, NEVER, Part, PartId, State};
+use crate::state::{Body, Life, NEVER, Part, PartId, State};
 
 /// Finding a place in the index takes as long as this many steps of a walk. A few places never take one.
 const LOOKUP_STEPS: usize = 32;
@@ -42,11 +43,8 @@ impl State {
             return Cow::Borrowed(self);
         }
         let until = |part: &Part| lives.get(&part.generation).map_or(NEVER, |life| life.until);
-        let is_cleared = |id: &PartId, part: &Part| {
-            id.kind == Kind::String && part.amount().is_none() && part.written < self.cleared
-        };
         // Expired parts compete too. Otherwise a loser would return at the winner's deadline.
-        let rivals = || self.live_parts().filter(|(id, part)| !is_cleared(id, part));
+        let rivals = || self.uncleared_parts();
         let kind = rivals().max_by_key(|(id, part)| (part.written, id.tag)).map(|(id, _)| id.kind);
         let mut losers = BTreeSet::new();
         // The parts of one generation expire together, and additions to a set do not compete.
@@ -59,7 +57,7 @@ impl State {
         let is_hidden = |id: &PartId, part: &Part| {
             Some(id.kind) != kind
                 || until(part) <= now
-                || is_cleared(id, part)
+                || self.is_cleared(id, part)
                 || losers.contains(id)
         };
         if !self.live_parts().any(|(id, part)| is_hidden(id, part))
@@ -90,15 +88,23 @@ impl State {
         self.parts.index().is_some_and(|index| hides_nothing(index, &self.lives(), now))
     }
 
-    /// The deadline that counts for each generation.
-    pub(crate) fn lives(&self) -> SmallMap<Dot, Life> {
-        let mut lives = SmallMap::default();
-        for &Deadline { generation, life } in self.deadlines.values() {
-            if lives.get(&generation).is_none_or(|other| life > *other) {
-                lives.insert(generation, life);
-            }
-        }
-        lives
+    /// The live parts, without the strings that a later `SET` or `DEL` hides.
+    pub(crate) fn uncleared_parts(&self) -> impl Iterator<Item = (&PartId, &Part)> {
+        self.live_parts().filter(|(id, part)| !self.is_cleared(id, part))
+    }
+
+    fn is_cleared(&self, id: &PartId, part: &Part) -> bool {
+        id.kind == Kind::String && part.amount().is_none() && part.written < self.cleared
+    }
+
+    /// Whether the state holds an expired string of which a second coordinator may have a duplicate.
+    pub(crate) fn has_expired_plain_set(&self, now: WallTime) -> bool {
+        let mut strings = self.uncleared_parts().take_while(|(id, _)| id.kind == Kind::String);
+        strings.any(|(_, part)| {
+            part.amount().is_none()
+                && is_of_plain_set(part.generation)
+                && self.lives().get(&part.generation).is_some_and(|life| life.until <= now)
+        })
     }
 
     pub(crate) fn drop_unused_deadlines(&mut self) {

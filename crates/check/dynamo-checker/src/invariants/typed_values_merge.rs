@@ -139,6 +139,7 @@ impl<'a> Replay<'a> {
         let mut writer = Writer::new(dot, timestamp, run.now);
         writer.generation =
             run.request.map_or(dot, |request| Writer::generation_of(request, &run.commands, dot));
+        writer.limits_unseen_increments = step.is_complete;
         let (wanted, effect) = self.specified(&known).update_by(&writer, &commands);
         self.checked += 1;
         if outcomes != wanted {

@@ -102,3 +102,8 @@ fn seed_37_a_withdrawn_update_starts_over() {
 fn seed_42_a_write_that_a_demoted_leader_refuses_goes_to_the_next() {
     assert_seeds_pass(Fault::OneWayIn, &[(42, 5)]);
 }
+
+#[test]
+fn seed_195_a_late_increment_does_not_remove_the_expiry_of_a_set() {
+    assert_seeds_pass(Fault::OneWayOut, &[(195, 3)]);
+}

@@ -5,6 +5,7 @@
 
 use dynamo_datatypes::specification::{Effect, Specification};
 use dynamo_datatypes::*;
+use dynamo_types::RequestId;
 use proptest::prelude::*;
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -101,9 +102,11 @@ impl History {
         let (timestamp, settled) = (Hlc(Hlc::at(now).0 + number as u64), self.settled(node));
         let mut writer = Writer::new(dot, timestamp, now);
         (writer.previous, writer.settled, writer.folds_above) = (node.previous, Some(&settled), 0);
+        writer.generation = Writer::generation_of(RequestId(number as u128), &commands, dot);
+        writer.limits_unseen_increments = number % 5 > 0;
         let mut state = self.state(node);
         let applied = state.update(writer, &commands);
-        let (outcomes, effect) = self.specified(node).update(dot, timestamp, now, &commands);
+        let (outcomes, effect) = self.specified(node).update_by(&writer, &commands);
         if applied.outcomes != outcomes {
             return Err(format!("{commands:?} gave {:?}, not {outcomes:?}", applied.outcomes));
         }

@@ -9,6 +9,7 @@ mod collections;
 mod commands;
 mod hidden_shares;
 mod histories;
+mod late_writes;
 #[cfg(planted_bugs)]
 mod planted_bugs;
 mod races;

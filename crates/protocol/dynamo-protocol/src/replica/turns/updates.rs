@@ -181,6 +181,7 @@ impl Turn<'_> {
         writer.generation = Writer::generation_of(job.put.request, &update.commands, writer.dot);
         writer.previous = last_own_write(held, self.key.place, partition.mint());
         writer.is_partial = !is_complete && !update.has_read_replica;
+        writer.limits_unseen_increments = is_complete;
         writer.bytes_max = update.value_bytes_max;
         writer.collection_bytes_max = update.collection_bytes_max;
         writer.patches_above = self.chains.patches_above();
@@ -258,7 +259,8 @@ impl Turn<'_> {
         };
         let UpdateTask { writer: then, settled, computed, .. } = *task;
         let inputs = |it: &Writer<'_>| {
-            (it.dot, it.timestamp, it.now, it.previous, it.is_partial, it.stores_unchanged)
+            let flags = (it.is_partial, it.limits_unseen_increments, it.stores_unchanged);
+            (it.dot, it.timestamp, it.now, it.previous, flags)
         };
         let is_same = Arc::ptr_eq(&commands, &update.commands)
             && inputs(&then) == inputs(writer)
