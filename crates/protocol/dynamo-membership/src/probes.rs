@@ -7,6 +7,9 @@
 //!
 //! Each probe is sent only after the previous one has timed out. A pause of this node therefore makes
 //! one probe late at most, and a peer that stalls once for less than 450 ms is not suspected.
+//!
+//! A saturated peer answers from behind a queue. Its timeout therefore grows with the delay of its timely
+//! answers. Late answers do not count, as in TCP, so a peer that suddenly becomes slow is still suspected.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,6 +21,14 @@ use dynamo_types::{Instant, NodeId};
 const PROMPT: Duration = Duration::from_millis(50);
 /// A probe is late after this time plus two round trips, which allows for one retransmission.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
+/// A mean queueing delay up to this does not extend the timeout. One slow answer stays below it.
+const QUEUEING_IGNORED: Duration = Duration::from_millis(20);
+/// The timeout grows by this multiple of any further queueing delay, which varies widely under load.
+const QUEUEING_FACTOR: u32 = 8;
+/// With this much extra time for each probe, a dead peer is still suspected within two seconds.
+const EXTENSION_MAX: Duration = Duration::from_millis(450);
+/// How long the queueing delay counts after the last slow answer. A quick link is rarely probed.
+const QUEUEING_LIFETIME: Duration = Duration::from_secs(5);
 /// The number of consecutive late probes after which a peer is suspected.
 const LATE_PROBES_MAX: u8 = 3;
 /// A long round trip is measured this often on a new link, because a starting node answers slowly.
@@ -41,6 +52,9 @@ struct Peer {
     /// The quickest probe on this link. Nothing is late before it is known.
     round_trip: Option<Duration>,
     samples: u8,
+    /// A moving average of how much longer timely probes took than `round_trip`, and when it expires.
+    queueing: Duration,
+    queueing_until: Option<Instant>,
     last_request: Option<Instant>,
     /// When the reply to a request becomes overdue.
     overdue_at: Option<Instant>,
@@ -107,6 +121,7 @@ impl Probes {
             peer.unanswered = 0;
             if peer.pending.take_if(|pending| *pending <= sent).is_some() {
                 peer.confirm(sent, now);
+                peer.note_queueing(sent, now);
                 peer.suspected_until.take_if(|until| *until <= now);
                 let is_uncertain = peer.samples < SAMPLES_MIN && peer.round_trip > Some(PROMPT / 5);
                 let goes_on = is_uncertain || peer.suspected_until.is_some();
@@ -210,10 +225,27 @@ impl Peer {
         self.overdue_at = self.overdue_at.and(later_request).map(|last| self.prompt_until(last));
     }
 
+    fn note_queueing(&mut self, sent: Instant, now: Instant) {
+        let delay = now.saturating_since(sent + self.round_trip.unwrap_or_default());
+        self.queueing = (7 * self.queueing_at(now) + delay.min(PROBE_TIMEOUT)) / 8;
+        if delay > QUEUEING_IGNORED {
+            self.queueing_until = Some(now + QUEUEING_LIFETIME);
+        }
+    }
+
+    fn queueing_at(&self, now: Instant) -> Duration {
+        if Some(now) < self.queueing_until { self.queueing } else { Duration::ZERO }
+    }
+
+    fn probe_timeout(&self, sent: Instant) -> Duration {
+        let extension = self.queueing_at(sent).saturating_sub(QUEUEING_IGNORED) * QUEUEING_FACTOR;
+        PROBE_TIMEOUT + extension.min(EXTENSION_MAX)
+    }
+
     fn due(&self) -> Option<Instant> {
         let round_trip = self.round_trip?;
         match self.pending {
-            Some(sent) => Some(sent + PROBE_TIMEOUT + 2 * round_trip),
+            Some(sent) => Some(sent + self.probe_timeout(sent) + 2 * round_trip),
             None if self.suspected_until.is_some() => self.probe_at,
             None => earlier(self.probe_at, self.overdue_at),
         }
@@ -296,6 +328,31 @@ mod tests {
     fn a_short_stall_and_a_remote_site_raise_no_suspicion() {
         assert!(suspicion(with_round_trip(0), |sent| sent.max(1_490)).is_empty());
         assert!(suspicion(with_round_trip(300), |sent| sent + 600).is_empty());
+    }
+
+    /// The peer has answered this many probes in a row, each after 90 ms.
+    fn with_slow_answers(count: u64) -> Probes {
+        let mut probes = with_round_trip(0);
+        for sent in (0..count).map(|index| index * 90) {
+            probes.probe_sent(PEER, at(sent));
+            probes.probe_answered(PEER, at(sent), at(sent + 90));
+        }
+        probes
+    }
+
+    #[test]
+    fn a_saturated_peer_is_suspected_only_if_it_falls_silent() {
+        assert!(suspicion(with_slow_answers(11), |sent| sent + 400).is_empty());
+        let changes = suspicion(with_slow_answers(11), |_| u64::MAX);
+        assert!(matches!(changes[..], [1_500..=2_850]), "{changes:?}");
+    }
+
+    #[test]
+    fn one_slow_answer_or_an_earlier_saturation_does_not_delay_suspicion() {
+        assert_eq!(suspicion(with_slow_answers(1), |sent| sent + 400), [1_500]);
+        let mut probes = with_slow_answers(11);
+        probes.probe_sent(PEER, at(6_000));
+        assert_eq!(probes.handle_timeout(at(6_150)), [PEER]);
     }
 
     #[test]
