@@ -183,6 +183,8 @@ impl Cursor {
         let gone: Vec<Track> = gone.map(|(_, track)| track).collect();
         // Such nodes have joined and left between two pages.
         let unseen = roster.removed.len().saturating_sub(usize::from(self.removed) + gone.len());
+        // A removed node's log is lost unless the cursor read it to the end while the node was
+        // leaving and no longer held any data.
         let lost = gone.iter().filter(|track| track.is_lost || !track.is_closed).count() + unseen;
         self.departed = self.departed.saturating_add(u8::try_from(lost).unwrap_or(u8::MAX));
         self.removed = u16::try_from(roster.removed.len()).unwrap_or(u16::MAX);

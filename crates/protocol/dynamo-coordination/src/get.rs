@@ -378,6 +378,9 @@ impl Get {
         // The quorum is within reach, so a later attempt will probably give the right answer.
         let has_refused = |node: &&NodeId| !self.answers.is_whole(**node);
         let refusals = self.overloaded.iter().filter(has_refused).count();
+        // Redis clients cannot see that a reply is degraded, so degrading under load would make
+        // keys appear to vanish. Puts do degrade in this case, because a replica with a new disk
+        // answers them with `Overloaded` for as long as it is partitioned.
         if !ignores_overload
             && self.answers.whole().count() + refusals >= usize::from(self.plan.needed)
         {

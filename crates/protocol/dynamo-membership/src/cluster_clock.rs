@@ -135,6 +135,8 @@ impl MemberClock {
             // The slow answer says nothing against the last reading.
             self.lead
         } else if (later(-trip / 2)..=later(trip + trip / 2)).contains(&own) {
+            // If the round trip took over half a second, a first reading may be wrong by the
+            // excess.
             own.clamp(later((trip - READING_ERROR_MAX).max(0)), later(trip.min(READING_ERROR_MAX)))
         } else {
             later(trip / 2)

@@ -88,6 +88,8 @@ impl Record {
         if !self.has_needless_twins(settled) {
             return false;
         }
+        // A write leaves the list once one of its dots is below the GC watermark and the record
+        // holds at most one of its versions.
         let needed = self.twins.iter().filter(|twin| !self.is_needless(**twin, settled));
         self.twins = needed.copied().collect();
         true

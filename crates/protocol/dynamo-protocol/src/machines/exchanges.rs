@@ -257,6 +257,8 @@ impl Exchanges<'_> {
 
     fn take_effects(&mut self) {
         for name in self.state.machine.take_handover_differences() {
+            // Differences need no entries if either node has invalidated its log for this copy,
+            // because cursors then count that log as lost.
             if self.base.replica.copies.logs_exchanges(self.registers.partition_of_object(&name)) {
                 self.base.replica.logs.mention_difference(&name);
             }
@@ -504,6 +506,9 @@ impl Exchanges<'_> {
             | WriteOutcome::Overloaded
             | WriteOutcome::HintsFull
             | WriteOutcome::Stale => {
+                // Only a rejected renewal or concurrent typed value keeps this exchange from
+                // advancing the GC watermark. If every rejection did, expiry could never free a
+                // full disk.
                 self.state.refused_at.extend(needed_by.map(|id| (id, self.base.now.monotonic)));
                 AntiEntropyEvent::StateRefused { token }
             }

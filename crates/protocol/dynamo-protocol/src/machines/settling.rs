@@ -97,6 +97,8 @@ impl Settling<'_> {
             self.state.awake_since = now;
         }
         self.state.ticked_at = now;
+        // Request ids age only after all members have been reachable for this long, because a
+        // network partition can outlast any fixed retry window.
         let period = timing.retry_window.max(RETURNED_MIN);
         let is_there = |(node, _)| self.has_stayed_for(node, period) && self.base.is_healthy(node);
         let is_whole = self.membership.current_members().all(is_there);

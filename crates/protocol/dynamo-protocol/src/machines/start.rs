@@ -269,6 +269,9 @@ impl Start<'_> {
             &mut *self.state;
         let others = self.membership.other_members().count();
         let briefed = self.membership.other_members().filter(|n| briefed_by.contains(n)).count();
+        // A member without a link before the pause gets only enough time to reconnect, provided
+        // that this node was already serving without it or has tried it for three seconds in total
+        // (history 120).
         let is_given_up = |node: &NodeId| {
             *ticks >= REDIAL_TICKS
                 && tried_in_vain
@@ -281,6 +284,8 @@ impl Start<'_> {
             majority_since.get_or_insert(ticks.saturating_sub(given));
         }
         let is_grace_over = majority_since.is_some_and(|since| *ticks > since + GRACE_TICKS);
+        // A connected member with an unfinished briefing is busy rather than down, so the grace
+        // period continues.
         let is_briefed = briefed == others || is_grace_over && briefings.is_empty();
         is_briefed && !self.membership.awaits_members()
             || *ticks >= WAIT_TICKS_MAX

@@ -81,6 +81,8 @@ impl Divergence {
         let Some(page) = place.and_then(|place| self.pages.remove(place)) else { return };
         counters.versions_compared += page.versions.len() as u64;
         let theirs: BTreeMap<u64, u64> = theirs.iter().map(|it| (it.name, it.content)).collect();
+        // Forget earlier findings for this peer and range unless this comparison confirms them. A
+        // new disk on either replica removes the difference without a write.
         let known: BTreeMap<Position, DivergentKey> =
             self.keys.extract_if(page.range, |_, key| key.peer == peer).collect();
         for (row, dot, own) in page.versions {

@@ -268,6 +268,10 @@ impl Replica {
         let may_lack_entries = self.logs.is_disk_lost || has_held && self.logs.was_needed;
         // The numbers begin at the time in microseconds, above those of any log whose header was lost.
         let log = logs.entry(bucket.clone()).or_insert_with(|| Log::closed(wall.0));
+        // A cursor that predates this member counts its log as lost, unless this process saw the
+        // node joining and the log cannot lack entries. Entries may be missing after a disk loss,
+        // or if the node has held a partition and has also handled a record or an exchange,
+        // invalidated its logs, or restarted.
         log.open(id, feed.retention, self.logs.was_joining && !may_lack_entries);
     }
 }

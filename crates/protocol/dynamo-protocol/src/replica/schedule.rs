@@ -173,6 +173,8 @@ impl Schedule {
         else {
             return false;
         };
+        // The computed state contains its own dot, so the partition's other puts must wait.
+        // Reserving the dot instead would leave a gap in every clock if the result were discarded.
         *taken == partition && owner != key
     }
 

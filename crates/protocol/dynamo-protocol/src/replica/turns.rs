@@ -185,6 +185,8 @@ impl<'a> Turn<'a> {
     /// the horizon covers the collected versions only once that is stored. A put also waits while the worker
     /// has the dot that it would take.
     fn must_wait(&self, job: &Job) -> bool {
+        // A collection check runs in the slot so that it reads the record and the horizon at the
+        // same moment.
         let is_check = matches!(job, Job::CheckCollected { .. });
         (is_check && self.result.changed)
             || self.result.collected.is_some()

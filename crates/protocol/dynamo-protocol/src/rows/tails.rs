@@ -78,6 +78,8 @@ pub(crate) fn tail_between(
     before: &Record,
     after: &StoredRecord,
 ) -> Option<(Bytes, Bytes)> {
+    // Appending requires that both records have exactly one version, and that the old value is a
+    // prefix of the new value.
     let (base, old) = lone_patchable(bucket, before)?;
     let (version, new) = lone_value(&after.record).filter(|(_, new)| begins_with(new, old))?;
     // The next tail overwrites one without patches, and must then follow the same version.

@@ -233,6 +233,9 @@ impl Feeds<'_> {
         let unread =
             self.base.replica.logs.unread(&request.bucket, feed, cursor.start_of(self.base.here));
         let behind = unread.map_or(0, |(_, numbers)| numbers.end.saturating_sub(numbers.start));
+        // This allows 16 concurrent rounds, but only three with pages of 1,000 keys. Rounds release
+        // their extra permits after 50 ms, so 16 full pages may still complete in one event-loop
+        // iteration when the wait for an unresponsive member ends.
         let places = 1 + behind.min(request.limit.into()) / KEYS_PER_PLACE;
         // A new operation, so that a late answer to the last round does not count.
         let operation = self.base.new_operation();
@@ -285,6 +288,8 @@ impl Feeds<'_> {
             unreachable!("a round has a cursor");
         };
         if follower.is_ahead {
+            // If all members share this node's older view, the cluster has lost the state that the
+            // cursor refers to. Otherwise gossip may just be late, and the consumer must retry.
             let do_all_agree = round.answers.len() == round.roster.members().len();
             let reason = "the cluster has lost the settings or members that the cursor knows";
             let reply = if do_all_agree { lost(reason) } else { Reply::Failed(OVERLOADED) };

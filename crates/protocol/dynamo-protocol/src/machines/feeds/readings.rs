@@ -92,6 +92,9 @@ impl Feeds<'_> {
                 self.base.now.monotonic >= reading.holds_until,
                 self.has_publications(&mut reading),
             );
+            // Do not reply from a disk that may have been rolled back, or while the members or the
+            // feed id differ from the coordinator's, since one of the two nodes is then out of
+            // date. The request waits for up to `hop_timeout` for that to change.
             let is_fit = !may_be_set_back
                 && reading.question.members == members
                 && (has_publications || is_late);
@@ -122,6 +125,7 @@ impl Feeds<'_> {
     ) -> Option<(LogPage, Range<u64>)> {
         let (mut page, numbers) =
             self.base.replica.logs.unread(&question.bucket, question.feed, question.start)?;
+        // Unpublished writes make this member count in `missing`, but its log is not lost.
         page.awaits_publication = !has_publications;
         page.is_verified = question.asks_verified && self.is_verified(&question.bucket);
         page.is_closed = self.transfers.is_retiring();

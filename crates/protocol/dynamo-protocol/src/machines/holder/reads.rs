@@ -236,6 +236,7 @@ impl Holder<'_> {
             LoadedRow::Found(_) | LoadedRow::Damaged => self.base.counters.rows_damaged += 1,
             LoadedRow::Failed => {
                 self.base.counters.loads_failed += 1;
+                // A failed disk read is reported as overload, so it does not cause a degraded read.
                 return self.answer_read(read, smallvec![ReadOutcome::Overloaded]);
             }
         }

@@ -41,6 +41,8 @@ impl Holder<'_> {
     pub(super) fn begin_walk_once_published(&mut self, walk: Walk, first: Wait, remaining_ms: u32) {
         let awaited = self.base.replica.copies.awaited_publications();
         let patience = self.base.now.monotonic + self.base.config.timing.hop_timeout;
+        // Follow-up requests for the same page have a short time limit, so they wait only about 100
+        // ms.
         let until = self.base.deadline_in(remaining_ms / 4).min(patience);
         self.hold_or_begin(HeldWalk { walk, first, awaited, until });
     }

@@ -170,6 +170,9 @@ impl Homes<'_> {
             // The whole partition waits too, and a relay that loses patience starts a takeover. The next turn
             // usually comes at once, so a request that is late already still waits for it.
             let patience = self.base.config.timing.hop_timeout / 2;
+            // A request that needs the worker is rejected half a `hop_timeout` after its arrival,
+            // or after half of its own timeout. The wait for a later event-loop iteration is also
+            // limited to half a `hop_timeout`.
             until = if trial.is_full {
                 queued.begins_by().min(queued.arrived + patience)
             } else {

@@ -54,6 +54,8 @@ impl HomeTime {
     /// The expiry that clients and commands see. It is the latest possible one, because they may store
     /// it, or compare it with a moment of their own.
     pub(super) fn shown(self, end: End) -> Option<WallTime> {
+        // No version is written to correct the stored expiry, because a lock holder uses the
+        // current version as its fencing token. Only the TTL shows the remaining lifetime.
         let by_lifetime =
             end.lifetime.map(|left| after(self.time.likely, left.saturating_add(self.doubt())));
         end.expires_at.map(|at| by_lifetime.map_or(at, |other| at.min(other)))
@@ -61,6 +63,7 @@ impl HomeTime {
 
     /// The end of a value that is put now.
     pub(super) fn of_put(self, expiry: Expiry) -> End {
+        // An absolute deadline from the client is not a duration, so it gets no lifetime.
         let lifetime = match expiry {
             Expiry::After(lifetime) => Some(lifetime).filter(|_| self.stores_lifetimes),
             Expiry::At(_) | Expiry::Never => None,
@@ -99,6 +102,8 @@ impl HomeTime {
                 let expires_at = Some(after(self.time.latest, asked).max(deadline));
                 End { expires_at, lifetime: Some(lifetime) }
             }
+            // An update that keeps the deadline stores only the remaining lifetime. Otherwise a
+            // frequently updated key would never expire.
             Some(_) if deadline == self.shown(old) => old,
             Some(_) | None => End::at(deadline),
         }
@@ -106,6 +111,8 @@ impl HomeTime {
 
     /// The most that can be left of a value's life, if it expires at all.
     fn longest(self, end: End) -> Duration {
+        // A fixed deadline is measured from the earliest possible time, so that a renewal or
+        // `EXPIRE GT` never shortens the TTL.
         let by_expiry = end.expires_at.map(|at| between(self.time.earliest, at));
         end.lifetime.or(by_expiry).unwrap_or_default()
     }

@@ -168,6 +168,7 @@ impl Homes<'_> {
             return self.give_up_relay(id, &relay);
         }
         // Only reads wake before their deadline.
+        // Reads are safe to retry, so they move on as soon as another replica outranks the leader.
         let is_outranked = relay.asked.keys().all(|node| self.is_outranked(*node, &relay));
         if is_outranked || now >= relay.patience_ends {
             return self.ask_next_home(id, relay);

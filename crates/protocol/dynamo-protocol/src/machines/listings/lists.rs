@@ -207,6 +207,7 @@ impl Listings<'_> {
                 self.base.send(node, Lane::Background, message);
             }
         }
+        // Other rejected requests are retried until the listing's deadline.
         list.machine.retry();
     }
 

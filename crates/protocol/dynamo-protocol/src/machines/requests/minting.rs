@@ -80,6 +80,9 @@ impl Requests<'_> {
         };
         // A put that can do without the other sites waits for them only briefly: less than its
         // forwarding node waits for it, and more than a round trip between sites takes.
+        // The earlier attempt may be in any site, so all sites are asked. After half the fallback
+        // delay, the check needs only as many replies as the put needs copies, so that a network
+        // partition does not fail the retry.
         let fewest =
             self.relaxed_quorum(&intent.name, &intent.options, intent.scope).fewest_nodes();
         let at = self.within(intent.deadline, self.base.config.timing.stand_in_delay / 2);
@@ -162,6 +165,7 @@ impl Requests<'_> {
             }
             intent.rivals = Rivals::None;
         }
+        // The write is reported as degraded if its read was degraded.
         intent.has_read_degraded = get.has_degraded;
         if !get.is_local {
             // The get may have missed a local write, which `local` would promise to have seen.

@@ -60,6 +60,8 @@ impl Requests<'_> {
             let &SentPatch { copy, acknowledging, durability, is_first } = sent;
             let now = self.base.now.monotonic;
             self.base.health.request_answered(from, now, now.saturating_since(sent_at));
+            // After a second rejection the put sends its whole version. Doing that for every
+            // pending patch after the first rejection would fill the connection's queue.
             let attempt = if is_first { Attempt::Second(sent_at) } else { Attempt::Last };
             self.send_copy_as(id, &mut put, copy, (attempt, acknowledging), durability);
         }
@@ -79,6 +81,9 @@ impl Requests<'_> {
         let Some(mut base) = chains.latest(key).filter(|_| node != self.base.here) else {
             return self.holder().ask_replica(node, position, read);
         };
+        // If the replica reports a version that is not cached here, the second request uses the
+        // latest cached version before it as the base. With a newer base, the replica would have to
+        // send its whole value.
         match get.asked_since.iter().find(|(asked, _)| *asked == node) {
             None => {
                 get.asked_since.push((node, None));

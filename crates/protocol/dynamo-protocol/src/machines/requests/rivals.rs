@@ -71,6 +71,8 @@ impl Requests<'_> {
                 (takes_over.or(forwarded_at).unwrap_or(Hlc::ZERO), None)
             }
             Some(Attempt::InDoubt { age_ms }) => {
+                // A native client's second attempt is timestamped halfway between its two send
+                // times.
                 let (sent, age) =
                     (forwarded_at.map_or_else(now, Hlc::wall), u64::from(age_ms) * 1000);
                 // The age leaves out the time since the client sent this attempt, so it gives no

@@ -189,6 +189,8 @@ impl Requests<'_> {
         let KeyRequest { attempt, is_retry, mut options, .. } = request;
         if sending.stamp.is_some() && matches!(attempt, Some(Attempt::InDoubt { .. })) {
             // An attempt without a known time may yet arrive, and then only its get can find this one.
+            // A strict quorum makes that get see this attempt. It is required only if w < N, r + w
+            // > N, and the quorum is neither local nor allowed to degrade.
             options.strict |= self.has_overlapping_quorums(&request);
         }
         let KeyRequest { name, position, scope, seen: context, .. } = request;

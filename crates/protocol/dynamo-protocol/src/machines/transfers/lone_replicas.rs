@@ -65,6 +65,8 @@ impl TransferFacts<'_> {
         let unheard: BTreeSet<NodeId> = asking.iter().flat_map(|id| self.unheard(*id)).collect();
         let members = self.membership.members();
         let names = self.names_of(&(&unheard - given_up));
+        // Configured `seeds` suggest that other members exist, even if the genesis lists only this
+        // node.
         let knows_no_other_node = members.iter().all(|(node, _)| node == self.base.here);
         let detail = if !names.is_empty() {
             format!(

@@ -46,6 +46,8 @@ impl Chains {
             let (bytes, decoded) = (bytes.clone(), Box::default());
             return Some(Loan { version, bytes, decoded, has_chain: false });
         }
+        // Moving the collection out avoids a copy. Until it returns, other commands on this key
+        // find no decoded collection and queue behind the borrower.
         self.change(key, |entry, settings| {
             let (place, bytes) = entry.learn(settings, version, bytes);
             Loan { version, bytes, decoded: entry.chains[place].take_decoded(), has_chain: true }

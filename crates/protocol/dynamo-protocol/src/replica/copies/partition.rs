@@ -246,6 +246,8 @@ impl Partition {
         let Some(durable) = self.durable.as_ref().filter(|_| self.is_complete()) else {
             return DotSet::new();
         };
+        // Start from this node's durable clock, not its live clock. Otherwise a crash could leave
+        // dots in the horizon that the recovered clock lacks.
         let mut stable = durable.dots.clone();
         if planted(PlantedBug::CollectWithoutReports) {
             return stable;

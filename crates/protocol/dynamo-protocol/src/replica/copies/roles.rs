@@ -234,6 +234,9 @@ impl Replica {
         let before = core::mem::replace(&mut partition.standing, standing);
         let is_admitted = before.role != Role::Member && partition.standing.role == Role::Member;
         if let Some(incomplete) = &mut partition.incomplete {
+            // A joining node that is still incomplete when its transfer is decided logs all changes
+            // from then on. After a disk loss it stays incomplete until the next epoch, and each
+            // such join would otherwise invalidate a change log.
             incomplete.has_joined |= is_admitted;
             // Its successor logs no differences from an incomplete copy, and relies on this break instead.
             if incomplete.has_joined && before.holds && !partition.standing.holds {

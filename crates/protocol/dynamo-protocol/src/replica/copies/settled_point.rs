@@ -87,6 +87,9 @@ impl SettledPoint {
 
     /// Forgets the point and all notes, because some copy may have lost what they rest on.
     pub(super) fn reset(&mut self) {
+        // Earlier exchanges prove nothing about lost rows or new replicas. The watermark is
+        // therefore reset by a reconfiguration, an incomplete copy on any replica, or a shrinking
+        // causally stable set. It is kept only in memory, so a restart resets it too.
         *self = Self { as_of: self.as_of, ..Self::new() };
     }
 

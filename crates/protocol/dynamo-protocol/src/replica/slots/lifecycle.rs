@@ -362,6 +362,8 @@ impl Replica {
         if !takes_patches(&name.bucket) || !self.chains.are_in_format() {
             return None;
         }
+        // A possibly corrupt row is rewritten in full, because an append would neither detect nor
+        // repair the damage.
         if !before.corrupt {
             // A rebuild of the database may have dropped the row and kept its tails, which a new
             // patchable row must not meet.
@@ -373,6 +375,7 @@ impl Replica {
         if planted(PlantedBug::RewriteLeavesTails) {
             return None;
         }
+        // The tails are deleted in the batch that rewrites the row, so both change atomically.
         let (from, to) = rows::tail_range(key);
         self.stores.add_write(StoreWrite::DeleteRange { column: Column::Meta, from, to });
         None

@@ -93,6 +93,9 @@ impl Turn<'_> {
         if update.overdue_stamp.is_some_and(|stamp| newest > stamp) {
             return Err(PutRefusal::Overtaken);
         }
+        // A late `SET` or `DEL` keeps its old read only if no later write is visible. Otherwise it
+        // reads again, and is rejected if it is overdue by then: the forwarding node may have
+        // missed `ForwardWaits` and tried another coordinator.
         if is_stale && job.stamp.is_none_or(|stamp| newest > stamp) {
             return Err(PutRefusal::Stale);
         }
@@ -180,6 +183,8 @@ impl Turn<'_> {
         let mut writer = Writer::new(partition.next_dot(self.key.position), timestamp, update.now);
         writer.generation = Writer::generation_of(job.put.request, &update.commands, writer.dot);
         writer.previous = last_own_write(held, self.key.place, partition.mint());
+        // A removal needs the row or the reply of a complete replica. Otherwise it could succeed
+        // without removing anything (history 25).
         writer.is_partial = !is_complete && !update.has_read_replica;
         writer.limits_unseen_increments = is_complete;
         writer.bytes_max = update.value_bytes_max;
@@ -262,6 +267,8 @@ impl Turn<'_> {
             let flags = (it.is_partial, it.limits_unseen_increments, it.stores_unchanged);
             (it.dot, it.timestamp, it.now, it.previous, flags)
         };
+        // The partition may have been wiped or transferred while the worker ran, so the result is
+        // valid only if the reloaded row gives the same versions, dot and timestamp.
         let is_same = Arc::ptr_eq(&commands, &update.commands)
             && inputs(&then) == inputs(writer)
             && settled.is_some() == is_complete

@@ -37,6 +37,8 @@ impl Turn<'_> {
         if self.copies.is_stale(partition, place, Some(job.register)) {
             return self.effects.push_back(refused(PutRefusal::Stale));
         }
+        // A put whose deadline has passed gets no dot. Once a put has a dot, it is stored
+        // regardless of its deadline, because other replicas may already have the version.
         if now.monotonic >= job.deadline || !self.copies.remembers_promises(partition, place) {
             return self.effects.push_back(refused(PutRefusal::Overloaded));
         }
@@ -71,6 +73,9 @@ impl Turn<'_> {
         if job.expects_twin && held.stored.record.twin_count() >= TWINS_MAX {
             return self.effects.push_back(refused(PutRefusal::Overloaded));
         }
+        // In a last-write-wins bucket, an attempt in doubt replaces only what its client has seen
+        // and what is older than the first attempt. Later writes must survive if this version is
+        // discarded as a duplicate.
         if let Some(until) = job.covers_until {
             let losers = held.stored.record.writes().filter(|write| write.hlc <= until);
             job.put.context.union_with(&losers.map(|write| write.dot).collect());
