@@ -89,7 +89,7 @@ impl Record {
             return false;
         }
         // A write leaves the list once one of its dots is below the GC watermark and the record
-        // holds at most one of its versions.
+        // holds at most one of its versions. That version must not be outlived.
         let needed = self.twins.iter().filter(|twin| !self.is_needless(**twin, settled));
         self.twins = needed.copied().collect();
         true
