@@ -3,7 +3,8 @@
 //! One of the three nodes is dead, and every program asks that one first: so each must fail over
 //! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS. Two more
 //! clusters play the examples of docs/operate/sites.md and docs/use/tune.md. Those of
-//! docs/use/conditions.md and docs/use/changes.md run on the first cluster, before its node dies.
+//! docs/getting-started.md, docs/use/conditions.md and docs/use/changes.md run on the first cluster,
+//! before its node dies.
 
 mod pages;
 mod sites;
@@ -22,7 +23,7 @@ use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, output_of, written};
-pub(crate) use pages::{CHANGES_PAGE, CONDITIONS_PAGE};
+pub(crate) use pages::{CHANGES_PAGE, CONDITIONS_PAGE, TUTORIAL_PAGE};
 pub(crate) use tuning::PAGE as TUNING_PAGE;
 
 const NODES: [u16; 3] = [1, 2, 3];
@@ -144,6 +145,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let examples = programs::build_examples(workspace, &EXAMPLES)?;
 
     Cluster::with(workspace, &programs, &["--nodes=3"], |cluster| {
+        pages::run(workspace, cluster, TUTORIAL_PAGE)?;
+        say("Getting started: the requests print what the tutorial shows");
         pages::run(workspace, cluster, CONDITIONS_PAGE)?;
         say("Conditions: the unique name, the compare-and-set loop and the lock work");
         if find_program("python3").is_some() {

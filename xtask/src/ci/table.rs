@@ -90,7 +90,12 @@ pub(super) fn all(workspace: &Workspace) -> Result<Vec<Check>> {
 }
 
 fn gate() -> Vec<Check> {
-    let pages = [examples::TUNING_PAGE, examples::CONDITIONS_PAGE, examples::CHANGES_PAGE];
+    let pages = [
+        examples::TUTORIAL_PAGE,
+        examples::TUNING_PAGE,
+        examples::CONDITIONS_PAGE,
+        examples::CHANGES_PAGE,
+    ];
     vec![
         check(Lints, "format", format).reads(&["crates", "xtask", "rustfmt.toml"]),
         check(Lints, "tidy", tidy::run).reads(&[""]),

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use crate::scratch_cluster::Cluster;
 use crate::workspace::{Workspace, output_of};
 
+pub(crate) const TUTORIAL_PAGE: &str = "docs/getting-started.md";
 pub(crate) const CONDITIONS_PAGE: &str = "docs/use/conditions.md";
 pub(crate) const CHANGES_PAGE: &str = "docs/use/changes.md";
 /// The node of a local cluster that the pages ask.
