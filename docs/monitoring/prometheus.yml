@@ -5,7 +5,7 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
-rule_files: [alerts.yml]
+rule_files: [alerts.yml, backup-alerts.yml]
 
 scrape_configs:
   - job_name: dynamo

@@ -4,6 +4,7 @@ mod backups;
 mod conditions;
 mod imports;
 mod keys;
+mod period;
 mod typed;
 
 use std::path::PathBuf;
@@ -21,12 +22,15 @@ use dynamo_client::{
 
 pub use crate::backup::folder::Location;
 pub use crate::s3::S3Url;
-pub use backups::{BackupArguments, BackupsArguments, ReadArguments, RestoreArguments};
+pub use backups::{
+    BackupArguments, BackupsArguments, PruneBackupsArguments, ReadArguments, RestoreArguments,
+};
 pub use conditions::ConditionArguments;
 pub use imports::{
     ExportArguments, ImportArguments, Origin, SourceArguments, TableArguments, VerifyArguments,
 };
 pub use keys::{ChangesArguments, KeyFormatArguments};
+pub use period::Period;
 pub(crate) use typed::score;
 pub use typed::{
     HashCommand, MembersArguments, SetCommand, SortedSetCommand, TypedChange, TypedCommand,
@@ -107,20 +111,25 @@ pub enum Command {
     Export(ExportArguments),
     /// Checks that every node returns exactly the values of a file.
     Verify(VerifyArguments),
-    /// Saves all buckets with their settings, siblings and expiry times in a directory.
+    /// Backs up all buckets, with their settings, siblings and expiry times, to a directory or S3.
     ///
-    /// The cluster serves meanwhile, so a backup is not a snapshot: it has each key as it was when
-    /// it was read. After an interruption, the same command goes on where it stopped.
+    /// The cluster keeps serving requests, so a backup is not a point-in-time snapshot: each key is
+    /// saved as it was when it was read. Run the same command again to resume an interrupted backup.
     Backup(BackupArguments),
-    /// Lists the backups of a directory, which needs no cluster.
+    /// Lists the backups in a directory or S3, without connecting to a cluster.
     ///
-    /// It reads only their manifests. `restore --check` reads all files of a backup.
+    /// A backup is shown as damaged if a file is missing or has the wrong size. Use `restore --check`
+    /// to verify the checksums too.
     Backups(BackupsArguments),
-    /// Writes a backup into this cluster, whatever its nodes and its N.
+    /// Removes expired backups from an incremental series, without connecting to a cluster.
     ///
-    /// Each key of the backup ends up with the saved values and no others. Other keys stay. An
-    /// unfinished or damaged backup is refused before anything is written; in S3, only --check-first
-    /// finds damaged contents that early. A restore that was interrupted can be run again.
+    /// It follows the same rules as `backup --keep`.
+    PruneBackups(PruneBackupsArguments),
+    /// Restores a backup into this cluster, which may have different nodes and a different N.
+    ///
+    /// Each key in the backup gets exactly the saved values, and other keys are left unchanged. An
+    /// unfinished or damaged backup is rejected before anything is written; in S3, corrupt contents
+    /// are found that early only with --check-first. It is safe to run an interrupted restore again.
     Restore(RestoreArguments),
     /// Measures the cluster under load.
     Bench(BenchArguments),

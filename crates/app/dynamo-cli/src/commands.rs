@@ -17,6 +17,7 @@ mod linearizable;
 mod list;
 mod names;
 mod object;
+mod prune_backups;
 mod reading;
 mod resizing;
 mod restore;
@@ -62,6 +63,8 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
         Command::Backups(arguments) => return backups::list(arguments).await,
+        Command::PruneBackups(arguments) => return prune_backups::run(arguments).await,
+        Command::Backup(arguments) => backup::prepare(arguments)?,
         Command::Restore(arguments) if arguments.check => return restore::check(arguments).await,
         _ => {}
     }
@@ -132,6 +135,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Backup(arguments) => backup::backup(&client, arguments).await,
         Command::Restore(arguments) => restore::restore(&client, &arguments).await,
         Command::Backups(_)
+        | Command::PruneBackups(_)
         | Command::Bench(_)
         | Command::Completions { .. }
         | Command::Man { .. } => {

@@ -38,6 +38,10 @@ impl SavedSettings {
         Self { settings, policy, replication: Some(n) }
     }
 
+    pub(crate) fn replication(self) -> Option<Replication> {
+        self.replication
+    }
+
     /// Reads a line of an export. Returns `None` if it is not a line of settings.
     pub(crate) fn read(line: &[u8]) -> Option<serde_json::Result<Self>> {
         let is_settings =

@@ -1,12 +1,13 @@
-//! The arguments of `backup`, `backups` and `restore`, and those of all commands that read whole buckets.
+//! The arguments of the backup and restore commands, and those of all commands that read whole buckets.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PathBufValueParser, TypedValueParser};
 use dynamo_client::Bucket;
 
-use super::bucket;
+use super::{Period, bucket, path};
 use crate::backup::folder::Location;
 use crate::retries::LONG_PATIENCE;
 
@@ -25,7 +26,9 @@ pub struct ReadArguments {
 /// `dynamo backup`.
 #[derive(Debug, Args)]
 pub struct BackupArguments {
-    /// A new or empty directory, or that of an unfinished backup. Or `s3://BUCKET/PATH`.
+    /// The destination: a directory or `s3://BUCKET/PATH`.
+    ///
+    /// It must be new or empty, unless it holds an unfinished backup or, with --incremental, a series.
     ///
     /// S3 needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_WEB_IDENTITY_TOKEN_FILE and
     /// AWS_ROLE_ARN. It also uses AWS_SESSION_TOKEN, AWS_REGION, AWS_ENDPOINT_URL, AWS_ENDPOINT_URL_STS,
@@ -38,17 +41,26 @@ pub struct BackupArguments {
     pub buckets: Vec<Bucket>,
     /// Adds a numbered backup to DIR, with only the keys that have changed since the last one.
     ///
-    /// A bucket needs a feed for that, which `bucket set --changes-seconds` turns on. Any other
-    /// bucket is saved in full, with a warning.
+    /// This needs the bucket's change feed, which `bucket set --changes-seconds` enables. A bucket
+    /// without a change feed is saved in full, with a warning.
     #[arg(long)]
     pub incremental: bool,
-    /// Begins a new chain with a full backup once the last one is this old.
-    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = humantime::parse_duration, requires = "incremental")]
-    pub full_every: Duration,
-    /// After a success, removes each earlier chain whose newest backup is older than this, such as 30d.
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, requires = "incremental")]
-    pub keep: Option<Duration>,
-    /// Objects to read at once. Fewer leave more of the cluster's time to its clients.
+    /// Starts a new chain with a full backup when the last full backup is this old.
+    #[arg(long, value_name = "TIME", default_value = "7d", requires = "incremental")]
+    pub full_every: Period,
+    /// How long to keep backups, such as 30d or 6months (6m means six minutes).
+    ///
+    /// Older chains are removed after a successful backup, or when the disk is full. The newest
+    /// backup from before this period is kept too.
+    #[arg(long, value_name = "TIME", requires = "incremental")]
+    pub keep: Option<Period>,
+    /// Prints only warnings and errors.
+    #[arg(long, short = 'q')]
+    pub quiet: bool,
+    /// Writes the time of the last successful backup to FILE, for node_exporter's textfile collector.
+    #[arg(long, value_name = "FILE", value_parser = path())]
+    pub metrics_file: Option<PathBuf>,
+    /// How many objects to read concurrently. A lower number puts less load on the cluster.
     #[arg(long, value_name = "COUNT", default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
     /// Options of the requests.
@@ -77,46 +89,69 @@ pub struct BackupsArguments {
     pub timeout: Option<Duration>,
 }
 
+/// `dynamo prune-backups`.
+#[derive(Debug, Args, Clone)]
+pub struct PruneBackupsArguments {
+    /// The directory of `backup --incremental`, or `s3://BUCKET/PATH`.
+    #[arg(value_name = "DIR", value_parser = location())]
+    pub location: Location,
+    /// How long to keep backups, such as 30d or 6months (6m means six minutes).
+    ///
+    /// The newest backup from before this period is kept too.
+    #[arg(long, value_name = "TIME")]
+    pub keep: Period,
+    /// Lists the backups that would be removed, and removes nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Prints only warnings and errors.
+    #[arg(long, short = 'q', conflicts_with = "dry_run")]
+    pub quiet: bool,
+    /// How long to try each request to S3, such as 500ms or 3s.
+    #[arg(long, value_parser = humantime::parse_duration)]
+    pub timeout: Option<Duration>,
+}
+
 /// `dynamo restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArguments {
-    /// The directory of a backup, or `s3://BUCKET/PATH` as for `backup`. It is only read.
+    /// The directory of a backup, or `s3://BUCKET/PATH` as for `backup`. It is never modified.
     ///
-    /// The directory of `backup --incremental` stands for its newest finished backup, and DIR/000017
-    /// for any other.
+    /// For an incremental series, DIR selects the newest finished backup, and a path such as
+    /// DIR/000017 selects a specific one.
     #[arg(value_name = "DIR", value_parser = location())]
     pub location: Location,
     /// Restores only this bucket. Can be repeated.
     #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket)]
     pub buckets: Vec<Bucket>,
-    /// Restores only keys that begin with this text. A bucket that exists keeps its settings.
+    /// Restores only keys that begin with this text. An existing bucket keeps its settings.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     pub prefix: Option<String>,
-    /// Restores only keys that have no value now. A bucket that exists keeps its settings.
+    /// Restores only keys that currently have no value. An existing bucket keeps its settings.
     #[arg(long)]
     pub missing: bool,
-    /// Writes the bucket of `--bucket` under this name. A bucket that exists keeps its settings.
+    /// Restores the bucket selected by `--bucket` under this name. An existing bucket keeps its settings.
     #[arg(long, value_name = "BUCKET", value_parser = bucket, requires = "buckets")]
     pub into: Option<Bucket>,
     /// Changes nothing, and counts the objects that would be created and replaced.
     #[arg(long)]
     pub dry_run: bool,
-    /// Only checks that the backup and its chain are whole, which needs no cluster.
+    /// Verifies the checksums of a backup and its chain, or of all backups in a series. It restores
+    /// nothing and needs no cluster.
     #[arg(long, conflicts_with_all = ["salvage", "keep_settings", "prefix", "missing", "into", "dry_run"])]
     pub check: bool,
-    /// Compares all files in S3 with their checksums before it writes, and so downloads them twice.
+    /// Verifies the checksums of a backup in S3 before restoring it, which downloads the files twice.
     #[arg(long)]
     pub check_first: bool,
-    /// Restores what is intact of an unfinished or damaged backup. The exit code is 1 then.
+    /// Restores the intact parts of an unfinished or damaged backup, and then exits with 1.
     #[arg(long)]
     pub salvage: bool,
-    /// Leaves the settings of the cluster's buckets as they are.
+    /// Leaves the cluster's bucket settings unchanged.
     #[arg(long)]
     pub keep_settings: bool,
-    /// Copies to store of each value before it counts as restored, instead of the bucket's w.
+    /// How many replicas must store each value, instead of the bucket's w.
     #[arg(long, short = 'w', value_parser = clap::value_parser!(u8).range(1..))]
     pub w: Option<u8>,
-    /// Objects to write at once.
+    /// How many objects to write concurrently.
     #[arg(long, value_name = "COUNT", default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
     /// How long to try each request, such as 500ms or 3s.

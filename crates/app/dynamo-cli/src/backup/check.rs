@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, io};
 
 use anyhow::{anyhow, bail};
-use dynamo_client::Bucket;
+use dynamo_client::{Bucket, Replication};
 use indicatif::HumanBytes;
 
 use super::folder::Folder;
@@ -12,6 +12,7 @@ use super::manifest::{self, Entry, Heading, Link, Reader, SavedRevocation};
 use super::part::{self, Damage, Part};
 use super::salvage::{self, Orphan};
 use crate::output::counted;
+use crate::saved_settings::SavedSettings;
 
 /// What the selected buckets of a backup hold in intact parts, and what they lack. It is smaller than
 /// the manifest.
@@ -22,6 +23,8 @@ pub(crate) struct Report {
     pub(crate) buckets: BTreeMap<Bucket, SavedBucket>,
     pub(crate) began: Option<String>,
     pub(crate) ended: Option<String>,
+    /// The N of the source cluster. Releases up to 0.1.4 recorded it only with bucket settings.
+    pub(crate) replication: Option<u8>,
     /// `None` without `--incremental`.
     pub(crate) link: Option<Link>,
     /// The checksum of the manifest's last line, by which the next backup names this one.
@@ -84,7 +87,7 @@ fn unreadable(folder: &dyn Folder, error: &io::Error) -> Damage {
     anyhow!("cannot read {}: {error}", folder.name_of(manifest::FILE_NAME))
 }
 
-fn check_parts(
+pub(super) fn check_parts(
     folder: &dyn Folder,
     mut report: Report,
     only: &[Bucket],
@@ -159,6 +162,8 @@ impl Report {
                 }
                 Ok(Entry::Bucket(heading) | Entry::LinearizableBucket(heading)) => {
                     let name = Bucket::parse(heading.name.clone())?;
+                    let n = heading.settings.and_then(SavedSettings::replication);
+                    self.replication = n.map(Replication::get).or(self.replication);
                     self.buckets.entry(name.clone()).or_default().heading = heading;
                     (bucket, is_certain) = (Some(name), true);
                 }
@@ -170,7 +175,8 @@ impl Report {
                         _ = self.orphans.insert(part.number, Orphan { part, last_bucket })
                     }
                 },
-                Ok(Entry::End { at, revocations, chain }) => {
+                Ok(Entry::End { at, revocations, chain, replication }) => {
+                    self.replication = replication.or(self.replication);
                     self.link = self.link.take().or(chain);
                     self.ended = Some(at);
                     self.revocations.extend(revocations);
@@ -247,6 +253,9 @@ impl fmt::Display for Report {
         let bytes = HumanBytes(self.bytes());
         let buckets = counted(self.buckets.len(), "bucket");
         write!(f, "{} in {buckets}, {bytes}", counted(self.objects(), "object"))?;
+        if let Some(n) = self.replication {
+            write!(f, ", N={n}")?;
+        }
         match (&self.began, &self.ended) {
             (Some(began), Some(ended)) => write!(f, ", saved from {began} to {ended}"),
             (Some(began), None) => write!(f, ", saved from {began} on"),

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::check::Depth;
 use crate::s3::{S3Url, Variables};
 
 /// Where a backup is, as the command line names it.
@@ -65,6 +66,14 @@ impl Location {
                 Err("URLs are not supported here, except s3://BUCKET/PATH")
             }
             None => dynamo_text::local_path(path).map(Self::Directory),
+        }
+    }
+
+    /// How to check a backup by default. Reading a directory is cheap, but a download takes time and money.
+    pub(crate) fn default_depth(&self) -> Depth {
+        match self {
+            Self::Directory(_) => Depth::Checksums,
+            Self::S3(_) => Depth::Sizes,
         }
     }
 

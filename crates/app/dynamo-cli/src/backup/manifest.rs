@@ -36,6 +36,9 @@ pub(crate) enum Entry {
         revocations: Vec<SavedRevocation>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         chain: Option<Link>,
+        /// The cluster's N. Releases up to 0.1.4 neither write nor read it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        replication: Option<u8>,
     },
 }
 

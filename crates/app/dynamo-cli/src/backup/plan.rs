@@ -12,6 +12,7 @@ use super::folder::Folder;
 use super::manifest::{self, Link};
 use super::part;
 use super::series::{self, folder_name};
+use super::status;
 use crate::output;
 
 /// The backups of one chain. A restore holds a part of each in memory, and each run reads all their
@@ -71,10 +72,7 @@ pub(crate) fn plan(
     let plan = if is_resumed || !has_earlier {
         Plan::full(next)
     } else {
-        continued(root, next, full_every, now)?.unwrap_or_else(|reason| {
-            output::note(&reason);
-            Plan::full(next)
-        })
+        continued(root, next, full_every, now)?.unwrap_or_else(|| Plan::full(next))
     };
     Ok(Plan { last_buckets, ..plan })
 }
@@ -104,16 +102,19 @@ fn ensure_covers(only: &[Bucket], earlier: &Report, number: u64) -> anyhow::Resu
     Ok(())
 }
 
-/// The plan of an increment, or the message that says why a new chain begins.
+/// The plan of an increment, or `None` after printing why a new chain begins.
 fn continued(
     root: &dyn Folder,
     number: u64,
     full_every: Duration,
     now: WallTime,
-) -> anyhow::Result<Result<Plan, String>> {
+) -> anyhow::Result<Option<Plan>> {
     let name = folder_name(number - 1);
     let damaged = |damage: &str| {
-        Ok(Err(format!("warning: a new chain begins, because {name} is not whole: {damage}")))
+        output::note(&format!(
+            "warning: a new chain begins, because {name} is not whole: {damage}"
+        ));
+        Ok(None)
     };
     let parent = root.inside(&name);
     let report = series::read(&*parent)?;
@@ -127,11 +128,13 @@ fn continued(
     let Chain { newest, buckets, began, .. } = chain;
     let (link, began) = newest.link.zip(began).with_context(|| format!("{name} has no chain"))?;
     if number.saturating_sub(link.first) >= CHAIN_LENGTH_MAX {
-        return Ok(Err(format!("a new chain begins, after {CHAIN_LENGTH_MAX} backups")));
+        status::note(&format!("a new chain begins, after {CHAIN_LENGTH_MAX} backups"));
+        return Ok(None);
     }
     // The distance counts in both directions, so a clock that was once ahead delays no full backup.
     if Duration::from_micros(super::moment(&began)?.0.abs_diff(now.0)) >= full_every {
-        return Ok(Err(format!("a new chain begins, because the last one began at {began}")));
+        status::note(&format!("a new chain begins, because the last one began at {began}"));
+        return Ok(None);
     }
     let cursors = buckets.into_iter().map(|(bucket, saved)| {
         let cursor = match saved.heading.cursor {
@@ -141,7 +144,7 @@ fn continued(
         (bucket, cursor)
     });
     let link = Link { number, first: link.first, parent: Some(newest.last_check) };
-    Ok(Ok(Plan { link, cursors: cursors.collect(), ..Plan::full(number) }))
+    Ok(Some(Plan { link, cursors: cursors.collect(), ..Plan::full(number) }))
 }
 
 impl Plan {

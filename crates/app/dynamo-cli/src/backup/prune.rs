@@ -1,53 +1,80 @@
-//! Removes the old chains of a series, for `--keep`.
+//! Removes the expired chains of a series, for `--keep`.
+//!
+//! A chain is removed only if a later, intact chain also has a backup from before the retention
+//! window. The state at the start of the window thus stays restorable, even after a long pause.
 
 use std::time::Duration;
 
-use dynamo_client::{ClusterId, WallTime};
+use dynamo_client::WallTime;
 
-use super::check::Report;
+use super::chain::{self, Scope};
+use super::check::{Depth, Report};
 use super::folder::Folder;
-use super::manifest::{self, Link};
-use super::part;
 use super::series::{self, folder_name};
+use super::{manifest, part, status};
 use crate::output::{self, counted};
 
-struct OldChain {
+pub(crate) struct StoredChain {
     first: u64,
     /// Its folders, in ascending order.
-    numbers: Vec<u64>,
+    pub(crate) numbers: Vec<u64>,
     /// When its newest backup was written.
     ended: WallTime,
 }
 
-/// Removes the chains before that of `newest` whose last backup is older than `keep`.
+/// Removes the chains that [`expired`] selects, and returns their count.
 pub(crate) fn prune(
     root: &dyn Folder,
-    newest: &Link,
-    cluster: ClusterId,
+    cluster: &str,
     keep: Duration,
+    depth: Depth,
     now: WallTime,
-) -> anyhow::Result<()> {
-    let mut chains = old_chains(root, newest, cluster)?;
+) -> anyhow::Result<usize> {
+    let chains = expired(root, cluster, keep, depth, now)?;
+    chains.iter().try_for_each(|chain| remove(root, chain))?;
+    Ok(chains.len())
+}
+
+/// The chains to remove, oldest first. `depth` applies to the check of the chain that replaces them.
+pub(crate) fn expired(
+    root: &dyn Folder,
+    cluster: &str,
+    keep: Duration,
+    depth: Depth,
+    now: WallTime,
+) -> anyhow::Result<Vec<StoredChain>> {
+    let mut chains = stored_chains(root, cluster)?;
     for chain in chains.extract_if(.., |chain| chain.ended > now) {
         let name = root.name_of(&folder_name(chain.first));
         output::note(&format!("warning: the chain of {name} is dated in the future, so it stays"));
     }
-    // A chain is no older than those before it, whatever a clock that was set back has written.
-    let is_old = |chain: &&OldChain| Duration::from_micros(now.0 - chain.ended.0) > keep;
-    chains.iter().take_while(is_old).try_for_each(|chain| remove(root, chain, cluster))
+    let is_old = |at: WallTime| Duration::from_micros(now.0.saturating_sub(at.0)) >= keep;
+    // A chain is no older than those before it, even if the clock was rolled back. The first chain
+    // that ends inside the window may begin before it, so it can replace the others too.
+    let old = chains.iter().take_while(|chain| is_old(chain.ended)).count();
+    chains.truncate(old + 1);
+    while let Some(kept) = chains.pop() {
+        if chains.is_empty() || can_replace_earlier(root, &kept, depth, is_old)? {
+            break;
+        }
+    }
+    for chain in &mut chains {
+        keep_unknown(root, chain, cluster)?;
+    }
+    chains.retain(|chain| !chain.numbers.is_empty());
+    Ok(chains)
 }
 
-/// Oldest first. It reads only the last manifest of each chain.
-fn old_chains(
-    root: &dyn Folder,
-    newest: &Link,
-    cluster: ClusterId,
-) -> anyhow::Result<Vec<OldChain>> {
+/// Oldest first, without a backup that is still in progress. Reads only each chain's last manifest.
+fn stored_chains(root: &dyn Folder, cluster: &str) -> anyhow::Result<Vec<StoredChain>> {
     let mut numbers = series::numbers(root)?;
-    numbers.retain(|number| *number < newest.first);
+    let newest = numbers.last().copied();
     let (mut chains, mut may_be_needed) = (Vec::new(), false);
     while let Some(last) = numbers.pop() {
         let Some(report) = series::read(&*root.inside(&folder_name(last)))? else { continue };
+        if Some(last) == newest && report.is_unfinished() {
+            continue;
+        }
         let at = report.ended.as_ref().or(report.began.as_ref());
         let Some((first, at)) = first_of(&report, last, cluster).zip(at) else {
             warn_of_unknown(root, last);
@@ -58,7 +85,7 @@ fn old_chains(
         let mut own = numbers.split_off(numbers.partition_point(|number| *number < first));
         own.push(last);
         if !std::mem::take(&mut may_be_needed) {
-            chains.push(OldChain { first, numbers: own, ended: super::moment(at)? });
+            chains.push(StoredChain { first, numbers: own, ended: super::moment(at)? });
         }
     }
     chains.reverse();
@@ -66,22 +93,60 @@ fn old_chains(
 }
 
 /// The first backup of a backup's chain, if this series of this cluster has written it.
-fn first_of(report: &Report, number: u64, cluster: ClusterId) -> Option<u64> {
+fn first_of(report: &Report, number: u64, cluster: &str) -> Option<u64> {
     let link = report.link.as_ref().filter(|link| link.number == number)?;
-    (report.cluster == Some(cluster.to_string())).then_some(link.first)
+    (report.cluster.as_deref() == Some(cluster)).then_some(link.first)
+}
+
+/// Whether the chain is intact, and has a complete backup from before the retention window.
+fn can_replace_earlier(
+    root: &dyn Folder,
+    chain: &StoredChain,
+    depth: Depth,
+    is_old: impl Fn(WallTime) -> bool,
+) -> anyhow::Result<bool> {
+    let folder = |number: &u64| root.inside(&folder_name(*number));
+    let mut first_complete = None;
+    for number in &chain.numbers {
+        let report = series::read(&*folder(number))?.filter(|it| it.missing_objects() == 0);
+        if let Some(ended) = report.and_then(|report| report.ended) {
+            first_complete = Some(super::moment(&ended)?);
+            break;
+        }
+    }
+    if !first_complete.is_some_and(is_old) {
+        return Ok(false);
+    }
+    let last = chain.numbers.last().expect("the chain has a complete backup");
+    let damage = chain::check(folder(last), &[], depth, Scope::Whole, drop)?.damage();
+    if let Some(damage) = &damage {
+        let name = root.name_of(&folder_name(*last));
+        output::note(&format!(
+            "warning: keeping an older chain, because {name} is damaged: {damage}"
+        ));
+    }
+    Ok(damage.is_none())
+}
+
+/// Excludes from removal any folder that does not belong to the chain, and its possible parents.
+fn keep_unknown(root: &dyn Folder, chain: &mut StoredChain, cluster: &str) -> anyhow::Result<()> {
+    for number in std::mem::take(&mut chain.numbers) {
+        let Some(report) = series::read(&*root.inside(&folder_name(number)))? else { continue };
+        if first_of(&report, number, cluster) == Some(chain.first) {
+            chain.numbers.push(number);
+        } else {
+            warn_of_unknown(root, number);
+            chain.numbers.clear();
+        }
+    }
+    Ok(())
 }
 
 /// Removes the newest backup first and each manifest last. So after an interruption no backup lacks
 /// its parent, and the next run recognises what is left.
-fn remove(root: &dyn Folder, chain: &OldChain, cluster: ClusterId) -> anyhow::Result<()> {
+fn remove(root: &dyn Folder, chain: &StoredChain) -> anyhow::Result<()> {
     for number in chain.numbers.iter().rev().copied() {
-        let name = folder_name(number);
-        let folder = root.inside(&name);
-        let Some(report) = series::read(&*folder)? else { continue };
-        if first_of(&report, number, cluster) != Some(chain.first) {
-            warn_of_unknown(root, number);
-            return Ok(());
-        }
+        let folder = root.inside(&folder_name(number));
         for number in part::stored(&*folder)?.into_keys() {
             folder.remove(&part::file_name(number))?;
         }
@@ -89,7 +154,7 @@ fn remove(root: &dyn Folder, chain: &OldChain, cluster: ClusterId) -> anyhow::Re
         folder.remove_if_empty()?;
     }
     let (name, backups) = (folder_name(chain.first), counted(chain.numbers.len(), "backup"));
-    output::note(&format!("removed the chain of {name}, with {backups}"));
+    status::note(&format!("removed {backups} of the chain that began with {name}"));
     Ok(())
 }
 

@@ -49,9 +49,27 @@ pub(crate) fn read(folder: &dyn Folder) -> anyhow::Result<Option<Report>> {
     })
 }
 
+/// The cluster that wrote the newest readable backup, or `None` if `root` holds no series.
+pub(crate) fn cluster(root: &dyn Folder) -> anyhow::Result<Option<String>> {
+    for number in numbers(root)?.into_iter().rev() {
+        if let Some(report) = read(&*root.inside(&folder_name(number)))?
+            && report.link.is_some_and(|link| link.number == number)
+            && report.cluster.is_some()
+        {
+            return Ok(report.cluster);
+        }
+    }
+    Ok(None)
+}
+
+/// Whether the folder is one backup, as opposed to the root of a series.
+pub(crate) fn has_manifest(folder: &dyn Folder) -> anyhow::Result<bool> {
+    Ok(folder.read(manifest::FILE_NAME, 1)?.is_ok())
+}
+
 /// The newest finished backup if `folder` is a root, and otherwise `folder` itself.
 pub(crate) fn newest(folder: Box<dyn Folder>) -> anyhow::Result<Box<dyn Folder>> {
-    if folder.read(manifest::FILE_NAME, 1)?.is_ok() {
+    if has_manifest(&*folder)? {
         return Ok(folder);
     }
     // The check of a folder that cannot be listed says what is wrong with it.

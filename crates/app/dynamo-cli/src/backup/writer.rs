@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use dynamo_client::{Bucket, ClusterId, Key};
+use dynamo_client::{Bucket, ClusterId, Key, Replication, WallTime};
 
 use super::folder::{Folder, ManifestFile};
 use super::label::Label;
 use super::manifest::{self, Entry, Heading, Link, Place, Reader, SavedRevocation, Start};
 use super::part::{self, Draft, Part};
+use super::status;
 use crate::{clock, output};
 
 /// What a manifest lists so far.
@@ -25,6 +26,8 @@ pub(crate) struct Saved {
     pub(crate) key: Option<Key>,
     /// The heading of that bucket.
     pub(crate) heading: Heading,
+    /// When the interrupted run began, if this backup keeps any data or settings from that run.
+    pub(crate) resumed_from: Option<WallTime>,
     /// The size of each part, in the order of their numbers.
     parts: Vec<u64>,
 }
@@ -35,6 +38,7 @@ pub(crate) struct Writer {
     manifest: Box<dyn ManifestFile>,
     cluster: String,
     link: Option<Link>,
+    replication: Option<Replication>,
     place: Place,
     saved: Saved,
 }
@@ -52,7 +56,7 @@ impl Writer {
         let (cluster, only) = (cluster.to_string(), only.iter().map(Bucket::to_string).collect());
         let (text, manifest) = folder.open_manifest()?;
         let (place, saved) = (Place::default(), Saved::default());
-        let mut writer = Self { folder, manifest, cluster, link, place, saved };
+        let mut writer = Self { folder, manifest, cluster, link, replication: None, place, saved };
         if let Some(earlier) = unfinished_start(&text)? {
             ensure!(
                 earlier.cluster == writer.cluster,
@@ -66,8 +70,11 @@ impl Writer {
             );
             let (at, age) = (&earlier.at, age(&earlier.at)?);
             if earlier.only == only && earlier.chain == writer.link {
-                output::note(&format!("going on with the backup that began at {at}, {age} ago"));
+                status::note(&format!("going on with the backup that began at {at}, {age} ago"));
                 writer.keep_intact_parts(&text)?;
+                if !writer.saved.buckets.is_empty() {
+                    writer.saved.resumed_from = Some(super::moment(at)?);
+                }
                 writer.manifest.begin(writer.place.offset, &[])?;
                 writer.remove_unlisted_parts()?;
                 return Ok(writer);
@@ -78,7 +85,7 @@ impl Writer {
                 "it holds an unfinished backup of other buckets; repeat the --bucket options of \
                  that backup, or choose another directory"
             );
-            output::note(&format!("replacing the unfinished backup that began at {at}, {age} ago"));
+            status::note(&format!("replacing the unfinished backup that began at {at}, {age} ago"));
             // The parts go before the first line does. Otherwise they would look like a damaged backup.
             let first_line = text.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
             writer.manifest.begin(first_line.len() as u64, &[])?;
@@ -94,6 +101,11 @@ impl Writer {
         let start = Start { format, cluster, at: super::now(), only, revocations, chain };
         writer.manifest.begin(0, &writer.place.encode(&Entry::Start(start))?)?;
         Ok(writer)
+    }
+
+    /// Records the cluster's N when the backup finishes.
+    pub(crate) fn with_replication(self, n: Replication) -> Self {
+        Self { replication: Some(n), ..self }
     }
 
     pub(crate) fn saved(&self) -> &Saved {
@@ -137,8 +149,9 @@ impl Writer {
             let name = part::file_name(number);
             ensure!(stored.get(&number) == Some(bytes), "{name} was removed or changed meanwhile");
         }
+        let (chain, replication) = (self.link.clone(), self.replication.map(Replication::get));
         let line =
-            self.encode(&Entry::End { at: super::now(), revocations, chain: self.link.clone() })?;
+            self.encode(&Entry::End { at: super::now(), revocations, chain, replication })?;
         self.manifest.finish(&line)
     }
 

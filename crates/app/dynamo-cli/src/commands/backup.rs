@@ -1,14 +1,15 @@
-//! `backup`: chooses the folder and the buckets, writes what `buckets` reads, and removes old chains.
+//! `backup`: chooses the buckets, and writes what `buckets` reads.
 
 mod buckets;
 mod feed;
+mod incremental;
+mod metrics_file;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use dynamo_client::{Bucket, Client, ClusterView};
 use indicatif::HumanBytes;
 use tokio::sync::mpsc;
@@ -20,14 +21,15 @@ use crate::arguments::{BackupArguments, ReadArguments};
 use crate::backup::folder::Folder;
 use crate::backup::manifest::{Heading, SavedRevocation};
 use crate::backup::part::Draft;
-use crate::backup::plan::{self, Plan};
+use crate::backup::plan::Plan;
+use crate::backup::status;
 use crate::backup::writer::{Saved, Writer};
-use crate::backup::{prune, series};
 use crate::clock;
 use crate::output::{self, counted};
 use crate::progress::Progress;
 use crate::retries::repeat;
 use buckets::Backup;
+use incremental::Series;
 
 /// Steps that wait for the disk. One is enough to read and to write at the same time.
 const WAITING_STEPS_MAX: usize = 1;
@@ -39,57 +41,56 @@ enum Step {
     Finish(Vec<SavedRevocation>),
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0:#}; the backup is unfinished, and the same command resumes it")]
+struct Unfinished(anyhow::Error);
+
+/// The steps that must run even if the cluster is unreachable.
+pub(super) fn prepare(arguments: &BackupArguments) -> anyhow::Result<()> {
+    status::set_quiet(arguments.quiet);
+    arguments.full_every.warn_if_ambiguous("--full-every");
+    if let Some(keep) = arguments.keep {
+        keep.warn_if_ambiguous("--keep");
+    }
+    let Some(path) = &arguments.metrics_file else { return Ok(()) };
+    metrics_file::initialize(path, &arguments.location)
+}
+
 pub(super) async fn backup(
     client: &Client,
     mut arguments: BackupArguments,
 ) -> anyhow::Result<ExitCode> {
+    let mut began = clock::wall();
     arguments.buckets.sort();
     arguments.buckets.dedup();
     let (location, patience) = (&arguments.location, arguments.patience());
     let folder = location.folder(patience).with_context(|| failure(location))?;
     let cluster = repeat(patience, || client.cluster()).await?;
     if arguments.incremental {
-        add_to_series(client, &arguments, &cluster, folder.into()).await?;
+        Series { client, arguments: &arguments, cluster: &cluster, root: folder.into() }
+            .update()
+            .await?;
     } else {
-        save(client, &arguments, &cluster, (folder, location.to_string()), None).await?;
+        let saved =
+            save(client, &arguments, &cluster, (folder, location.to_string()), None).await?;
+        if let Some(earlier) = saved.resumed_from {
+            began = earlier;
+            output::note(&format!(
+                "warning: this backup was resumed, so it may lack changes made since {}; for \
+                 current data, back up to a new directory",
+                dynamo_json::timestamp(earlier)
+            ));
+        }
+    }
+    if let Some(path) = &arguments.metrics_file {
+        metrics_file::write(path, location, began)
+            .context("the backup is complete, but was not recorded")?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 fn failure(place: impl std::fmt::Display) -> String {
     format!("cannot back up to {place}")
-}
-
-async fn add_to_series(
-    client: &Client,
-    arguments: &BackupArguments,
-    cluster: &ClusterView,
-    root: Arc<dyn Folder>,
-) -> anyhow::Result<()> {
-    let BackupArguments { ref location, full_every, keep, read, .. } = *arguments;
-    let (id, majority) = (cluster.cluster, cluster.replication.majority());
-    if let Some(r) = read.r.filter(|r| *r < majority) {
-        bail!(
-            "-r is {r}, but an incremental backup must read a majority of {majority} replicas; \
-             leave out -r, or back up to another directory without --incremental"
-        );
-    }
-    let (shared, only) = (Arc::clone(&root), arguments.buckets.clone());
-    let plan = spawn_blocking(move || plan::plan(&*shared, id, &only, full_every, clock::wall()));
-    let plan = plan.await?.with_context(|| failure(location))?;
-    let folder = series::folder_name(plan.link.number);
-    let name = root.name_of(&folder);
-    let kind = if plan.link.parent.is_some() { "an increment" } else { "a full backup" };
-    output::note(&format!("writing {kind} to {name}"));
-    save(client, arguments, cluster, (root.inside(&folder), name.clone()), Some(&plan)).await?;
-
-    spawn_blocking(move || {
-        plan::ensure_still_linked(&*root, &plan.link)
-            .with_context(|| format!("cannot rely on {name}"))?;
-        keep.map_or(Ok(()), |keep| prune::prune(&*root, &plan.link, id, keep, clock::wall()))
-            .with_context(|| format!("{name} is whole, but --keep cannot remove old backups"))
-    })
-    .await?
 }
 
 /// Writes one backup into a folder of this name. Fails unless the backup is whole.
@@ -99,7 +100,7 @@ async fn save(
     cluster: &ClusterView,
     (folder, name): (Box<dyn Folder>, String),
     plan: Option<&Plan>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Saved> {
     let BackupArguments { concurrency, read, .. } = *arguments;
     let (only, patience) = (arguments.buckets.clone(), arguments.patience());
     let (mut buckets, estimate) = if only.is_empty() {
@@ -123,17 +124,18 @@ async fn save(
     let is_increment = link.as_ref().is_some_and(|link| link.parent.is_some());
     let open = move || Writer::open(folder, id, &only, revocations, link);
     let writer = spawn_blocking(open).await?.with_context(|| failure(&name))?;
+    let writer = writer.with_replication(cluster.replication);
     for gone in plan.iter().flat_map(|plan| &plan.last_buckets) {
         if !buckets.contains(gone) && !writer.saved().buckets.contains(gone) {
             output::note(&format!(
-                "{gone} has neither objects nor settings now, so it is left out"
+                "warning: {gone} has neither objects nor settings now, so it is left out"
             ));
         }
     }
     let earlier = writer.saved().clone();
     let left = estimate.filter(|_| !is_increment).map(|all| all.saturating_sub(earlier.objects));
     if let Some(left) = left {
-        output::note(&format!(
+        status::note(&format!(
             "saving about {} of {}",
             counted(left, "object"),
             counted(buckets.len(), "bucket")
@@ -158,12 +160,10 @@ async fn save(
     progress.finish();
     // If the disk has failed, reading has only stopped for that reason.
     let written = writing.await?.with_context(|| format!("cannot write to {name}"));
-    let saved = written.and_then(|saved| read.map(|()| saved)).map_err(|error| {
-        anyhow!("{error:#}; the backup is unfinished, and the same command goes on with it")
-    })?;
+    let saved = written.and_then(|saved| read.map(|()| saved)).map_err(Unfinished)?;
 
     let Saved { objects, buckets, missing, .. } = &saved;
-    output::note(&format!(
+    status::note(&format!(
         "saved {} in {}, {}, in {:.1} s: {:.0} objects/s",
         counted(objects, "object"),
         counted(buckets.len(), "bucket"),
@@ -174,7 +174,7 @@ async fn save(
     if *missing > 0 {
         bail!("the backup lacks {} that the cluster refused to return", counted(missing, "object"));
     }
-    Ok(())
+    Ok(saved)
 }
 
 /// All buckets with objects or settings, each with an estimate of its keys.

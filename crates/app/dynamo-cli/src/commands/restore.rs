@@ -16,10 +16,10 @@ use tokio::sync::mpsc;
 use crate::arguments::RestoreArguments;
 use crate::backup::chain::{self, Chain, ChainedBucket, Scope};
 use crate::backup::check::Depth;
-use crate::backup::folder::Location;
 use crate::backup::merge::Merge;
 use crate::backup::part::{Damage, Objects};
 use crate::backup::series;
+use crate::backup::survey::Survey;
 use crate::output::{self, counted};
 use crate::progress::Progress;
 use crate::saved_settings::SavedSettings;
@@ -50,10 +50,46 @@ pub(super) async fn check(arguments: &RestoreArguments) -> anyhow::Result<ExitCo
     let chain = open(arguments).await?;
     output::line(&chain.to_string())?;
     chain.fallbacks.iter().try_for_each(|fallback| output::line(&output::harmless(fallback)))?;
-    match chain.defect() {
-        None => Ok(ExitCode::SUCCESS),
-        Some(defect) => bail!("{} is not whole: {defect}", arguments.location),
+    let (name, first) = (&arguments.location, chain.newest.link.as_ref().map(|link| link.first));
+    let damaged = check_earlier_chains(arguments, first.unwrap_or(u64::MAX)).await?;
+    if let Some(defect) = chain.defect() {
+        bail!("{name} is not whole: {defect}");
     }
+    ensure!(
+        damaged == 0,
+        "the newest backup in {name} is intact, but damage affects {}",
+        counted(damaged, "earlier backup")
+    );
+    Ok(ExitCode::SUCCESS)
+}
+
+/// If the location is a series, checks its backups before the number `end`. Returns how many are damaged.
+async fn check_earlier_chains(arguments: &RestoreArguments, end: u64) -> anyhow::Result<usize> {
+    let (location, only) = (arguments.location.clone(), arguments.buckets.clone());
+    let patience = arguments.patience();
+    let checking = tokio::task::spawn_blocking(move || {
+        let root = location.folder(patience)?;
+        if series::has_manifest(&*root)? {
+            return Ok(Vec::new());
+        }
+        with_progress(|checked| Survey::new(&only, Depth::Checksums, checked).series(&*root, end))
+    });
+    let earlier =
+        checking.await?.with_context(|| format!("cannot check {}", arguments.location))?;
+    if !earlier.is_empty() {
+        output::note(&format!(
+            "also checked {} of earlier chains",
+            counted(earlier.len(), "backup")
+        ));
+    }
+    let mut damaged = 0;
+    for summary in &earlier {
+        if let Some(damage) = &summary.damage {
+            output::note(&format!("{} is damaged: {damage}", summary.backup));
+            damaged += 1;
+        }
+    }
+    Ok(damaged)
 }
 
 pub(super) async fn restore(
@@ -76,6 +112,13 @@ pub(super) async fn restore(
         output::note(
             "warning: where an increment is damaged, older values and deleted keys may return",
         );
+    }
+    if let Some(saved) = chain.newest.replication.filter(|saved| *saved > n) {
+        output::note(&format!(
+            "warning: the backup was taken with N={saved}, but this cluster has N={n}, so it keeps \
+             fewer copies of each key; if that is not intended, run `dynamo cluster commit \
+             --replication {saved}` and `dynamo cluster wait`, then restore again"
+        ));
     }
     let failed_revocations =
         revocations::restore(client, cluster.cluster, &chain.newest, arguments).await?;
@@ -149,24 +192,27 @@ fn unseen_by_redis(bucket: &Bucket) -> Option<String> {
 async fn open(arguments: &RestoreArguments) -> anyhow::Result<Chain> {
     let (location, only) = (arguments.location.clone(), arguments.buckets.clone());
     let patience = arguments.patience();
-    // A second reading of a directory is cheap, but a second download takes time and money.
-    let reads_once =
-        matches!(location, Location::S3(_)) && !(arguments.check || arguments.check_first);
-    let depth = if reads_once { Depth::Sizes } else { Depth::Checksums };
+    let is_thorough = arguments.check || arguments.check_first;
+    let depth = if is_thorough { Depth::Checksums } else { location.default_depth() };
     let scope = if arguments.check { Scope::Whole } else { Scope::Needed };
     let checking = tokio::task::spawn_blocking(move || {
         let folder = series::newest(location.folder(patience)?)?;
-        let mut progress = Progress::new("files checked", None);
-        let chain = chain::check(folder, &only, depth, scope, |damage| {
-            if let Some(error) = damage {
-                progress.problem(&format!("{error:#}"));
-            }
-            progress.step();
-        });
-        progress.finish();
-        chain
+        with_progress(|checked| chain::check(folder, &only, depth, scope, checked))
     });
     checking.await?.with_context(|| format!("cannot use {} as a backup", arguments.location))
+}
+
+/// Runs a check with a callback that counts the files and prints their damage.
+fn with_progress<T>(check: impl FnOnce(&mut dyn FnMut(Option<Damage>)) -> T) -> T {
+    let mut progress = Progress::new("files checked", None);
+    let result = check(&mut |damage| {
+        if let Some(error) = damage {
+            progress.problem(&format!("{error:#}"));
+        }
+        progress.step();
+    });
+    progress.finish();
+    result
 }
 
 /// Reads the parts that have passed the check, until their end or until the restore stops.

@@ -73,6 +73,8 @@ struct Store {
     latecomer: Option<(u32, ObjectName)>,
     /// Gets that fallbacks could have answered.
     sloppy_gets: u64,
+    /// The r of the latest get.
+    last_r: Option<u8>,
     /// N, unless it is 1.
     replication: Option<Replication>,
     /// N from the next get on.
@@ -212,6 +214,10 @@ impl FakeStore {
     pub(crate) fn add_after_listing(&self, listings: u32, bucket: &str, key: &str) {
         self.store.lock().unwrap().latecomer =
             Some((listings, object_name(bucket, key.as_bytes())));
+    }
+
+    pub(crate) fn last_r(&self) -> Option<u8> {
+        self.store.lock().unwrap().last_r
     }
 
     pub(crate) fn sloppy_gets(&self) -> u64 {
@@ -355,6 +361,7 @@ impl Store {
             }
             Request::Get { name, options } => {
                 self.replication = self.next_replication;
+                self.last_r = options.r;
                 self.sloppy_gets += u64::from(!options.strict);
                 let siblings = self.objects.get(&name).cloned().unwrap_or_default();
                 let seen: Vec<String> =

@@ -1,5 +1,7 @@
 //! `backup --incremental` and the feeds that it reads.
 
+mod schedules;
+
 use std::process::Output;
 
 use crate::fake_store::{FakeStore, argument, assert_says, text};
@@ -163,6 +165,6 @@ fn the_list_shows_broken_chains_and_only_a_success_removes_them() {
     assert_says(&back_up(&store, &["--keep", "0s", "--timeout", "2s"]), 1, "a new chain begins");
     assert_eq!(states()[2], "000004 full unfinished");
     store.need_for_reads(0);
-    assert_says(&back_up(&store, &["--keep", "0s"]), 0, "removed the chain of 000001");
-    assert_eq!(states(), ["000004 full finished"]);
+    assert_says(&back_up(&store, &["--keep", "0s"]), 0, "chain that began with 000001");
+    assert_eq!(states(), ["000004 full finished", "000005 increment finished"]);
 }

@@ -147,7 +147,8 @@ fn sync_directory(directory: &File, path: &Path) -> anyhow::Result<()> {
         }
         _ => "",
     };
-    bail!("cannot sync the directory {}: {error}{remedy}", path.display())
+    let message = format!("cannot sync the directory {}: {error}{remedy}", path.display());
+    Err(io::Error::new(error.kind(), message).into())
 }
 
 #[cfg(test)]

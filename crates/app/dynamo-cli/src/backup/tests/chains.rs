@@ -97,6 +97,10 @@ fn restored(root: &dyn Folder, number: u64) -> Vec<String> {
     merged(&chain)
 }
 
+fn prune_at(root: &dyn Folder, cluster: ClusterId, keep: Duration, now: WallTime) {
+    prune::prune(root, &cluster.to_string(), keep, Depth::Checksums, now).unwrap();
+}
+
 fn remove(root: &dyn Folder, number: u64) {
     let folder = root.inside(&folder_name(number));
     let parts = part::stored(&*folder).unwrap().into_keys().map(part::file_name);
@@ -268,10 +272,10 @@ fn pruning_removes_only_whole_old_chains_and_only_their_files() {
         add(root, &["a x=2"]);
         add_full(root, &["a x=3"]);
         add_full(root, &["a x=4 y=4"]);
-        let newest = add(root, &["a x=5"]);
+        add(root, &["a x=5"]);
         root.inside("000002").create("notes.txt", "mine".into()).unwrap();
         let left_after = |days| {
-            prune::prune(root, &newest, CLUSTER, 30 * DAY, in_days(days)).unwrap();
+            prune_at(root, CLUSTER, 30 * DAY, in_days(days));
             series::numbers(root).unwrap()
         };
         assert_eq!(left_after(29), [1, 2, 3, 4, 5]);
@@ -290,10 +294,26 @@ fn pruning_leaves_a_backup_that_it_does_not_recognise_and_its_possible_parents()
     add(root, &["a x=1"]);
     add(root, &["a x=2"]);
     add_full(root, &["a x=3"]);
-    let newest = add_full(root, &["a x=4"]);
+    add_full(root, &["a x=4"]);
     root.inside("000002").remove(manifest::FILE_NAME).unwrap();
-    prune::prune(root, &newest, ClusterId(2), DAY, in_days(2)).unwrap();
+    prune_at(root, ClusterId(2), DAY, in_days(2));
     assert_eq!(series::numbers(root).unwrap(), [1, 2, 3, 4]);
-    prune::prune(root, &newest, CLUSTER, DAY, in_days(2)).unwrap();
+    prune_at(root, CLUSTER, DAY, in_days(2));
     assert_eq!(series::numbers(root).unwrap(), [1, 2, 4]);
+}
+
+#[test]
+fn an_incomplete_or_unfinished_backup_does_not_replace_an_expired_chain() {
+    let directory = tempdir().unwrap();
+    let root = &*folder(directory.path());
+    add(root, &["a x=1"]);
+    add_full(root, &["a x=2"]);
+    let (mut writer, mut incomplete) = (begin(root, Duration::ZERO).1, Draft::default());
+    add_bucket(&mut writer, "a");
+    incomplete.add_missing(Key::new("x").unwrap());
+    writer.add_part(incomplete).unwrap();
+    writer.finish(Vec::new()).unwrap();
+    add_bucket(&mut begin(root, Duration::ZERO).1, "a x=4");
+    prune_at(root, CLUSTER, DAY, in_days(2));
+    assert_eq!(series::numbers(root).unwrap(), [2, 3, 4]);
 }

@@ -11,6 +11,7 @@ use super::feed::{self, ChangedKeys};
 use crate::backup::manifest::Heading;
 use crate::backup::part::{Draft, SavedObject};
 use crate::backup::plan::Plan;
+use crate::backup::status;
 use crate::backup::writer::Saved;
 use crate::commands::reading::{Found, NextPage, ReadOptions, Reading, listing};
 use crate::commands::{resizing, revocations};
@@ -47,7 +48,7 @@ impl Backup<'_> {
     ) -> anyhow::Result<()> {
         if let Some(bucket) = &earlier.bucket {
             let (details, keys) = (self.details(bucket).await?, Keys::ListedAfter(earlier.key));
-            self.save_objects(&details, keys, earlier.heading.cursor.is_some()).await?;
+            self.save_objects(&details, keys).await?;
         }
         for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
             let details = self.details(bucket).await?;
@@ -56,9 +57,8 @@ impl Backup<'_> {
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
             heading.changes_ms = details.retention.map(|it| it.milliseconds().into());
             let keys = self.choose_keys(&details, &mut heading).await;
-            let has_cursor = heading.cursor.is_some();
             self.send(Step::Bucket(heading)).await?;
-            self.save_objects(&details, keys, has_cursor).await?;
+            self.save_objects(&details, keys).await?;
         }
         self.send(Step::Finish(revocations::current(self.client, self.patience).await?)).await
     }
@@ -122,11 +122,11 @@ impl Backup<'_> {
         &mut self,
         BucketDetails { bucket, settings, .. }: &BucketDetails,
         keys: Keys,
-        has_cursor: bool,
     ) -> anyhow::Result<()> {
-        // The feed may stop naming a write once a majority has it, so the gets must ask a majority.
-        let r_min = if has_cursor { self.replication.majority() } else { 1 };
-        let r = self.r.unwrap_or(settings.r).max(r_min);
+        // Anything less than a strict majority could come from the stale side of a network partition.
+        // A series never settles for less: the feed may stop reporting a write once a majority has it.
+        let is_strict = self.r.is_none() || self.plan.is_some();
+        let r = self.r.unwrap_or(settings.r.max(self.replication.majority()));
         let options = ReadOptions { r, concurrency: self.concurrency, patience: self.patience };
         let is_of_changes = matches!(keys, Keys::Changed(_));
         let reading = match keys {
@@ -136,7 +136,7 @@ impl Backup<'_> {
                 Reading::new(self.client, bucket, NextPage::of(list, self.patience), options)
             }
         };
-        let mut reading = if has_cursor { reading.strict() } else { reading };
+        let mut reading = if is_strict { reading.strict() } else { reading };
         let is_full = if is_of_changes { Draft::is_full_of_changes } else { Draft::is_full };
         let mut draft = Draft::default();
         while let Some((key, found)) = reading.next_key().await? {
@@ -152,7 +152,9 @@ impl Backup<'_> {
             };
             if let Some(object) = object {
                 draft.add(object);
-                self.progress.step();
+                if !status::is_quiet() {
+                    self.progress.step();
+                }
             }
             if is_full(&draft) {
                 self.send(Step::Part(std::mem::take(&mut draft))).await?;

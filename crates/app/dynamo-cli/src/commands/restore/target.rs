@@ -42,8 +42,11 @@ impl Target {
         let (bucket, patience) = (arguments.into.as_ref().unwrap_or(source), arguments.patience());
         let before =
             repeat(patience, || client.bucket_details_for(bucket, Some(replication))).await?;
+        // A single stale replica could make a key look restored already, so reads ask a majority.
         // An operator who lowers w because nodes are down cannot wait for more replicas in a read.
-        let r_of = |settings: BucketSettings| settings.r.min(arguments.w.unwrap_or(u8::MAX));
+        let r_of = |settings: BucketSettings| {
+            settings.r.max(replication.majority()).min(arguments.w.unwrap_or(u8::MAX))
+        };
         let is_empty = async || {
             let list = listing(client, bucket, None, Some(r_of(before.settings)));
             anyhow::Ok(next_page(list, patience).await?.is_none())
@@ -106,7 +109,7 @@ impl Target {
         // Elsewhere a value that the read misses stays as a sibling. Here the restore would replace it,
         // so the read must meet every acknowledged write.
         if arguments.missing && (keeps_one_version || bucket.is_typed()) {
-            r = settings.r.max(replication.get() - settings.w + 1);
+            r = r.max(settings.r).max(replication.get() - settings.w + 1);
         }
         if arguments.missing && keeps_one_version {
             progress.note(&format!(

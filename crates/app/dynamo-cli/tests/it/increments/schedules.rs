@@ -1,0 +1,218 @@
+//! Unattended backups: resuming, retention, checks and monitoring.
+
+use std::fs;
+
+use dynamo_types::WallTime;
+use serde_json::{Value, json};
+
+use super::*;
+
+const FULL: [&str; 2] = ["--full-every", "0s"];
+
+/// Changes a backup's manifest entries, and recomputes their checksums.
+fn edit_manifest(store: &FakeStore, folder: &str, edit: impl FnOnce(&mut Vec<Value>)) {
+    let path = store.path(folder).join("manifest.ndjson");
+    let entry = |line| serde_json::from_str::<Value>(line).unwrap()["entry"].take();
+    let manifest = fs::read_to_string(&path).unwrap();
+    let mut entries = manifest.lines().map(entry).collect();
+    edit(&mut entries);
+    let (mut check, mut lines) = (String::new(), Vec::new());
+    for entry in entries {
+        check = blake3::hash(format!("{check}{entry}").as_bytes()).to_string();
+        lines.push(format!("{{\"entry\":{entry},\"check\":\"{check}\"}}\n"));
+    }
+    fs::write(path, lines.concat()).unwrap();
+}
+
+/// A series of full backups that ended this many days ago.
+fn series_aged(days: &[u64]) -> FakeStore {
+    let store = store_with_feed();
+    for (number, days) in (1..).zip(days) {
+        assert_says(&back_up(&store, &FULL), 0, "");
+        let at = WallTime(dynamo_cli::clock::wall().0 - days * 24 * 3_600_000_000);
+        edit_manifest(&store, &format!("root/{number:06}"), |entries| {
+            entries.last_mut().unwrap()["end"]["at"] = json!(dynamo_json::timestamp(at));
+        });
+    }
+    store
+}
+
+fn on_series(store: &FakeStore, command: &str) -> Output {
+    let root = store.path("root");
+    store.dynamo(&Vec::from_iter(command.split(' ').chain([argument(&root)])))
+}
+
+fn listed(store: &FakeStore, field: &str) -> Vec<Value> {
+    let list = on_series(store, "backups --json");
+    let field = |line| serde_json::from_str::<Value>(line).unwrap()[field].take();
+    text(&list.stdout).lines().map(field).collect()
+}
+
+/// Flips a bit without changing the file's size.
+fn corrupt(store: &FakeStore, backup: &str) {
+    let path = store.path(&format!("root/{backup}/00000001.lz4"));
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[10] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+fn store_with_three_replicas() -> FakeStore {
+    let store = FakeStore::start(3);
+    store.add("b", b"first", "1", "application/json");
+    store.change_n_at_next_get(3);
+    store.must(&["get", "b", "first"]);
+    store
+}
+
+#[test]
+fn a_resumed_run_saves_the_writes_and_settings_since_the_interruption() {
+    for interrupted in [1, 2] {
+        let store = store_with_feed();
+        store.must(&["bucket", "set", "c", "--changes-seconds", "60"]);
+        let run = || assert_says(&back_up(&store, &["--bucket", "c"]), 0, "");
+        (0..interrupted).for_each(|_| run());
+        edit_manifest(&store, &format!("root/{interrupted:06}"), |entries| drop(entries.pop()));
+        store.add("b", b"later", "2", "application/json");
+        store.must(&["bucket", "set", "b", "--changes-seconds", "90"]);
+        run();
+        let restored = assert_restores(&store).json(&["bucket", "show", "b", "--json"]);
+        assert_eq!(restored["changes_ms"], 90_000);
+    }
+}
+
+#[test]
+fn a_resumed_single_backup_reports_the_age_of_its_data() {
+    let store = store_with_feed();
+    let (root, file) = (store.path("root"), store.path("backup.prom"));
+    let words = ["backup", argument(&root), "--bucket", "b", "--metrics-file", argument(&file)];
+    store.must(&words);
+    edit_manifest(&store, "root", |entries| {
+        entries.pop();
+        entries[0]["start"]["at"] = json!("1970-01-02T00:00:00Z");
+    });
+    assert_says(&store.dynamo(&words), 0, "may lack changes made since 1970-01-02");
+    assert!(fs::read_to_string(file).unwrap().ends_with(" 86400\n"));
+}
+
+#[test]
+fn retention_keeps_the_newest_backup_from_before_a_long_pause() {
+    let store = series_aged(&[50, 40]);
+    assert_says(&back_up(&store, &["--full-every", "0s", "--keep", "30d"]), 0, "");
+    assert_eq!(listed(&store, "backup"), ["000002", "000003"]);
+}
+
+#[test]
+fn a_corrupt_chain_does_not_replace_an_expired_one() {
+    let store = series_aged(&[60, 50, 40]);
+    corrupt(&store, "000003");
+    assert_says(&back_up(&store, &["--keep", "30d"]), 0, "keeping an older chain");
+    assert_eq!(listed(&store, "backup"), ["000002", "000003", "000004"]);
+}
+
+#[test]
+fn pruning_needs_no_cluster_and_removes_what_its_dry_run_lists() {
+    let store = series_aged(&[50, 40]);
+    // The second chain now begins before the retention window, and ends inside it.
+    assert_says(&back_up(&store, &[]), 0, "an increment");
+    fs::remove_file(store.path("client.toml")).unwrap();
+    let dry_run = on_series(&store, "prune-backups --keep 30d --dry-run");
+    assert_eq!(text(&dry_run.stdout), "would remove 000001\n");
+    assert_says(&on_series(&store, "prune-backups --keep 30d"), 0, "removed 1 backup");
+    assert_says(&on_series(&store, "prune-backups --keep 0s"), 0, "nothing to remove");
+    assert_eq!(listed(&store, "backup"), ["000002", "000003"]);
+    let single = store.path("root/000002");
+    let refused = store.dynamo(&["prune-backups", "--keep", "0s", argument(&single)]);
+    assert_says(&refused, 1, "holds no backup series");
+}
+
+#[test]
+fn minutes_that_look_like_months_get_a_warning() {
+    let store = store_with_feed();
+    for option in ["--keep", "--full-every"] {
+        assert_says(&back_up(&store, &[option, "6m"]), 0, &format!("{option} means minutes"));
+    }
+    assert_says(&on_series(&store, "prune-backups --quiet --keep 6m"), 0, "`6months`");
+}
+
+#[test]
+fn a_check_of_a_series_covers_its_earlier_chains() {
+    let store = series_aged(&[2, 1]);
+    assert_says(&on_series(&store, "restore --check"), 0, "");
+    corrupt(&store, "000001");
+    assert_says(&on_series(&store, "restore --check"), 1, "000001 is damaged");
+    store.must(&["restore", "--check", argument(&store.path("root/000002"))]);
+    assert_restores(&store);
+}
+
+#[test]
+fn the_list_shows_missing_files_and_truncated_manifests() {
+    let store = series_aged(&[2, 1]);
+    assert_says(&back_up(&store, &[]), 0, "an increment");
+    edit_manifest(&store, "root/000001", |entries| drop(entries.pop()));
+    fs::remove_file(store.path("root/000002/00000001.lz4")).unwrap();
+    assert_eq!(listed(&store, "state"), ["damaged", "damaged", "broken-chain"]);
+    let single = store.path("root/000002");
+    assert_eq!(store.json(&["backups", "--json", argument(&single)])["state"], "damaged");
+}
+
+#[test]
+fn a_restore_into_a_lower_n_warns() {
+    let (store, target) = (store_with_three_replicas(), FakeStore::start(1));
+    let restore = || target.dynamo(&["restore", argument(&store.path("root"))]);
+    assert_says(&back_up(&store, &[]), 0, "");
+    assert_says(&restore(), 0, "taken with N=3, but this cluster has N=1");
+    assert!(!text(&on_series(&store, "restore").stderr).contains("warning"));
+
+    // Release 0.1.4 recorded N only with bucket settings.
+    store.must(&["bucket", "set", "b", "-r", "1"]);
+    assert_says(&back_up(&store, &[]), 0, "");
+    edit_manifest(&store, "root/000002", |entries| {
+        entries.last_mut().unwrap()["end"].as_object_mut().unwrap().remove("replication");
+    });
+    assert_says(&restore(), 0, "--replication 3");
+}
+
+#[test]
+fn both_commands_read_a_majority_even_if_the_bucket_reads_one_replica() {
+    let store = store_with_three_replicas();
+    store.must(&["bucket", "set", "b", "-r", "1"]);
+    let sloppy_gets = store.sloppy_gets();
+    assert_says(&on_series(&store, "backup --bucket b"), 0, "");
+    assert_eq!((store.last_r(), store.sloppy_gets()), (Some(2), sloppy_gets));
+    assert_says(&on_series(&store, "restore"), 0, "1 unchanged");
+    assert_eq!(store.last_r(), Some(2));
+}
+
+#[test]
+fn a_quiet_backup_prints_only_warnings() {
+    let store = series_aged(&[1]);
+    let quiet = back_up(&store, &["--quiet", "--full-every", "0s", "--keep", "0s"]);
+    assert_eq!((text(&quiet.stdout), text(&quiet.stderr)), ("", ""));
+    assert_eq!(listed(&store, "backup"), ["000002"]);
+    store.miss_logs(1);
+    assert_says(&back_up(&store, &["--quiet"]), 0, "warning: b is saved in full");
+}
+
+#[test]
+fn only_a_success_advances_the_metric_that_the_alert_reads() {
+    let store = store_with_feed();
+    let unwritable = store.path("absent/backup.prom");
+    assert_says(&back_up(&store, &["--metrics-file", argument(&unwritable)]), 1, "metrics file");
+    assert!(!store.path("root").exists());
+
+    let file = store.path("backup.prom");
+    let value_after = |code| {
+        assert_says(&back_up(&store, &["--metrics-file", argument(&file)]), code, "");
+        let page = fs::read_to_string(&file).unwrap();
+        let (name, rest) = page.lines().last().unwrap().split_once('{').unwrap();
+        assert!(include_str!("../../../../../../docs/monitoring/backup-alerts.yml").contains(name));
+        rest.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap()
+    };
+    let before = dynamo_cli::clock::wall().0 / 1_000_000;
+    let success = value_after(0);
+    assert!(success >= before);
+    fs::remove_file(store.path("client.toml")).unwrap();
+    assert_eq!(value_after(1), success);
+    fs::remove_file(&file).unwrap();
+    assert_eq!(value_after(1), 0);
+}
