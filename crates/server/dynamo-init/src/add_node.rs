@@ -179,8 +179,8 @@ pub(crate) struct Drafts {
     /// The nodes of the directory, and the drafted ones.
     pub(crate) known: Vec<KnownNode>,
     pub(crate) files: Files,
-    authorities: Authorities,
-    authority: Authority,
+    pub(crate) authorities: Authorities,
+    pub(crate) authority: Authority,
     secret: String,
 }
 

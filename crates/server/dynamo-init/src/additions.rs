@@ -8,7 +8,7 @@ use dynamo_config::genesis_file::GenesisFileError;
 use thiserror::Error;
 
 use crate::add_node::{Drafts, OnMachine};
-use crate::growth::Growth;
+use crate::growth::{FirstNode, Growth};
 use crate::repeats::has_node;
 use crate::{AddNodeError, Machine, NodePlan, OperatorFileError, WriteError, report};
 
@@ -125,9 +125,11 @@ impl From<OperatorFileError> for AdditionError {
 /// be written.
 pub fn add_machines(plan: &AdditionPlan) -> Result<AdditionReport, AdditionError> {
     refuse_repeats(plan.machines.iter().map(|machine| machine.name.clone()))?;
-    refuse_repeats(plan.machines.iter().flat_map(|it| [it.address(), it.http_address()]))?;
     let mut drafts = Drafts::open(&plan.directory)?;
-    let growth = Growth::prepare(plan, &mut drafts)?;
+    let (first, mut plan) = (FirstNode::read(plan, &drafts.genesis)?, plan.clone());
+    first.iter().try_for_each(|first| first.complete(&mut plan.machines))?;
+    refuse_repeats(plan.machines.iter().flat_map(|it| [it.address(), it.http_address()]))?;
+    let growth = Growth::prepare(&plan, first, &mut drafts)?;
     let is_new = |it: &&Machine| growth.as_ref().is_none_or(|growth| !growth.is_first(it));
     let joining: Vec<&Machine> = plan.machines.iter().filter(is_new).collect();
     let peers: Vec<String> = plan.machines.iter().map(Machine::address).collect();
@@ -142,9 +144,10 @@ pub fn add_machines(plan: &AdditionPlan) -> Result<AdditionReport, AdditionError
     }
     drafts.files.write().map_err(AddNodeError::from)?;
     // The edits follow from the files alone, so a repeated run completes an interrupted one.
-    growth.iter().try_for_each(Growth::apply_edits).map_err(AdditionError::Unfinished)?;
+    let edited = growth.iter().try_for_each(|growth| growth.apply_edits(&plan.directory));
+    edited.map_err(AdditionError::Unfinished)?;
     Ok(match growth {
-        Some(growth) if !added.is_empty() || !growth.edits.is_empty() => {
+        Some(growth) if !added.is_empty() || growth.changes_files() => {
             report::of_growth(&plan.directory, &added, &joining, &growth)
         }
         _ if added.is_empty() => unchanged(&plan.directory),

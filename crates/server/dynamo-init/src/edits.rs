@@ -58,17 +58,39 @@ impl Edit {
         Ok(())
     }
 
-    /// Replaces the file. It keeps its owner and mode, because the node may run as another user.
-    pub(crate) fn apply(&self) -> Result<(), WriteError> {
-        let path = self.root.join(&self.file);
-        let failed = |source| WriteError { path: path.clone(), source };
-        let before = path.metadata().map_err(failed)?;
-        let mut files = Files::new(&self.root);
-        files.secret(&self.file, &self.text);
-        files.replace()?;
-        chown(&path, Some(before.uid()), Some(before.gid())).map_err(failed)?;
-        fs::set_permissions(&path, before.permissions()).map_err(failed)
+    /// Adds the text of an entry to the array of tables at `key`.
+    pub(crate) fn append(&mut self, key: &str, entry: &str) -> Result<(), AdditionError> {
+        let text = format!("{}\n{entry}", self.text);
+        self.table = text.parse().map_err(|_: toml::de::Error| AdditionError::Edit {
+            path: self.root.join(&self.file),
+            key: key.to_owned(),
+            reason: "it or its table is written inline; use table headers instead, and retry"
+                .to_owned(),
+        })?;
+        (self.text, self.is_changed) = (text, true);
+        Ok(())
     }
+
+    pub(crate) fn apply(&self) -> Result<(), WriteError> {
+        replace_like(&self.root, &self.file, &self.text, &self.file)
+    }
+}
+
+/// Replaces `file`, and gives it the owner and mode of `model`, because the node may run as another user.
+pub(crate) fn replace_like(
+    root: &Path,
+    file: &str,
+    text: &str,
+    model: &str,
+) -> Result<(), WriteError> {
+    let path = root.join(file);
+    let failed = |source| WriteError { path: path.clone(), source };
+    let model = root.join(model).metadata().map_err(failed)?;
+    let mut files = Files::new(root);
+    files.secret(file, text);
+    files.replace()?;
+    chown(&path, Some(model.uid()), Some(model.gid())).map_err(failed)?;
+    fs::set_permissions(&path, model.permissions()).map_err(failed)
 }
 
 /// The texts that may result from setting a key, the most readable first.

@@ -4,6 +4,7 @@
 //! also tell the first node that an empty disk is a lost one.
 
 mod first_node;
+mod relocation;
 
 use std::path::Path;
 
@@ -18,6 +19,7 @@ use crate::known_nodes::{self, KnownNode};
 use crate::machines::{Host, TOKEN_FILE};
 use crate::{AdditionError, AdditionPlan, Machine, WriteError, random_text};
 pub(crate) use first_node::FirstNode;
+use relocation::Relocation;
 
 /// The setting `seeds` takes no more addresses.
 const SEEDS_MAX: usize = 64;
@@ -40,25 +42,27 @@ pub(crate) struct Growth {
     pub(crate) format: Format,
     /// The existing files that change.
     pub(crate) edits: Vec<Edit>,
+    pub(crate) relocation: Relocation,
 }
 
 impl Growth {
     /// Checks the plan and prepares the changes in memory. `None` if the genesis has several members.
     pub(crate) fn prepare(
         plan: &AdditionPlan,
+        first: Option<FirstNode>,
         drafts: &mut Drafts,
     ) -> Result<Option<Self>, AdditionError> {
         let [member] = &drafts.genesis.members[..] else { return Ok(None) };
-        let first = FirstNode::read(plan, member)?;
         let (named, joining): (Vec<&Machine>, Vec<&Machine>) =
             plan.machines.iter().partition(|it| first.is_some() && it.name == member.name);
         let named = named.first().copied();
 
-        // The address that the first node gives up must leave all lists of seeds.
-        let mut former = None;
-        if let Some(machine) = named {
+        // The addresses that the first node gives up must leave all lists of seeds.
+        let mut former = Vec::new();
+        if let (Some(first), Some(machine)) = (&first, named) {
+            former.push(first.address.clone());
             for known in drafts.known.iter_mut().filter(|known| known.is_first_member) {
-                former = Some(std::mem::replace(&mut known.address, machine.address()));
+                former.push(std::mem::replace(&mut known.address, machine.address()));
             }
             refuse_repeats(
                 drafts
@@ -68,7 +72,7 @@ impl Growth {
                     .filter(|it| *it == machine.address()),
             )?;
         }
-        let former = former.filter(|address| named.is_some_and(|it| it.address() != *address));
+        former.retain(|address| named.is_some_and(|it| it.address() != *address));
 
         let is_remote = joining.iter().any(|machine| !machine.host.is_loopback());
         let contacts = drafts.known.iter().filter(|known| first.is_none() || known.is_first_member);
@@ -89,30 +93,6 @@ impl Growth {
         let known = known.filter(|address| !is_remote || !is_loopback(address));
         let seeds = merged(known.chain(joining.iter().map(|machine| machine.address())));
 
-        let mut edits = Vec::new();
-        for known in drafts
-            .known
-            .iter()
-            .filter(|it| plan.directory.join(&it.name).join("dynamo.toml").exists())
-        {
-            let mut edit = Edit::read(&plan.directory, format!("{}/dynamo.toml", known.name))?;
-            // A node that has usable seeds keeps them, because a change would need a restart.
-            let has_seeds = seeds_of(&edit).iter().any(|seed| *seed != known.address);
-            if former.is_some() || (!has_seeds && seeds.len() > 1) {
-                add_seeds(&mut edit, &seeds, former.as_deref())?;
-            }
-            if let (Some(first), Some(machine), true) = (&first, named, known.is_first_member) {
-                first.move_to(machine, &seeds, &mut edit)?;
-            }
-            edits.push(edit);
-        }
-        if plan.directory.join("client/client.toml").exists() {
-            let mut edit = Edit::read(&plan.directory, "client/client.toml".to_owned())?;
-            add_seeds(&mut edit, &seeds, former.as_deref())?;
-            edits.push(edit);
-        }
-        edits.retain(|edit| edit.is_changed);
-
         let own = first.as_ref().and_then(|first| first.token.clone());
         let saved = saved_token(&plan.directory)?;
         let tokens_differ = saved.is_some() && own.is_some() && saved != own;
@@ -121,7 +101,33 @@ impl Growth {
         let token = known_token.map_or_else(random_text, Ok);
         let token =
             format!("{}\n", token.map_err(|error| AdditionError::Token(error.to_string()))?);
-        if !is_saved && !joining.is_empty() {
+
+        let (mut edits, mut relocation) = (Vec::new(), Relocation::default());
+        for known in drafts
+            .known
+            .iter()
+            .filter(|it| plan.directory.join(&it.name).join("dynamo.toml").exists())
+        {
+            let mut edit = Edit::read(&plan.directory, format!("{}/dynamo.toml", known.name))?;
+            // A node that has usable seeds keeps them, because a change would need a restart.
+            let has_seeds = seeds_of(&edit).iter().any(|seed| *seed != known.address);
+            if !former.is_empty() || (!has_seeds && seeds.len() > 1) {
+                add_seeds(&mut edit, &seeds, &former)?;
+            }
+            if let (Some(first), Some(machine), true) = (&first, named, known.is_first_member) {
+                relocation =
+                    Relocation::prepare((first, machine), &seeds, &token, drafts, &mut edit)?;
+            }
+            edits.push(edit);
+        }
+        if plan.directory.join("client/client.toml").exists() {
+            let mut edit = Edit::read(&plan.directory, "client/client.toml".to_owned())?;
+            add_seeds(&mut edit, &seeds, &former)?;
+            edits.push(edit);
+        }
+        edits.retain(|edit| edit.is_changed);
+
+        if !is_saved && (!joining.is_empty() || relocation.token.is_some()) {
             drafts.files.secret(&format!("client/{TOKEN_FILE}"), &token);
         }
         Ok(Some(Self {
@@ -134,6 +140,7 @@ impl Growth {
             earlier_nodes: drafts.known.len(),
             format: drafts.format,
             edits,
+            relocation,
         }))
     }
 
@@ -152,7 +159,12 @@ impl Growth {
         )
     }
 
-    pub(crate) fn apply_edits(&self) -> Result<(), WriteError> {
+    pub(crate) fn changes_files(&self) -> bool {
+        !self.edits.is_empty() || self.relocation.certificate.is_some()
+    }
+
+    pub(crate) fn apply_edits(&self, directory: &Path) -> Result<(), WriteError> {
+        self.relocation.write_files(directory)?;
         // The first node's file records its former address, so it changes last.
         self.edits.iter().rev().try_for_each(Edit::apply)
     }
@@ -169,7 +181,7 @@ fn is_loopback(address: &str) -> bool {
 }
 
 /// The seeds of a file: a list, or one text with commas.
-fn seeds_of(edit: &Edit) -> Vec<String> {
+pub(crate) fn seeds_of(edit: &Edit) -> Vec<String> {
     let texts = match edit.table.get("seeds") {
         Some(Value::Array(items)) => items.iter().filter_map(Value::as_str).collect(),
         other => Vec::from_iter(other.and_then(Value::as_str)),
@@ -178,8 +190,8 @@ fn seeds_of(edit: &Edit) -> Vec<String> {
     seeds.filter(|seed| !seed.is_empty()).map(str::to_owned).collect()
 }
 
-fn add_seeds(edit: &mut Edit, seeds: &[String], former: Option<&str>) -> Result<(), AdditionError> {
-    let kept = seeds_of(edit).into_iter().filter(|seed| Some(seed.as_str()) != former);
+fn add_seeds(edit: &mut Edit, seeds: &[String], former: &[String]) -> Result<(), AdditionError> {
+    let kept = seeds_of(edit).into_iter().filter(|seed| !former.contains(seed));
     edit.set("seeds", merged(kept.chain(seeds.iter().cloned())))
 }
 

@@ -54,7 +54,9 @@ pub use machines::{
 pub use renew::{AuthorityStep, Renewal, RenewalError, RenewalPlan, renew};
 pub use repeats::{RepeatError, existing, existing_on_machines};
 pub use report::report_of;
-pub use single_node::{SingleNodeError, prepare_single_node, single_node_config};
+pub use single_node::{
+    SingleNodeError, prepare_single_node, record_single_node_address, single_node_config,
+};
 pub use unpack::{UnpackError, unpack};
 pub use zone_loss::zone_loss_advice;
 

@@ -41,6 +41,8 @@ pub struct Machine {
     pub(crate) name: String,
     pub(crate) host: Host,
     pub(crate) quic_port: u16,
+    /// Whether the text specifies that port. Otherwise an existing node keeps its own.
+    pub(crate) has_quic_port: bool,
     pub(crate) http_port: u16,
     pub(crate) weight: u32,
     pub(crate) zone: Option<String>,
@@ -135,6 +137,7 @@ impl FromStr for Machine {
             name: name.to_owned(),
             host: host.parse()?,
             quic_port: port("quic", QUIC_PORT)?,
+            has_quic_port: options.contains_key("quic"),
             http_port: port("http", HTTP_PORT)?,
             weight: number("weight", 1, WEIGHT_MAX)?,
             zone,
@@ -266,8 +269,13 @@ impl Machine {
 
     /// Where the node listens for Redis clients. Each earlier node of its machine has taken one port.
     pub(crate) fn redis_address(&self, addresses: &[String], earlier_nodes: usize) -> String {
+        self.listen_address(addresses, REDIS_PORT + earlier_nodes)
+    }
+
+    /// Where the node binds a port, among nodes with these addresses.
+    pub(crate) fn listen_address(&self, addresses: &[String], port: impl fmt::Display) -> String {
         let host = self.wildcard(addresses).map_or_else(|| self.host.bracketed(), str::to_owned);
-        format!("{host}:{}", REDIS_PORT + earlier_nodes)
+        format!("{host}:{port}")
     }
 
     /// The configuration of the node in a cluster whose nodes have these addresses.
@@ -287,13 +295,20 @@ impl Machine {
         });
         format!(
             "# All settings: dynamo-node config --explain\n\
-             genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{listen}\n\
-             # HTTP requests need the token in this file: Authorization: Bearer TOKEN\n\
-             [[http.tokens]]\nprincipal = \"operator\"\ntoken_file = \"{TOKEN_FILE}\"\n\
-             permissions = [\"read\", \"write\", \"script\", \"admin\"]\n{}",
+             genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{listen}\n{}{}",
+            token_entry(),
             https::SETTINGS
         )
     }
+}
+
+/// The part of a node's configuration that gives the operator's token all permissions.
+pub(crate) fn token_entry() -> String {
+    format!(
+        "# HTTP requests need the token in this file: Authorization: Bearer TOKEN\n\
+         [[http.tokens]]\nprincipal = \"operator\"\ntoken_file = \"{TOKEN_FILE}\"\n\
+         permissions = [\"read\", \"write\", \"script\", \"admin\"]\n"
+    )
 }
 
 impl fmt::Display for Host {

@@ -146,6 +146,7 @@ pub(crate) fn of_growth(
             ));
         }
     }
+    report.warnings.extend_from_slice(&growth.relocation.warnings);
     let steps =
         [restarts(directory, growth), commit(directory, added.len(), joining, growth)].concat();
     report.say("\nThen:");
@@ -173,8 +174,7 @@ fn restarts(directory: &Path, growth: &Growth) -> Vec<String> {
         steps.push(match edit.file.strip_suffix("/dynamo.toml") {
             Some(node) if node == first && runs_here => format!(
                 "Restart {first} with --config from now on. On an empty disk, --single-node would make \
-                 another cluster.\n     dynamo-node run --config {file}\n   \
-                 It keeps its listeners for HTTP and Redis."
+                 another cluster.\n     dynamo-node run --config {file}"
             ),
             Some(node) => {
                 let caution = if node == first { format!("\n   {once}") } else { String::new() };
@@ -183,11 +183,38 @@ fn restarts(directory: &Path, growth: &Growth) -> Vec<String> {
             None => format!("Give all native clients the new `seeds` of {file}."),
         });
     }
+    steps.extend(relocation_steps(directory, growth, runs_here));
     if runs_here {
         steps.push(format!(
             "Copy ca/, client/ and genesis.toml of {} off this machine, and keep them secret.\n   \
              Without them, you could neither manage the cluster nor add a node once this disk is lost.",
             directory.display()
+        ));
+    }
+    steps
+}
+
+/// The steps that follow from the first node's new host.
+fn relocation_steps(directory: &Path, growth: &Growth, runs_here: bool) -> Vec<String> {
+    let (first, moved, mut steps) = (&growth.first_name, &growth.relocation, Vec::new());
+    if !moved.listeners.is_empty() {
+        let listeners = moved.listeners.join("\n     ");
+        steps.push(format!(
+            "Update the clients of {first}. After its restart, it serves:\n     {listeners}"
+        ));
+    }
+    if moved.token.is_some() {
+        let file = shell_word(&directory.join("client").join(TOKEN_FILE));
+        steps.push(format!(
+            "Give clients without a token the one in {file}. {first} will require a token."
+        ));
+    }
+    // A node that restarts in this directory anyway needs no further step.
+    if moved.certificate.is_some() && (!runs_here || growth.edits.is_empty()) {
+        let file = shell_word(&directory.join(moved.certificate_file()));
+        let copy = if runs_here { "" } else { "copy that file to its machine and " };
+        steps.push(format!(
+            "{file} now covers the host of {first}. If it serves HTTPS, {copy}restart it."
         ));
     }
     steps

@@ -6,14 +6,23 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use dynamo_config::genesis_file::{self, GenesisFileError};
+use dynamo_config::settings::{ListenAddress, Settings};
 use dynamo_types::{PartitionCount, Replication};
 use thiserror::Error;
 
-use crate::{ClusterPlan, InitError, NODE_TOML, OPERATORS_FILES, create_with};
+use crate::edits::Edit;
+use crate::growth::seeds_of;
+use crate::{
+    AddNodeError, AdditionError, ClusterPlan, Files, InitError, NODE_TOML, OPERATORS_FILES,
+    OperatorFileError, create_with,
+};
 
 const NODE: &str = "node-1";
 /// This file exists while the cluster's files are written. No node has run on them yet.
 const UNFINISHED: &str = "unfinished-single-node";
+/// The QUIC address of the node's last start, if it has ever differed from the one in the genesis.
+const ADDRESS_FILE: &str = "quic-address";
+const CLIENT_FILE: &str = "client/client.toml";
 /// The default of `init`. The node may grow into a cluster, and Q can never change.
 const PARTITIONS: u32 = 1024;
 
@@ -80,6 +89,55 @@ pub fn prepare_single_node(directory: &Path) -> Result<(), SingleNodeError> {
         &format!("{NODE_TOML}\n[redis]\naddress = \"127.0.0.1:6379\"\n"),
     )?;
     fs::remove_file(&unfinished).and_then(|()| locked.sync_all()).map_err(failed)
+}
+
+/// Points `client.toml` at the address where a single node listens with these settings, and records that
+/// address for `add-node`, which cannot see the node's command line. Seeds that the operator chose stay.
+///
+/// # Errors
+/// A file cannot be read or written. The node can run regardless.
+pub fn record_single_node_address(
+    directory: &Path,
+    settings: &Settings,
+) -> Result<(), AdditionError> {
+    let genesis = genesis_file::read(&directory.join("genesis.toml"))?;
+    // Once the node has seeds, `add-node` maintains the addresses.
+    let ([member], []) = (&genesis.members[..], &settings.seeds[..]) else { return Ok(()) };
+    let current = reachable_address(settings.listen).or_else(|| settings.advertise.address.clone());
+    let [current, former] = [current, recorded_address(&directory.join(NODE))?]
+        .map(|address| address.unwrap_or_else(|| member.address.clone()));
+    if current == former {
+        return Ok(());
+    }
+    if directory.join(CLIENT_FILE).exists() {
+        let mut client = Edit::read(directory, CLIENT_FILE.to_owned())?;
+        if seeds_of(&client) == [former] {
+            client.set("seeds", vec![current.clone()])?;
+            client.apply().map_err(AddNodeError::from)?;
+        }
+    }
+    let mut files = Files::new(directory);
+    files.public(&format!("{NODE}/{ADDRESS_FILE}"), &format!("{current}\n"));
+    Ok(files.replace().map_err(AddNodeError::from)?)
+}
+
+/// What [`record_single_node_address`] has written into a node's directory.
+pub(crate) fn recorded_address(node: &Path) -> Result<Option<String>, OperatorFileError> {
+    let path = node.join(ADDRESS_FILE);
+    match dynamo_text::read(&path) {
+        Ok(text) => Ok(Some(text.trim().to_owned())),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(OperatorFileError::Read { path, source }),
+    }
+}
+
+/// Where a client on the same machine reaches a listener with an explicit, fixed port.
+pub(crate) fn reachable_address(listen: ListenAddress) -> Option<String> {
+    let ListenAddress::Explicit(mut address) = listen else { return None };
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    (address.port() != 0).then(|| address.to_string())
 }
 
 fn plan(directory: &Path) -> ClusterPlan {

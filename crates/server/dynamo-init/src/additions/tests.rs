@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use dynamo_config::config_file;
 use dynamo_config::settings::{ListenAddress, Settings};
+use dynamo_transport::certificates::{Certificate, Subject};
 use dynamo_types::{Format, PartitionCount, Replication};
 use tempfile::TempDir;
 
@@ -93,7 +94,7 @@ fn assert_refused(plan: &AdditionPlan, expected: &str) {
 #[test]
 fn a_single_node_gets_an_address_and_all_get_seeds() {
     let place = single_node();
-    let (before, genesis) = (settings(&place, "node-1"), read(&place, "genesis.toml"));
+    let genesis = read(&place, "genesis.toml");
     let said = add(&place, THREE);
     let seeds = ["10.0.0.1:7100", "10.0.0.2:7100", "10.0.0.3:7100"];
     for (node, address) in ["node-1", "b", "c"].into_iter().zip(seeds) {
@@ -102,18 +103,21 @@ fn a_single_node_gets_an_address_and_all_get_seeds() {
     }
     assert!(read(&place, "client/client.toml").starts_with(&format!("seeds = {seeds:?}\n")));
     let first = settings(&place, "node-1");
-    assert_eq!((first.http, first.redis), (before.http, before.redis));
-    assert_eq!((first.listen, first.advertise.http_address), (ListenAddress::FromGenesis, None));
+    assert_eq!(first.http, settings(&place, "b").http);
+    assert_eq!(first.redis.address, "10.0.0.1:6379".parse().ok());
+    assert_eq!(first.listen, ListenAddress::FromGenesis);
+    assert_eq!(first.advertise.http_address.unwrap(), "10.0.0.1:8100");
     assert_eq!(settings(&place, "b").redis.address, "10.0.0.2:6379".parse().ok());
     assert_eq!(read(&place, "b/http-token"), read(&place, "client/http-token"));
     assert_eq!(read(&place, "genesis.toml"), genesis);
     let mode = |file| place.path().join(file).metadata().unwrap().permissions().mode() & 0o077;
-    assert_eq!(["node-1/dynamo.toml", "client/http-token"].map(mode), [0, 0]);
+    assert_eq!(["node-1/dynamo.toml", "node-1/http-token", "client/http-token"].map(mode), [0; 3]);
     for part in [
         "off this machine",
         "/node-1/dynamo.toml",
         "cluster commit --join b --join c --replication 3\n",
         "a new token",
+        "HTTP at 10.0.0.1:8100 instead of 127.0.0.1:8100",
     ] {
         assert!(said.contains(part), "{part}\n{said}");
     }
@@ -260,4 +264,90 @@ fn a_larger_cluster_gets_all_its_new_nodes_or_none() {
     let after = all_files(place.path());
     assert!(before.iter().all(|(path, bytes)| after[path] == *bytes));
     assert_eq!(settings(&place, "d").redis.address, None);
+}
+
+#[test]
+fn the_https_certificate_gains_the_new_host_unless_another_ca_issued_it() {
+    let (place, file) = (single_node(), "node-1/identity/https-certificate.pem");
+    let certificate = || Certificate::from_pem(&read(&place, file)).unwrap();
+    let key = certificate().public_key_digest();
+    add(&place, THREE);
+    let Ok(Subject::Https(hosts)) = certificate().subject() else { panic!("not for HTTPS") };
+    assert!(hosts.contains(&"10.0.0.1".into()) && hosts.contains(&"localhost".into()), "{hosts:?}");
+    assert_eq!(certificate().public_key_digest(), key);
+
+    let other = single_node();
+    fs::write(other.path().join(file), read(&place, file)).unwrap();
+    let warnings = add_machines(&plan(&other, "node-1=one b=two")).unwrap().warnings;
+    assert!(warnings.concat().contains("another CA"), "{warnings:?}");
+    assert_eq!(read(&other, file), read(&place, file));
+}
+
+#[test]
+fn the_first_node_keeps_its_ports_unless_its_entry_has_one() {
+    for (nodes, quic, http) in [
+        (THREE, "10.0.0.1:7200", "10.0.0.1:8200"),
+        ("node-1=10.0.0.1 b=10.0.0.1", "10.0.0.1:7200", "10.0.0.1:8200"),
+        ("node-1=10.0.0.1,quic=7100 b=10.0.0.2", "10.0.0.1:7100", "10.0.0.1:8200"),
+        ("b=127.0.0.2", "127.0.0.1:7200", "127.0.0.1:8200"),
+    ] {
+        let place = single_node();
+        let ports = "listen = '127.0.0.1:7200'\nhttp.address = '127.0.0.1:8200'\n[redis]";
+        change(&place, "node-1/dynamo.toml", "[redis]", ports);
+        add(&place, nodes);
+        let first = settings(&place, "node-1");
+        let expected = [quic, http].map(|it| ListenAddress::Explicit(it.parse().unwrap()));
+        assert_eq!([first.listen, first.http.address], expected, "{nodes}");
+        assert_eq!(first.advertise.address.unwrap(), quic);
+        assert_eq!(settings(&place, "b").seeds[0], quic);
+        assert!(read(&place, "client/client.toml").starts_with(&format!("seeds = [{quic:?}")));
+    }
+}
+
+#[test]
+fn all_listeners_follow_a_second_move() {
+    let place = single_node();
+    change(&place, "node-1/dynamo.toml", "[redis]", "listen = '127.0.0.1:7100'\n[redis]");
+    add(&place, "node-1=10.0.0.1");
+    assert_eq!(read(&place, "node-1/http-token"), read(&place, "client/http-token"));
+    add(&place, "node-1=10.0.0.9 b=10.0.0.2");
+    let text = read(&place, "node-1/dynamo.toml");
+    assert!(!text.contains("10.0.0.1"), "{text}");
+    assert_eq!(settings(&place, "node-1").http, settings(&place, "b").http);
+}
+
+#[test]
+fn a_variable_that_would_override_a_new_address_causes_a_warning() {
+    let place = single_node();
+    let variables = vec![("DYNAMO_LISTEN".into(), "127.0.0.1:7200".into())];
+    let report = add_machines(&AdditionPlan { variables, ..plan(&place, THREE) }).unwrap();
+    assert!(report.warnings.concat().contains("DYNAMO_LISTEN"), "{report:?}");
+    assert_eq!(settings(&place, "b").seeds[0], "10.0.0.1:7200");
+}
+
+#[test]
+fn an_unrelated_token_file_of_the_first_node_is_not_overwritten() {
+    let place = single_node();
+    fs::write(place.path().join("node-1/http-token"), TOKEN).unwrap();
+    assert_refused(&plan(&place, THREE), "holds another token");
+}
+
+#[test]
+fn a_port_from_the_command_line_reaches_the_client_file_and_survives_growth() {
+    let place = single_node();
+    let seeds = || read(&place, "client/client.toml").lines().next().unwrap().to_owned();
+    let start = |port: u16| {
+        let mut settings = settings(&place, "node-1");
+        settings.listen = ListenAddress::Explicit(([0; 4], port).into());
+        crate::record_single_node_address(place.path(), &settings).unwrap();
+        seeds()
+    };
+    for port in [7300, 7100, 7400] {
+        assert_eq!(start(port), format!("seeds = [\"127.0.0.1:{port}\"]"));
+    }
+    change(&place, "client/client.toml", "127.0.0.1:7400", "mine:1");
+    assert_eq!(start(7200), r#"seeds = ["mine:1"]"#);
+    change(&place, "client/client.toml", "mine:1", "127.0.0.1:7200");
+    add(&place, "node-1=10.0.0.1 b=10.0.0.2");
+    assert_eq!(seeds(), r#"seeds = ["10.0.0.1:7200", "10.0.0.2:7100"]"#);
 }

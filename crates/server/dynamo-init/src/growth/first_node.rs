@@ -1,22 +1,27 @@
 //! The only member of a genesis, as its files and the environment describe it.
 
-use std::net::SocketAddr;
 use std::path::Path;
 
 use dynamo_config::config_file;
 use dynamo_config::settings::{ListenAddress, Settings};
-use dynamo_membership::GenesisMember;
+use dynamo_membership::{Genesis, GenesisMember};
 use toml::{Table, Value};
 
 use crate::edits::Edit;
 use crate::known_nodes::has_successor;
-use crate::machines::HTTP_PORT;
+use crate::machines::{HTTP_PORT, Host};
+use crate::single_node::{reachable_address, recorded_address};
 use crate::{AdditionError, AdditionPlan, Machine};
 
 pub(crate) struct FirstNode {
     member: GenesisMember,
     /// The settings of its file alone.
     settings: Settings,
+    /// The settings of its file and the environment.
+    pub(super) running: Settings,
+    pub(super) variables: Vec<(String, String)>,
+    /// Where it can be reached over QUIC now, `host:port`.
+    pub(super) address: String,
     /// Where it listens for HTTP, `host:port`.
     pub(super) http_address: String,
     /// Its token with all permissions, if it has one.
@@ -26,11 +31,13 @@ pub(crate) struct FirstNode {
 }
 
 impl FirstNode {
-    /// `None` if the member's configuration is gone, or its directory belongs to a later node.
-    pub(super) fn read(
+    /// `None` if the genesis has several members, the member's configuration is gone, or its directory
+    /// belongs to a later node.
+    pub(crate) fn read(
         plan: &AdditionPlan,
-        member: &GenesisMember,
+        genesis: &Genesis,
     ) -> Result<Option<Self>, AdditionError> {
+        let [member] = &genesis.members[..] else { return Ok(None) };
         let directory = plan.directory.join(&member.name);
         let (file, working) = (directory.join("dynamo.toml"), Path::new(""));
         if !file.exists() || has_successor(&plan.directory, member) {
@@ -45,49 +52,72 @@ impl FirstNode {
         let http_address = match running.http.address {
             ListenAddress::Explicit(address) => address.to_string(),
             ListenAddress::FromGenesis => {
-                running.advertise.http_address.unwrap_or_else(|| member.http_address.clone())
+                running.advertise.http_address.as_ref().unwrap_or(&member.http_address).clone()
             }
         };
         let table = Edit::read(&directory, "dynamo.toml".to_owned())?.table;
         let token = token_of(&table, &directory, &plan.variables).map_err(AdditionError::Token)?;
-        Ok(Some(Self { member: member.clone(), settings, http_address, token, runs_here }))
+        let address = match (&running.advertise.address, reachable_address(running.listen)) {
+            (Some(advertised), _) => advertised.clone(),
+            // A single node's genesis has the default port, wherever the node listens.
+            (None, Some(listen)) if runs_here => listen,
+            (None, _) => recorded_address(&directory)?.unwrap_or_else(|| member.address.clone()),
+        };
+        let (member, variables) = (member.clone(), plan.variables.clone());
+        Ok(Some(Self {
+            member,
+            settings,
+            running,
+            variables,
+            address,
+            http_address,
+            token,
+            runs_here,
+        }))
     }
 
-    /// Gives the node the QUIC address of its entry. Its listeners for HTTP and Redis stay.
-    pub(super) fn move_to(
-        &self,
-        machine: &Machine,
-        peers: &[String],
-        edit: &mut Edit,
-    ) -> Result<(), AdditionError> {
-        self.refuse_other_options(machine)?;
-        let current = self.settings.advertise.address.as_ref().unwrap_or(&self.member.address);
-        if *current == machine.address() {
-            return Ok(());
-        }
-        edit.set("advertise.address", machine.address())?;
-        let wildcard = machine.wildcard(peers).map(|host| format!("{host}:{}", machine.quic_port));
-        let listen = match self.settings.listen {
-            ListenAddress::FromGenesis => wildcard,
-            // The operator chose this address, perhaps for an address translation.
-            ListenAddress::Explicit(at)
-                if !at.ip().is_loopback() && at.port() == machine.quic_port =>
-            {
-                None
-            }
-            ListenAddress::Explicit(_) => Some(wildcard.unwrap_or_else(|| machine.address())),
-        };
-        if let Some(listen) = listen {
-            edit.set("listen", listen)?;
-        }
-        // A node that serves HTTP on all addresses, as in a container, also does so on the new one.
-        if let Ok(http) = self.http_address.parse::<SocketAddr>()
-            && http.ip().is_unspecified()
-            && http.port() != 0
+    /// Fills the node's current ports into its entry. A single node that listens somewhere other than
+    /// it advertises gets an entry even if the operator gave none, because the new nodes must reach it.
+    pub(crate) fn complete(&self, machines: &mut Vec<Machine>) -> Result<(), AdditionError> {
+        let name = &self.member.name;
+        let Some((host, quic_port)) = split(&self.address) else { return Ok(()) };
+        if self.is_single()
+            && self.address != *self.advertised()
+            && machines.iter().all(|it| it.name != *name)
         {
-            edit.set("advertise.http_address", machine.host.with_port(http.port()))?;
+            let (name, http_port) = (name.clone(), HTTP_PORT);
+            machines.push(Machine {
+                name,
+                host,
+                quic_port,
+                has_quic_port: true,
+                http_port,
+                weight: 1,
+                zone: None,
+            });
         }
+        let Some(machine) = machines.iter_mut().find(|it| it.name == *name) else { return Ok(()) };
+        self.refuse_other_options(machine)?;
+        if !machine.has_quic_port {
+            machine.quic_port = quic_port;
+        }
+        machine.http_port = port_of(&self.http_address).unwrap_or(machine.http_port);
         Ok(())
+    }
+
+    /// The QUIC address that its files advertise.
+    pub(super) fn advertised(&self) -> &String {
+        self.settings.advertise.address.as_ref().unwrap_or(&self.member.address)
+    }
+
+    /// Whether it is a single node that `add-node` has not yet prepared for a cluster.
+    pub(super) fn is_single(&self) -> bool {
+        self.runs_here && self.settings.seeds.is_empty()
+    }
+
+    /// Whether it advertises this host.
+    pub(super) fn is_at(&self, host: &Host) -> bool {
+        split(self.advertised()).is_some_and(|(own, _)| own == *host)
     }
 
     fn refuse_other_options(&self, machine: &Machine) -> Result<(), AdditionError> {
@@ -104,6 +134,15 @@ impl FirstNode {
             };
         Err(AdditionError::Fixed { name: member.name.clone(), option, remedy })
     }
+}
+
+/// Splits `host:port`. `None` for a wildcard address.
+pub(super) fn split(address: &str) -> Option<(Host, u16)> {
+    Some((address.rsplit_once(':')?.0.parse().ok()?, port_of(address)?))
+}
+
+fn port_of(address: &str) -> Option<u16> {
+    address.rsplit_once(':')?.1.parse().ok()
 }
 
 /// The text of a token that may do everything. Loaded settings keep only the digests of tokens.
