@@ -290,7 +290,12 @@ fn parts_without_labels_are_salvaged_behind_a_damaged_line_but_never_into_anothe
             fs::write(part_path(directory, number), file).unwrap();
         }
     }
-    entries.push(Entry::End { at: String::new(), revocations: Vec::new(), chain: None });
+    entries.push(Entry::End {
+        at: String::new(),
+        revocations: Vec::new(),
+        chain: None,
+        replication: None,
+    });
     let lines: Vec<Vec<u8>> = entries.iter().map(|entry| place.encode(entry).unwrap()).collect();
     // The damage is in the entry or in the checksum of a part's line, or in the line of `b`.
     for (line, from_end, expected) in

@@ -116,8 +116,8 @@ pub(super) async fn restore(
     if let Some(saved) = chain.newest.replication.filter(|saved| *saved > n) {
         output::note(&format!(
             "warning: the backup was taken with N={saved}, but this cluster has N={n}, so it keeps \
-             fewer copies of each key; if that is not intended, run `dynamo cluster commit \
-             --replication {saved}` and `dynamo cluster wait`, then restore again"
+             fewer copies of each key; if that is not intended, join any missing nodes, run \
+             `dynamo cluster commit --replication {saved}` and `dynamo cluster wait`, and restore again"
         ));
     }
     let failed_revocations =
