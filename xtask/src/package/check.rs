@@ -18,9 +18,11 @@ use crate::workspace::{create_empty, output_of, written};
 use cluster::Cluster;
 
 /// Files that are checked by name, because the cluster runs without them.
-const FILES: [&str; 12] = [
+const FILES: [&str; 14] = [
     "usr/lib/sysctl.d/50-dynamo.conf",
     "usr/lib/systemd/system/dynamo.service",
+    "usr/lib/systemd/system/dynamo-backup.service",
+    "usr/lib/systemd/system/dynamo-backup.timer",
     "usr/share/bash-completion/completions/dynamo",
     "usr/share/bash-completion/completions/dynamo-node",
     "usr/share/doc/dynamo/copyright",
@@ -53,6 +55,8 @@ pub(super) fn run(package: &Path, directory: &Path) -> Result<()> {
     for file in FILES {
         ensure!(root.0.join(file).is_file(), "the package has no /{file}");
     }
+    let timers = root.0.join("etc/systemd/system/timers.target.wants");
+    ensure!(!timers.exists(), "installing the package enables the backup timer");
     if has_systemd {
         root.check_service()?;
     }
@@ -86,11 +90,12 @@ impl Root {
         output_of(dpkg.args(action)).map(drop)
     }
 
-    /// Checks the service's file. systemd does not have to run for that.
+    /// Checks the unit files. systemd does not have to run for that.
     fn check_service(&self) -> Result<()> {
         let mut analyze = Command::new("systemd-analyze");
         analyze.arg(format!("--root={}", self.0.display()));
         analyze.args(["--man=no", "--recursive-errors=no", "verify", "dynamo.service"]);
+        analyze.args(["dynamo-backup.service", "dynamo-backup.timer"]);
         // systemd ignores a line that it does not know, and only says so.
         let (_, said) = output_of(&mut analyze)?;
         ensure!(said.is_empty(), "{} says:\n{said}", written(&analyze));
