@@ -180,6 +180,7 @@ def restore(job: str, keys: list[str]) -> None:
     expect("a get in the new cluster", client().http("GET", f"/v1/kv/carts/{keys[0]}")[0], 404)
     schedule_backups()
     type_in(block("Restore"), {"JOB": job})
+    demand(not output_of("kubectl", "get", "cronjobs", "--output=name").strip(), "the restore leaves the schedule on")
     read_all(keys, "after the restore")
 
 
