@@ -24,7 +24,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::StatusCode;
 use md5::{Digest as _, Md5};
-use rusty_s3::actions::ListObjectsV2;
+use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 
 use crate::output;
 use crate::retries::{RequestError as _, repeat};
@@ -38,6 +38,7 @@ pub use url::S3Url;
 
 /// A page of a listing has at most 1,000 names of 1 KiB, which escapes may triple.
 const PAGE_BYTES_MAX: u64 = 8 << 20;
+const AMAZON_NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
 /// A bucket, and how to reach it.
 pub(crate) struct S3 {
@@ -78,6 +79,12 @@ impl S3 {
         }
     }
 
+    /// Waits for `delay`, then returns an object's `ETag`, or `None` if the object does not exist.
+    pub(crate) fn etag_after(&self, key: &str, delay: Duration) -> anyhow::Result<Option<String>> {
+        self.connection.block_on(async { tokio::time::sleep(delay).await });
+        Ok(self.get(key, 0)?.map(|object| object.etag))
+    }
+
     /// Whether the server lists this folder at the first attempt.
     pub(crate) fn serves(&self, prefix: &str) -> bool {
         self.send(Action::List { prefix, after: None }, &[], 0, Duration::ZERO).is_ok()
@@ -90,6 +97,17 @@ impl S3 {
         bytes: &Bytes,
         replaces: &Replaces,
     ) -> anyhow::Result<Option<String>> {
+        self.put_within(key, bytes, replaces, self.patience)
+    }
+
+    /// Like [`put`](Self::put), but retries the upload only for as long as `patience`.
+    pub(crate) fn put_within(
+        &self,
+        key: &str,
+        bytes: &Bytes,
+        replaces: &Replaces,
+        patience: Duration,
+    ) -> anyhow::Result<Option<String>> {
         // The signature does not cover the body. With this digest, the server refuses a damaged one.
         let digest = STANDARD.encode(Md5::digest(bytes));
         let mut headers = vec![("content-md5", &*digest)];
@@ -100,7 +118,7 @@ impl S3 {
             Replaces::Nothing => ("if-none-match", "*"),
             Replaces::Version(etag) => ("if-match", if is_quoted { etag } else { bare(etag) }),
         }));
-        match self.send(Action::Put(key, bytes), &headers, 0, self.patience) {
+        match self.send(Action::Put(key, bytes), &headers, 0, patience) {
             Err(Failure::Refused { status: StatusCode::PRECONDITION_FAILED, .. })
                 if is_conditional =>
             {
@@ -123,7 +141,7 @@ impl S3 {
             }
             sent => return Ok(Some(self.explained(sent)?.etag)),
         }
-        self.put(key, bytes, replaces)
+        self.put_within(key, bytes, replaces, patience)
     }
 
     fn give_up_conditions(&self) {
@@ -148,8 +166,8 @@ impl S3 {
         loop {
             let list = Action::List { prefix, after: after.as_deref() };
             let page = self.explained(self.send(list, &[], PAGE_BYTES_MAX, self.patience))?;
-            let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&page.bytes));
-            let page = page.ok().with_context(|| self.account.is_no_s3())?;
+            let page = parse_listing(&String::from_utf8_lossy(&page.bytes));
+            let page = page.with_context(|| self.account.is_no_s3())?;
             let objects = page.contents.into_iter().map(|it| (it.key, it.size.unwrap_or(0)));
             let folders = page.common_prefixes.into_iter().map(|it| (it.prefix, 0));
             for (key, bytes) in objects.chain(folders) {
@@ -210,6 +228,16 @@ impl S3 {
             None => bail!(self.account.explain(&failure)),
         }
     }
+}
+
+/// `rusty-s3` accepts only Amazon's XML namespace. Google Cloud Storage declares another one and some
+/// servers declare none, so this replaces the root element's default namespace first.
+fn parse_listing(document: &str) -> Option<ListObjectsV2Response> {
+    let (attributes, content) = document.split_once("<ListBucketResult")?.1.split_once('>')?;
+    let others = attributes.split_whitespace().filter(|it| !it.starts_with("xmlns="));
+    let others = Vec::from_iter(others).join(" ");
+    let document = format!("<ListBucketResult xmlns=\"{AMAZON_NAMESPACE}\" {others}>{content}");
+    ListObjectsV2::parse_response(&document).ok()
 }
 
 fn bare(etag: &str) -> &str {

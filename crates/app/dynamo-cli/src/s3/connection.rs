@@ -28,10 +28,12 @@ const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 125_000;
 /// What is read of a refusal. Its code and message stand at the start.
 const REFUSAL_BYTES_MAX: u64 = 16 << 10;
 /// Parts of the codes by which servers ask for another attempt, whatever the status.
-const PASSING_CODES: [&str; 8] = [
+const PASSING_CODES: [&str; 9] = [
     "BadDigest",
     "ConditionalRequestConflict",
     "IDPCommunicationError",
+    // STS also returns this for a valid token, when it cannot fetch the identity provider's keys.
+    "InvalidIdentityToken",
     "LimitExceeded",
     "RequestTimeout",
     "SlowDown",

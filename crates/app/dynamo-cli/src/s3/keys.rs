@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, bail};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -10,10 +10,16 @@ use rusty_s3::Credentials;
 
 use super::Variables;
 use super::connection::{Connection, Failure, Request, element};
-use crate::clock;
+use crate::{clock, output};
 
-/// No role's keys last less than 15 minutes.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// The shortest session that AWS grants. It is assumed if the answer has no readable expiration.
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(15 * 60);
+/// Renewing this often keeps credentials valid even if our clock disagrees with their expiration.
+const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(10 * 60);
+/// Also the pause after a failed renewal, so that an unresponsive STS does not delay every request.
+const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(60);
+/// Credentials count as expired this much earlier, to allow for clock skew and the request's duration.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 /// The answer holds a session token of a few KiB.
 const ANSWER_BYTES_MAX: u64 = 64 << 10;
 
@@ -30,8 +36,14 @@ pub(super) struct Role {
     /// Without it, MinIO takes the policy from the token.
     arn: Option<String>,
     session: String,
-    /// The last keys, and when they were requested.
-    assumed: Mutex<Option<(Instant, Credentials)>>,
+    assumed: Mutex<Option<Assumed>>,
+}
+
+/// The most recent credentials of a role.
+struct Assumed {
+    keys: Credentials,
+    renew_at: Instant,
+    expires_at: Instant,
 }
 
 impl Keys {
@@ -81,16 +93,34 @@ impl Role {
         connection: &Connection,
     ) -> Result<Credentials, Failure> {
         let assumed = || self.assumed.lock().unwrap_or_else(PoisonError::into_inner);
-        let fresh = assumed().clone().filter(|(since, _)| now < *since + RENEWAL_INTERVAL);
-        if let Some((_, keys)) = fresh {
-            return Ok(keys);
+        if let Some(fresh) = assumed().as_ref().filter(|it| now < it.renew_at) {
+            return Ok(fresh.keys.clone());
         }
-        let keys = self.assume(connection).await?;
-        *assumed() = Some((now, keys.clone()));
-        Ok(keys)
+        match self.assume(connection).await {
+            Ok((keys, lifetime)) => {
+                let renew_at =
+                    now + (lifetime / 2).clamp(RENEWAL_INTERVAL_MIN, RENEWAL_INTERVAL_MAX);
+                let expires_at = now + lifetime.saturating_sub(EXPIRY_MARGIN);
+                *assumed() = Some(Assumed { keys: keys.clone(), renew_at, expires_at });
+                Ok(keys)
+            }
+            Err(failure) => {
+                let mut assumed = assumed();
+                let Some(valid) = assumed.as_mut().filter(|it| now < it.expires_at) else {
+                    return Err(failure);
+                };
+                output::note(&format!(
+                    "warning: cannot renew the role's credentials: {failure}; using the current ones \
+                     until they expire"
+                ));
+                valid.renew_at = valid.expires_at.min(now + RENEWAL_INTERVAL_MIN);
+                Ok(valid.keys.clone())
+            }
+        }
     }
 
-    async fn assume(&self, connection: &Connection) -> Result<Credentials, Failure> {
+    /// Returns new credentials and their lifetime.
+    async fn assume(&self, connection: &Connection) -> Result<(Credentials, Duration), Failure> {
         // The platform replaces the token before it expires, so each exchange reads the file again.
         let token = dynamo_text::read(&self.token_file).map_err(|error| {
             Failure::Unusable(format!("cannot read {}: {error}", self.token_file.display()))
@@ -114,9 +144,16 @@ impl Role {
         let answer = String::from_utf8_lossy(&answer);
         match ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|it| element(&answer, it)) {
             [Some(key), Some(secret), Some(token)] => {
-                Ok(Credentials::new_with_token(key, secret, token))
+                let lifetime = lifetime_in(&answer).unwrap_or(DEFAULT_LIFETIME);
+                Ok((Credentials::new_with_token(key, secret, token), lifetime))
             }
             _ => Err(Failure::Unusable("the answer holds no keys".to_owned())),
         }
     }
+}
+
+fn lifetime_in(answer: &str) -> Option<Duration> {
+    let expiration = humantime::parse_rfc3339(element(answer, "Expiration")?).ok()?;
+    let now = UNIX_EPOCH + Duration::from_micros(clock::wall().0);
+    Some(expiration.duration_since(now).unwrap_or_default())
 }

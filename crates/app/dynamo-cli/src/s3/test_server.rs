@@ -29,17 +29,21 @@ impl TestServer {
     pub(crate) fn start(mut answer: impl FnMut(&Asked) -> Answer + Send + 'static) -> Self {
         Self::serve(move |asked| {
             let (status, body) = answer(asked);
-            (status, body.into_bytes())
+            (status, body.into_bytes(), "\"tag\"".to_owned())
         })
     }
 
-    /// A server that keeps the objects of the bucket `b`.
+    /// A server that keeps the objects of the bucket `b`, and supports conditional writes.
     pub(crate) fn with_objects() -> Self {
         let mut objects = BTreeMap::new();
-        Self::serve(move |asked| answer_from(&mut objects, asked))
+        Self::serve(move |asked| {
+            let (status, body) = answer_from(&mut objects, asked);
+            let etag = etag_of(if asked.line.starts_with("PUT") { &asked.bytes } else { &body });
+            (status, body, etag)
+        })
     }
 
-    fn serve(mut answer: impl FnMut(&Asked) -> (u16, Vec<u8>) + Send + 'static) -> Self {
+    fn serve(mut answer: impl FnMut(&Asked) -> (u16, Vec<u8>, String) + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, asked) = (listener.local_addr().unwrap(), Arc::<Mutex<Vec<_>>>::default());
         let log = Arc::clone(&asked);
@@ -47,9 +51,9 @@ impl TestServer {
             for socket in listener.incoming() {
                 let mut socket = socket.unwrap();
                 let Some(request) = read(&socket) else { return };
-                let (status, body) = answer(&request);
+                let (status, body, etag) = answer(&request);
                 log.lock().unwrap().push(request);
-                let head = "etag: \"tag\"\r\nconnection: close\r\ncontent-length";
+                let head = format!("etag: {etag}\r\nconnection: close\r\ncontent-length");
                 let head = format!("HTTP/1.1 {status} -\r\n{head}: {}\r\n\r\n", body.len());
                 socket.write_all(&[head.as_bytes(), &body].concat()).unwrap();
             }
@@ -95,6 +99,8 @@ fn read(socket: &TcpStream) -> Option<Asked> {
 fn answer_from(objects: &mut BTreeMap<String, Vec<u8>>, asked: &Asked) -> (u16, Vec<u8>) {
     let (method, target) = asked.line.split_once(" /b/").unwrap();
     let (key, query) = target.split_once('?').unwrap();
+    let current = objects.get(key).map(|bytes| etag_of(bytes));
+    let is_outdated = asked.headers.get("if-match").is_some_and(|it| Some(it) != current.as_ref());
     let (status, body) = match method {
         "GET" if key.is_empty() => {
             let prefix = query.split(['&', ' ']).find_map(|pair| pair.strip_prefix("prefix="));
@@ -107,6 +113,7 @@ fn answer_from(objects: &mut BTreeMap<String, Vec<u8>>, asked: &Asked) -> (u16, 
         "PUT" if asked.headers.contains_key("if-none-match") && objects.contains_key(key) => {
             refusal(412, "PreconditionFailed")
         }
+        "PUT" if is_outdated => refusal(412, "PreconditionFailed"),
         "PUT" => {
             objects.insert(key.to_owned(), asked.bytes.clone());
             (200, String::new())
@@ -117,6 +124,10 @@ fn answer_from(objects: &mut BTreeMap<String, Vec<u8>>, asked: &Asked) -> (u16, 
         }
     };
     (status, body.into_bytes())
+}
+
+fn etag_of(bytes: &[u8]) -> String {
+    format!("\"{}\"", blake3::hash(bytes))
 }
 
 fn listing(objects: &BTreeMap<String, Vec<u8>>, prefix: &str) -> String {

@@ -116,3 +116,74 @@ fn a_role_is_assumed_once_and_later_again_with_the_new_token() {
     assert!(delete.line.contains("Credential=ROLE") && delete.line.contains("Token=session"));
     assert!(second.body.contains("WebIdentityToken=second&"), "{second:?}");
 }
+
+#[test]
+fn a_listing_may_use_any_xml_namespace() {
+    for attributes in [
+        r#" xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#,
+        " xmlns='http://doc.s3.amazonaws.com/2006-03-01'",
+        "\n xmlns:other=\"urn:other\"\n xmlns=\"urn:store\"",
+        "",
+    ] {
+        let page = format!(
+            "<?xml version='1.0'?><ListBucketResult{attributes}><Contents><Key>p/k</Key>\
+             <Size>3</Size></Contents></ListBucketResult>"
+        );
+        let (server, mut found) = (TestServer::start(move |_| (200, page.clone())), Vec::new());
+        let listed = s3(&server.variables()).list("p/", &mut |name, bytes| {
+            found.push((name.to_owned(), bytes));
+            Ok(())
+        });
+        assert_eq!(found, [("k".to_owned(), 3)], "{attributes}: {listed:?}");
+    }
+    let server = TestServer::start(|_| (200, "<html></html>".to_owned()));
+    assert!(s3(&server.variables()).list("p/", &mut |_, _| Ok(())).is_err());
+}
+
+/// A client with a role, whose S3 and STS requests all go to `server`.
+fn with_role(server: &TestServer) -> (S3, tempfile::NamedTempFile) {
+    let token = tempfile::NamedTempFile::new().unwrap();
+    let (address, path) = (server.address, token.path().display());
+    let endpoints =
+        format!("AWS_ENDPOINT_URL=http://{address} AWS_ENDPOINT_URL_STS=http://{address}");
+    (s3(&format!("{endpoints} AWS_WEB_IDENTITY_TOKEN_FILE={path}")), token)
+}
+
+fn credentials_for_an_hour(key: &str) -> (u16, String) {
+    let end =
+        dynamo_json::timestamp(dynamo_client::WallTime(crate::clock::wall().0 + 3_600_000_000));
+    let rest = "<SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>";
+    (200, format!("<AccessKeyId>{key}</AccessKeyId>{rest}<Expiration>{end}</Expiration>"))
+}
+
+#[test]
+fn an_invalid_identity_token_is_retried() {
+    let mut first = Some(refusal(400, "InvalidIdentityToken"));
+    let server =
+        TestServer::start(move |_| first.take().unwrap_or_else(|| credentials_for_an_hour("A")));
+    let (s3, _token) = with_role(&server);
+    s3.delete("k").unwrap();
+}
+
+#[test]
+fn credentials_outlive_a_failed_renewal_until_they_expire() {
+    let denied = || refusal(403, "AccessDenied");
+    let [old, new] = ["OLD", "NEW"].map(credentials_for_an_hour);
+    let mut answers = [old, denied(), denied(), denied(), new].into_iter();
+    let server = TestServer::start(move |_| answers.next().unwrap());
+    let ((s3, _token), start) = (with_role(&server), crate::clock::now());
+    let Keys::Role(role) = &s3.account.keys else { panic!("a role") };
+    for (minute, key, requests) in [
+        (0, Some("OLD"), 1),
+        (11, Some("OLD"), 2),
+        (11, Some("OLD"), 2),
+        (50, Some("OLD"), 3),
+        (60, None, 4),
+        (60, Some("NEW"), 5),
+    ] {
+        let now = start + Duration::from_secs(60 * minute);
+        let keys = s3.connection.block_on(role.keys_at(now, &s3.connection)).ok();
+        assert_eq!(keys.as_ref().map(|it| it.key()), key, "minute {minute}");
+        assert_eq!(server.asked().len(), requests, "minute {minute}");
+    }
+}

@@ -3,6 +3,8 @@
 //! The writer keeps the manifest in memory, and now and then replaces the stored one. Every write is
 //! conditional: a part must not exist, and the manifest must be the one that this writer saw last.
 
+mod leased_manifest;
+
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,25 +15,11 @@ use bytes::Bytes;
 use super::{ANOTHER_WRITER, Folder, ManifestFile, ensure_empty};
 use crate::backup::manifest;
 use crate::s3::{Replaces, S3, S3Url, Variables};
-
-/// The manifest is stored again once the parts since its last upload are this many times its size.
-/// So its uploads add at most a sixteenth to a backup of any size.
-const PARTS_PER_MANIFEST: u64 = 16;
+use leased_manifest::{HEARTBEAT, LeasedManifest};
 
 pub(super) struct S3Folder {
     s3: Arc<S3>,
     url: S3Url,
-}
-
-struct S3Manifest {
-    s3: Arc<S3>,
-    key: String,
-    text: Vec<u8>,
-    stored: Replaces,
-    unlisted_bytes: u64,
-    /// Ends an unfinished manifest, as a line without a line feed, which readers ignore. It differs
-    /// for each writer, so the first upload of a writer makes the next one of any other writer fail.
-    signature: String,
 }
 
 impl S3Folder {
@@ -101,49 +89,12 @@ impl Folder for S3Folder {
 
     fn open_manifest(&self) -> anyhow::Result<(Vec<u8>, Box<dyn ManifestFile>)> {
         let key = self.key(manifest::FILE_NAME);
-        let (text, stored) = match self.s3.get(&key, manifest::BYTES_MAX)? {
-            Some(object) => (object.bytes, Replaces::Version(object.etag)),
-            None => ensure_empty(self).map(|()| (Vec::new(), Replaces::Nothing))?,
+        let stored = self.s3.get(&key, manifest::BYTES_MAX)?;
+        let text = match &stored {
+            Some(object) => object.bytes.clone(),
+            None => ensure_empty(self).map(|()| Vec::new())?,
         };
-        let signature =
-            format!("written by process {} at {}", std::process::id(), crate::backup::now());
-        let s3 = Arc::clone(&self.s3);
-        Ok((
-            text.clone(),
-            Box::new(S3Manifest { s3, key, text, stored, unlisted_bytes: 0, signature }),
-        ))
-    }
-}
-
-impl S3Manifest {
-    fn upload(&mut self, is_finished: bool) -> anyhow::Result<()> {
-        let signature = if is_finished { "" } else { &self.signature };
-        let bytes = [&self.text, signature.as_bytes()].concat();
-        let etag = self.s3.put(&self.key, &bytes.into(), &self.stored)?.context(ANOTHER_WRITER)?;
-        (self.stored, self.unlisted_bytes) = (Replaces::Version(etag), 0);
-        Ok(())
-    }
-}
-
-impl ManifestFile for S3Manifest {
-    fn begin(&mut self, length: u64, lines: &[u8]) -> anyhow::Result<()> {
-        self.text.truncate(usize::try_from(length)?);
-        self.text.extend_from_slice(lines);
-        self.upload(false)
-    }
-
-    fn append(&mut self, line: &[u8], part_bytes: u64) -> anyhow::Result<()> {
-        self.text.extend_from_slice(line);
-        self.unlisted_bytes += part_bytes;
-        if self.unlisted_bytes >= PARTS_PER_MANIFEST * self.text.len() as u64 {
-            self.upload(false)?;
-        }
-        Ok(())
-    }
-
-    fn finish(&mut self, line: &[u8]) -> anyhow::Result<()> {
-        self.text.extend_from_slice(line);
-        self.upload(true)
+        Ok((text, Box::new(LeasedManifest::open(Arc::clone(&self.s3), key, stored, HEARTBEAT)?)))
     }
 }
 
