@@ -44,6 +44,7 @@ async fn plan(client: &Client, arguments: PlanArguments) -> anyhow::Result<ExitC
     let plan = client.plan_resize(changes(&change, &view)?, change.replication).await?.view;
     let resize = resizing::describe(client, &view, change.replication).await?;
     if json {
+        resize.iter().for_each(resizing::warn);
         output::json(&dynamo_json::plan(&plan).with_resize(resize))?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -78,7 +79,9 @@ async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<E
     if wanted.is_none() && !yes {
         show(plan, &view, resize.as_ref())?;
         confirm("commit this?").await?;
-    } else if !json {
+    } else if json {
+        resize.iter().for_each(resizing::warn);
+    } else {
         resize.iter().try_for_each(resizing::show)?;
     }
     if !yes {
@@ -124,7 +127,9 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
             confirm("give them up?").await?;
         }
         confirm_reachable(&given_up, &view).await?;
-    } else if !json {
+    } else if json {
+        resize.iter().for_each(resizing::warn);
+    } else {
         resize.iter().try_for_each(resizing::show)?;
     }
     committed(

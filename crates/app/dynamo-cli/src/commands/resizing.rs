@@ -27,7 +27,8 @@ pub(super) async fn describe(
     Ok(Some(dynamo_json::resize((view.replication, &before), (to, &after))))
 }
 
-pub(super) fn show(&ResizeBody { from, to, ref buckets }: &ResizeBody) -> anyhow::Result<()> {
+pub(super) fn show(resize: &ResizeBody) -> anyhow::Result<()> {
+    let ResizeBody { from, to, buckets } = resize;
     if from == to {
         return Ok(output::line(&format!("  copies of each key  {to}"))?);
     }
@@ -43,10 +44,30 @@ pub(super) fn show(&ResizeBody { from, to, ref buckets }: &ResizeBody) -> anyhow
         let more = buckets.len() - SHOWN_BUCKETS_MAX;
         output::line(&format!("  and {more} more buckets, which --json shows"))?;
     }
-    if to < from {
-        output::note(&format!("warning: requests that name an r or w above {to} will be refused"));
-    }
+    warn(resize);
     Ok(())
+}
+
+/// Warns of the consequences of a lower N. It writes to stderr, so it also suits `--json`.
+pub(super) fn warn(&ResizeBody { from, to, .. }: &ResizeBody) {
+    if to >= from {
+        return;
+    }
+    let durability = match to {
+        1 => "each key has a single copy, so losing any disk loses data".to_owned(),
+        _ => format!("losing {to} disks can destroy every copy of a key"),
+    };
+    output::note(&format!(
+        "warning: lowering N from {from} to {to} reduces fault tolerance: {durability}"
+    ));
+    let [before, after] = [from, to].map(|n| (n - 1) / 2);
+    if after < before {
+        output::note(&format!(
+            "warning: requests that need a majority will tolerate {} instead of {before}",
+            output::counted(after, "unavailable replica")
+        ));
+    }
+    output::note(&format!("warning: requests with an r or w above {to} will be rejected"));
 }
 
 /// Fails unless N is still what it was when a command fixed its r and w.

@@ -272,3 +272,17 @@ fn the_suggested_commit_quotes_names_for_a_shell() {
     let plan = FakeStore::start(1).dynamo(&["cluster", "plan", "--join", "rack 2"]);
     assert!(text(&plan.stdout).contains("--join 'rack 2' --plan"), "{}", text(&plan.stdout));
 }
+
+#[test]
+fn lowering_n_warns_of_lost_fault_tolerance_even_with_json() {
+    let store = FakeStore::start(3);
+    store.change_n_at_next_get(3);
+    store.dynamo(&["get", "b", "k"]);
+    let run = |line: &str| store.dynamo(&Vec::from_iter(line.split(' ')));
+    assert_says(&run("cluster plan --replication 2"), 0, "0 unavailable replicas instead of 1");
+    for command in ["plan", "commit --yes", "force --yes"] {
+        let lowered = run(&format!("cluster {command} --replication 1 --json"));
+        assert_says(&lowered, 0, "losing any disk loses data");
+    }
+    assert_eq!(text(&run("cluster plan --replication 3").stderr), "");
+}
