@@ -17,11 +17,11 @@ pub struct ImportArguments {
     /// What to import, and where to.
     #[command(flatten)]
     pub source: SourceArguments,
-    /// Writes without reading first: faster, but in a plain bucket versions that are there already
-    /// stay beside the new ones.
+    /// Writes each key without reading it first. This is faster, but in a plain bucket any existing
+    /// values remain as siblings of the imported ones.
     #[arg(long)]
     pub blind: bool,
-    /// Objects to write at once.
+    /// How many objects to write concurrently.
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
 }
@@ -29,20 +29,21 @@ pub struct ImportArguments {
 /// The bucket and the source of `import` and `verify`.
 #[derive(Debug, Args)]
 pub struct SourceArguments {
-    /// The bucket. For database N of a Redis server, it is @redis-N by default.
+    /// The bucket. Defaults to @redis-N for database N of a Redis server.
     #[arg(value_parser = bucket, required_unless_present = "from")]
     pub bucket: Option<Bucket>,
     /// The file, or `-` for stdin.
     #[arg(required_unless_present = "from")]
     pub file: Option<PathBuf>,
-    /// The format of the file, unless it is that of `dynamo export`. The whole file is checked first.
+    /// The file's format, or the URL of a Redis server. Omit it for files from `dynamo export`.
     ///
-    /// Or, in place of a file, a Redis server: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`,
+    /// With a format, the whole file is validated first. A URL replaces the file, and has the form
+    /// `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`,
     /// with `rediss://` for TLS. The variable REDISCLI_AUTH can hold the password.
     #[arg(long, value_name = "FORMAT|URL", ignore_case = true, value_parser = OriginParser)]
     pub from: Option<Origin>,
-    /// The column or field that holds the key; `_id` by default for mongodb. If it is repeated, the
-    /// key is the values of all these fields, joined by `:`.
+    /// The column or field that holds the key; `_id` by default for mongodb. Repeat the option
+    /// for a compound key, whose parts are joined by `:`.
     #[arg(long, value_name = "FIELD", requires = "from")]
     pub key: Vec<String>,
     /// How a table is written.
@@ -53,23 +54,23 @@ pub struct SourceArguments {
 /// The options of `--from csv`.
 #[derive(Debug, Args)]
 pub struct TableArguments {
-    /// The table's first row is data. Its columns are named column_1, column_2, …, and --key takes
+    /// Treats the first CSV row as data. Columns are named column_1, column_2, …, and --key takes
     /// their numbers.
     #[arg(long)]
     pub no_header: bool,
-    /// The table has a header, although that looks like data.
+    /// Treats the first CSV row as a header, even if it looks like data.
     #[arg(long, conflicts_with = "no_header")]
     pub header: bool,
-    /// A quote in the table is an ordinary character, as in many files with tabs.
+    /// Treats quotes as ordinary characters, as many tab-separated files require.
     #[arg(long)]
     pub no_quotes: bool,
-    /// Quotes enclose the table's cells, although some look like stray ones.
+    /// Treats quotes as enclosing CSV cells, even if some look misplaced.
     #[arg(long, conflicts_with = "no_quotes")]
     pub quotes: bool,
-    /// The table has escapes such as `\t` and `\\`, and `\N` for null, as MySQL and PostgreSQL write them.
+    /// Decodes escapes such as `\t` and `\\`, and `\N` for null, as MySQL and PostgreSQL write them.
     #[arg(long)]
     pub backslash_escapes: bool,
-    /// The character between the table's cells, or `tab`, if the command cannot tell.
+    /// The CSV separator: one character, or `tab`. By default it is detected.
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     pub separator: Option<u8>,
 }
@@ -89,7 +90,7 @@ fn separator(text: &str) -> Result<u8, &'static str> {
     match text.as_bytes() {
         b"tab" | b"\\t" | b"\t" => Ok(b'\t'),
         [one] if one.is_ascii_punctuation() && !b"\"\\".contains(one) => Ok(*one),
-        _ => Err("expected `tab`, or one mark of punctuation other than a quote or a backslash"),
+        _ => Err("expected `tab`, or one punctuation character other than a quote or a backslash"),
     }
 }
 
@@ -108,17 +109,16 @@ pub struct ExportArguments {
     /// The bucket.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
-    /// The file to write; stdout if it is left out. Only a complete export replaces an existing
-    /// file.
+    /// The output file; stdout by default. An existing file is replaced only by a complete export.
     #[arg(value_parser = PathBufValueParser::new().try_map(dynamo_text::local_path_or_stream))]
     pub file: Option<PathBuf>,
-    /// Begins with a line that holds the bucket's settings, which `dynamo import` restores.
+    /// Writes the bucket settings as the first line, so that `dynamo import` restores them.
     #[arg(long)]
     pub settings: bool,
     /// Replaces an existing file even if the bucket is empty.
     #[arg(long)]
     pub allow_empty: bool,
-    /// Objects to read at once.
+    /// How many objects to read concurrently.
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
     /// Options of the requests.
@@ -132,10 +132,10 @@ pub struct VerifyArguments {
     /// What was imported, and where to.
     #[command(flatten)]
     pub source: SourceArguments,
-    /// Objects to read at once, each from every node.
+    /// How many objects to check concurrently. Each is read through every node.
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub concurrency: u16,
-    /// Leaves out nodes that cannot be reached; without it, such a node is an error.
+    /// Skips unreachable nodes instead of failing.
     #[arg(long)]
     pub reachable: bool,
 }

@@ -31,7 +31,7 @@ const NAME_CHARS_MAX: usize = 40;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 #[non_exhaustive]
 pub enum Format {
-    /// A table, separated by commas, semicolons, tabs or bars.
+    /// CSV, separated by commas, semicolons, tabs or `|`.
     Csv,
     /// JSON objects, one after another or in an array.
     Json,
@@ -153,6 +153,14 @@ pub(super) fn suggestion(record: &[u8]) -> &'static str {
         "for a file of DynamoDB, add --from dynamodb --key ATTRIBUTE"
     } else if start.contains(r#""kvs":["#) || start.contains(r#""header":{"cluster_id":"#) {
         "for a file of etcd, add --from etcd"
+    } else if [r#"{"total_rows":"#, r#"{"rows":[{"id":"#].iter().any(|it| start.starts_with(it)) {
+        "for CouchDB's `_all_docs?include_docs=true`, extract the documents with \
+         `jq -c '.rows[].doc'`, and import them with --from json --key _id"
+    } else if [r#"{"docs":["#, r#"{"new_edits":"#].iter().any(|it| start.starts_with(it)) {
+        "for a CouchDB dump, extract the documents with `jq -c '.docs[]'`, and import them with \
+         --from json --key _id"
+    } else if start.contains(r#""_id":"#) && start.contains(r#""_rev":"#) {
+        "for CouchDB documents, add --from json --key _id"
     } else if start.contains(r#""_id":"#) {
         "for a file of MongoDB, add --from mongodb"
     } else if start.contains(r#""key":"#) && start.contains(r#""flags":"#) {

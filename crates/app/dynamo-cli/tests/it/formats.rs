@@ -371,6 +371,24 @@ fn a_file_without_from_gets_the_option_that_reads_it() {
 }
 
 #[test]
+fn a_couchdb_dump_gets_advice_that_fits_its_layout() {
+    let store = FakeStore::start(1);
+    let document = r#"{"_id":"tea","_rev":"1-a"}"#;
+    let row = format!(r#"{{"id":"tea","key":"tea","value":{{"rev":"1-a"}},"doc":{document}}}"#);
+    let batches = format!("[{document}]\n[{document}]\n");
+    for (file, advice) in [
+        (format!(r#"{{"total_rows":1,"offset":0,"rows":[{row}]}}"#), ".rows[].doc"),
+        (format!("{{\"total_rows\":2,\"rows\":[\r\n{row},\r\n{row}\r\n]}}\n"), ".rows[].doc"),
+        (format!(r#"{{"new_edits":false,"docs":[{document}]}}"#), ".docs[]"),
+        (batches.clone(), "add --from json --key _id"),
+    ] {
+        assert_says(&store.dynamo_with_input(&["import", "b", "-"], file.as_bytes()), 1, advice);
+    }
+    let advised = ["import", "b", "-", "--from", "json", "--key", "_id"];
+    assert_says(&store.dynamo_with_input(&advised, batches.as_bytes()), 0, "1 object written");
+}
+
+#[test]
 fn a_problem_late_in_the_file_changes_nothing() {
     let store = FakeStore::start(1);
     let path = store.path("orders.csv");
