@@ -17,7 +17,7 @@ pub struct KeyFormatArguments {
     /// Prints a JSON object per key, with the field `key` or `key_base64`.
     #[arg(long)]
     pub json: bool,
-    /// Ends each key with a zero byte instead of a line feed, for `xargs -0`.
+    /// Ends each key with a NUL byte instead of a newline, for `xargs -0`.
     #[arg(long, short = '0', conflicts_with = "json")]
     pub null: bool,
 }
@@ -27,25 +27,39 @@ pub struct KeyFormatArguments {
 // Without one of these options, the command would begin and end at the same moment, and print nothing.
 #[command(group(ArgGroup::new("span").required(true).multiple(true)))]
 pub struct ChangesArguments {
-    /// The bucket, which needs a feed: see `dynamo bucket set --changes-seconds`.
+    /// The bucket. Enable its change feed first, with `dynamo bucket set --changes-seconds`.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
-    /// Waits for further changes until it is interrupted, also while nodes are down.
+    /// Keeps waiting for new changes until interrupted, and retries during outages.
     #[arg(long, group = "span")]
     pub follow: bool,
-    /// Prints all keys of the bucket first, unless --cursor-file holds a cursor.
+    /// Lists all existing keys first, unless --cursor-file already contains a cursor.
     #[arg(long, group = "span")]
     pub all: bool,
-    /// Prints only keys that begin with this text. The cursor moves past all other keys.
+    /// Prints only keys with this prefix. The cursor still advances past all other keys.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub prefix: String,
-    /// Continues from the cursor in this file, and replaces it after each page of keys is printed.
-    /// If the file does not exist, the command begins now and creates it.
+    /// Resumes from the cursor in this file, and updates the file after each page of keys.
+    ///
+    /// If the file does not exist, the command starts at the feed's current position. If stdout is a
+    /// pipe, the cursor is saved only after the consumer has read the whole page. A consumer that
+    /// crashes can still lose keys that it has read but not processed; --exec prevents that.
     #[arg(long, group = "span", value_name = "FILE", value_parser = path())]
     pub cursor_file: Option<PathBuf>,
+    /// Runs this shell command for each page of keys, with the keys on its stdin.
+    ///
+    /// The cursor is saved only if the command exits with 0. Otherwise `dynamo changes` exits with 1,
+    /// and the next run with the same --cursor-file delivers those keys again.
+    #[arg(long, value_name = "COMMAND", value_parser = shell_command)]
+    pub exec: Option<String>,
     /// How to print keys.
     #[command(flatten)]
     pub format: KeyFormatArguments,
+}
+
+/// An unset shell variable gives an empty command, which would succeed and discard every key.
+fn shell_command(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() { Err("the command is empty") } else { Ok(text.to_owned()) }
 }
 
 /// Parses `--changes-seconds`.

@@ -1,24 +1,21 @@
 //! `changes`.
 
+mod consumer;
 mod cursor_file;
 
-use std::io::{self, ErrorKind};
-use std::os::fd::AsFd as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
-use dynamo_client::{Changes, ChangesError, Client, FeedPage, Key};
+use dynamo_client::{Changes, ChangesError, Client, FeedPage};
 use dynamo_text::shell_word;
-use tokio::io::Interest;
-use tokio::net::unix::pipe;
 
-use super::key_lines::KeyLines;
 use super::reading::{listing, next_page};
 use crate::arguments::ChangesArguments;
 use crate::output::{self, counted_as};
 use crate::retries::{LONG_PATIENCE, RequestError as _, Retries, SHORT_PATIENCE, repeat};
 use crate::signals::Signals;
+use consumer::{Consumer, closed_stdout};
 use cursor_file::CursorFile;
 
 /// How long each page of `--follow` waits for a key. An idle follower saves its cursor and reports
@@ -35,14 +32,15 @@ pub(super) async fn changes(
         client,
         arguments,
         file: arguments.cursor_file.as_deref().map(CursorFile::open).transpose()?,
-        lines: KeyLines::new(arguments.format),
+        consumer: Consumer::new(arguments).context("cannot inspect stdout")?,
         missing: 0,
         has_begun: false,
     };
     let ended = tokio::select! {
         ended = follower.run() => ended,
-        error = closed_stdout(), if arguments.follow => Err(error.into()),
+        error = closed_stdout(), if arguments.follow && arguments.exec.is_none() => Err(error.into()),
         signal = signals.next() => {
+            wait_for_command(&mut follower.consumer, &mut signals).await?;
             if arguments.follow && follower.has_begun {
                 return Ok(ExitCode::SUCCESS);
             }
@@ -56,7 +54,7 @@ struct Follower<'a> {
     client: &'a Client,
     arguments: &'a ChangesArguments,
     file: Option<CursorFile>,
-    lines: KeyLines,
+    consumer: Consumer,
     /// [`FeedPage::missing`] of the last page, so that a lasting outage causes one warning.
     missing: u32,
     /// Whether the first page, and the listing of `--all`, are printed.
@@ -86,7 +84,7 @@ impl Follower<'_> {
             feed = feed.wait(FOLLOW_WAIT);
         }
         loop {
-            self.print(&page.keys).await?;
+            self.consumer.deliver(&page.keys).await?;
             self.has_begun = true;
             if let Some(file) = &mut self.file {
                 file.save(page.cursor)?;
@@ -131,33 +129,24 @@ impl Follower<'_> {
         let r = (!bucket.is_linearizable()).then(|| n.majority());
         let mut list = listing(self.client, bucket, None, r).prefix(prefix.clone());
         while let Some((keys, rest)) = next_page(list, LONG_PATIENCE).await? {
-            self.print(&keys).await?;
+            self.consumer.deliver(&keys).await?;
             list = rest;
         }
         Ok(())
     }
-
-    /// Returns once stdout is flushed. Another thread writes, so that a slow reader stalls neither the
-    /// connections nor the signals.
-    async fn print(&mut self, keys: &[Key]) -> anyhow::Result<()> {
-        let lines = self.lines.of(keys);
-        let written = tokio::task::spawn_blocking(move || output::bytes(&lines, false)).await?;
-        self.lines.warn_of_escapes();
-        written.context("cannot print the keys")
-    }
 }
 
-/// Returns once the reader of stdout has ended. A write would notice that only at the next change.
-async fn closed_stdout() -> io::Error {
-    // The checked constructor would make stdout non-blocking. A regular file cannot be watched, and
-    // has no reader that could end.
-    let stdout = io::stdout().as_fd().try_clone_to_owned();
-    if let Ok(stdout) = stdout.and_then(pipe::Sender::from_owned_fd_unchecked)
-        && stdout.ready(Interest::ERROR).await.is_ok()
-    {
-        return ErrorKind::BrokenPipe.into();
+/// Exiting now could cut the command's input off in the middle of a key, and let it overlap with the
+/// command of the next run.
+async fn wait_for_command(consumer: &mut Consumer, signals: &mut Signals) -> anyhow::Result<()> {
+    if !consumer.is_command_running() {
+        return Ok(());
     }
-    std::future::pending().await
+    output::note("waiting for the --exec command; send the signal again to exit immediately");
+    tokio::select! {
+        ended = consumer.finish_command() => ended,
+        signal = signals.next() => bail!("{} while the --exec command was running", signal.verb),
+    }
 }
 
 /// Adds the remedy to an error of the feed, and gives lost changes their exit code.
@@ -176,7 +165,7 @@ fn conclude(error: anyhow::Error, arguments: &ChangesArguments) -> anyhow::Resul
             Err(anyhow!("{detail}; check the bucket's name, or {remedy}"))
         }
         Some(ChangesError::Off { .. }) => Err(anyhow!(
-            "{bucket} has no feed of changes; turn it on with `dynamo bucket set {} --changes-seconds 86400`",
+            "{bucket} has no change feed; turn it on with `dynamo bucket set {} --changes-seconds 86400`",
             shell_word(&bucket.to_string())
         )),
         Some(_) => Err(error.context(format!("cannot read the changes of {bucket}"))),

@@ -22,7 +22,12 @@ impl KeyLines {
         Self { format, on_terminal: io::stdout().is_terminal(), escaped: 0 }
     }
 
-    /// The bytes for stdout.
+    /// For the input of another program, even if stdout is a terminal.
+    pub(super) fn for_program(format: KeyFormatArguments) -> Self {
+        Self { format, on_terminal: false, escaped: 0 }
+    }
+
+    /// The bytes to write.
     pub(super) fn of(&mut self, keys: &[Key]) -> Vec<u8> {
         let end = if self.format.null { b'\0' } else { b'\n' };
         let mut lines = Vec::new();

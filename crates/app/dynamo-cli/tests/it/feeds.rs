@@ -163,3 +163,57 @@ fn a_listing_that_is_interrupted_at_a_full_pipe_fails_and_saves_no_cursor() {
     assert_says(&child.wait_with_output().unwrap(), 1, "terminated before all keys");
     assert!(!store.path("cursor").exists());
 }
+
+#[test]
+fn keys_that_a_dead_consumer_left_in_the_pipe_are_printed_again() {
+    let store = store_with_feed();
+    write(&store, &["new"]);
+    // The first round covers the listing, and the others cover pages of the feed.
+    for (option, keys) in [("--all", "new\nold\n"), ("--all", "a\nb\n"), ("--follow", "a\nb\n")] {
+        let mut child = command(&store, &[option]).spawn().unwrap();
+        // Like most programs, this consumer reads as much as the pipe holds. It dies at its first key.
+        let mut first = String::new();
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut first).unwrap();
+        assert_says(&child.wait_with_output().unwrap(), 1, "");
+        assert_eq!(printed(&store, &["--all"]), keys);
+        write(&store, &["a", "b"]);
+    }
+}
+
+#[test]
+fn exec_saves_the_cursor_of_each_page_whose_command_succeeds() {
+    let store = store_with_feed();
+    assert_says(&changes(&store, &["--all", "--exec", "exit 3"]), 1, "exit status: 3");
+    assert_says(&changes(&store, &["--all", "--exec", " "]), 2, "the command is empty");
+    assert_eq!(printed(&store, &["--all", "--exec", "cat"]), "old\n");
+    assert_eq!(printed(&store, &["--exec", "echo called for an empty page"]), "");
+    write(&store, &["a", "b", "c", "d", "e"]);
+    assert_says(&changes(&store, &["--follow", "--exec", "grep a"]), 1, "exit status: 1");
+    assert_eq!(printed(&store, &["-0", "--exec", "xargs -0 echo"]), "c d\ne\n");
+}
+
+#[test]
+fn exec_passes_exact_keys_on_a_terminal_and_lets_the_command_ignore_them() {
+    let store = store_with_feed();
+    write(&store, &["a\tb"]);
+    let shown = store.dynamo_on_terminal(&["changes", "carts", "--all", "--exec", r"tr '\t' -"]);
+    assert_eq!(shown, (Some(0), "a-b\nold\n".to_owned()));
+    (0..300).for_each(|number| write(&store, &[&format!("{number:01000}")]));
+    printed(&store, &["--all", "--exec", "true"]);
+    assert_eq!(printed(&store, &["--all"]), "");
+}
+
+#[test]
+fn exec_waits_for_its_command_after_a_signal() {
+    let store = store_with_feed();
+    let gate = store.path("gate");
+    let script = format!("mkfifo {0}; echo ready; cat {0}; exit 3", argument(&gate));
+    let mut child = command(&store, &["--all", "--exec", &script]).spawn().unwrap();
+    assert_eq!(next_line(&mut child), "ready\n");
+    let gate = fs::File::options().write(true).open(gate).unwrap();
+    terminate(&child);
+    child.stderr.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    drop(gate);
+    assert_says(&child.wait_with_output().unwrap(), 1, "exit status: 3");
+    assert!(!store.path("cursor").exists());
+}
