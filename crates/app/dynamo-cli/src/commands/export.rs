@@ -73,8 +73,6 @@ async fn write_all(
         writeln!(out, "{}", if is_terminal { output::harmless_json(&line) } else { line })
     };
     let patience = read.timeout.unwrap_or(SHORT_PATIENCE);
-    // A listing follows no policy of the bucket, so it need not wait for the settings.
-    let first_page = NextPage::of(listing(client, bucket, None, read.r), patience);
     let n = client.cluster().await?.replication;
     let BucketDetails { settings, policy, version, .. } = client.bucket_details(bucket).await?;
     if arguments.settings {
@@ -83,9 +81,12 @@ async fn write_all(
     } else if version > 0 {
         output::note(&format!("{bucket} has settings of its own; --settings exports them too"));
     }
-    let options =
-        ReadOptions { r: read.r.unwrap_or(settings.r), concurrency: *concurrency, patience };
-    let mut reading = Reading::new(client, bucket, first_page, options);
+    // Fewer replicas than a majority could all be on the stale side of a network partition.
+    let r = read.r.unwrap_or(settings.r.max(n.majority()));
+    let first_page = NextPage::of(listing(client, bucket, None, Some(r)), patience);
+    let options = ReadOptions { r, concurrency: *concurrency, patience };
+    // A fallback reports a key that it never held as absent, which would silently omit that key.
+    let mut reading = Reading::new(client, bucket, first_page, options).strict();
     let (mut progress, mut missing, mut with_own_expiry) = (Progress::new("objects", None), 0, 0);
     while let Some((key, found)) = reading.next().await? {
         match found {

@@ -55,7 +55,8 @@ pub(super) async fn import(
         destination: Destination {
             client: client.clone(),
             bucket: bucket.clone(),
-            r,
+            // A single stale replica could make a key look imported already.
+            r: r.max(n.majority()),
             w: named_w(w, n),
             patience: SHORT_PATIENCE,
         },
@@ -122,7 +123,8 @@ impl Jobs for Import {
         let before = client.bucket_details_for(bucket, Some(n)).await?;
         let restored = bucket::restore(client, &before, &fitted, &self.progress).await;
         let BucketSettings { r, w, expiry, .. } = fitted.settings;
-        (self.destination.r, self.destination.w, self.expiry) = (r, named_w(w, n), expiry);
+        self.destination.r = r.max(n.majority());
+        (self.destination.w, self.expiry) = (named_w(w, n), expiry);
         restored.context("cannot restore the bucket's settings")
     }
 

@@ -102,6 +102,9 @@ pub(super) async fn verify(
     };
     let source = job::run(source, &bucket, concurrency, &mut verification).await?;
     verification.count_pending();
+    if verification.progress.done() + verification.bad_lines == 0 {
+        output::note(&format!("warning: {} holds no objects to compare", source.name()));
+    }
     // A file may be one of many for its bucket, but the bucket of a server should mirror it.
     if let Some(server) = source.into_server() {
         let found = verification.find_surplus(server).await;

@@ -73,6 +73,8 @@ struct Store {
     latecomer: Option<(u32, ObjectName)>,
     /// Gets that fallbacks could have answered.
     sloppy_gets: u64,
+    /// The r of each get and listing.
+    read_quorums: Vec<Option<u8>>,
     /// The r of the latest get.
     last_r: Option<u8>,
     /// N, unless it is 1.
@@ -224,6 +226,11 @@ impl FakeStore {
         self.store.lock().unwrap().sloppy_gets
     }
 
+    /// The r of each get and listing since the last call.
+    pub(crate) fn take_read_quorums(&self) -> Vec<Option<u8>> {
+        std::mem::take(&mut self.store.lock().unwrap().read_quorums)
+    }
+
     /// All changes that were committed.
     pub(crate) fn changes(&self) -> Vec<ClusterChange> {
         self.store.lock().unwrap().changes.clone()
@@ -346,6 +353,9 @@ impl Store {
 
     fn answer(&mut self, node: NodeId, request: Request) -> Reply {
         let replication = self.replication.unwrap_or(Replication::new(1).unwrap());
+        if let Request::Get { options, .. } | Request::List { options, .. } = &request {
+            self.read_quorums.push(options.r);
+        }
         match request {
             Request::Get { name, .. } if self.lost.contains(&(node, name.key.clone())) => {
                 Reply::Object(ObjectReply { siblings: Vec::new(), context: String::new() })

@@ -102,3 +102,40 @@ fn the_sample_of_the_manual_is_imported_and_verified() {
     }
     assert!(text(&store.dynamo(&["get", "catalogue", "milk"]).stdout).contains("Whole milk"));
 }
+
+#[test]
+fn an_export_never_trusts_a_fallback_that_lacks_a_listed_key() {
+    let store = FakeStore::start(1);
+    store.add("carts", b"alice", "milk", "text/plain");
+    store.must(&["export", "carts"]);
+    assert_eq!(store.sloppy_gets(), 0);
+}
+
+#[test]
+fn verifying_an_empty_file_warns_that_nothing_was_compared() {
+    let verified = FakeStore::start(1).must(&["verify", "carts", "-"]);
+    assert!(text(&verified.stderr).contains("holds no objects"), "{verified:?}");
+}
+
+#[test]
+fn bulk_commands_read_a_majority_even_if_the_bucket_reads_one_replica() {
+    let store = FakeStore::start(3);
+    store.change_n_at_next_get(3);
+    store.add("b", b"k", "milk", "text/plain");
+    store.must(&["get", "b", "k"]);
+    store.must(&["bucket", "set", "b", "-r", "1"]);
+    store.take_read_quorums();
+    let file = store.path("export");
+    for (command, r) in [
+        (&["export", "b", argument(&file), "--settings"][..], 2),
+        (&["import", "b", argument(&file)], 2),
+        // Without an answer to its question, this only counts the keys.
+        (&["bucket", "delete", "b"], 2),
+        (&["export", "b", "-r", "1"], 1),
+    ] {
+        let output = store.dynamo(command);
+        let mut quorums = store.take_read_quorums();
+        quorums.dedup();
+        assert_eq!(quorums, [Some(r)], "{command:?}: {output:?}");
+    }
+}

@@ -63,6 +63,11 @@ pub(super) async fn delete(
         (list, deletion) = (list.r(r), deletion.r(r));
     }
     if !yes {
+        if r.is_none() {
+            // If the bucket's r is 1, one stale replica could make a full bucket look empty.
+            let majority = client.cluster().await?.replication.majority();
+            list = list.r(client.bucket(&bucket).await?.settings.r.max(majority));
+        }
         let listed = list.next_page().await.context("cannot list the keys")?.unwrap_or_default();
         let has_more = list.next_page().await.context("cannot list the keys")?.is_some();
         let keys = counted(listed.len(), "key");
