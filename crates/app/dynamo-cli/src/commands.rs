@@ -15,6 +15,7 @@ mod job;
 mod key_lines;
 mod linearizable;
 mod list;
+mod metadata;
 mod names;
 mod object;
 mod prune_backups;

@@ -10,13 +10,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use dynamo_client::{Bucket, Client, ClusterView};
+use dynamo_client::{Bucket, Client};
 use indicatif::HumanBytes;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
+use super::metadata::Metadata;
 use super::reading::{listing, next_page};
-use super::revocations;
 use crate::arguments::{BackupArguments, ReadArguments};
 use crate::backup::folder::Folder;
 use crate::backup::manifest::{Heading, SavedRevocation};
@@ -65,14 +65,15 @@ pub(super) async fn backup(
     arguments.buckets.dedup();
     let (location, patience) = (&arguments.location, arguments.patience());
     let folder = location.folder(patience).with_context(|| failure(location))?;
-    let cluster = repeat(patience, || client.cluster()).await?;
+    let lowered_r = arguments.read.r.filter(|_| !arguments.incremental);
+    let metadata = Metadata::discover(client, lowered_r, patience).await?;
     if arguments.incremental {
-        Series { client, arguments: &arguments, cluster: &cluster, root: folder.into() }
+        Series { client, arguments: &arguments, metadata: &metadata, root: folder.into() }
             .update()
             .await?;
     } else {
         let saved =
-            save(client, &arguments, &cluster, (folder, location.to_string()), None).await?;
+            save(client, &arguments, &metadata, (folder, location.to_string()), None).await?;
         if let Some(earlier) = saved.resumed_from {
             began = earlier;
             output::note(&format!(
@@ -97,17 +98,18 @@ fn failure(place: impl std::fmt::Display) -> String {
 async fn save(
     client: &Client,
     arguments: &BackupArguments,
-    cluster: &ClusterView,
+    metadata: &Metadata,
     (folder, name): (Box<dyn Folder>, String),
     plan: Option<&Plan>,
 ) -> anyhow::Result<Saved> {
+    let cluster = &metadata.cluster;
     let BackupArguments { concurrency, read, .. } = *arguments;
     let (only, patience) = (arguments.buckets.clone(), arguments.patience());
     let (mut buckets, estimate) = if only.is_empty() {
-        let sizes = all_buckets(client, read, patience).await?;
+        let sizes = all_buckets(client, metadata, read, patience).await?;
         (sizes.keys().cloned().collect(), Some(sizes.values().sum::<u64>()))
     } else {
-        (existing(client, &only, plan, read.r, patience).await?, None)
+        (existing(client, metadata, &only, plan, read.r, patience).await?, None)
     };
     ensure!(
         !buckets.is_empty() || plan.is_none_or(|plan| plan.last_buckets.is_empty()),
@@ -119,7 +121,7 @@ async fn save(
     // them. They go last, so that `--salvage` restores all other buckets in both cases.
     buckets.sort_by_key(Bucket::is_linearizable);
 
-    let revocations = revocations::current(client, patience).await?;
+    let revocations = metadata.revocations().await?.known;
     let (id, link) = (cluster.cluster, plan.map(|plan| plan.link.clone()));
     let is_increment = link.as_ref().is_some_and(|link| link.parent.is_some());
     let open = move || Writer::open(folder, id, &only, revocations, link);
@@ -146,6 +148,7 @@ async fn save(
     let progress = Progress::new("objects", left);
     let mut backup = Backup {
         client,
+        metadata,
         replication: cluster.replication,
         r: read.r,
         concurrency,
@@ -180,6 +183,7 @@ async fn save(
 /// All buckets with objects or settings, each with an estimate of its keys.
 async fn all_buckets(
     client: &Client,
+    metadata: &Metadata,
     read: ReadArguments,
     patience: Duration,
 ) -> anyhow::Result<BTreeMap<Bucket, u64>> {
@@ -192,13 +196,20 @@ async fn all_buckets(
     }
     let buckets = repeat(patience, || request.clone()).await;
     let buckets = buckets.context("cannot find out which buckets exist")?;
-    Ok(buckets.into_iter().map(|usage| (usage.info.bucket, usage.keys)).collect())
+    // The sizes come from a quorum, but the empty buckets in this list come from a single node.
+    let with_objects = buckets.into_iter().filter(|usage| usage.keys > 0 || !usage.is_exact);
+    let mut sizes = BTreeMap::from_iter(with_objects.map(|usage| (usage.info.bucket, usage.keys)));
+    for bucket in metadata.configured_buckets().await? {
+        sizes.entry(bucket).or_default();
+    }
+    Ok(sizes)
 }
 
 /// The selected buckets that have objects or settings. Any other name is probably mistyped, and is
 /// refused, unless an earlier backup of the series has selected it.
 async fn existing(
     client: &Client,
+    metadata: &Metadata,
     only: &[Bucket],
     plan: Option<&Plan>,
     r: Option<u8>,
@@ -208,7 +219,7 @@ async fn existing(
     for bucket in only {
         let page = next_page(listing(client, bucket, None, r), patience).await;
         if page.with_context(|| format!("cannot list the keys of {bucket}"))?.is_some()
-            || repeat(patience, || client.bucket(bucket)).await?.version > 0
+            || metadata.settings(bucket).await?.version > 0
         {
             found.push(bucket.clone());
         } else if plan.is_none_or(|plan| !plan.last_buckets.contains(bucket)) {

@@ -13,6 +13,7 @@ use dynamo_client::{Bucket, Client};
 use dynamo_types::Retention;
 use tokio::sync::mpsc;
 
+use super::metadata::Metadata;
 use crate::arguments::RestoreArguments;
 use crate::backup::chain::{self, Chain, ChainedBucket, Scope};
 use crate::backup::check::Depth;
@@ -97,7 +98,8 @@ pub(super) async fn restore(
     arguments: &RestoreArguments,
 ) -> anyhow::Result<ExitCode> {
     check_target(arguments)?;
-    let (name, cluster) = (&arguments.location, client.cluster().await?);
+    let metadata = Metadata::discover(client, arguments.w, arguments.patience()).await?;
+    let (name, cluster) = (&arguments.location, &metadata.cluster);
     let n = cluster.replication.get();
     if let Some(w) = arguments.w.filter(|w| *w > n) {
         bail!("-w is {w}, but the cluster has only {n} replicas of a key");
@@ -121,12 +123,12 @@ pub(super) async fn restore(
         ));
     }
     let failed_revocations =
-        revocations::restore(client, cluster.cluster, &chain.newest, arguments).await?;
+        revocations::restore(client, &metadata, &chain.newest, arguments).await?;
 
     let (steps, waiting) = mpsc::channel(WAITING_STEPS_MAX);
     let buckets = std::mem::take(&mut chain.buckets);
     let reading = tokio::task::spawn_blocking(move || read(buckets, &steps));
-    let mut restore = Restore::new(client, arguments, cluster.replication, objects);
+    let mut restore = Restore::new(client, arguments, &metadata, objects);
     let mut restored = restore.run(waiting).await;
     if restored.is_ok() {
         let (n, patience) = (cluster.replication, arguments.patience());

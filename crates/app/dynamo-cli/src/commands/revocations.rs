@@ -1,17 +1,14 @@
 //! `cluster revoke` and `cluster revocations`.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use dynamo_client::{ChangeError, Client, DescribeError, Invalid, Revocable, Revoked, Role};
+use dynamo_client::{ChangeError, Client, Revocable, Revoked, Role};
 use dynamo_json::{RevocationBody, RevocationsBody, RevokedBody};
 
 use super::change::confirm;
 use crate::arguments::{JsonArguments, RevokeArguments};
-use crate::backup::manifest::SavedRevocation;
 use crate::output;
-use crate::retries::repeat;
 
 pub(super) async fn revoke(
     client: &Client,
@@ -58,18 +55,4 @@ pub(super) async fn list(client: &Client, arguments: &JsonArguments) -> anyhow::
         output::table(&["holder", "revoked", "key"], &rows)?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// The revocations in force, as a backup holds them.
-pub(super) async fn current(
-    client: &Client,
-    patience: Duration,
-) -> anyhow::Result<Vec<SavedRevocation>> {
-    match repeat(patience, || client.revocations()).await {
-        // A node of an earlier format is a member, so nothing can have been revoked.
-        Err(DescribeError::Invalid { reason: Invalid::Unsupported, .. }) => Ok(Vec::new()),
-        known => {
-            Ok(known.context("cannot read the revocations")?.into_iter().map(Into::into).collect())
-        }
-    }
 }

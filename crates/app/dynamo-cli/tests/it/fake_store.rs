@@ -1,6 +1,7 @@
 //! Nodes in this process that share one map, and the files a client needs to reach them.
 
 mod feeds;
+mod stale;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -44,6 +45,7 @@ struct Store {
     typed: BTreeMap<ObjectName, Replica>,
     buckets: BTreeMap<Bucket, (BucketSettings, u64)>,
     feeds: Feeds,
+    stale: stale::StaleNodes,
     puts: u64,
     /// The replies to all puts. On a slow machine the client may retry a put, which counts once.
     stored: BTreeMap<RequestId, Reply>,
@@ -328,6 +330,9 @@ impl Store {
     /// Adds the feeds of buckets, and conditions and versions for the objects of linearizable buckets.
     fn serve(&mut self, node: NodeId, request: Request) -> Reply {
         let (request, extras) = request.into_parts();
+        if let Some(reply) = self.stale_reply(node, &request) {
+            return reply;
+        }
         if let (Request::PutBucket { bucket, .. }, Some(setting)) = (&request, extras.feed) {
             self.feeds.set(bucket, setting);
         }

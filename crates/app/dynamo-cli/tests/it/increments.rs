@@ -1,6 +1,7 @@
 //! `backup --incremental` and the feeds that it reads.
 
 mod schedules;
+mod stale_nodes;
 
 use std::process::Output;
 

@@ -2,7 +2,9 @@
 
 use dynamo_messages::feed::FeedSetting;
 use dynamo_messages::{Reply, Request, RequestExtras};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Replication, RequestId, Retention};
+use dynamo_types::{
+    Bucket, BucketPolicy, BucketSettings, NodeId, Replication, RequestId, Retention,
+};
 
 use super::{CallOptions, Client};
 use crate::error::{DescribeError, SettingsError};
@@ -35,8 +37,30 @@ impl Client {
         bucket: &Bucket,
         replication: Option<Replication>,
     ) -> Result<BucketDetails, DescribeError> {
+        self.bucket_details_of(None, bucket, replication).await
+    }
+
+    /// Like [`bucket_details_for`](Self::bucket_details_for), but asks only `node`, whose settings may be stale.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn bucket_details_at(
+        &self,
+        node: NodeId,
+        bucket: &Bucket,
+        replication: Option<Replication>,
+    ) -> Result<BucketDetails, DescribeError> {
+        self.bucket_details_of(Some(node), bucket, replication).await
+    }
+
+    async fn bucket_details_of(
+        &self,
+        only: Option<NodeId>,
+        bucket: &Bucket,
+        replication: Option<Replication>,
+    ) -> Result<BucketDetails, DescribeError> {
         let request = Request::GetBucket { bucket: bucket.clone() }.for_replication(replication);
-        let reply = self.describe(request, None).await?;
+        let reply = self.describe(request, only).await?;
         details(reply).ok_or(DescribeError::Unexpected)
     }
 
@@ -80,7 +104,27 @@ impl Client {
         &self,
         replication: Option<Replication>,
     ) -> Result<Vec<BucketDetails>, DescribeError> {
-        let reply = self.describe(Request::ListBuckets.for_replication(replication), None).await?;
+        self.all_bucket_details_of(None, replication).await
+    }
+
+    /// Like [`all_bucket_details_for`](Self::all_bucket_details_for), but asks only `node`, whose settings may be stale.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn all_bucket_details_at(
+        &self,
+        node: NodeId,
+        replication: Option<Replication>,
+    ) -> Result<Vec<BucketDetails>, DescribeError> {
+        self.all_bucket_details_of(Some(node), replication).await
+    }
+
+    async fn all_bucket_details_of(
+        &self,
+        only: Option<NodeId>,
+        replication: Option<Replication>,
+    ) -> Result<Vec<BucketDetails>, DescribeError> {
+        let reply = self.describe(Request::ListBuckets.for_replication(replication), only).await?;
         let (Reply::Buckets(buckets), extras) = reply.into_parts() else {
             return Err(DescribeError::Unexpected);
         };

@@ -3,6 +3,7 @@
 use dynamo_messages::{Reply, Request, Revocation};
 use dynamo_transport::identity::CertificateError;
 use dynamo_transport::{PeerIdentity, public_key_digest};
+use dynamo_types::NodeId;
 
 use super::{CallOptions, Client, unexpected};
 use crate::error::{ChangeError, DescribeError};
@@ -73,7 +74,19 @@ impl Client {
     /// # Errors
     /// See [`DescribeError`].
     pub async fn revocations(&self) -> Result<Vec<Revocation>, DescribeError> {
-        match self.describe(Request::Revocations, None).await? {
+        self.revocations_of(None).await
+    }
+
+    /// Returns the revocations that `node` knows, oldest first.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn revocations_at(&self, node: NodeId) -> Result<Vec<Revocation>, DescribeError> {
+        self.revocations_of(Some(node)).await
+    }
+
+    async fn revocations_of(&self, only: Option<NodeId>) -> Result<Vec<Revocation>, DescribeError> {
+        match self.describe(Request::Revocations, only).await? {
             Reply::Revocations(revocations) => Ok(revocations),
             _ => Err(DescribeError::Unexpected),
         }

@@ -13,16 +13,17 @@ use crate::backup::part::{Draft, SavedObject};
 use crate::backup::plan::Plan;
 use crate::backup::status;
 use crate::backup::writer::Saved;
+use crate::commands::metadata::Metadata;
 use crate::commands::reading::{Found, NextPage, ReadOptions, Reading, listing};
-use crate::commands::{resizing, revocations};
+use crate::commands::resizing;
 use crate::ndjson::Value;
 use crate::output::counted;
 use crate::progress::Progress;
-use crate::retries::repeat;
 use crate::saved_settings::SavedSettings;
 
 pub(super) struct Backup<'a> {
     pub(super) client: &'a Client,
+    pub(super) metadata: &'a Metadata,
     pub(super) replication: Replication,
     pub(super) r: Option<u8>,
     pub(super) concurrency: u16,
@@ -47,11 +48,12 @@ impl Backup<'_> {
         earlier: Saved,
     ) -> anyhow::Result<()> {
         if let Some(bucket) = &earlier.bucket {
-            let (details, keys) = (self.details(bucket).await?, Keys::ListedAfter(earlier.key));
+            let (details, keys) =
+                (self.metadata.settings(bucket).await?, Keys::ListedAfter(earlier.key));
             self.save_objects(&details, keys).await?;
         }
         for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
-            let details = self.details(bucket).await?;
+            let details = self.metadata.settings(bucket).await?;
             let mut heading = Heading::of(bucket);
             heading.settings = (details.version > 0)
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
@@ -60,12 +62,7 @@ impl Backup<'_> {
             self.send(Step::Bucket(heading)).await?;
             self.save_objects(&details, keys).await?;
         }
-        self.send(Step::Finish(revocations::current(self.client, self.patience).await?)).await
-    }
-
-    async fn details(&self, bucket: &Bucket) -> anyhow::Result<BucketDetails> {
-        let details = repeat(self.patience, || self.client.bucket_details(bucket)).await;
-        details.with_context(|| format!("cannot read the settings of {bucket}"))
+        self.send(Step::Finish(self.metadata.revocations().await?.known)).await
     }
 
     /// Also gives the heading its cursor, and its reason for a fall-back.

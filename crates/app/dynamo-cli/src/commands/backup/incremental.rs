@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use dynamo_client::{Client, ClusterView};
+use dynamo_client::Client;
 use tokio::task::spawn_blocking;
 
 use super::{Unfinished, failure, save};
@@ -14,19 +14,20 @@ use crate::backup::check::Depth;
 use crate::backup::folder::Folder;
 use crate::backup::writer::Saved;
 use crate::backup::{plan, prune, series, status};
+use crate::commands::metadata::Metadata;
 use crate::{clock, output};
 
 pub(super) struct Series<'a> {
     pub(super) client: &'a Client,
     pub(super) arguments: &'a BackupArguments,
-    pub(super) cluster: &'a ClusterView,
+    pub(super) metadata: &'a Metadata,
     pub(super) root: Arc<dyn Folder>,
 }
 
 impl Series<'_> {
     /// On success, the newest backup has every write that was acknowledged before this call.
     pub(super) async fn update(&self) -> anyhow::Result<()> {
-        let majority = self.cluster.replication.majority();
+        let majority = self.metadata.cluster.replication.majority();
         if let Some(r) = self.arguments.read.r.filter(|r| *r < majority) {
             bail!(
                 "-r is {r}, but an incremental backup must read a majority of {majority} replicas; \
@@ -50,8 +51,9 @@ impl Series<'_> {
 
     /// Writes the next backup, or finishes an interrupted one.
     async fn add(&self, full_every: Duration) -> anyhow::Result<Saved> {
-        let Self { client, arguments, cluster, root } = self;
-        let (shared, id, only) = (Arc::clone(root), cluster.cluster, arguments.buckets.clone());
+        let Self { client, arguments, metadata, root } = self;
+        let (shared, id, only) =
+            (Arc::clone(root), metadata.cluster.cluster, arguments.buckets.clone());
         let plan =
             spawn_blocking(move || plan::plan(&*shared, id, &only, full_every, clock::wall()));
         let plan = plan.await?.with_context(|| failure(&arguments.location))?;
@@ -60,7 +62,7 @@ impl Series<'_> {
         let kind = if plan.link.parent.is_some() { "an increment" } else { "a full backup" };
         status::note(&format!("writing {kind} to {name}"));
         let destination = (root.inside(&folder), name.clone());
-        let saved = save(client, arguments, cluster, destination, Some(&plan)).await?;
+        let saved = save(client, arguments, metadata, destination, Some(&plan)).await?;
 
         let root = Arc::clone(root);
         let linked = spawn_blocking(move || plan::ensure_still_linked(&*root, &plan.link)).await?;
@@ -71,7 +73,7 @@ impl Series<'_> {
     /// Returns the number of removed chains.
     async fn prune(&self, depth: Depth) -> anyhow::Result<usize> {
         let Some(keep) = self.arguments.keep else { return Ok(0) };
-        let (root, id) = (Arc::clone(&self.root), self.cluster.cluster.to_string());
+        let (root, id) = (Arc::clone(&self.root), self.metadata.cluster.cluster.to_string());
         spawn_blocking(move || prune::prune(&*root, &id, keep.duration, depth, clock::wall()))
             .await?
     }

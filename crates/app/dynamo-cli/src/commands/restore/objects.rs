@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use dynamo_client::{
-    Bucket, Client, Expiry, Invalid, Key, PutError, Replication, SettingsError, SiblingReply,
-    WallTime,
+    Bucket, Client, Expiry, Invalid, Key, PutError, SettingsError, SiblingReply, WallTime,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -15,6 +14,7 @@ use super::{Setup, Step};
 use crate::arguments::RestoreArguments;
 use crate::backup::part::SavedObject;
 use crate::commands::comparing::same_versions;
+use crate::commands::metadata::Metadata;
 use crate::commands::writing::{Destination, Outcome};
 use crate::ndjson::Value;
 use crate::progress::Progress;
@@ -29,7 +29,7 @@ const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 pub(super) struct Restore<'a> {
     client: &'a Client,
     arguments: &'a RestoreArguments,
-    replication: Replication,
+    metadata: &'a Metadata,
     jobs: JoinSet<(Job, Result<Change, ObjectError>)>,
     in_flight_bytes: usize,
     pub(super) progress: Progress,
@@ -96,13 +96,13 @@ impl<'a> Restore<'a> {
     pub(super) fn new(
         client: &'a Client,
         arguments: &'a RestoreArguments,
-        replication: Replication,
+        metadata: &'a Metadata,
         objects: u64,
     ) -> Self {
         Self {
             client,
             arguments,
-            replication,
+            metadata,
             jobs: JoinSet::new(),
             in_flight_bytes: 0,
             progress: Progress::new("objects", Some(objects)),
@@ -148,10 +148,9 @@ impl<'a> Restore<'a> {
         if bucket.is_linearizable() {
             self.finish_jobs().await?;
         }
-        let Self { client, arguments, replication, progress, .. } = self;
+        let Self { client, arguments, metadata, progress, .. } = self;
         let error =
-            match Target::prepare(client, arguments, *replication, (bucket, saved), progress).await
-            {
+            match Target::prepare(client, arguments, metadata, (bucket, saved), progress).await {
                 Ok(target) => {
                     self.counts.refused_feeds += u64::from(target.lacks_feed);
                     return Ok(Current::Prepared(target));

@@ -2,19 +2,19 @@
 //! those certificates until then.
 
 use anyhow::Context as _;
-use dynamo_client::{Client, ClusterId};
+use dynamo_client::Client;
 
 use crate::arguments::RestoreArguments;
 use crate::backup::check::Report;
 use crate::backup::manifest::SavedRevocation;
-use crate::commands::revocations::current;
+use crate::commands::metadata::Metadata;
 use crate::output;
 
 /// Applies the revocations that the cluster lacks, or only names them unless the restore is whole.
 /// Returns how many have failed.
 pub(super) async fn restore(
     client: &Client,
-    cluster: ClusterId,
+    metadata: &Metadata,
     report: &Report,
     arguments: &RestoreArguments,
 ) -> anyhow::Result<u64> {
@@ -24,10 +24,11 @@ pub(super) async fn restore(
         );
     }
     // A node accepts only certificates of its own cluster.
-    if report.revocations.is_empty() || report.cluster != Some(cluster.to_string()) {
+    if report.revocations.is_empty() || report.cluster != Some(metadata.cluster.cluster.to_string())
+    {
         return Ok(0);
     }
-    let in_force = current(client, arguments.patience()).await?;
+    let in_force = metadata.revocations().await?.in_force;
     let mut failed = 0;
     for SavedRevocation { key, holder } in &report.revocations {
         if in_force.iter().any(|known| known.key == *key) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dynamo_client::{
     Bucket, BucketPolicy, BucketSettings, Client, Expiry, FeedSetting, Profile, Reconciliation,
-    Replication, SettingsError,
+    SettingsError,
 };
 use dynamo_types::Retention;
 
@@ -13,10 +13,10 @@ use super::Setup;
 use super::present_keys::PresentKeys;
 use crate::arguments::RestoreArguments;
 use crate::commands::bucket;
+use crate::commands::metadata::Metadata;
 use crate::commands::reading::{listing, next_page};
 use crate::commands::writing::{Destination, named_w};
 use crate::progress::Progress;
-use crate::retries::repeat;
 use crate::saved_settings::Fitted;
 
 pub(super) struct Target {
@@ -35,13 +35,13 @@ impl Target {
     pub(super) async fn prepare(
         client: &Client,
         arguments: &RestoreArguments,
-        replication: Replication,
+        metadata: &Metadata,
         (source, Setup { settings: saved, retention }): (&Bucket, Setup),
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         let (bucket, patience) = (arguments.into.as_ref().unwrap_or(source), arguments.patience());
-        let before =
-            repeat(patience, || client.bucket_details_for(bucket, Some(replication))).await?;
+        let (before, replication) =
+            (metadata.settings(bucket).await?, metadata.cluster.replication);
         // A single stale replica could make a key look restored already, so reads ask a majority.
         // An operator who lowers w because nodes are down cannot wait for more replicas in a read.
         let r_of = |settings: BucketSettings| {
