@@ -40,6 +40,7 @@ impl Requests<'_> {
                 _ => None,
             },
             was_sent_before: retry,
+            may_be_withdrawn: false,
             origin,
             request,
             deadline,
@@ -68,9 +69,7 @@ impl Requests<'_> {
                 }
                 ForwardEffect::Reply(reply) if self.may_start_over(&forward, &reply) => {
                     self.end(id);
-                    // The application's own retry may have withdrawn the first attempt.
-                    let is_retry = forward.was_sent_before
-                        || matches!(reply, Reply::Failed(Failure::Overloaded { .. }));
+                    let is_retry = forward.was_sent_before || forward.may_be_withdrawn;
                     let (attempt, entry_answer) = (None, None);
                     let request = KeyRequest { is_retry, attempt, entry_answer, ..forward.request };
                     return self.begin_write(forward.origin, request, deadline);
@@ -146,6 +145,7 @@ impl Requests<'_> {
     pub(crate) fn forward_replied(&mut self, mut id: OperationId, from: NodeId, reply: Reply) {
         let Some(mut forward) = self.take_forward(id) else { return };
         self.base.probes.request_answered(from, forward.began, self.base.now.monotonic);
+        forward.may_be_withdrawn |= matches!(reply, Reply::Failed(Failure::Overloaded { .. }));
         if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
             && forward.cancellable.take_if(|(node, _)| *node == from).is_some()
         {

@@ -137,6 +137,9 @@ pub(super) struct ForwardOperation {
     pub(super) sent: Hlc,
     /// Whether the request has reached this node as a retry.
     pub(super) was_sent_before: bool,
+    /// Whether a coordinator has answered `Overloaded`, as it does after the application's own retry has
+    /// withdrawn its attempt.
+    pub(super) may_be_withdrawn: bool,
     /// The age of the write at `began`, if its native client has an attempt in doubt.
     pub(super) age_at_client_ms: Option<u32>,
     /// The coordinator and the configuration of a cancellable attempt, while it is the only one.

@@ -33,6 +33,7 @@ impl Requests<'_> {
     ) {
         // A renewal comes without an id, and the messages that forward it need one.
         request.id.get_or_insert_with(|| self.base.new_request_id());
+        let is_second_attempt = matches!(request.attempt, Some(Attempt::InDoubt { .. }));
         self.mark_if_resent(&mut request);
         let KeyRequest { ref name, position, ref options, scope, .. } = request;
         let size = self.read_size(position);
@@ -51,7 +52,7 @@ impl Requests<'_> {
             return self.coordinate(origin, request, needed, deadline);
         }
         // A native client's second attempt has already waited for a silent node, perhaps the same one.
-        let has_one_chance = matches!(request.attempt, Some(Attempt::InDoubt { .. }))
+        let has_one_chance = is_second_attempt
             || matches!(&request.action, Action::Update { commands, .. } if !Command::only_overwrite(commands));
         if let Some(&home) = candidates.first()
             && has_one_chance

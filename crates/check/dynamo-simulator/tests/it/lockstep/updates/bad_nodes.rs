@@ -1,6 +1,6 @@
 //! Updates while one replica is silent, has a hung disk or has lost a link (protocol rule 19).
 
-use dynamo_messages::Attempt;
+use dynamo_messages::{Attempt, Forwarded};
 use dynamo_protocol::Event;
 use dynamo_simulator::script::Traffic;
 
@@ -144,6 +144,33 @@ fn the_second_attempt_of_a_native_client_does_not_wait_for_the_same_silent_node(
     let asked = cluster.script.ask(second, Request::Update(update).with(extras));
     cluster.script.wait(SECOND * 4 / 10);
     assert_eq!(cluster.outcome(asked), Flag(true));
+}
+
+#[test]
+fn an_update_that_starts_over_is_a_retry_if_any_attempt_may_have_been_withdrawn() {
+    let (mut cluster, [home, second, third]) = at_rest();
+    let lost = [home, third].map(|to| (second, to, Traffic::Forwards));
+    cluster.script.faults().lost_messages.extend(lost);
+    let last_forwarded = |cluster: &mut Typed| {
+        messages(&mut cluster.script).rev().find_map(|it| Forwarded::of(it.clone())).unwrap()
+    };
+    // With r = 1 the first attempt cannot be cancelled, so every candidate is asked in turn.
+    let mut update = cluster.update(&[INCR]);
+    update.options.r = Some(1);
+    cluster.script.ask(second, Request::Update(update));
+    cluster.script.wait(SECOND * 12 / 10);
+    let operation = last_forwarded(&mut cluster).operation;
+    for (from, failure) in [
+        (home, Failure::Overloaded { retry_after_ms: 0 }),
+        (third, Failure::NotEnoughReplicas { reached: 0, needed: 2 }),
+    ] {
+        let reply = Reply::Failed(failure);
+        cluster.script.receive(second, from, PeerMessage::ForwardReply { operation, reply });
+    }
+    cluster.script.wait(SECOND / 10);
+    let restart = last_forwarded(&mut cluster);
+    assert_ne!(restart.operation, operation);
+    assert!(matches!(restart.request, Request::Update(update) if update.retry));
 }
 
 #[test]
