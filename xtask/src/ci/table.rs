@@ -156,9 +156,9 @@ fn protocol_group() -> Vec<Check> {
         seeds(FIRST_FEED_SEED, 1_000),
         seeds(1_001, 1_000),
         check(Simulations, "simulate", |it| {
-            simulate::run(it, &Passed::of("--one-bad-node --runs 1100 --check availability"))
+            simulate::run(it, &Passed::of("--one-bad-node --runs 1100"))
         })
-        .named("availability with one bad node".to_owned())
+        .named("seeds with one bad node".to_owned())
         .with_inputs([Input::code(SIMULATOR)])
         .after(&[Build::Simulator]),
     ]
@@ -170,6 +170,7 @@ fn faults_group() -> Vec<Check> {
         // invariant had something to judge.
         check(Programs, "chaos", chaos::run_without_upgrade).runs(&[NODE, COMMAND, CHAOS]),
         check(Programs, "paper", paper::run_briefly).runs(&[NODE, CHAOS]),
+        Check { part: Exclusive, ..scenario("chaos", "one-bad-node") },
     ];
     checks.extend(drill::DRILLS.map(|name| {
         check(Exclusive, "drill", move |it| drill::run_small(it, name))

@@ -261,6 +261,10 @@ planted_bugs! {
     FeedToleratesMajority = "feed_tolerates_majority" by Followers,
     /// A cursor forgives its losses before anti-entropy has made up for them.
     FeedForgivesUnverified = "feed_forgives_unverified" by Scripts,
+    /// A write that cannot be retried is sent to its primary replica without a probe.
+    SkipsProbe = "skips_probe" by Scripts,
+    /// A forwarded write counts as new when it arrives, however long it was delayed.
+    LateAttemptIsFresh = "late_attempt_is_fresh" by Scripts,
 }
 
 #[cfg(planted_bugs)]

@@ -2,6 +2,7 @@
 
 use std::panic::catch_unwind;
 
+use dynamo_simulator::cluster::one_bad_node::{Check, Fault, Scenario};
 use dynamo_types::planted::PlantedBug::*;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
@@ -33,7 +34,16 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (FeedForgivesUnverified, || {
         outcome_of(feeds::a_damaged_row_counts_as_a_loss_until_the_copies_are_compared)
     }),
+    (SkipsProbe, || first_finding(Fault::Kill, Check::Availability, 3)),
+    (LateAttemptIsFresh, || first_finding(Fault::ShortPause, Check::Sequential, 40)),
 ];
+
+/// Searches this many seeds with one bad node for a finding of one check.
+fn first_finding(fault: Fault, check: Check, seeds: u64) -> Result<(), String> {
+    let run = |seed| Scenario::new(seed, Some(fault), None).run(false).findings;
+    let found = (1..=seeds).flat_map(run).find(|finding| finding.check == check);
+    found.map_or(Ok(()), |finding| Err(finding.to_string()))
+}
 
 fn outcome_of(test: fn()) -> Result<(), String> {
     catch_unwind(test).map_err(|_| "see the panic above".to_owned())

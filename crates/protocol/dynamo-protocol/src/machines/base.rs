@@ -16,6 +16,7 @@ use bytes::Bytes;
 use dynamo_membership::{PeerHealth, Probes, Rank, Ranking};
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Format, Instant, NodeId, Now, PartitionId, Position, RegisterTag, RequestId};
 use dynamo_versioning::ContextKey;
@@ -152,6 +153,9 @@ impl Base {
 
     /// Whether a write that cannot be retried must wait until its primary has answered a probe.
     pub(crate) fn must_probe(&mut self, primary: NodeId) -> bool {
+        if planted(PlantedBug::SkipsProbe) {
+            return false;
+        }
         !self.probes.clear_for_write(primary, self.now.monotonic)
     }
 

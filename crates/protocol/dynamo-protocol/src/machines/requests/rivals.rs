@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use dynamo_datatypes::Command;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, RegisterTag, WallTime};
 use dynamo_versioning::Hlc;
 
@@ -55,7 +56,10 @@ impl Rivals {
 
 impl Requests<'_> {
     pub(super) fn sending_of(&mut self, request: &KeyRequest, deadline: Instant) -> Sending {
-        let KeyRequest { attempt, forwarded_at, .. } = *request;
+        let KeyRequest { attempt, mut forwarded_at, .. } = *request;
+        if planted(PlantedBug::LateAttemptIsFresh) {
+            forwarded_at = None;
+        }
         let now = || self.time.cluster_time().likely;
         let overdue_from = forwarded_at.map(|sent| {
             let usual = self.base.config.timing.hop_timeout;
