@@ -64,14 +64,14 @@ const COLUMNS: &str = "| key | form | default | meaning, and the reason for the 
 |---|---|---|---|";
 
 const TOKENS: &str = "Who may use HTTP: each entry has `principal` (a name for the log), `token` \
-or `token_file`, and `permissions`, some of \"read\", \"write\", \"admin\", \"monitor\". \
+or `token_file`, and `permissions`, some of \"read\", \"write\", \"admin\", \"monitor\", \"script\". \
 `buckets` limits it to some buckets.";
 
 const HEAD: &str = r#"# Configure a node
 
-A node reads one TOML file: the one that `dynamo-node run --config FILE` names, or `/etc/dynamo/dynamo.toml`.
-`dynamo-node init` and `dynamo-node add-node` write one for each node ([deploy.md](deploy.md)). Every setting has a
-default, so the file holds only what differs:
+A node reads its settings from `/etc/dynamo/dynamo.toml`, or from the file given to `dynamo-node run --config FILE`.
+`dynamo-node init` and `dynamo-node add-node` generate this file for each node (see [Deploy](deploy.md)). Every setting has
+a default, so the file needs only the settings that you change:
 
 ```toml
 data = "/var/lib/dynamo/data"
@@ -90,46 +90,50 @@ cache_bytes = "1GiB"
 
 ## Where a value comes from
 
-1. `--set KEY=VALUE` on the command line,
-2. else an environment variable: `DYNAMO_` and the key in capitals, with `_` for the dot, as in
-   `DYNAMO_STORAGE_CACHE_BYTES`,
-3. else the file, where `storage.cache_bytes` is `cache_bytes` below `[storage]`,
-4. else the default.
+A node takes each setting from the first of these sources that defines it:
 
-An unknown key or a value out of range is an error, which names the file, line and column.
-An unknown variable causes only a warning, because Kubernetes sets `DYNAMO_PORT` and others for a service named `dynamo`.
+1. `--set KEY=VALUE` on the command line.
+2. An environment variable. Its name is `DYNAMO_` followed by the key in upper case, with underscores instead of dots, as in
+   `DYNAMO_STORAGE_CACHE_BYTES`.
+3. The configuration file, where `storage.cache_bytes` is written as `cache_bytes` under `[storage]`.
+4. The default.
+
+An unknown key or an out-of-range value causes an error that reports the file, line and column. An unknown environment
+variable causes only a warning, because Kubernetes sets variables such as `DYNAMO_PORT` for a service named `dynamo`.
 
 ## Reload
 
-At SIGHUP, or `systemctl reload dynamo`, a node reads its tokens with their files, `log.filter` and its certificates
-again, also that of `http.tls`. A changed token file or certificate takes effect by itself, after about two seconds.
-Replace it by renaming, because half a token or chain can look whole. Connections stay open.
+On SIGHUP or `systemctl reload dynamo`, a node reloads its tokens, token files, `log.filter` and certificates, including the
+HTTPS certificate. Existing connections stay open.
+
+The node also reloads a changed token file or certificate automatically, after about two seconds. Replace these files with
+an atomic rename, because a partly written token or certificate chain can look valid.
 
 | the log says | meaning |
 |---|---|
 | `reloaded` | The new files are in use. |
-| `cannot reload` | The named part stays as it was: a file is invalid or expired, the node's key or the cluster secret differs, or the last token was removed. The other parts reload. |
-| `other settings have changed too` | Those settings apply after a restart. So does turning HTTPS on or off. |
+| `cannot reload` | The item in the message keeps its old value, and everything else is reloaded. This happens if a file is invalid or expired, if the node's key or the cluster secret has changed, or if the last token was removed. |
+| `other settings have changed too` | Those settings apply after a restart. Turning HTTPS on or off also requires a restart. |
 
 ## Files
 
-These rules hold for `dynamo.toml`, `genesis.toml`, certificates, keys, the cluster secret and token files.
+These rules apply to `dynamo.toml`, `genesis.toml`, certificates, keys, the cluster secret and token files.
 
 | property | rule |
 |---|---|
 | encoding | UTF-8 or UTF-16, with or without a byte order mark |
 | line ends | LF, CRLF or CR |
-| limits | 1 MiB a file, and 80 levels of nesting in TOML |
-| permissions | Secrets, `dynamo.toml` and the data are created for their owner alone. A start or a check warns if other users have access. |
+| limits | 1 MiB per file, and 80 levels of nesting in TOML |
+| permissions | Secrets, `dynamo.toml` and the data are created with owner-only access. If other users have access, the node warns at startup and in `config --check`. |
 
 ## Forms of values
 
 | form | examples |
 |---|---|
-| path | `"data"`, `"/var/lib/dynamo/data"`. A relative path in the file starts at the directory of the file, and one in a variable or an argument at the working directory. |
+| path | `"data"`, `"/var/lib/dynamo/data"`. A relative path in the file is resolved against the file's directory. In an environment variable or argument, it is resolved against the working directory. |
 | address | `"0.0.0.0:7100"`, or `"genesis"` for the address that the cluster knows |
 | duration | `"500ms"`, `"1.5s"`, `"10min"`, `"1h 30min"` |
-| bytes | `1048576`, `"64KiB"`, `"64MiB"`, `"1GiB"`, `"1Gi"`, `"2TiB"`. The number is whole. `MB` and `M` are ambiguous, and refused. |
+| bytes | `1048576`, `"64KiB"`, `"64MiB"`, `"1GiB"`, `"1Gi"`, `"2TiB"`. The number must be an integer. `MB` and `M` are rejected because they are ambiguous. |
 | count | `1024` |
 | boolean | `true`, `false` |
 | text | `"info"` |
@@ -145,7 +149,7 @@ const TAIL: &str = r#"
 
 To give an application a token of its own:
 
-1. Make a file with a random text, for example by `openssl rand -hex 32 > shop-token`.
+1. Create a file that contains a random token, for example with `openssl rand -hex 32 > shop-token`.
 2. Copy the file to the directory of `dynamo.toml` on each node. The user that runs the node must be able to read it.
 3. Add an entry to `dynamo.toml` on each node, and [reload](#reload) the nodes:
 
@@ -157,15 +161,16 @@ permissions = ["read", "write"] # some of read, write, script, admin, monitor
 buckets = ["carts", "shop-*"]   # without this line, all buckets
 ```
 
-Once there is an entry, every request to `/v1/…` and `/metrics` needs the header `Authorization: Bearer TOKEN`.
+Once a token is configured, every request to `/v1/…` and `/metrics` needs the header `Authorization: Bearer TOKEN`.
 
-[Roles](security.md#roles) says what each permission allows, and [Permissions](permissions.md) has every route.
+[Roles](security.md#roles) says what each permission allows, and [Permissions](permissions.md) lists every route.
 
-A token with `buckets` uses only those: each entry is a name, such as `carts` or `@redis-0`, or the beginning of names and
-a `*`. The `:` of a linearizable bucket is part of its name: `@redis-*` excludes `@:redis-0`, and `@*` includes it.
-The lists of buckets, the overview and the page name no other bucket. Such a token cannot change the members, even
-with `admin`.
+A token with a `buckets` list can access only those buckets. Each entry is either a bucket name, such as `carts` or
+`@redis-0`, or a prefix followed by `*`. The `:` of a linearizable bucket is part of its name, so `@:redis-0` matches `@*`
+but not `@redis-*`. Bucket listings, the overview and the status page hide all other buckets. Such a token cannot change the
+cluster's membership, even with the `admin` permission.
 
-Without an entry, `http.token` or `http.token_file`, a node on a loopback address serves everyone on its machine. Beyond
-loopback, a node warns if it takes tokens without [HTTPS](security.md#turn-on-https).
+If none of `http.tokens`, `http.token` and `http.token_file` is set, a node on a loopback address accepts requests from
+anyone on its machine. On any other address, a node logs a warning if it accepts tokens without
+[HTTPS](security.md#turn-on-https).
 "#;

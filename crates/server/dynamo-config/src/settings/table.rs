@@ -87,27 +87,27 @@ pub static SETTINGS: &[Setting] = &[
         key: "genesis",
         kind: Kind::Path,
         default: "genesis.toml",
-        reason: "The file that describes the cluster's first members, the same on all nodes. A \
-                 node does not start without it.",
+        reason: "The file that lists the cluster's original members. It is required, and must be \
+                 identical on all nodes.",
         apply: |s, g| g.path().map(|v| s.genesis = v),
     },
     Setting {
         key: "identity",
         kind: Kind::Path,
         default: "identity",
-        reason: "Directory of certificate.pem, key.pem, ca.pem and cluster-secret. It is apart \
-                 from the database, so that a node whose disk was lost keeps its place in the \
-                 ring. At its first start the node writes has-run here, and later knows by that \
-                 file that a disk was lost.",
+        reason: "Directory that holds certificate.pem, key.pem, ca.pem and cluster-secret. It is \
+                 separate from the database, so that a node keeps its place in the ring after \
+                 losing its disk. At its first start, the node creates the file has-run here, \
+                 which later lets it detect a lost disk.",
         apply: |s, g| g.path().map(|v| s.identity = v),
     },
     Setting {
         key: "run_marker",
         kind: Kind::Path,
         default: "",
-        reason: "Directory in which the node writes has-run, if `identity` is read-only. It must \
-                 outlast restarts, and is best on another disk than `data`: without has-run, \
-                 only the other members can tell the node that its disk was lost.",
+        reason: "Directory for the has-run file, if `identity` is read-only. It must persist \
+                 across restarts, preferably on a different disk from `data`. Without has-run, \
+                 the node can learn of a lost disk only from other members.",
         apply: |s, g| {
             s.run_marker = g.path_or_none();
             Ok(())
@@ -117,16 +117,16 @@ pub static SETTINGS: &[Setting] = &[
         key: "data",
         kind: Kind::Path,
         default: "data",
-        reason: "Directory of the database. The first start creates it and marks it with cluster \
-                 and node, so that no other node can use it.",
+        reason: "Directory of the database. The node creates it at its first start and marks it \
+                 with the cluster ID and node ID, so that no other node can use it.",
         apply: |s, g| g.path().map(|v| s.data = v),
     },
     Setting {
         key: "ready_file",
         kind: Kind::Path,
         default: "",
-        reason: "If set, the node writes the addresses that it listens on to this file once it \
-                 listens: for programs that start nodes with port 0.",
+        reason: "If set, the node writes its addresses to this file once it is listening. This is \
+                 useful for programs that start nodes on port 0.",
         apply: |s, g| {
             s.ready_file = g.path_or_none();
             Ok(())
@@ -136,63 +136,63 @@ pub static SETTINGS: &[Setting] = &[
         key: "listen",
         kind: Kind::Address,
         default: "genesis",
-        reason: "Where the node listens for QUIC, from other nodes and from native clients. \
-                 `genesis` stands for the address where the others look for this node: the one \
-                 that it advertises, or the one in the genesis file. Set another address behind an \
-                 address translation.",
+        reason: "Address on which the node accepts QUIC connections from other nodes and native \
+                 clients. `genesis` means the node's advertised address, or else its address in \
+                 the genesis file. Set a different address if the node is behind NAT.",
         apply: |s, g| g.address().map(|v| s.listen = v),
     },
     Setting {
         key: "seeds",
         kind: Kind::List,
         default: "",
-        reason: "Up to 64 further QUIC addresses, `host:port`, at which the node looks for \
-                 members. A node needs them if the first members have left or moved. The list may \
-                 include the node itself. A cluster's only first member must make its first start \
-                 without them, or it takes its empty disk for a lost one.",
+        reason: "Up to 64 additional QUIC addresses (`host:port`) at which the node looks for \
+                 members. They are needed if the original members have left or moved. The list \
+                 may include the node itself. If a cluster begins with one node, leave this unset \
+                 for that node's first start, or it treats its empty disk as data loss.",
         apply: |s, g| g.hosts_and_ports().map(|v| s.seeds = v),
     },
     Setting {
         key: "threads",
         kind: Kind::Count,
         default: "0",
-        reason: "Threads that serve requests. One runs the state machine. The others run \
-                 sockets, TLS and the parsing of all listeners; with 1, the same thread does \
-                 that too, at the least CPU per request. 0 takes half of the cores that the \
-                 process may use, from 1 to 4, and leaves the rest to the database.",
+        reason: "Number of threads that serve requests. One thread runs the replication logic, \
+                 and the others handle sockets, TLS and parsing. A value of 1 runs everything on \
+                 one thread, which uses the least CPU per request. A value of 0 uses half of the \
+                 available cores (1 to 4 threads), and leaves the rest to the database.",
         apply: |s, g| g.count(0..=64).map(|v| s.threads = v),
     },
     Setting {
         key: "advertise.name",
         kind: Kind::Text,
         default: "",
-        reason: "A new name for this node, which it announces to the others. If empty, the name in \
-                 the genesis file holds.",
+        reason: "A new name that this node announces to the other nodes. If empty, the node uses \
+                 its name from the genesis file.",
         apply: |s, g| g.name_or_none().map(|v| s.advertise.name = v),
     },
     Setting {
         key: "advertise.address",
         kind: Kind::Text,
         default: "",
-        reason: "Where the other nodes reach this node, `host:port`, if it was moved; the node \
-                 announces it to them. If empty, the address in the genesis file holds.",
+        reason: "The address (`host:port`) that this node announces to the other nodes. Set it \
+                 after moving the node. If empty, the node uses its address from the genesis \
+                 file.",
         apply: |s, g| g.host_and_port_or_none().map(|v| s.advertise.address = v),
     },
     Setting {
         key: "advertise.http_address",
         kind: Kind::Text,
         default: "",
-        reason: "Where HTTP clients reach this node, `host:port`, if it was moved. If empty, the \
-                 address in the genesis file holds.",
+        reason: "The address (`host:port`) at which HTTP clients reach this node. Set it after \
+                 moving the node. If empty, the node uses its address from the genesis file.",
         apply: |s, g| g.host_and_port_or_none().map(|v| s.advertise.http_address = v),
     },
     Setting {
         key: "join.zone",
         kind: Kind::Text,
         default: "",
-        reason: "The failure zone that a node announces when it joins. A node that the genesis \
-                 file does not name needs this and all of `advertise`. To change the zone later, \
-                 use `dynamo cluster commit --zone`.",
+        reason: "The failure zone that a node announces when it joins. A node that is not in the \
+                 genesis file needs this setting and all `advertise` settings. To change the zone \
+                 later, use `dynamo cluster commit --zone`.",
         apply: |s, g| g.zone_or_none().map(|v| s.join.zone = v),
     },
     Setting {
@@ -218,16 +218,16 @@ pub static SETTINGS: &[Setting] = &[
         key: "http.token",
         kind: Kind::Text,
         default: "",
-        reason: "One token with all permissions, for HTTP and Redis, beside those of `http.tokens`. \
-                 It has at least 16 characters, and its principal is `default`.",
+        reason: "A token with all permissions for HTTP and Redis, in addition to any in \
+                 `http.tokens`. It must have at least 16 characters. Its principal is `default`.",
         apply: |s, g| g.token_or_none().map(|v| s.http.token = v),
     },
     Setting {
         key: "http.token_file",
         kind: Kind::Path,
         default: "",
-        reason: "A file with such a token, in place of `http.token`. The node reads it again when \
-                 it changes.",
+        reason: "A file that contains the token, as an alternative to `http.token`. The node \
+                 reloads the file when it changes.",
         apply: |s, g| g.token_file_or_none().map(|v| s.http.token_file = v),
     },
     Setting {
@@ -242,8 +242,9 @@ pub static SETTINGS: &[Setting] = &[
         key: "http.tls.certificate",
         kind: Kind::Path,
         default: "",
-        reason: "A PEM file with the certificate for HTTPS, followed by those of intermediate \
-                 authorities. With this and `http.tls.key`, `http.address` serves only HTTPS.",
+        reason: "A PEM file with the HTTPS certificate, followed by any intermediate CA \
+                 certificates. If this and `http.tls.key` are set, `http.address` serves only \
+                 HTTPS.",
         apply: |s, g| {
             s.http.tls.certificate = g.path_or_none();
             Ok(())
@@ -253,8 +254,8 @@ pub static SETTINGS: &[Setting] = &[
         key: "http.tls.key",
         kind: Kind::Path,
         default: "",
-        reason: "A PEM file with the private key of that certificate, without a passphrase. ECDSA \
-                 P-256 costs the node least in a handshake.",
+        reason: "A PEM file with the private key of the HTTPS certificate, without a passphrase. \
+                 ECDSA P-256 keys need the least CPU per handshake.",
         apply: |s, g| {
             s.http.tls.key = g.path_or_none();
             Ok(())
@@ -264,55 +265,60 @@ pub static SETTINGS: &[Setting] = &[
         key: "http.hosts",
         kind: Kind::List,
         default: "",
-        reason: "Further host names that a node without tokens answers to, separated by commas, \
-                 such as that of a load balancer. IP addresses and advertised names need no entry.",
+        reason: "Additional hostnames that a node without tokens accepts, such as a load \
+                 balancer's name, separated by commas. IP addresses and advertised names are \
+                 always accepted.",
         apply: |s, g| g.hosts().map(|v| s.http.hosts = v),
     },
     Setting {
         key: "http.header_timeout",
         kind: Kind::Duration,
         default: "10s",
-        reason: "How long the head of a request may take from its first byte, so that half-sent \
-                 requests do not pile up. A TLS handshake may take as long.",
+        reason: "Time limit for receiving a request's headers, from the first byte. It prevents \
+                 incomplete requests from accumulating. The same limit applies to TLS handshakes.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.http.header_timeout = v),
     },
     Setting {
         key: "http.body_timeout",
         kind: Kind::Duration,
         default: "10s",
-        reason: "How long the body of a request, or a response, may make no progress.",
+        reason: "How long the transfer of a request or response body may stall.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.http.body_timeout = v),
     },
     Setting {
         key: "http.body_rate_min",
         kind: Kind::Bytes,
         default: "4KiB",
-        reason: "Bytes a second at which a client must send or read a body. The node gives up on a \
-                 client that falls behind this rate by `http.body_timeout`.",
+        reason: "Minimum rate, in bytes per second, at which a client must send or read a body. \
+                 The node aborts the request if the client falls behind this rate by \
+                 `http.body_timeout`.",
         apply: |s, g| g.bytes(1..=1 << 30).map(|v| s.http.body_rate_min = v),
     },
     Setting {
         key: "http.idle_timeout",
         kind: Kind::Duration,
         default: "120s",
-        reason: "How long a connection may stay open without a request: longer than the 90 s for \
-                 which common clients keep one, so that they close first.",
+        reason: "How long a connection may stay open without a request. The default exceeds the \
+                 90 s idle timeout of common clients, so that the client closes the connection \
+                 first.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.http.idle_timeout = v),
     },
     Setting {
         key: "http.connections_max",
         kind: Kind::Count,
         default: "1024",
-        reason: "Connections served at once; 16 more serve only health checks. Each takes about \
-                 20 KiB and an open file, and the database has up to 512 files open.",
+        reason: "Maximum number of concurrent connections. Another 16 are reserved for health \
+                 checks. Each uses about 20 KiB and a file descriptor, in addition to the \
+                 database's limit of 512 open files.",
         apply: |s, g| g.count(1..=100_000).map(|v| s.http.connections_max = v),
     },
     Setting {
         key: "http.requests_max",
         kind: Kind::Count,
         default: "512",
-        reason: "Requests served at once; further ones get 503 before their body is read. Together \
-                 with the largest value, this bounds the memory for bodies.",
+        reason: "Maximum number of concurrent requests. Additional requests get 503 before their \
+                 body is read. Together with the maximum value size, this limits the memory used \
+                 for bodies.",
         apply: |s, g| g.count(1..=100_000).map(|v| s.http.requests_max = v),
     },
     Setting {
@@ -328,31 +334,34 @@ pub static SETTINGS: &[Setting] = &[
         key: "redis.idle_timeout",
         kind: Kind::Duration,
         default: "0s",
-        reason: "How long a connection may stay open without a command. 0 means for ever, as in \
-                 Redis: some clients report a closed connection as an error.",
+        reason: "How long a connection may stay open without a command. The default of 0 disables \
+                 the timeout, as in Redis, because some clients report a closed connection as an \
+                 error.",
         apply: |s, g| g.duration(Duration::ZERO..=HOUR * 720).map(|v| s.redis.idle_timeout = v),
     },
     Setting {
         key: "redis.connections_max",
         kind: Kind::Count,
         default: "1024",
-        reason: "Connections served at once. Each takes about 20 KiB and an open file.",
+        reason: "Maximum number of concurrent connections. Each uses about 20 KiB and a file \
+                 descriptor.",
         apply: |s, g| g.count(1..=100_000).map(|v| s.redis.connections_max = v),
     },
     Setting {
         key: "redis.requests_max",
         kind: Kind::Count,
         default: "2048",
-        reason: "Operations on keys that all pipelines together have in progress, beyond the first \
-                 of each connection. Further ones wait. Half of `limits.requests_max` leaves room \
-                 for other clients.",
+        reason: "Maximum number of concurrent key operations across all pipelines, not counting \
+                 the first operation of each connection. Additional operations wait. The default \
+                 is half of `limits.requests_max`, to leave room for other clients.",
         apply: |s, g| g.count(1..=100_000).map(|v| s.redis.requests_max = v),
     },
     Setting {
         key: "quic.idle_timeout",
         kind: Kind::Duration,
         default: "3s",
-        reason: "A connection without any packet for this long counts as lost: three keep-alives.",
+        reason: "A connection is considered lost if no packet arrives for this long. The default \
+                 is three keep-alive intervals.",
         apply: |s, g| g.duration(seconds(1)..=seconds(60)).map(|v| s.quic_idle_timeout = v),
     },
     Setting {
@@ -368,10 +377,10 @@ pub static SETTINGS: &[Setting] = &[
         key: "quic.window_bytes",
         kind: Kind::Bytes,
         default: "2MiB",
-        reason: "Bytes under way on each of a connection's four lanes. A lane carries this much in \
-                 one round trip, so raise it on all nodes if large values cross between distant \
-                 sites. Each lane between nodes may take this much memory, and all native clients \
-                 together 96 times as much.",
+        reason: "Maximum bytes in flight on each of a connection's four streams. A stream carries \
+                 this much per round trip, so raise it on all nodes if large values travel \
+                 between distant sites. Each stream between nodes may use this much memory. All \
+                 native clients together may use 96 times as much.",
         apply: |s, g| {
             let bytes = g.bytes(64 << 10..=64 << 20)?;
             u32::try_from(bytes).map(|v| s.quic_window_bytes = v).map_err(|error| error.to_string())
@@ -381,51 +390,53 @@ pub static SETTINGS: &[Setting] = &[
         key: "native.requests_max",
         kind: Kind::Count,
         default: "1024",
-        reason: "Requests that one native client may have under way at once; further ones are \
-                 answered `overloaded`, so that one client cannot take the whole node.",
+        reason: "Maximum number of concurrent requests from one native client. Additional \
+                 requests get `overloaded`, so that one client cannot monopolise the node.",
         apply: |s, g| g.count(1..=65_536).map(|v| s.native_requests_max = v),
     },
     Setting {
         key: "storage.cache_bytes",
         kind: Kind::Bytes,
         default: "128MiB",
-        reason: "Memory for caches. A quarter, at most 1 GiB, holds recently used records of up to \
-                 4,000 bytes. The rest holds blocks of the database; other blocks are read from \
-                 disk, by other threads.",
+        reason: "Memory for caches. A quarter of it (at most 1 GiB) holds recently used records \
+                 of up to 4,000 bytes, and the rest holds database blocks. Separate threads read \
+                 uncached blocks from disk.",
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.cache_bytes = v),
     },
     Setting {
         key: "storage.collection_cache_bytes",
         kind: Kind::Bytes,
         default: "256MiB",
-        reason: "Memory for the sets, hashes and sorted sets above 16 KiB that are in use: about 550 \
-                 bytes for a short member. A command on any other one reads the whole collection.",
+        reason: "Memory for caching sets, hashes and sorted sets larger than 16 KiB. A short \
+                 member takes about 550 bytes. A command on an uncached collection reads the \
+                 whole collection.",
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.collection_cache_bytes = v),
     },
     Setting {
         key: "storage.write_buffer_bytes",
         kind: Kind::Bytes,
         default: "64MiB",
-        reason: "Writes that the database keeps in memory and in its log before it writes a file. \
-                 A larger buffer means fewer files and a longer recovery.",
+        reason: "How much written data the database keeps in memory and in its write-ahead log \
+                 before it flushes to a file. A larger buffer means fewer files, but a longer \
+                 recovery.",
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 36).map(|v| s.write_buffer_bytes = v),
     },
     Setting {
         key: "storage.free_bytes_min",
         kind: Kind::Bytes,
         default: "256MiB",
-        reason: "Puts are refused as `storage full` while the disk has less free space than this. \
-                 The rest is for deletes, bucket settings and compaction. Unless this is 0, the node \
-                 keeps more if its compactions need more.",
+        reason: "Disk space reserved for deletes, bucket settings and compaction. Puts are \
+                 rejected as `storage full` while less space is free. The node enlarges the \
+                 reserve if its compactions need more, unless this setting is 0.",
         apply: |s, g| g.bytes(0..=1 << 50).map(|v| s.free_bytes_min = v),
     },
     Setting {
         key: "storage.open_files_max",
         kind: Kind::Count,
         default: "512",
-        reason: "Files that the database keeps open; it opens others as it reads them. If the \
-                 process's hard limit on open files is too low, the node lowers this and \
-                 `http.connections_max`.",
+        reason: "Maximum number of files that the database keeps open. It opens other files on \
+                 demand. If the process's hard limit on open files is too low, the node lowers \
+                 this setting and `http.connections_max`.",
         apply: |s, g| {
             let files = g.integer(32..=1_000_000)?;
             u32::try_from(files).map(|v| s.open_tables_max = v).map_err(|error| error.to_string())
@@ -435,8 +446,8 @@ pub static SETTINGS: &[Setting] = &[
         key: "storage.read_threads",
         kind: Kind::Count,
         default: "4",
-        reason: "Threads for reads that miss the cache: as many as a common disk answers at once \
-                 without slowing each read.",
+        reason: "Threads for reads that miss the cache. The default is the number of concurrent \
+                 reads that a typical disk can serve without slowing down.",
         apply: |s, g| g.count(1..=256).map(|v| s.read_threads = v),
     },
     Setting {
@@ -450,19 +461,19 @@ pub static SETTINGS: &[Setting] = &[
         key: "log.filter",
         kind: Kind::Text,
         default: "info",
-        reason: "Which lines are logged: `off`, `error`, `warn`, `info`, `debug` or `trace`, and \
-                 `target=level` pairs, separated by commas. Without a level for all targets, the \
-                 others log at `warn`. A warning or error appears at most 30 times a minute, and \
-                 one line counts the rest. The audit log stays on unless the filter is `off` or has \
-                 `audit=off`.",
+        reason: "A comma-separated list of a default log level and `target=level` pairs. The \
+                 levels are `off`, `error`, `warn`, `info`, `debug` and `trace`. Without a \
+                 default level, unlisted targets log at `warn`. Each warning or error is logged \
+                 at most 30 times a minute, and a summary line counts the rest. The audit log \
+                 stays on unless the filter is `off` or contains `audit=off`.",
         apply: |s, g| g.log_filter().map(|v| s.log_filter = v),
     },
     Setting {
         key: "limits.value_bytes_max",
         kind: Kind::Bytes,
         default: "1MiB",
-        reason: "Largest value of a put, the same on all nodes. At most 16MiB, because a frame \
-                 must hold a value.",
+        reason: "Maximum size of a value. Use the same limit on all nodes. It cannot exceed \
+                 16MiB, because a value must fit in one network frame.",
         apply: |s, g| {
             let ceiling = u64::try_from(VALUE_BYTES_CEILING).expect("16 MiB");
             g.bytes_in_memory(1..=ceiling).map(|v| s.limits.value_bytes_max = v)
@@ -472,34 +483,36 @@ pub static SETTINGS: &[Setting] = &[
         key: "limits.collection_bytes_max",
         kind: Kind::Bytes,
         default: "4MiB",
-        reason: "Largest set, hash or sorted set outside linearizable buckets, the same on all \
-                 nodes; never below `limits.value_bytes_max`. At most 8MiB, because two versions \
-                 that have diverged must merge within a frame.",
+        reason: "Maximum size of a set, hash or sorted set outside linearizable buckets. Use the \
+                 same limit on all nodes. It is never lower than `limits.value_bytes_max`. It \
+                 cannot exceed 8MiB, because the result of merging two divergent versions must \
+                 fit in one network frame.",
         apply: |s, g| g.bytes_in_memory(1..=8 << 20).map(|v| s.collection_bytes_max = v),
     },
     Setting {
         key: "limits.siblings_max",
         kind: Kind::Count,
         default: "100",
-        reason: "A put is refused while its key holds this many siblings that the put does not \
-                 replace. This stops a client that never sends contexts before its key becomes too \
-                 large.",
+        reason: "A put is rejected if its key already has this many siblings that the put does \
+                 not replace. This prevents a client that never sends contexts from making a key \
+                 too large.",
         apply: |s, g| g.count(1..=10_000).map(|v| s.limits.siblings_max = v),
     },
     Setting {
         key: "limits.requests_max",
         kind: Kind::Count,
         default: "4096",
-        reason: "Client requests that the node handles at once, over all protocols. At 100 \
-                 us each, the last of so many already waits 0.4 s.",
+        reason: "Maximum number of concurrent client requests across all protocols. At the \
+                 default limit and 100 us per request, the last request in the queue already \
+                 waits 0.4 s.",
         apply: |s, g| g.count(1..=1_000_000).map(|v| s.requests_max = v),
     },
     Setting {
         key: "limits.bytes_in_flight_max",
         kind: Kind::Bytes,
         default: "256MiB",
-        reason: "Bytes of values in progress at once. Requests have this much, and all budgets \
-                 together three times as much.",
+        reason: "Memory budget for the values in requests that are in progress. All of the node's \
+                 budgets for data in flight add up to three times this amount.",
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.bytes_in_flight_max = v),
     },
     Setting {
@@ -514,53 +527,53 @@ pub static SETTINGS: &[Setting] = &[
         key: "limits.hint_bytes_max",
         kind: Kind::Bytes,
         default: "1GiB",
-        reason: "Disk space for hints, which are kept for nodes that cannot be reached. When it is \
-                 full, hints that count towards w are refused; when it is half full, best-effort \
-                 hints are.",
+        reason: "Disk space for hints, which are writes stored for unreachable nodes. When it is \
+                 full, hints that count towards w are rejected. Best-effort hints, which are sent \
+                 after w is met, are rejected once it is half full.",
         apply: |s, g| g.bytes(0..=1 << 50).map(|v| s.hint_bytes_max = v),
     },
     Setting {
         key: "writes.distinct_zones",
         kind: Kind::Boolean,
         default: "false",
-        reason: "Whether `w` counts zones instead of copies: copies in one zone count once, and \
-                 hints go to zones without a copy. An acknowledged write then survives the loss of \
-                 fewer than `w` zones, such as machines that run several nodes each. Set it the \
-                 same on all nodes. It is off because writes then fail while fewer than `w` zones \
-                 can be reached.",
+        reason: "Makes `w` count zones instead of copies. Copies in the same zone count once, and \
+                 hints go to zones that have no copy. An acknowledged write then survives the \
+                 loss of fewer than `w` zones, for example machines that each run several nodes. \
+                 Use the same value on all nodes. It is off by default, because it makes writes \
+                 fail while fewer than `w` zones are reachable.",
         apply: |s, g| g.boolean().map(|v| s.distinct_zones = v),
     },
     Setting {
         key: "timing.request_timeout",
         kind: Kind::Duration,
         default: "2s",
-        reason: "How long a request may take if it names no timeout of its own.",
+        reason: "Timeout for requests that do not specify their own.",
         apply: |s, g| g.duration(MILLISECOND..=seconds(60)).map(|v| s.timing.request_timeout = v),
     },
     Setting {
         key: "timing.hop_timeout",
         kind: Kind::Duration,
         default: "500ms",
-        reason: "How long the node waits for a replica that it handed a put to, before it tries \
-                 the next one.",
+        reason: "How long the node waits after forwarding a put to a replica, before it tries the \
+                 next replica.",
         apply: |s, g| g.duration(MILLISECOND..=seconds(60)).map(|v| s.timing.hop_timeout = v),
     },
     Setting {
         key: "timing.stand_in_delay",
         kind: Kind::Duration,
         default: "500ms",
-        reason: "How long a replica may leave a request unanswered. Then a fallback keeps a hint \
-                 of the put, or another node is asked for the get. The delay is far longer than a \
-                 sync takes and far shorter than a client waits.",
+        reason: "How long to wait for a replica's response. After this delay, a put stores a hint \
+                 on a fallback, and a get queries another node. The default is much longer than a \
+                 disk sync and much shorter than a client's timeout.",
         apply: |s, g| g.duration(MILLISECOND..=seconds(60)).map(|v| s.timing.stand_in_delay = v),
     },
     Setting {
         key: "timing.anti_entropy_interval",
         kind: Kind::Duration,
         default: "10s",
-        reason: "How often the node compares the roots of its hash trees with those of each other \
-                 node. A difference that nothing else repairs stays unnoticed for at most this \
-                 long. Equal roots cost one message each way.",
+        reason: "How often the node compares its Merkle tree roots with every other node. This is \
+                 the longest time for which a difference between replicas goes unnoticed. If the \
+                 roots match, the comparison costs one message in each direction.",
         apply: |s, g| {
             let range = MILLISECOND * 100..=HOUR;
             g.duration(range).map(|v| s.timing.anti_entropy_interval = v)
@@ -570,17 +583,17 @@ pub static SETTINGS: &[Setting] = &[
         key: "timing.scrub_interval",
         kind: Kind::Duration,
         default: "1s",
-        reason: "How often the node reads a page of 1,024 rows and compares it with its hash tree \
-                 and another replica. A million rows take a quarter of an hour. The sweep for \
-                 expired records pauses for at most ten times as long.",
+        reason: "How often the node reads the next 1,024 rows and checks them against its Merkle \
+                 tree and another replica. By default, a million rows take about a quarter of an \
+                 hour. The scan for expired records pauses for at most ten times this interval.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.timing.scrub_interval = v),
     },
     Setting {
         key: "timing.hedge_delay_min",
         kind: Kind::Duration,
         default: "1ms",
-        reason: "The shortest delay before a get asks one more replica. The actual delay follows \
-                 the recent 95th percentile.",
+        reason: "Minimum delay before a slow get queries an additional replica. The actual delay \
+                 follows the recent 95th percentile of latency.",
         apply: |s, g| {
             g.duration(Duration::ZERO..=seconds(60)).map(|v| s.timing.hedge_delay_min = v)
         },
@@ -589,33 +602,35 @@ pub static SETTINGS: &[Setting] = &[
         key: "timing.retry_window",
         kind: Kind::Duration,
         default: "10min",
-        reason: "How long a put is remembered for retries, unless `limits.retries_remembered_max` later \
-                 puts arrive first. The time begins once all members have been reachable for as long.",
+        reason: "How long the node remembers a put in order to recognise retries. The timer \
+                 starts only after all members have been reachable for this same duration. A put \
+                 is forgotten earlier if `limits.retries_remembered_max` newer puts arrive.",
         apply: |s, g| g.duration(seconds(1)..=HOUR).map(|v| s.timing.retry_window = v),
     },
     Setting {
         key: "timing.settling_period",
         kind: Kind::Duration,
         default: "10min",
-        reason: "For how long all nodes must stay reachable before expired data is collected, so \
-                 that fallbacks hand over their hints first. Expired data stays on disk at least \
-                 that long. If the period is too short, a renewal may come too late.",
+        reason: "How long all nodes must stay reachable before expired data is garbage-collected. \
+                 This gives fallbacks time to deliver their hints. Expired data stays on disk for \
+                 at least this long. If the period is too short, a value may be removed before \
+                 its renewal arrives.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR * 24).map(|v| s.settling_period = v),
     },
     Setting {
         key: "timing.checkpoint_interval",
         kind: Kind::Duration,
         default: "10s",
-        reason: "How often changed clocks of partitions are written to disk. A shorter interval \
-                 costs writes, a longer one makes recovery longer.",
+        reason: "How often the node saves each changed partition's logical clock to disk. A \
+                 shorter interval causes more writes, and a longer interval slows recovery.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.timing.checkpoint_interval = v),
     },
     Setting {
         key: "timing.read_repair_wait",
         kind: Kind::Duration,
         default: "100ms",
-        reason: "How long a get that was already answered waits for late replicas, before it \
-                 repairs the stale ones.",
+        reason: "How long the node waits for late replicas after it has answered a get, before it \
+                 repairs the stale replicas.",
         apply: |s, g| {
             g.duration(Duration::ZERO..=seconds(60)).map(|v| s.timing.read_repair_wait = v)
         },
@@ -624,8 +639,9 @@ pub static SETTINGS: &[Setting] = &[
         key: "timing.gossip_period",
         kind: Kind::Duration,
         default: "1s",
-        reason: "How often the node asks one random other node what it knows of members and \
-                 buckets. Changes are passed on at once; this makes up for lost messages.",
+        reason: "How often the node asks a random peer for its view of members and bucket \
+                 settings. Changes are also sent immediately, so this only compensates for lost \
+                 messages.",
         apply: |s, g| {
             g.duration(Duration::from_millis(10)..=HOUR).map(|v| s.timing.gossip_period = v)
         },
@@ -644,32 +660,33 @@ pub static SETTINGS: &[Setting] = &[
         key: "timing.probe_timeout",
         kind: Kind::Duration,
         default: "100ms",
-        reason: "How long the answer to a probe may take before other nodes are asked to probe \
-                 too; at most a third of the period is used. Keep it well above a round trip.",
+        reason: "How long the node waits for a response to a probe before it asks other nodes to \
+                 probe too. The wait is capped at a third of `timing.probe_period`. Keep it well \
+                 above the round-trip time.",
         apply: |s, g| g.duration(MILLISECOND..=seconds(60)).map(|v| s.timing.probe_timeout = v),
     },
     Setting {
         key: "timing.suspicion_min",
         kind: Kind::Duration,
         default: "1500ms",
-        reason: "The shortest time between suspecting a node and declaring it down. A longer time \
-                 declares fewer stalled nodes down, and finds dead ones later.",
+        reason: "Minimum time between suspecting a node and marking it as down. A longer time \
+                 causes fewer false alarms for stalled nodes, but detects dead nodes later.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.timing.suspicion_min = v),
     },
     Setting {
         key: "timing.return_window",
         kind: Kind::Duration,
         default: "72h",
-        reason: "After an upgrade, how long a node must have seen no older release before the \
-                 cluster begins to use newer formats. Until then every node can go back to the \
-                 older release; afterwards none can.",
+        reason: "How long you can still downgrade after an upgrade. The cluster switches to a \
+                 newer format once a node has seen no older release for this long. After the \
+                 switch, no node can be downgraded.",
         apply: |s, g| g.duration(seconds(1)..=HOUR * 720).map(|v| s.timing.return_window = v),
     },
     Setting {
         key: "timing.shutdown_grace",
         kind: Kind::Duration,
         default: "5s",
-        reason: "How long requests that are under way may take after SIGTERM.",
+        reason: "How long requests in progress have to finish after SIGTERM.",
         apply: |s, g| g.duration(Duration::ZERO..=HOUR).map(|v| s.shutdown_grace = v),
     },
 ];
