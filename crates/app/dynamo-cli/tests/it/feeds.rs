@@ -172,8 +172,8 @@ fn keys_that_a_dead_consumer_left_in_the_pipe_are_printed_again() {
     for (option, keys) in [("--all", "new\nold\n"), ("--all", "a\nb\n"), ("--follow", "a\nb\n")] {
         let mut child = command(&store, &[option]).spawn().unwrap();
         // Like most programs, this consumer reads as much as the pipe holds. It dies at its first key.
-        let mut first = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut first).unwrap();
+        let read = child.stdout.take().unwrap().read(&mut [0; 8192]).unwrap();
+        assert!(read < keys.len(), "the last key must wait until the others are read");
         assert_says(&child.wait_with_output().unwrap(), 1, "");
         assert_eq!(printed(&store, &["--all"]), keys);
         write(&store, &["a", "b"]);
