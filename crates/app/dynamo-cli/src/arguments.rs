@@ -87,8 +87,8 @@ pub enum Command {
     List(ListArguments),
     /// Prints the keys of a bucket that have changed since a cursor.
     ///
-    /// Keys come in no order, and one change may print its key several times. If changes may be
-    /// missing, for example because the cursor is older than the feed's entries, the exit code is 8.
+    /// Every changed key is printed at least once, in no particular order. If the change feed cannot
+    /// guarantee this, for example because the cursor is older than its retention, the exit code is 8.
     Changes(ChangesArguments),
     /// Shows or changes the settings of buckets.
     #[command(subcommand)]
@@ -101,11 +101,10 @@ pub enum Command {
     Ring(JsonArguments),
     /// Shows which versions each replica of an object holds, and which replicas are stale.
     Explain(ExplainArguments),
-    /// Writes into a bucket: an export, a table, the file of another store, or a Redis database.
+    /// Imports an export file, CSV, JSON, another database's dump or a Redis database into a bucket.
     ///
-    /// Each object of the file ends up with the values of the file and no others: versions with other
-    /// values are replaced. An object that holds these values already is not written, so an import
-    /// that was interrupted can be run again.
+    /// Each key in the source is set to exactly the source's values, and other keys are unchanged. Keys
+    /// that already match are skipped, so you can safely rerun an interrupted import.
     Import(ImportArguments),
     /// Prints a bucket as newline-delimited JSON, which `dynamo import` reads.
     Export(ExportArguments),

@@ -70,6 +70,10 @@ fn execute(command: Command, matches: &ArgMatches) -> Result<()> {
                         "on an empty disk, --single-node would make another cluster; use --config"
                     );
                 }
+                if let Err(error) = init::record_single_node_address(directory, &settings) {
+                    let error = anyhow::Error::from(error);
+                    tracing::warn!("client.toml may lack the node's current address: {error:#}");
+                }
                 let client = directory.join("client/client.toml");
                 tracing::info!(
                     "use it with: dynamo --config {} put carts alice milk",

@@ -14,8 +14,8 @@ use crate::retries::LONG_PATIENCE;
 /// Options of the requests that read a whole bucket.
 #[derive(Debug, Args, Clone, Copy)]
 pub struct ReadArguments {
-    /// Replicas that must answer, instead of the bucket's r. With 1, a single replica is enough,
-    /// but it may lack recent writes.
+    /// How many replicas must answer. The default is the bucket's r, but at least a majority for
+    /// `export` and `backup`. With 1, recent writes may be missing.
     #[arg(long, short = 'r', value_parser = clap::value_parser!(u8).range(1..))]
     pub r: Option<u8>,
     /// How long to try each request, such as 500ms or 3s.

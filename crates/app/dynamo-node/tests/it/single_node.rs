@@ -37,6 +37,7 @@ fn a_single_node_makes_its_files_and_finds_its_data_again() {
         cluster.wait_for_log(1, "one copy (N = 1)");
         let client = directory.join("client/client.toml");
         cluster.wait_for_log(1, &format!("dynamo --config {}", client.display()));
+        assert!(std::fs::read_to_string(&client).unwrap().contains(&cluster.quic(1).to_string()));
         assert!(client.is_file() && cluster.terminate(1).success());
     }
     let mut check = with_addresses(&cluster, &["config", "--check", "--single-node"]);
