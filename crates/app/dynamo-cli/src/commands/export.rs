@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail};
 use dynamo_client::{BucketDetails, Client, Key, SiblingReply};
 
 use super::comparing::follows_expiry;
+use super::metadata::Metadata;
 use super::reading::{Found, NextPage, ReadOptions, Reading, listing};
 use crate::arguments::ExportArguments;
 use crate::ndjson::{Line, Value, typed, write_line};
@@ -73,8 +74,9 @@ async fn write_all(
         writeln!(out, "{}", if is_terminal { output::harmless_json(&line) } else { line })
     };
     let patience = read.timeout.unwrap_or(SHORT_PATIENCE);
-    let n = client.cluster().await?.replication;
-    let BucketDetails { settings, policy, version, .. } = client.bucket_details(bucket).await?;
+    let metadata = Metadata::discover(client, read.r, patience).await?;
+    let n = metadata.cluster.replication;
+    let BucketDetails { settings, policy, version, .. } = metadata.settings(bucket).await?;
     if arguments.settings {
         let saved = SavedSettings::new(settings, policy, n);
         print(serde_json::to_string(&saved)?)?;

@@ -11,6 +11,7 @@ use dynamo_client::{BucketSettings, Client, Reconciliation, SiblingReply};
 use super::bucket;
 use super::comparing::{is_fresh, same_values};
 use super::job::{self, Item, Jobs};
+use super::metadata::Metadata;
 use super::writing::{Destination, Outcome, named_w};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
@@ -47,9 +48,10 @@ pub(super) async fn import(
     let ImportArguments { source, blind, concurrency } = arguments;
     let (bucket, source) = Source::open(source).await?;
     let (name, unit) = (source.name().to_owned(), source.unit());
-    let n = client.cluster().await?.replication;
-    let BucketSettings { r, w, expiry, .. } =
-        client.bucket_details_for(&bucket, Some(n)).await?.settings;
+    // Objects can be written without a majority of the members, so its absence only causes a warning.
+    let metadata = Metadata::discover(client, Some(1), SHORT_PATIENCE).await?;
+    let n = metadata.cluster.replication;
+    let BucketSettings { r, w, expiry, .. } = metadata.settings(&bucket).await?.settings;
     let mut import = Import {
         expiry,
         destination: Destination {
@@ -90,7 +92,7 @@ pub(super) async fn import(
         ));
     }
     if with_siblings > 0
-        && client.bucket(&bucket).await?.settings.reconciliation != Reconciliation::Siblings
+        && metadata.settings(&bucket).await?.settings.reconciliation != Reconciliation::Siblings
     {
         output::note(&format!(
             "warning: {} siblings, but a get in {bucket} returns only one; \
@@ -118,9 +120,11 @@ impl Jobs for Import {
 
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
         let Destination { client, bucket, .. } = &self.destination;
-        let n = client.cluster().await?.replication;
+        // Only a majority can confirm that the settings are in force already.
+        let metadata = Metadata::discover(client, None, SHORT_PATIENCE).await?;
+        let n = metadata.cluster.replication;
         let fitted = saved.fit_for(bucket, n);
-        let before = client.bucket_details_for(bucket, Some(n)).await?;
+        let before = metadata.settings(bucket).await?;
         let restored = bucket::restore(client, &before, &fitted, &self.progress).await;
         let BucketSettings { r, w, expiry, .. } = fitted.settings;
         self.destination.r = r.max(n.majority());

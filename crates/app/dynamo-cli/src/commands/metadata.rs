@@ -140,7 +140,8 @@ struct Poller {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "no majority of the members gave the same answer ({replies} replied); check `dynamo cluster \
-     health`, or accept possibly stale data with `backup -r 1` (not incremental) or `restore -w 1`"
+     health`, or accept possibly stale data with `backup -r 1` (not incremental), `restore -w 1`, \
+     `export -r 1` or `verify --reachable`"
 )]
 struct NoMajority {
     replies: usize,

@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use dynamo_client::{Bucket, BucketSettings, Client, Key, NodeId, Replication};
+use dynamo_client::{Bucket, BucketSettings, Client, Key, NodeId};
 
 use super::comparing::{follows_expiry, same_values};
 use super::job::{self, Item, Jobs};
+use super::metadata::Metadata;
 use super::reading::{listing, next_page, read_object, read_typed};
 use crate::arguments::VerifyArguments;
 use crate::clock;
@@ -41,7 +42,7 @@ enum Difference {
 struct Verification {
     client: Client,
     bucket: Bucket,
-    replication: Replication,
+    metadata: Metadata,
     /// Gets name it, because the bucket's policy may let them end with fewer replicas.
     r: u8,
     /// The expiry that an import of the file gives to its values.
@@ -67,12 +68,12 @@ pub(super) async fn verify(
     let VerifyArguments { source, concurrency, reachable } = arguments;
     let (bucket, source) = Source::open(source).await?;
     let unit = source.unit();
-    let view = client.cluster().await?;
+    let metadata = Metadata::discover(client, reachable.then_some(1), SHORT_PATIENCE).await?;
     // Joining and leaving nodes count while they hold data.
-    let present = view.members.into_iter().filter(|member| {
+    let present = metadata.cluster.members.iter().filter(|member| {
         member.state == "member" || member.state != "removed" && member.replicas_held > 0
     });
-    let mut names: BTreeMap<NodeId, String> = present.map(|m| (m.node, m.name)).collect();
+    let mut names: BTreeMap<NodeId, String> = present.map(|m| (m.node, m.name.clone())).collect();
     let connected = client.connected_nodes();
     if reachable {
         names.retain(|node, _| connected.contains(node));
@@ -83,10 +84,10 @@ pub(super) async fn verify(
              --reachable"
         );
     }
-    let BucketSettings { r, expiry, .. } = client.bucket(&bucket).await?.settings;
+    let BucketSettings { r, expiry, .. } = metadata.settings(&bucket).await?.settings;
     let mut verification = Verification {
         client: client.clone(),
-        replication: view.replication,
+        metadata,
         r,
         expiry,
         bucket: bucket.clone(),
@@ -117,9 +118,8 @@ impl Jobs for Verification {
     type Outcome = Differences;
 
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
-        let fitted = saved.fit_for(&self.bucket, self.replication);
-        self.settings_differ =
-            !fitted.is_in_force(&self.client.bucket_details(&self.bucket).await?);
+        let fitted = saved.fit_for(&self.bucket, self.metadata.cluster.replication);
+        self.settings_differ = !fitted.is_in_force(&self.metadata.settings(&self.bucket).await?);
         self.expiry = fitted.settings.expiry;
         Ok(())
     }

@@ -139,3 +139,21 @@ fn bulk_commands_read_a_majority_even_if_the_bucket_reads_one_replica() {
         assert_eq!(quorums, [Some(r)], "{command:?}: {output:?}");
     }
 }
+
+#[test]
+fn export_import_and_verify_use_the_settings_of_the_majority() {
+    // Every node is stale once, whichever the client would choose.
+    for stale in 1..=3 {
+        let store = FakeStore::start(3);
+        let file = store.path("earlier");
+        store.must(&["bucket", "set", "b", "--expiry-seconds", "60"]);
+        store.must(&["export", "b", argument(&file), "--settings"]);
+        store.freeze_settings(stale);
+        store.must(&["bucket", "set", "b", "--expiry-seconds", "90"]);
+        assert_eq!(store.json(&["export", "b", "--settings"])["settings"]["expiry_ms"], 90_000);
+        let verified = store.dynamo(&["verify", "b", argument(&file)]);
+        assert!(text(&verified.stdout).contains("settings differ"), "{verified:?}");
+        let imported = store.must(&["import", "b", argument(&file)]);
+        assert!(text(&imported.stderr).contains("now has the settings"), "{imported:?}");
+    }
+}
