@@ -45,10 +45,13 @@ pub struct Probes {
     /// No peer needs attention before this time.
     due: Option<Instant>,
     has_changed: bool,
+    tolerance: Duration,
 }
 
 #[derive(Debug, Default)]
 struct Peer {
+    /// See [`Probes::with_hop_timeout`].
+    tolerance: Duration,
     /// The quickest probe on this link. Nothing is late before it is known.
     round_trip: Option<Duration>,
     samples: u8,
@@ -73,9 +76,18 @@ struct Peer {
 }
 
 impl Probes {
+    /// Slows detection down so that it takes about `hop_timeout`, if that exceeds half a second. The
+    /// additional time is divided evenly between the overdue reply and the late probes.
+    #[must_use]
+    pub fn with_hop_timeout(hop_timeout: Duration) -> Self {
+        let probes = u32::from(LATE_PROBES_MAX);
+        let additional = hop_timeout.saturating_sub(PROMPT + PROBE_TIMEOUT * probes);
+        Self { tolerance: additional / (probes + 1), ..Self::default() }
+    }
+
     /// Starts watching a new link. It may lead to a new process, so earlier findings are dropped.
     pub fn connected(&mut self, node: NodeId) {
-        self.peers.insert(node, Peer::default());
+        self.peers.insert(node, Peer { tolerance: self.tolerance, ..Peer::default() });
         self.has_changed = true;
     }
 
@@ -215,7 +227,7 @@ impl Peer {
     }
 
     fn prompt_until(&self, sent: Instant) -> Instant {
-        sent + self.round_trip.unwrap_or_default() + PROMPT
+        sent + self.round_trip.unwrap_or_default() + PROMPT + self.tolerance
     }
 
     fn confirm(&mut self, sent: Instant, now: Instant) {
@@ -239,7 +251,7 @@ impl Peer {
 
     fn probe_timeout(&self, sent: Instant) -> Duration {
         let extension = self.queueing_at(sent).saturating_sub(QUEUEING_IGNORED) * QUEUEING_FACTOR;
-        PROBE_TIMEOUT + extension.min(EXTENSION_MAX)
+        PROBE_TIMEOUT + self.tolerance + extension.min(EXTENSION_MAX)
     }
 
     fn due(&self) -> Option<Instant> {
@@ -322,6 +334,16 @@ mod tests {
     fn a_silent_or_slow_peer_is_suspected_after_half_a_second() {
         assert_eq!(suspicion(with_round_trip(0), |_| u64::MAX), [1_500]);
         assert_eq!(suspicion(with_round_trip(0), |sent| sent + 160), [1_500]);
+    }
+
+    #[test]
+    fn a_longer_hop_timeout_delays_suspicion() {
+        for (hop_timeout_ms, suspected_at) in [(100, 1_500), (500, 1_500), (4_000, 5_000)] {
+            let mut probes = Probes::with_hop_timeout(Duration::from_millis(hop_timeout_ms));
+            probes.connected(PEER);
+            probes.probe_answered(PEER, at(0), at(0));
+            assert_eq!(suspicion(probes, |_| u64::MAX), [suspected_at]);
+        }
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Base {
             counters,
             replica,
             health: PeerHealth::new(),
-            probes: Probes::default(),
+            probes: Probes::with_hop_timeout(config.timing.hop_timeout),
             ranking: Ranking::default(),
             has_slow_disk: false,
             operations: Operations::default(),

@@ -555,7 +555,7 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::Duration,
         default: "500ms",
         reason: "How long the node waits after forwarding a put to a replica, before it tries the \
-                 next replica.",
+                 next replica. A value above the default also delays the detection of unresponsive nodes.",
         apply: |s, g| g.duration(MILLISECOND..=seconds(60)).map(|v| s.timing.hop_timeout = v),
     },
     Setting {
