@@ -59,6 +59,7 @@ pub(super) struct Store {
     servers: Servers,
     /// The most requests that a native client has under way.
     callers: usize,
+    is_under_valgrind: bool,
     /// Only if the servers speak HTTPS.
     https: Option<HttpAccess>,
     /// Only if the trial uses the Redis protocol.
@@ -154,7 +155,9 @@ impl Store {
             https = Some(nodes::turn_on_https(cluster)?);
         }
         let (version, callers) = (version(program.path())?, options.clients as usize);
-        let mut store = Self { name, version, directory, servers, callers, https, redis };
+        let is_under_valgrind = matches!(program, Program::Valgrind { .. });
+        let mut store =
+            Self { name, version, directory, servers, callers, is_under_valgrind, https, redis };
         store.restart().await?;
         if !options.is_beside(Other::Redis)
             && let Driver::Native(client, bucket) = store.connect().await?
@@ -207,6 +210,10 @@ impl Store {
         let seeds = cluster.numbers().map(|node| cluster.quic(node));
         let mut config = client_config(&self.directory, seeds)?;
         config.in_flight_max = config.in_flight_max.max(self.callers);
+        if self.is_under_valgrind {
+            (config.timeout, config.attempt_timeout) =
+                (super::driver::TIMEOUT, super::driver::TIMEOUT);
+        }
         let client = Client::connect(config).await;
         let client = client.with_context(|| format!("cannot connect to {}", self.name))?;
         Ok(Driver::Native(client, bucket()))
