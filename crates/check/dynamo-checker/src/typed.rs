@@ -108,6 +108,8 @@ pub struct Run {
     pub commands: Vec<Command>,
     /// The node's time.
     pub now: WallTime,
+    /// Whether this is an update that has read the key from a regular quorum.
+    pub has_read_quorum: bool,
     /// One outcome for each command.
     pub outcomes: Vec<Outcome>,
     /// The new version, if there is one.

@@ -20,7 +20,7 @@ use self::sizes::{Sizes, size_of_counter, size_of_name, size_of_value};
 use crate::budget::Budget;
 use crate::command::Command;
 use crate::contents::Kind;
-use crate::lives::LIMITING;
+use crate::lives::{LIMITING, is_marked};
 use crate::outcome::CommandError;
 use crate::scripts::Interpreter;
 use crate::state::parts::INDEXED_ABOVE;
@@ -60,7 +60,7 @@ pub struct Writer<'a> {
     /// [`Unavailable`](CommandError::Unavailable), and so do reads if the state knows nothing.
     pub is_partial: bool,
     /// Whether earlier increments that this update has not seen expire with a string or counter that it
-    /// creates. Set this only on a complete replica, or a stray expiry could end an established counter.
+    /// creates. Set this only after a quorum read, or a stray expiry could end an established counter.
     /// A plain `SET` with a [derived generation](Self::generation_of) always has this effect.
     pub limits_unseen_increments: bool,
     /// The size beyond which the value may not grow, in bytes. A member or field counts 16 more
@@ -324,7 +324,12 @@ impl<'a> Editor<'a> {
     /// Replaces a value of any kind by a string that keeps the key's generation and deadline.
     pub(crate) fn rewrite_string(&mut self, value: Bytes) {
         let (generation, life) = self.generation(Kind::String, Hlc::ZERO, NEVER);
+        let earlier = self.state.cleared;
         self.clear();
+        if is_marked(generation, life) {
+            // Only a value whose timestamp equals `cleared` limits unseen increments.
+            self.state.cleared = earlier.max(Hlc(self.writer.timestamp.0.saturating_sub(1)));
+        }
         self.set_life(generation, life);
         self.add(Kind::String, Bytes::new(), generation, Body::Value(value));
     }
@@ -364,7 +369,7 @@ impl<'a> Editor<'a> {
         if until <= self.writer.now {
             return self.clear();
         }
-        for (&generation, old) in self.state.lives().iter() {
+        for (&generation, old) in self.state.stored_lives().iter() {
             let shortenings = old.shortenings.saturating_add(u64::from(until < old.until));
             self.set_life(generation, Life { shortenings, until });
         }

@@ -21,17 +21,27 @@ use crate::state::{Deadline, Life, Part, State};
 /// began after the last `SET` or `DEL`, and has been given an expiry since.
 pub(crate) const LIMITING: u64 = 1 << 27;
 
+pub(crate) fn is_marked(generation: Dot, life: Life) -> bool {
+    is_of_plain_set(generation) || life.shortenings >= LIMITING
+}
+
 impl State {
     /// The deadline that counts for each generation.
     pub(crate) fn lives(&self) -> SmallMap<Dot, Life> {
+        let mut lives = self.stored_lives();
+        if lives.len() > 1 && !self.is_collection() {
+            self.limit_unseen_increments(&mut lives);
+        }
+        lives
+    }
+
+    /// Each generation's own deadline, without the limit that another generation may set.
+    pub(crate) fn stored_lives(&self) -> SmallMap<Dot, Life> {
         let mut lives = SmallMap::default();
         for &Deadline { generation, life } in self.deadlines.values() {
             if lives.get(&generation).is_none_or(|other| life > *other) {
                 lives.insert(generation, life);
             }
-        }
-        if lives.len() > 1 && !self.is_collection() {
-            self.limit_unseen_increments(&mut lives);
         }
         lives
     }
@@ -80,7 +90,8 @@ impl State {
         let parts =
             oldest_first.iter().filter_map(|part| Some((part, lives.get(&part.generation)?)));
         if let Some((value, life)) = parts.clone().rfind(|(part, _)| part.amount().is_none()) {
-            let is_limiting = is_of_plain_set(value.generation) || life.shortenings >= LIMITING;
+            // A rewritten value is newer than `cleared`. Its deadline may be that of a deleted key.
+            let is_limiting = is_marked(value.generation, *life) && value.written == self.cleared;
             return is_limiting.then_some((life.until, value.written));
         }
         let of_new_counter = LIMITING.saturating_add(self.cleared.0);

@@ -261,6 +261,7 @@ impl Specification {
         let limit = match self.string_values().last() {
             Some((name, written)) => (lives.get(name))
                 .filter(|life| is_of_plain_set(*name) || life.0 >= LIMITING)
+                .filter(|_| *written == self.cleared)
                 .map(|life| (life.1, *written)),
             None => (lives.iter())
                 .filter(|(_, life)| life.0 > LIMITING.saturating_add(self.cleared.0))
@@ -320,7 +321,7 @@ impl Update {
                     self.clear();
                 }
                 for (generation, (shortenings, old)) in
-                    self.key.lives().into_iter().filter(|_| holds)
+                    self.key.stored_lives().into_iter().filter(|_| holds)
                 {
                     self.set_deadline(generation, (shortenings + u64::from(new < old), new));
                 }
@@ -330,8 +331,12 @@ impl Update {
             Command::Set { value, expiry, .. } => {
                 let mark = if self.marks_strings { LIMITING } else { 0 };
                 let new = expiry.map(|expiry| (self.generation, (mark, self.moment(expiry))));
-                let generation = new.unwrap_or(self.generation(mark));
+                let generation @ (name, life) = new.unwrap_or(self.generation(mark));
+                let earlier = self.key.cleared;
                 self.clear();
+                if new.is_none() && (is_of_plain_set(name) || life.0 >= LIMITING) {
+                    self.key.cleared = earlier.max(Hlc(self.timestamp.0.saturating_sub(1)));
+                }
                 self.add(Kind::String, &Bytes::new(), generation, Change::Value(value.clone()));
                 Outcome::Flag(true)
             }

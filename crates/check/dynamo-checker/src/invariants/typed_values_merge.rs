@@ -139,7 +139,7 @@ impl<'a> Replay<'a> {
         let mut writer = Writer::new(dot, timestamp, run.now);
         writer.generation =
             run.request.map_or(dot, |request| Writer::generation_of(request, &run.commands, dot));
-        writer.limits_unseen_increments = step.is_complete;
+        writer.limits_unseen_increments = run.has_read_quorum;
         let (wanted, effect) = self.specified(&known).update_by(&writer, &commands);
         self.checked += 1;
         if outcomes != wanted {
@@ -357,7 +357,14 @@ mod tests {
             ClientUpdate { only_overwrites, was_sent_again: false, end: End::Answered(answer) },
         );
         let version = Some((dot(number), Hlc(number), state));
-        let run = Some(Run { request: Some(request), commands, now, outcomes, version });
+        let run = Some(Run {
+            request: Some(request),
+            commands,
+            now,
+            has_read_quorum: false,
+            outcomes,
+            version,
+        });
         let base = base.map(dot).into_iter().collect();
         key.steps.push(Step {
             at: at(0),

@@ -124,14 +124,18 @@ impl Cluster {
             if base.len() > 1 {
                 self.markers.hit(Marker::StatesMerged);
             }
-            let run =
-                run.map(|CommandRun { request, commands, now, outcomes, version, .. }| Run {
+            let run = run.map(
+                |CommandRun {
+                     request, commands, now, has_read_quorum, outcomes, version, ..
+                 }| Run {
                     request,
                     commands,
                     now,
+                    has_read_quorum,
                     outcomes,
                     version,
-                });
+                },
+            );
             let partition = self.options.partitions.partition_of(Position::of_object(&name));
             let made = run.as_ref().and_then(|run| Some(run.version.as_ref()?.0));
             let made = made.filter(|_| self.has_outdated_copy_in_service(partition));

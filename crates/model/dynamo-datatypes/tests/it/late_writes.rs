@@ -7,12 +7,12 @@ use dynamo_types::RequestId;
 use crate::words::*;
 
 /// Runs an update as a store's replica would, in a new process.
-fn update(state: &State, now: WallTime, commands: &[Command], is_complete: bool) -> State {
+fn update(state: &State, now: WallTime, commands: &[Command], has_read_quorum: bool) -> State {
     let mut writer = Writer::new(Dot::new(ActorId(now.0), 1), Hlc::at(now), now);
     // Updates within one second are runs of the same request.
     let request = RequestId((now.0 / 1_000_000).into());
     writer.generation = Writer::generation_of(request, commands, writer.dot);
-    writer.limits_unseen_increments = is_complete;
+    writer.limits_unseen_increments = has_read_quorum;
     let mut state = state.clone();
     state.update(writer, commands);
     state
@@ -70,7 +70,7 @@ fn history_159_an_earlier_unseen_increment_expires_with_the_key() {
 }
 
 #[test]
-fn a_writer_without_a_complete_copy_does_not_end_an_established_counter() {
+fn a_writer_without_a_quorum_does_not_end_an_established_counter() {
     for creation in [vec![set_if_absent()], vec![incr(10), expire(5)]] {
         let stray = update(&State::default(), at(11), &creation, false);
         assert_reads(&merged(stray, &create(10, &[incr(900)])), 16, Some(("900", None)));
@@ -83,6 +83,20 @@ fn an_increment_of_a_replaced_counter_does_not_impose_its_expiry() {
         let state = race(&[incr(5), expire(5)], &replacement, &[incr(1)]);
         assert_reads(&state, 15, Some(("10", None)));
     }
+}
+
+#[test]
+fn a_rewrite_of_a_deleted_string_does_not_impose_its_expiry() {
+    let append = Command::Append { value: "1".into() };
+    let state = race(&[set_for("1", 5)], &[Delete, incr(900)], &[append]);
+    assert_reads(&state, 14, Some(("900", None)));
+}
+
+#[test]
+fn an_extension_of_a_limited_counter_beats_its_concurrent_increment() {
+    let counter = create(10, &[incr(1)]);
+    let extended = run(&merged(create(11, &[set_for("10", 5)]), &counter), 13, &[expire(50)]);
+    assert_reads(&merged(extended, &run(&counter, 12, &[incr(1)])), 16, Some(("12", Some(63))));
 }
 
 #[test]

@@ -121,7 +121,14 @@ impl Requests<'_> {
         let Read { origin, name, commands, record, now, met, .. } = read;
         if let Some(traces) = &mut self.base.replica.traces {
             let (base, outcomes) = (record.dots().collect(), outcomes.clone());
-            let run = Some(CommandRun { request: None, commands, now, outcomes, version: None });
+            let run = Some(CommandRun {
+                request: None,
+                commands,
+                now,
+                has_read_quorum: false,
+                outcomes,
+                version: None,
+            });
             traces.push(TypeTrace { name, base, settled: DotSet::new(), is_complete: false, run });
         }
         self.succeed(origin, Reply::Updated(Updated::new(outcomes, None)), met);

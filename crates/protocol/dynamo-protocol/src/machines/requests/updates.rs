@@ -191,6 +191,7 @@ impl Requests<'_> {
             has_waited: false,
             read: commands.read.clone(),
             has_read_replica: commands.has_read_replica,
+            has_read_quorum: commands.has_read_replica && commands.read_met == QuorumMet::Regular,
             now: time.likely,
             clock_doubt: clock_doubt(time),
             value_bytes_max: self.base.config.limits.value_bytes_max,

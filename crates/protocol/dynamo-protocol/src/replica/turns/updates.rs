@@ -56,6 +56,8 @@ pub(crate) struct LocalUpdate {
     /// What the update's get has found.
     pub(crate) read: Record,
     pub(crate) has_read_replica: bool,
+    /// Whether that get included a replica, and was neither degraded nor local.
+    pub(crate) has_read_quorum: bool,
     /// The cluster's time.
     pub(crate) now: WallTime,
     /// By how much that time may be behind. The commands are lengthened already, but not their scripts' calls.
@@ -148,6 +150,7 @@ impl Turn<'_> {
                 request: Some(job.put.request),
                 commands: update.commands.to_vec(),
                 now: update.now,
+                has_read_quorum: update.has_read_quorum,
                 outcomes: outcomes.clone(),
                 version: traced_state.map(|state| (writer.dot, writer.timestamp, state)),
             };
@@ -186,7 +189,7 @@ impl Turn<'_> {
         // A removal needs the row or the reply of a complete replica. Otherwise it could succeed
         // without removing anything (history 25).
         writer.is_partial = !is_complete && !update.has_read_replica;
-        writer.limits_unseen_increments = is_complete;
+        writer.limits_unseen_increments = update.has_read_quorum;
         writer.bytes_max = update.value_bytes_max;
         writer.collection_bytes_max = update.collection_bytes_max;
         writer.patches_above = self.chains.patches_above();
@@ -296,8 +299,14 @@ impl Turn<'_> {
         let Ok(version) = fitted(state.to_version(now), &[], now) else { return false };
         if let Some(traces) = &mut self.traces {
             let version = Some((dot, timestamp, state));
-            let run =
-                Some(CommandRun { request: None, commands: Vec::new(), now, outcomes, version });
+            let run = Some(CommandRun {
+                request: None,
+                commands: Vec::new(),
+                now,
+                has_read_quorum: false,
+                outcomes,
+                version,
+            });
             let (name, base) = (name.clone(), record.dots().collect());
             let settled = partition.settled_dots().clone();
             traces.push(TypeTrace { name, base, settled, is_complete: true, run });
