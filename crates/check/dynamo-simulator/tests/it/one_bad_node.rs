@@ -107,3 +107,13 @@ fn seed_42_a_write_that_a_demoted_leader_refuses_goes_to_the_next() {
 fn seed_195_a_late_increment_does_not_remove_the_expiry_of_a_set() {
     assert_seeds_pass(Fault::OneWayOut, &[(195, 3)]);
 }
+
+#[test]
+fn seed_4650_a_put_avoids_a_coordinator_that_is_still_reconnecting() {
+    assert_seeds_pass(Fault::OneWayOut, &[(4650, 5)]);
+}
+
+#[test]
+fn seed_7015_a_leader_asks_again_as_soon_as_its_links_return() {
+    assert_seeds_pass(Fault::OneWayOut, &[(7015, 3)]);
+}

@@ -143,6 +143,13 @@ impl Base {
         self.ranking.rank(node) == Rank::Impaired || self.probes.is_suspected(node)
     }
 
+    /// Sorts the candidates for coordinating a put: less is better. A peer with bad links may not reach
+    /// the other replicas, for example while it reconnects after a network partition.
+    pub(crate) fn coordinator_rank(&self, node: NodeId) -> (bool, Rank) {
+        let rank = if node == self.here { Rank::Healthy } else { self.ranking.rank(node) };
+        (self.is_avoided(node), rank)
+    }
+
     /// The reachable ones among these replicas, with the primary first. Replicas of equal rank keep their
     /// order, so nodes that have the same health reports choose the same primary.
     pub(crate) fn primaries(&self, mut replicas: Vec<NodeId>) -> Vec<NodeId> {

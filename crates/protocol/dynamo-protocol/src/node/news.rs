@@ -41,6 +41,11 @@ impl Node {
         self.swim_event(SwimEvent::Linked(node));
         self.transfers().send_register_groups(node);
         self.transfers().ask_forgotten_registers();
+        for id in self.base.operations.timed() {
+            if self.base.operations.owner(id) == Some(Owner::Homes) {
+                self.homes().operation_regained_peer(id, node);
+            }
+        }
     }
 
     pub(super) fn peer_lost(&mut self, node: NodeId) {

@@ -238,6 +238,17 @@ impl Homes<'_> {
         self.review_round(id, round);
     }
 
+    /// Asks a replica again over its new link. The round would otherwise block the partition's requests
+    /// for up to `hop_timeout` after a network partition has healed.
+    pub(crate) fn operation_regained_peer(&mut self, id: OperationId, node: NodeId) {
+        let Some(mut round) = self.take_round(id) else { return };
+        if self.registers.is_holder(round.partition, node) && round.quorum.lacks(node) {
+            round.asked_at = self.base.now.monotonic;
+            self.ask_one(id, &round, Position::of_object(&round.name), node);
+        }
+        self.keep(id, Task::Round(round));
+    }
+
     /// No fallback keeps a hint for a replica that misses a publication, so anti-entropy must hurry.
     fn replica_missed(&mut self, round: &mut QuorumRound, node: NodeId) {
         round.quorum.refused(node);

@@ -97,6 +97,7 @@ impl Preference<'_> {
     pub(crate) fn coordinators(&mut self, position: Position) -> Vec<NodeId> {
         let partition = self.registers.partition_of(position);
         let mut candidates = self.base.ranked(self.registers.holders(partition).into_iter());
+        candidates.sort_by_key(|node| self.base.coordinator_rank(*node));
         // If this node has forgotten its promises for the partition, its copy does not count.
         if !self.registers.remembers_promises(partition) {
             candidates.retain(|node| *node != self.base.here);

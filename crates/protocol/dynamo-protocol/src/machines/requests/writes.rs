@@ -6,6 +6,7 @@
 use alloc::vec::Vec;
 
 use dynamo_datatypes::Command;
+use dynamo_membership::Rank;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, Invalid, Options, RESIZING_FROM};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, Position, RegisterTag, Replication};
@@ -131,7 +132,8 @@ impl Requests<'_> {
         // unless that takes the put to another site for nothing.
         let is_near = candidates.first().is_some_and(|first| !self.base.is_far(*first));
         let fastest = context.fastest.filter(|node| !(is_near && self.base.is_far(*node)));
-        let fastest = fastest.filter(|node| !self.base.is_avoided(*node));
+        let fastest =
+            fastest.filter(|node| self.base.coordinator_rank(*node) == (false, Rank::Healthy));
         let fastest = fastest.and_then(|f| candidates.iter().position(|node| *node == f));
         if let Some(place) = fastest {
             candidates[..=place].rotate_right(1);
