@@ -108,7 +108,7 @@ pub struct Run {
     pub commands: Vec<Command>,
     /// The node's time.
     pub now: WallTime,
-    /// Whether this is an update that has read the key from a regular quorum.
+    /// Whether this is an update that has read the key from a majority of its replicas.
     pub has_read_quorum: bool,
     /// One outcome for each command.
     pub outcomes: Vec<Outcome>,

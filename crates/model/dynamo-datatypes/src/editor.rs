@@ -324,9 +324,9 @@ impl<'a> Editor<'a> {
     /// Replaces a value of any kind by a string that keeps the key's generation and deadline.
     pub(crate) fn rewrite_string(&mut self, value: Bytes) {
         let (generation, life) = self.generation(Kind::String, Hlc::ZERO, NEVER);
-        let earlier = self.state.cleared;
+        let (earlier, existed) = (self.state.cleared, self.view().exists());
         self.clear();
-        if is_marked(generation, life) {
+        if existed && is_marked(generation, life) {
             // Only a value whose timestamp equals `cleared` limits unseen increments.
             self.state.cleared = earlier.max(Hlc(self.writer.timestamp.0.saturating_sub(1)));
         }

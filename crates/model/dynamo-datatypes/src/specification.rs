@@ -334,7 +334,7 @@ impl Update {
                 let generation @ (name, life) = new.unwrap_or(self.generation(mark));
                 let earlier = self.key.cleared;
                 self.clear();
-                if new.is_none() && (is_of_plain_set(name) || life.0 >= LIMITING) {
+                if exists && new.is_none() && (is_of_plain_set(name) || life.0 >= LIMITING) {
                     self.key.cleared = earlier.max(Hlc(self.timestamp.0.saturating_sub(1)));
                 }
                 self.add(Kind::String, &Bytes::new(), generation, Change::Value(value.clone()));

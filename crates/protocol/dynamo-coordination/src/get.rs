@@ -148,6 +148,12 @@ impl Get {
         self.replica_answers().next().is_some()
     }
 
+    /// How many complete replicas have answered. Fallbacks do not count.
+    #[must_use]
+    pub fn replicas_read(&self) -> usize {
+        self.replica_answers().count()
+    }
+
     /// Applies an event. Call [`poll_effect`](Self::poll_effect) afterwards.
     pub fn handle(&mut self, now: Instant, event: GetEvent) {
         match event {

@@ -33,7 +33,7 @@ pub struct CommandRun {
     pub commands: Vec<Command>,
     /// The cluster's time, as the node knew it.
     pub now: WallTime,
-    /// Whether this is an update that has read the key from a regular quorum.
+    /// Whether this is an update that has read the key from a majority of its replicas.
     pub has_read_quorum: bool,
     /// One outcome for each command.
     pub outcomes: Vec<Outcome>,

@@ -56,6 +56,7 @@ fn history_159_an_earlier_unseen_increment_expires_with_the_key() {
     let creations = [
         vec![set_for("10", 5)],
         vec![Delete, set_if_absent()],
+        vec![Delete, Command::Append { value: "10".into() }, expire(5)],
         vec![incr(10), expire(5)],
         vec![Delete, incr(10), expire(5)],
     ];

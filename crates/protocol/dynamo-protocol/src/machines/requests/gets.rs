@@ -103,7 +103,7 @@ impl GetOperation {
             fastest,
             is_local: self.is_local,
             has_degraded: self.machine.has_degraded(),
-            has_replica_answer: self.machine.has_replica_answer(),
+            replicas_read: self.machine.replicas_read(),
             known: self.known,
             witnessed_under: self.has_witness.then_some(self.register),
         }
@@ -118,8 +118,8 @@ pub(super) struct GetResult {
     pub(super) is_local: bool,
     /// Whether there were fewer than r answers.
     pub(super) has_degraded: bool,
-    /// Whether a complete replica has answered, and not only fallbacks.
-    pub(super) has_replica_answer: bool,
+    /// How many complete replicas have answered. Fallbacks do not count.
+    pub(super) replicas_read: usize,
     /// For a write: an earlier attempt, if a replica knows one.
     pub(super) known: Option<KnownRequest>,
     /// The configuration under which another replica has served the get, so that no update can be cancelled.
@@ -133,7 +133,7 @@ impl GetResult {
             fastest,
             is_local: terms.is_local,
             has_degraded: false,
-            has_replica_answer: true,
+            replicas_read: terms.needed.into(),
             known: None,
             witnessed_under: has_witness.then_some(terms.register),
         }

@@ -39,9 +39,9 @@ pub(super) struct Commands {
     first_read_began: Option<Instant>,
     /// From when the get is too old for the commands to run on it.
     stale_at: Option<Instant>,
-    /// What the get has found, and whether a complete replica has answered it.
+    /// What the get has found, and how many complete replicas have answered it.
     read: Record,
-    has_read_replica: bool,
+    replicas_read: usize,
     read_met: QuorumMet,
     /// The outcomes, once the commands have run.
     pub(super) reply: Updated,
@@ -58,7 +58,7 @@ impl Commands {
             first_read_began: None,
             stale_at: None,
             read: Record::new(),
-            has_read_replica: false,
+            replicas_read: 0,
             read_met: QuorumMet::Degraded,
             reply: Updated::new(Vec::new(), None),
         })
@@ -80,7 +80,7 @@ impl Commands {
 
     pub(super) fn read_ended(&mut self, record: Record, get: &GetResult) {
         self.read = record;
-        self.has_read_replica = get.has_replica_answer;
+        self.replicas_read = get.replicas_read;
         self.read_met = get.quorum_met();
     }
 
@@ -190,8 +190,9 @@ impl Requests<'_> {
                 && commands.read_met == QuorumMet::Degraded,
             has_waited: false,
             read: commands.read.clone(),
-            has_read_replica: commands.has_read_replica,
-            has_read_quorum: commands.has_read_replica && commands.read_met == QuorumMet::Regular,
+            has_read_replica: commands.replicas_read > 0,
+            has_read_quorum: commands.replicas_read
+                >= usize::from(self.read_size(position).majority()),
             now: time.likely,
             clock_doubt: clock_doubt(time),
             value_bytes_max: self.base.config.limits.value_bytes_max,

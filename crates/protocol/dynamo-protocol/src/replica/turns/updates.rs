@@ -56,7 +56,7 @@ pub(crate) struct LocalUpdate {
     /// What the update's get has found.
     pub(crate) read: Record,
     pub(crate) has_read_replica: bool,
-    /// Whether that get included a replica, and was neither degraded nor local.
+    /// Whether that get included a majority of the replicas.
     pub(crate) has_read_quorum: bool,
     /// The cluster's time.
     pub(crate) now: WallTime,

@@ -189,3 +189,24 @@ fn history_157_an_expiry_on_the_first_run_of_a_set_applies_to_the_second() {
     cluster.script.wait(2 * MINUTE);
     assert_eq!(cluster.run(third, Command::Get), Outcome::Value(None));
 }
+
+#[test]
+fn history_159_only_a_majority_imposes_its_expiry_on_an_unseen_counter() {
+    for is_majority in [true, false] {
+        let mut cluster = Typed::new(5);
+        let [home, second, third] = cluster.three();
+        cluster.script.split(&[home, second], true);
+        cluster.script.wait(10 * SECOND);
+        // With the help of fallbacks, the third replica reaches its sloppy quorums too.
+        let (earlier, later) = if is_majority { (third, home) } else { (home, third) };
+        for at in [earlier, later] {
+            assert_eq!(cluster.run(at, INCR), Integer(1));
+            cluster.script.wait(SECOND);
+        }
+        assert_eq!(cluster.run(later, Command::expire(Expiry::After(MINUTE))), Flag(true));
+        cluster.script.split(&[home, second], false);
+        cluster.script.wait(2 * MINUTE);
+        let expected = if is_majority { Outcome::Value(None) } else { value("1") };
+        assert_eq!(cluster.run(home, Command::Get), expected);
+    }
+}
