@@ -232,7 +232,9 @@ impl Peer {
 
     fn confirm(&mut self, sent: Instant, now: Instant) {
         self.late = 0;
-        self.confirmed_until = self.confirmed_until.max(Some(self.prompt_until(sent).max(now)));
+        // The tolerance does not apply, because each write that is sent to a dead peer ends as unknown.
+        let proof_ends = sent + self.round_trip.unwrap_or_default() + PROMPT;
+        self.confirmed_until = self.confirmed_until.max(Some(proof_ends.max(now)));
         let later_request = self.last_request.filter(|last| *last > sent);
         self.overdue_at = self.overdue_at.and(later_request).map(|last| self.prompt_until(last));
     }
@@ -342,6 +344,7 @@ mod tests {
             let mut probes = Probes::with_hop_timeout(Duration::from_millis(hop_timeout_ms));
             probes.connected(PEER);
             probes.probe_answered(PEER, at(0), at(0));
+            assert!(probes.needs_probe(PEER, at(51)));
             assert_eq!(suspicion(probes, |_| u64::MAX), [suspected_at]);
         }
     }

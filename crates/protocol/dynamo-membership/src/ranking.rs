@@ -32,9 +32,16 @@ pub struct Ranking {
     /// When each end of a reported link is demoted.
     link_ends: BTreeMap<NodeId, Instant>,
     due: Option<Instant>,
+    hop_timeout: Duration,
 }
 
 impl Ranking {
+    /// A ranking that waits for the slower probes of [`Probes::with_hop_timeout`](crate::Probes::with_hop_timeout).
+    #[must_use]
+    pub fn with_hop_timeout(hop_timeout: Duration) -> Self {
+        Self { hop_timeout, ..Self::default() }
+    }
+
     /// The rank as of the last [`update`](Self::update).
     #[must_use]
     pub fn rank(&self, node: NodeId) -> Rank {
@@ -75,9 +82,10 @@ impl Ranking {
                 partners.entry(*suspect).or_default().insert(*reporter);
             }
         }
+        let blamed_at = now + BAD_LINK_AFTER.max(self.hop_timeout);
         let mut link_ends = BTreeMap::new();
         for (node, partners) in partners {
-            let at = self.link_ends.get(&node).copied().unwrap_or(now + BAD_LINK_AFTER);
+            let at = self.link_ends.get(&node).copied().unwrap_or(blamed_at);
             link_ends.insert(node, at);
             if at <= now || urgent.contains(&node) {
                 demoted.insert(node, Rank::BadLinks(partners.len()));

@@ -109,7 +109,7 @@ impl Base {
             replica,
             health: PeerHealth::new(),
             probes: Probes::with_hop_timeout(config.timing.hop_timeout),
-            ranking: Ranking::default(),
+            ranking: Ranking::with_hop_timeout(config.timing.hop_timeout),
             has_slow_disk: false,
             operations: Operations::default(),
             context_key: ContextKey::derive(&config.cluster_secret),

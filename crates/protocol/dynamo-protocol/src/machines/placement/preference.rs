@@ -97,7 +97,9 @@ impl Preference<'_> {
     pub(crate) fn coordinators(&mut self, position: Position) -> Vec<NodeId> {
         let partition = self.registers.partition_of(position);
         let mut candidates = self.base.ranked(self.registers.holders(partition).into_iter());
-        candidates.sort_by_key(|node| self.base.coordinator_rank(*node));
+        // A bad link may not concern this key, so it is no reason to send the put to another site.
+        let near = candidates.iter().take_while(|node| !self.base.is_far(**node)).count();
+        candidates[..near].sort_by_key(|node| self.base.coordinator_rank(*node));
         // If this node has forgotten its promises for the partition, its copy does not count.
         if !self.registers.remembers_promises(partition) {
             candidates.retain(|node| *node != self.base.here);
