@@ -53,7 +53,14 @@ pub(super) fn prepare(arguments: &BackupArguments) -> anyhow::Result<()> {
         keep.warn_if_ambiguous("--keep");
     }
     let Some(path) = &arguments.metrics_file else { return Ok(()) };
-    metrics_file::initialize(path, &arguments.location)
+    match metrics_file::initialize(path, &arguments.location) {
+        // The backup may still make room by pruning, and then writes the file.
+        Err(error) if incremental::is_disk_full(&error) => {
+            output::note(&format!("warning: {error:#}"));
+            Ok(())
+        }
+        initialized => initialized,
+    }
 }
 
 pub(super) async fn backup(

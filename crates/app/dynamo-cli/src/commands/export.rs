@@ -87,7 +87,7 @@ async fn write_all(
     let r = read.r.unwrap_or(settings.r.max(n.majority()));
     let first_page = NextPage::of(listing(client, bucket, None, Some(r)), patience);
     let options = ReadOptions { r, concurrency: *concurrency, patience };
-    // A fallback reports a key that it never held as absent, which would silently omit that key.
+    // A fallback's old hint must not count towards r.
     let mut reading = Reading::new(client, bucket, first_page, options).strict();
     let (mut progress, mut missing, mut with_own_expiry) = (Progress::new("objects", None), 0, 0);
     while let Some((key, found)) = reading.next().await? {

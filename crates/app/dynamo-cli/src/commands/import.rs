@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dynamo_client::{BucketSettings, Client, Reconciliation, SiblingReply};
+use dynamo_client::{BucketSettings, Client, Reconciliation, Replication, SiblingReply};
 
 use super::bucket;
 use super::comparing::{is_fresh, same_values};
@@ -57,8 +57,7 @@ pub(super) async fn import(
         destination: Destination {
             client: client.clone(),
             bucket: bucket.clone(),
-            // A single stale replica could make a key look imported already.
-            r: r.max(n.majority()),
+            r: read_quorum(r, n, blind),
             w: named_w(w, n),
             patience: SHORT_PATIENCE,
         },
@@ -115,19 +114,24 @@ pub(super) async fn import(
     Ok(ExitCode::from(if failed == 0 { 0 } else { output::FAILED }))
 }
 
+/// A single stale replica could make a key look imported already. A blind import compares nothing.
+fn read_quorum(r: u8, n: Replication, is_blind: bool) -> u8 {
+    if is_blind { r } else { r.max(n.majority()) }
+}
+
 impl Jobs for Import {
     type Outcome = Result<Outcome, ObjectError>;
 
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
         let Destination { client, bucket, .. } = &self.destination;
         // Only a majority can confirm that the settings are in force already.
-        let metadata = Metadata::discover(client, None, SHORT_PATIENCE).await?;
+        let metadata = Metadata::discover(client, self.blind.then_some(1), SHORT_PATIENCE).await?;
         let n = metadata.cluster.replication;
         let fitted = saved.fit_for(bucket, n);
         let before = metadata.settings(bucket).await?;
         let restored = bucket::restore(client, &before, &fitted, &self.progress).await;
         let BucketSettings { r, w, expiry, .. } = fitted.settings;
-        self.destination.r = r.max(n.majority());
+        self.destination.r = read_quorum(r, n, self.blind);
         (self.destination.w, self.expiry) = (named_w(w, n), expiry);
         restored.context("cannot restore the bucket's settings")
     }

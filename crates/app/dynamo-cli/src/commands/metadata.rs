@@ -6,7 +6,7 @@
 //! removed settings as version 0.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Once;
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -25,7 +25,7 @@ const REVOCATIONS_GRACE: Duration = Duration::from_secs(1);
 pub(super) struct Metadata {
     /// The cluster as a majority saw it when the command began.
     pub(super) cluster: ClusterView,
-    voters: BTreeSet<NodeId>,
+    voters: Mutex<BTreeSet<NodeId>>,
     poller: Poller,
 }
 
@@ -61,7 +61,7 @@ impl Metadata {
         let views = poller.poll(None, Duration::ZERO, ask, is_agreed).await;
         let views = views.context("cannot read the cluster's membership")?;
         let (voters, cluster) = agreed_view(&views, connected).unwrap_or(&views[0]).clone();
-        Ok(Self { cluster, voters, poller })
+        Ok(Self { cluster, voters: Mutex::new(voters), poller })
     }
 
     /// A bucket's settings, with r and w for the N of [`Self::cluster`].
@@ -75,8 +75,7 @@ impl Metadata {
             let votes = |one| all.iter().filter(|other| *other == one).count();
             all.iter().find(|one| votes(*one) >= self.majority()).cloned()
         };
-        let all =
-            self.poller.poll(Some(&self.voters), Duration::ZERO, ask, |all| agreed(all).is_some());
+        let all = self.poll_voters(Duration::ZERO, ask, |all| agreed(all).is_some());
         let all = all.await.with_context(|| format!("cannot read the settings of {bucket}"))?;
         let best = agreed(&all).or_else(|| all.into_iter().max_by_key(|details| details.version));
         Ok(best.expect("a poll returns at least one reply"))
@@ -94,7 +93,7 @@ impl Metadata {
                     .into_values()
                     .all(|votes| votes.max(lists.len() - votes) >= self.majority())
         };
-        let lists = self.poller.poll(Some(&self.voters), Duration::ZERO, ask, is_decided).await;
+        let lists = self.poll_voters(Duration::ZERO, ask, is_decided).await;
         let lists = lists.context("cannot list the buckets with settings")?;
         let mut buckets = tally(&lists);
         buckets.retain(|_, votes| lists.len() - *votes < self.majority());
@@ -110,7 +109,7 @@ impl Metadata {
             }
         };
         let is_enough = |lists: &[_]| lists.len() >= self.majority();
-        let lists = self.poller.poll(Some(&self.voters), REVOCATIONS_GRACE, ask, is_enough).await;
+        let lists = self.poll_voters(REVOCATIONS_GRACE, ask, is_enough).await;
         let lists = lists.context("cannot read the revocations")?;
         let reported_by = |count| {
             let reported = tally(&lists).into_iter().filter(|(_, votes)| *votes >= count);
@@ -122,8 +121,37 @@ impl Metadata {
         })
     }
 
+    /// Polls the members. If they give no majority, some may have left since the command began, so
+    /// this polls again if a majority now reports other members.
+    async fn poll_voters<T, F>(
+        &self,
+        grace: Duration,
+        ask: impl Fn(Client, NodeId) -> F,
+        is_enough: impl Fn(&[T]) -> bool,
+    ) -> anyhow::Result<Vec<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, DescribeError>> + Send + 'static,
+    {
+        loop {
+            let voters = self.voters().clone();
+            let error = match self.poller.poll(Some(&voters), grace, &ask, &is_enough).await {
+                Ok(replies) => return Ok(replies),
+                Err(error) => error,
+            };
+            match Self::discover(&self.poller.client, None, Duration::ZERO).await {
+                Ok(now) if *now.voters() != voters => self.voters().clone_from(&now.voters()),
+                Ok(_) | Err(_) => return Err(error),
+            }
+        }
+    }
+
+    fn voters(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.voters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn majority(&self) -> usize {
-        self.voters.len() / 2 + 1
+        self.voters().len() / 2 + 1
     }
 }
 

@@ -104,7 +104,7 @@ fn the_sample_of_the_manual_is_imported_and_verified() {
 }
 
 #[test]
-fn an_export_never_trusts_a_fallback_that_lacks_a_listed_key() {
+fn an_export_reads_no_fallbacks() {
     let store = FakeStore::start(1);
     store.add("carts", b"alice", "milk", "text/plain");
     store.must(&["export", "carts"]);

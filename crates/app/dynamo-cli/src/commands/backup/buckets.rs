@@ -122,8 +122,8 @@ impl Backup<'_> {
     ) -> anyhow::Result<()> {
         // Anything less than a strict majority could come from the stale side of a network partition.
         // A series never settles for less: the feed may stop reporting a write once a majority has it.
-        let is_strict = self.r.is_none() || self.plan.is_some();
         let r = self.r.unwrap_or(settings.r.max(self.replication.majority()));
+        let is_strict = r >= self.replication.majority();
         let options = ReadOptions { r, concurrency: self.concurrency, patience: self.patience };
         let is_of_changes = matches!(keys, Keys::Changed(_));
         let reading = match keys {

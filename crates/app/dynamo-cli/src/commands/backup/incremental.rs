@@ -35,6 +35,10 @@ impl Series<'_> {
             );
         }
         retry_if_disk_full(|| self.catch_up(), || self.prune(Depth::Checksums)).await?;
+        self.prune_after_backup().await
+    }
+
+    async fn prune_after_backup(&self) -> anyhow::Result<()> {
         let pruned = self.prune(self.arguments.location.default_depth()).await;
         pruned.map(drop).context("the backup is complete, but --keep cannot remove old backups")
     }
@@ -43,6 +47,10 @@ impl Series<'_> {
         // Restarting an interrupted backup would also give current data, but then a large backup
         // that is interrupted regularly would never finish.
         if self.add(self.arguments.full_every.duration).await?.resumed_from.is_some() {
+            // Prune now, because a schedule with a deadline may never let the second backup finish.
+            if let Err(error) = self.prune_after_backup().await {
+                output::note(&format!("warning: {error:#}"));
+            }
             status::note("saving the changes since the interrupted run");
             self.add(Duration::MAX).await?;
         }
@@ -95,7 +103,7 @@ async fn retry_if_disk_full(
     back_up().await
 }
 
-fn is_disk_full(error: &anyhow::Error) -> bool {
+pub(super) fn is_disk_full(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref().map_or(error, |Unfinished(cause)| cause);
     let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
     causes.any(|cause| matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))

@@ -216,3 +216,21 @@ fn only_a_success_advances_the_metric_that_the_alert_reads() {
     fs::remove_file(&file).unwrap();
     assert_eq!(value_after(1), 0);
 }
+
+#[test]
+fn a_resumed_run_prunes_before_it_saves_the_later_changes() {
+    let store = series_aged(&[50, 40, 0]);
+    edit_manifest(&store, "root/000003", |entries| drop(entries.pop()));
+    let run = back_up(&store, &["--keep", "30d"]);
+    assert_says(&run, 0, "since the interrupted run");
+    let (before, _) = text(&run.stderr).split_once("since the interrupted run").unwrap();
+    assert!(before.contains("removed 1 backup"), "{before}");
+}
+
+#[test]
+fn an_explicit_majority_reads_no_fallbacks() {
+    let store = store_with_three_replicas();
+    let before = store.sloppy_gets();
+    assert_says(&on_series(&store, "backup --bucket b -r 2"), 0, "saved 1 object");
+    assert_eq!(store.sloppy_gets(), before);
+}
