@@ -29,6 +29,8 @@ pub enum Rank {
 #[derive(Debug, Default)]
 pub struct Ranking {
     demoted: BTreeMap<NodeId, Rank>,
+    /// For each end of a reported link, the other ends.
+    partners: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// When each end of a reported link is demoted.
     link_ends: BTreeMap<NodeId, Instant>,
     due: Option<Instant>,
@@ -46,6 +48,15 @@ impl Ranking {
     #[must_use]
     pub fn rank(&self, node: NodeId) -> Rank {
         self.demoted.get(&node).copied().unwrap_or(Rank::Healthy)
+    }
+
+    /// Whether a demoted node's bad links keep it from reaching a majority of these replicas.
+    #[must_use]
+    pub fn is_cut_off(&self, node: NodeId, replicas: &[NodeId]) -> bool {
+        let partners = self.partners.get(&node).filter(|_| self.demoted.contains_key(&node));
+        partners.is_some_and(|partners| {
+            2 * replicas.iter().filter(|it| partners.contains(it)).count() >= replicas.len()
+        })
     }
 
     /// When [`update`](Self::update) is due even if no report changes.
@@ -84,7 +95,7 @@ impl Ranking {
         }
         let blamed_at = now + BAD_LINK_AFTER.max(self.hop_timeout);
         let mut link_ends = BTreeMap::new();
-        for (node, partners) in partners {
+        for (&node, partners) in &partners {
             let at = self.link_ends.get(&node).copied().unwrap_or(blamed_at);
             link_ends.insert(node, at);
             if at <= now || urgent.contains(&node) {
@@ -92,7 +103,7 @@ impl Ranking {
             }
         }
         self.due = link_ends.values().copied().filter(|at| *at > now).min();
-        self.link_ends = link_ends;
+        (self.link_ends, self.partners) = (link_ends, partners);
         core::mem::replace(&mut self.demoted, demoted) != self.demoted
     }
 }
@@ -146,6 +157,20 @@ mod tests {
     fn a_node_with_two_bad_links_ranks_below_their_other_ends() {
         let [_, later] = ranks(4, &[(1, &[2, 3]), (2, &[1]), (3, &[1]), (4, &[]), (5, &[])]);
         assert_eq!(later, [BadLinks(2), BadLinks(1), BadLinks(1)]);
+    }
+
+    #[test]
+    fn a_node_is_cut_off_only_from_sets_in_which_it_lacks_a_majority() {
+        let owned = [(1, &[2, 3][..]), (2, &[1]), (3, &[1]), (4, &[]), (5, &[])]
+            .map(|(by, nodes)| (by, HealthReport::new(false, nodes.iter().copied().map(NodeId))));
+        let reports = owned.iter().map(|(by, report)| (NodeId(*by), report)).collect();
+        let mut ranking = Ranking::default();
+        for seconds in [0, 1] {
+            ranking.update(Instant::ZERO + Duration::from_secs(seconds), NodeId(4), &reports);
+        }
+        let is_cut_off = |node, set: [u64; 3]| ranking.is_cut_off(NodeId(node), &set.map(NodeId));
+        assert!(is_cut_off(1, [1, 2, 3]));
+        assert!(!is_cut_off(2, [1, 2, 3]) && !is_cut_off(1, [1, 2, 5]));
     }
 
     #[test]

@@ -117,3 +117,8 @@ fn seed_4650_a_put_avoids_a_coordinator_that_is_still_reconnecting() {
 fn seed_7015_a_leader_asks_again_as_soon_as_its_links_return() {
     assert_seeds_pass(Fault::OneWayOut, &[(7015, 3)]);
 }
+
+#[test]
+fn seed_5310_a_put_leaves_its_zone_if_the_local_replica_is_still_reconnecting() {
+    assert_seeds_pass(Fault::OneWayOut, &[(5310, 5)]);
+}

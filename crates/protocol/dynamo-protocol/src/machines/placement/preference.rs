@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 
 use dynamo_coordination::put::Placement;
 use dynamo_membership::MemberStatus;
+use dynamo_membership::Rank;
 use dynamo_ring::{RingMember, fallbacks};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, Position};
@@ -100,6 +101,14 @@ impl Preference<'_> {
         // A bad link may not concern this key, so it is no reason to send the put to another site.
         let near = candidates.iter().take_while(|node| !self.base.is_far(**node)).count();
         candidates[..near].sort_by_key(|node| self.base.coordinator_rank(*node));
+        // But a coordinator in any site is better than one that cannot reach a majority.
+        if candidates.iter().any(|node| self.base.ranking.rank(*node) != Rank::Healthy) {
+            let holders = self.registers.holders(partition);
+            candidates.sort_by_key(|&node| {
+                self.base.is_avoided(node)
+                    || node != self.base.here && self.base.ranking.is_cut_off(node, &holders)
+            });
+        }
         // If this node has forgotten its promises for the partition, its copy does not count.
         if !self.registers.remembers_promises(partition) {
             candidates.retain(|node| *node != self.base.here);
