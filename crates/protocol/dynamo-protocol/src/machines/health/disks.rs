@@ -55,14 +55,14 @@ impl Disks {
         self.delays.values().any(|delay| now < delay.expires_at)
     }
 
-    /// Returns whether this delay shows that the node's own disk is slow. At least half of its `peers`
-    /// must be twice as fast, or moving the primaries would gain nothing.
+    /// Returns whether this delay shows that the node's own disk is slow. Most of its `peers` must be
+    /// twice as fast. Otherwise the whole cluster is busy, and moving the primaries would gain nothing.
     pub(super) fn judge_own(&mut self, now: Instant, delay: Duration, peers: &[NodeId]) -> bool {
         let is_faster = |node: &&NodeId| {
             let peak = self.recent(**node, now).map_or(Duration::ZERO, |delay| delay.peak);
             peak.saturating_add(MEASURED_EVERY) <= delay / 2
         };
-        if delay < SLOW_DELAY || 2 * peers.iter().filter(is_faster).count() < peers.len().max(1) {
+        if delay < SLOW_DELAY || 2 * peers.iter().filter(is_faster).count() <= peers.len() {
             return false;
         }
         let earlier = self.own_samples.filter(|(_, until)| now < *until);
@@ -81,5 +81,20 @@ impl Disks {
 
     fn recent(&self, node: NodeId, now: Instant) -> Option<&Delay> {
         self.delays.get(&node).filter(|delay| now < delay.expires_at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_slow_only_if_most_peers_are_faster() {
+        let (peers, delay) = ([NodeId(2), NodeId(3)], 2 * SLOW_DELAY);
+        assert!(Disks::default().judge_own(Instant::ZERO, delay, &peers));
+        assert!(!Disks::default().judge_own(Instant::ZERO, delay, &[]));
+        let mut disks = Disks::default();
+        disks.note(Instant::ZERO, peers[0], delay);
+        assert!(!disks.judge_own(Instant::ZERO, delay, &peers));
     }
 }

@@ -236,6 +236,10 @@ impl Requests<'_> {
                         Some(GetPurpose::Write(intent))
                             if get.machine.has_degraded()
                                 && get.known.is_none()
+                                && record
+                                    .twins_of(intent.request, intent.digest)
+                                    .next()
+                                    .is_none()
                                 && self.is_quorum_in_reach(&get, intent.origin) =>
                         {
                             self.refuse(&intent, OVERLOADED);

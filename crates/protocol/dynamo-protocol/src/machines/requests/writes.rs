@@ -34,7 +34,7 @@ impl Requests<'_> {
     ) {
         // A renewal comes without an id, and the messages that forward it need one.
         request.id.get_or_insert_with(|| self.base.new_request_id());
-        let is_second_attempt = matches!(request.attempt, Some(Attempt::InDoubt { .. }));
+        let named_attempt = request.attempt;
         self.mark_if_resent(&mut request);
         let KeyRequest { ref name, position, ref options, scope, .. } = request;
         let size = self.read_size(position);
@@ -53,12 +53,14 @@ impl Requests<'_> {
             return self.coordinate(origin, request, needed, deadline);
         }
         // A native client's second attempt has already waited for a silent node, perhaps the same one.
-        let has_one_chance = is_second_attempt
+        let has_one_chance = matches!(named_attempt, Some(Attempt::InDoubt { .. }))
             || matches!(&request.action, Action::Update { commands, .. } if !Command::only_overwrite(commands));
         if let Some(&home) = candidates.first()
             && has_one_chance
             && self.base.must_probe(home)
         {
+            // The write may be released before the probe is answered, and must then be held again.
+            request.attempt = named_attempt;
             return self.health.hold(home, HeldWrite { origin, request, deadline });
         }
         let answers = relaxed.local.as_ref().map_or(r, |local| local.needed());
@@ -144,6 +146,7 @@ impl Requests<'_> {
             && first != self.base.here
             && lags(first)
             && !(lags(second) || self.base.is_avoided(second))
+            && self.base.coordinator_rank(second) <= self.base.coordinator_rank(first)
             && self.registers.is_holder(self.registers.partition_of(position), second)
         {
             candidates.swap(0, 1);
