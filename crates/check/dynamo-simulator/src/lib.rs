@@ -16,6 +16,7 @@
 //! - [`observer`]: what the checks need from the run itself. [`script`]: a calm cluster that a test
 //!   drives by hand.
 //! - [`cluster::one_bad_node`]: runs with exactly one fault, which clients must not notice.
+//!   [`reverts`]: all disks return to a snapshot, which change feed consumers must notice.
 //! - [`batch`]: many seeds and their summary. [`markers`]: how often each rare event happened.
 //!   [`trace`]: the steps of a run.
 //!
@@ -33,6 +34,7 @@ pub mod observer;
 pub mod options;
 pub mod queue;
 pub mod random;
+pub mod reverts;
 pub mod run;
 pub mod script;
 pub mod theme;

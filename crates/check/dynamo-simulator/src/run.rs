@@ -12,6 +12,7 @@ use dynamo_types::Instant;
 use crate::cluster::{Cluster, OperationCounts};
 use crate::markers::Markers;
 use crate::options::SeedOptions;
+use crate::reverts;
 use crate::theme::Theme;
 
 /// The result of one seed.
@@ -59,7 +60,7 @@ impl fmt::Display for Failure {
 /// Runs one seed. `readable` keeps the trace as text.
 #[must_use]
 pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
-    let seed = options.seed;
+    let (seed, has_followers) = (options.seed, options.has_followers());
     let mut cluster = Cluster::new(options, readable);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         // A long life is judged as it goes.
@@ -119,7 +120,25 @@ pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
         }
     }
     report.checked.extend(evidence.excuses.counts());
+    if has_followers && report.failure.is_none() {
+        revert_all_disks(&mut report);
+    }
     report
+}
+
+fn revert_all_disks(report: &mut SeedReport) {
+    let seed = report.seed;
+    let played = catch_unwind(|| reverts::play(seed)).unwrap_or_else(|panic| {
+        let detail = panic_text(panic.as_ref());
+        Err(Failure { invariant: reverts::MIRRORS_FOLLOW_REVERTS, detail, history: String::new() })
+    });
+    match played {
+        Ok(has_started_over) => report.checked.extend([
+            (reverts::MIRRORS_FOLLOW_REVERTS, 1),
+            ("consumers that got 410 after such a revert", has_started_over.into()),
+        ]),
+        Err(failure) => report.failure = Some(failure),
+    }
 }
 
 /// Extends the hash of a run's steps by the counters of its nodes.

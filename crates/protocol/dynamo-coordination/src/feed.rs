@@ -24,6 +24,7 @@ pub use cursor::{Cursor, CursorKey};
 pub struct Roster {
     members: BTreeSet<NodeId>,
     removed: BTreeSet<NodeId>,
+    idle: BTreeSet<NodeId>,
 }
 
 /// The keys of a page.
@@ -58,6 +59,18 @@ impl Roster {
         roster
     }
 
+    /// Marks the members that wait to be admitted and have no role in any partition. They log
+    /// nothing, so a page is complete without their answers.
+    #[must_use]
+    pub fn with_idle(self, idle: impl IntoIterator<Item = NodeId>) -> Self {
+        Self { idle: idle.into_iter().collect(), ..self }
+    }
+
+    /// The members whose logs a complete page needs.
+    pub fn needed(&self) -> impl Iterator<Item = &NodeId> {
+        self.members.difference(&self.idle)
+    }
+
     /// The nodes that are not removed, joining ones included.
     #[must_use]
     pub fn members(&self) -> &BTreeSet<NodeId> {
@@ -69,7 +82,7 @@ impl Roster {
     pub fn digest(&self) -> u64 {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&(self.members.len() as u64).to_be_bytes());
-        for node in self.members.iter().chain(&self.removed) {
+        for node in self.members.iter().chain(&self.removed).chain(&self.idle) {
             hasher.update(&node.0.to_be_bytes());
         }
         u64::from_be_bytes(*hasher.finalize().as_bytes().first_chunk().expect("32 bytes"))
@@ -96,6 +109,23 @@ impl Cursor {
         self.tracks
             .get(&member)
             .is_none_or(|track| track.start != LogStart::At(end) || is_closed && !track.is_closed)
+    }
+
+    /// The number at which this cursor continues in a member's log, if that is in this epoch.
+    #[must_use]
+    pub fn number_in(&self, member: NodeId, epoch: u64) -> Option<u64> {
+        match self.start_of(member) {
+            LogStart::At(at) if at.epoch == epoch => Some(at.number),
+            _ => None,
+        }
+    }
+
+    /// Moves forward within one epoch of a member's log. The caller must have checked that the
+    /// consumer's filter rejects all entries in between.
+    pub fn skip_to(&mut self, member: NodeId, to: LogPosition) {
+        if self.number_in(member, to.epoch).is_some_and(|number| number < to.number) {
+            self.tracks.entry(member).and_modify(|track| track.start = LogStart::At(to));
+        }
     }
 
     /// Whether a page may end with these answers although other members may still answer. At most F
@@ -141,6 +171,9 @@ impl Cursor {
             has_new_loss |= answer.is_lost;
             more |= has_more;
         }
+        // An idle member without a position is later read from its first entry, like any new member.
+        self.tracks
+            .retain(|member, track| track.start != LogStart::Now || !roster.idle.contains(member));
         for silent in self.tracks.values_mut().filter(|track| track.start == LogStart::Now) {
             (silent.start, silent.is_lost, has_new_loss) = (LogStart::Unknown, true, true);
         }
@@ -158,7 +191,7 @@ impl Cursor {
         }
         let has_told_all =
             |member: &NodeId| answers.get(member).is_some_and(|it| !it.awaits_publication);
-        let is_whole = roster.members.iter().all(has_told_all);
+        let is_whole = roster.needed().all(has_told_all);
         let mut is_verified = is_whole && answers.values().all(|answer| answer.is_verified);
         if planted(PlantedBug::FeedForgivesUnverified) {
             is_verified = is_whole;
@@ -171,7 +204,8 @@ impl Cursor {
             Some(_) | None => {}
         }
         let is_missing = |member: &&NodeId| {
-            !has_told_all(member) || self.tracks.get(member).is_some_and(|it| it.is_lost)
+            !has_told_all(member) && !roster.idle.contains(member)
+                || self.tracks.get(member).is_some_and(|it| it.is_lost)
         };
         let missing = roster.members.iter().filter(is_missing).count() + usize::from(self.departed);
         Ok(Merged { keys, more, missing: u32::try_from(missing).unwrap_or(u32::MAX) })

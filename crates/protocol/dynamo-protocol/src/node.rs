@@ -307,6 +307,13 @@ impl Node {
         self.base.poll_effect()
     }
 
+    /// Ends a [change feed request](dynamo_messages::Request::Changes) whose client has disconnected, so
+    /// that a long poll frees its slot. The request still gets a reply, so poll the effects afterwards.
+    /// Any other request runs to its end.
+    pub fn abandon_feed_request(&mut self, client: crate::ClientId) {
+        self.feeds().client_gone(client);
+    }
+
     /// Makes w count failure zones in the puts that this node coordinates: copies in one zone count
     /// once, and hints go to zones without a copy. An acknowledged write then survives the loss of
     /// any w - 1 zones, and a put fails if fewer than w zones can be reached.

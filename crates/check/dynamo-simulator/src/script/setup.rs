@@ -163,7 +163,7 @@ impl Script {
         self.cluster.spares.iter_mut().find(|spare| spare.node == id).expect("a spare node")
     }
 
-    fn of(options: SeedOptions) -> Self {
+    pub(crate) fn of(options: SeedOptions) -> Self {
         assert!(options.nodes >= 3, "N is 3");
         Self::running(Cluster::new(options, false), Instant(2_000_000_000))
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | the coordinator asks all members for their logs, and gives a follower a page | `followers` |
 //! | it lets followers wait, and watches the ends of the logs for them | `waits` |
+//! | it reads new entries once for all waiting requests with a filter | `watchers` |
 //! | a member reads its own log | `readings` |
 //!
 //! The replica writes the logs.
@@ -11,6 +12,7 @@
 mod followers;
 mod readings;
 mod waits;
+mod watchers;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,7 +21,8 @@ use core::time::Duration;
 use dynamo_coordination::feed::{CursorKey, Roster};
 use dynamo_membership::MemberStatus;
 use dynamo_messages::OperationId;
-use dynamo_types::Instant;
+use dynamo_messages::feed::LogPage;
+use dynamo_types::{Format, Instant, NodeId};
 
 use crate::config::NodeConfig;
 use crate::effect::ScanId;
@@ -32,15 +35,20 @@ use crate::machines::transfers::TransfersState;
 use crate::registers::Registers;
 use followers::Follower;
 use readings::{Reading, Scan};
+use watchers::SharedRead;
 
 /// While anything waits, the node looks at its deadlines and at the ends of the logs this often.
 const TICK: Duration = Duration::from_millis(50);
+/// From this format, the roster and its digest specify which members are idle.
+const IDLE_MEMBERS_FROM: Format = Format(6);
 
 #[derive(Debug)]
 pub(crate) struct FeedsState {
     key: CursorKey,
     /// By the operation of each one's last round. Bounded by `FOLLOWERS_MAX`.
     followers: BTreeMap<OperationId, Follower>,
+    /// At most one for each member and change feed.
+    shared_reads: BTreeMap<OperationId, SharedRead>,
     /// Whether some follower may be able to go on.
     has_news: bool,
     is_stopping: bool,
@@ -65,6 +73,7 @@ impl FeedsState {
         Self {
             key: CursorKey::derive(&config.cluster_secret),
             followers: BTreeMap::new(),
+            shared_reads: BTreeMap::new(),
             has_news: false,
             is_stopping: false,
             held: Vec::new(),
@@ -106,12 +115,29 @@ impl Feeds<'_> {
         }
     }
 
+    /// Takes the answer of a member, which may be this node. Without a page, the member counts as silent.
+    pub(crate) fn log_read(&mut self, from: NodeId, id: OperationId, page: Option<LogPage>) {
+        if self.state.shared_reads.contains_key(&id) {
+            self.shared_read_ended(id, page);
+        } else {
+            self.state.note_answer(self.base.now.monotonic, from, id, page);
+        }
+    }
+
     fn stragglers(&self) -> Stragglers<'_> {
         Stragglers { base: self.base }
     }
 
     fn roster(&self) -> Roster {
-        let nodes = self.membership.members().iter();
-        Roster::new(nodes.map(|(node, member)| (node, member.status == MemberStatus::Removed)))
+        let statuses = || self.membership.members().iter().map(|(node, it)| (node, it.status));
+        // Members answer only if their digest equals the coordinator's. A coordinator that has missed
+        // the admission of a node therefore cannot report a complete page without that node's log.
+        let is_idle = |(node, status): &(NodeId, MemberStatus)| {
+            *status == MemberStatus::Joining
+                && self.membership.format() >= IDLE_MEMBERS_FROM
+                && self.registers.involving(*node).next().is_none()
+        };
+        Roster::new(statuses().map(|(node, status)| (node, status == MemberStatus::Removed)))
+            .with_idle(statuses().filter(is_idle).map(|(node, _)| node))
     }
 }

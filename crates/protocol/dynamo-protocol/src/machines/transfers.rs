@@ -79,6 +79,8 @@ pub(crate) struct TransfersState {
     /// The nodes from which this node has everything that a reconfiguration demands, and the
     /// configuration under which that was reached.
     caught_up_with: BTreeMap<PartitionId, (RegisterTag, BTreeSet<NodeId>)>,
+    /// For each committed transfer, the nodes with which this node has exchanged since the commit.
+    synced_with: BTreeMap<PartitionId, BTreeSet<NodeId>>,
     /// For a leaving node: the new members that have all of its data.
     handed_to: BTreeMap<PartitionId, BTreeSet<NodeId>>,
     /// Partitions that this node has left before every new member confirmed that it has everything.

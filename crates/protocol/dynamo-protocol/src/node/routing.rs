@@ -508,7 +508,7 @@ impl Node {
                 self.feeds().log_asked(from, operation, question)
             }
             PeerMessage::LogRead { operation, page } => {
-                self.feeds.log_read(self.base.now.monotonic, from, operation, page)
+                self.feeds().log_read(from, operation, page)
             }
             PeerMessage::AskLogEnds => self.feeds().log_ends_asked(from),
             PeerMessage::LogEnds { ends, is_closed } => {

@@ -43,6 +43,8 @@ pub(crate) struct Logs {
     /// How many lost logs the cluster's smallest replica set tolerates. `None` until the node knows the
     /// present sets: the genesis or an old disk may show smaller ones.
     tolerated: Option<u8>,
+    /// Whether this process has invalidated all its logs.
+    was_broken: bool,
     /// Whether this process has seen its node as a joining one. A commit may end that status before the
     /// node has the buckets' settings.
     was_joining: bool,
@@ -89,6 +91,7 @@ impl Logs {
             by_bucket,
             next_epoch: actor.0,
             tolerated: None,
+            was_broken: false,
             was_joining: false,
             is_disk_lost: recovered.incomplete,
             was_needed: !recovered.meta.is_empty(),
@@ -100,7 +103,7 @@ impl Logs {
         logs
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_bucket.is_empty()
     }
 
@@ -129,6 +132,19 @@ impl Logs {
             self.tolerated = Some(tolerated);
             self.by_bucket.values_mut().for_each(Log::begin_epoch);
         }
+    }
+
+    /// Records that some changes may have one entry too few, because another node has missed them.
+    ///
+    /// Cursors that pass this point tolerate one lost log less. Unlike invalidated logs, such
+    /// reductions do not add up, so an absent node counts once however many nodes have replaced it.
+    pub(crate) fn reduce_tolerance(&mut self, counters: &mut Counters) {
+        // Cursors may already count this node's log as lost, and must not count the node twice.
+        if self.was_broken || self.tolerated.is_none_or(|tolerated| tolerated == 0) {
+            return self.break_all(counters);
+        }
+        self.was_needed = true;
+        self.by_bucket.values_mut().for_each(Log::reduce_tolerance);
     }
 
     /// Logs a key with the next batch, if the bucket has a feed and the change calls for it. Returns
@@ -167,6 +183,7 @@ impl Logs {
         if planted(PlantedBug::FeedSurvivesLoss) {
             return;
         }
+        self.was_broken = true;
         self.by_bucket.values_mut().for_each(|log| log.forget_epochs(counters));
     }
 
@@ -175,6 +192,14 @@ impl Logs {
         counters.rows_damaged += 1;
         if let Some(log) = self.by_bucket.get_mut(bucket) {
             log.forget_epochs(counters);
+        }
+    }
+
+    /// Notes that a cursor skips all entries of a log so far. It may clear that loss only after
+    /// anti-entropy has passed those changes on to the other replicas, which log them.
+    pub(crate) fn note_skip(&mut self, bucket: &Bucket, now: Instant) {
+        if let Some(log) = self.by_bucket.get_mut(bucket) {
+            log.note_skip(now);
         }
     }
 
@@ -223,8 +248,7 @@ impl Logs {
         }
         let has_batch = !stores.is_batch_empty() || self.by_bucket.values().any(Log::needs_batch);
         for (bucket, log) in self.by_bucket.iter_mut().filter(|_| has_batch) {
-            if log.take_epoch(self.next_epoch, self.tolerated.unwrap_or(u8::MAX)) {
-                self.next_epoch = self.next_epoch.wrapping_add(1);
+            if log.take_epoch(&mut self.next_epoch, self.tolerated.unwrap_or(u8::MAX)) {
                 self.doubted_at = None;
             }
             log.add_to_batch(bucket, stores, now.wall);

@@ -7,6 +7,8 @@ use dynamo_checker::history::HostIndex;
 use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
 use dynamo_messages::{Failure, PeerMessage, Reply, Request, RequestExtras};
 use dynamo_protocol::{Column, StoreWrite, rows};
+use dynamo_simulator::disk::Crash;
+use dynamo_simulator::reverts;
 use dynamo_simulator::script::{self, Script, Traffic};
 use dynamo_types::{Bucket, Key, PartitionCount, Profile, Retention};
 
@@ -497,5 +499,174 @@ fn a_page_skips_no_member_for_a_new_cursor_a_long_poll_or_a_second_missing_log()
 fn a_page_waits_for_a_remote_site() {
     let mut script = with_remote_node(milliseconds(300));
     let mut follower = Follower::new(&mut script);
+    assert_eq!(follower.read(&mut script, node(1)), (named([]), 0));
+}
+
+#[test]
+fn a_revert_of_all_disks_ends_the_cursors_that_have_seen_later_changes() {
+    for (nodes, later_writes) in [(1, 0), (1, 9), (3, 0), (3, 9)] {
+        let mut script = Script::lockstep(nodes, nodes);
+        let mut follower = Follower::new(&mut script);
+        script.write(node(1), "k", "value", &[]);
+        assert_eq!(follower.read(&mut script, node(1)), (named(["k"]), 0));
+        let mut behind = follower.clone();
+        script.hosts().into_iter().for_each(|host| script.back_up(host));
+        script.delete(node(1), "k", &[]);
+        assert_eq!(follower.read(&mut script, node(1)), (named(["k"]), 0));
+        for host in script.hosts() {
+            script.crash(host, Crash::Process);
+        }
+        script.hosts().into_iter().for_each(|host| script.restore(host));
+        script.wait(10 * SECOND);
+        put_all(&mut script, &[node(1)], &keys("later", later_writes));
+        assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost, "{nodes} nodes");
+        assert_eq!(behind.read(&mut script, node(1)).0.len(), later_writes);
+    }
+}
+
+#[test]
+fn mirrors_follow_random_reverts_of_all_disks() {
+    let started_over = (1..=12).filter(|seed| reverts::play(*seed).unwrap()).count();
+    assert!(started_over > 0);
+}
+
+#[test]
+fn a_cursor_that_was_taken_during_a_partition_replays_nothing() {
+    let mut script = Script::lockstep(3, 3);
+    keep_changes_of(&mut script, bucket(), Some(DAY));
+    put_all(&mut script, &[node(1)], &keys("old", 20));
+    script.isolate(node(3), true);
+    let mut follower = Follower(FeedRequest::new(bucket(), None));
+    assert_eq!(follower.read(&mut script, node(1)), (named([]), 1));
+    script.isolate(node(3), false);
+    script.wait(MINUTE);
+    script.write(node(1), "new", "value", &[]);
+    assert_eq!(follower.read(&mut script, node(1)), (named(["new"]), 1));
+    // The cursor has skipped entries, so only later comparisons can clear the loss.
+    for _ in 0..3 {
+        assert_eq!(follower.read(&mut script, node(1)), (named([]), 1));
+    }
+    assert_eq!(follower.forgive(&mut script, node(1)), named([]));
+}
+
+#[test]
+fn joins_while_one_member_is_down_count_as_one_loss_at_most() {
+    for loses_a_disk in [false, true] {
+        let mut script = with_spares(3);
+        put_all(&mut script, &[node(1)], &keys("cold", 20));
+        let mut follower = Follower::new(&mut script);
+        script.isolate(node(3), true);
+        script.wait(3 * SECOND);
+        committed(&script.change(node(1), &[script::join(node(4)), script::join(node(5))]));
+        script.wait(10 * SECOND);
+        script.write(node(1), "k", "value", &[]);
+        committed(&script.change(node(1), &[script::join(node(6))]));
+        script.wait(3 * SECOND);
+        let mut later = Follower(FeedRequest::new(bucket(), None));
+        assert_eq!(later.read(&mut script, node(1)), (named([]), 1));
+        script.wait(10 * SECOND);
+        script.isolate(node(3), false);
+        script.await_rest(AT_REST);
+        if loses_a_disk {
+            wipe(&mut script, node(1));
+            assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
+            continue;
+        }
+        assert_eq!(follower.read(&mut script, node(1)), (named(["k"]), 0));
+        assert_eq!(follower.forgive(&mut script, node(1)), named([]));
+        wipe(&mut script, node(1));
+        assert_eq!(follower.read(&mut script, node(2)), (named([]), 1));
+    }
+}
+
+#[test]
+fn an_absent_node_that_never_joined_is_not_missing_and_loses_nothing_when_it_joins() {
+    let mut script = Script::lockstep_with(2, 1, |options| options.founders = 1);
+    script.wait(3 * SECOND);
+    script.isolate(node(2), true);
+    let mut follower = Follower::new(&mut script);
+    script.write(node(1), "k", "value", &[]);
+    assert_eq!(follower.read(&mut script, node(1)), (named(["k"]), 0));
+    script.isolate(node(2), false);
+    script.wait(3 * SECOND);
+    committed(&script.change(node(1), &[script::join(node(2))]));
+    script.await_rest(AT_REST);
+    put_all(&mut script, &[node(1)], &keys("later", 20));
+    let (keys, missing) = follower.read(&mut script, node(1));
+    assert_eq!((keys.len(), missing), (20, 0));
+}
+
+#[test]
+fn a_deleted_bucket_ends_its_cursors() {
+    let mut script = Script::lockstep(3, 3);
+    let mut follower = Follower::new(&mut script);
+    await_reply(&mut script, node(2), Request::RemoveBucket { bucket: bucket() });
+    for pause in [SECOND, 10 * MINUTE] {
+        script.wait(pause);
+        assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
+    }
+    follower.0.cursor = None;
+    assert_eq!(follower.refusal(&mut script), FeedRefusal::Off);
+}
+
+#[test]
+fn a_node_with_a_new_disk_does_not_claim_that_the_feed_is_off() {
+    let mut script = Script::lockstep(3, 3);
+    keep_changes_of(&mut script, bucket(), Some(DAY));
+    script.isolate(node(3), true);
+    script.lose_disks(&[node(3)]);
+    script.wait(10 * SECOND);
+    let refused = Follower(FeedRequest::new(bucket(), None)).page(&mut script, node(3));
+    assert!(matches!(*refused.unwrap_err(), Reply::Failed(Failure::Overloaded { .. })));
+}
+
+#[test]
+fn a_wait_at_a_partitioned_node_ends_after_a_second() {
+    let mut script = Script::lockstep(3, 3);
+    let Follower(mut request) = Follower::new(&mut script);
+    request.wait_ms = 30_000;
+    let [healthy, partitioned] =
+        [1, 3].map(|at| script.ask(node(at), Request::Changes(request.clone())));
+    script.isolate(node(3), true);
+    script.wait(milliseconds(900));
+    assert_eq!(script.answer(partitioned), None);
+    script.wait(milliseconds(200));
+    assert!(matches!(script.answer(partitioned), Some(Reply::Changes(page)) if page.missing == 2));
+    assert_eq!(script.answer(healthy), None);
+}
+
+#[test]
+fn writes_wake_only_the_watchers_that_match_them() {
+    let mut script = Script::lockstep_with(3, 3, |options| options.requests_max = 1000);
+    // A log begins a further epoch soon after its node's start, which wakes all waits.
+    script.wait(3 * SECOND);
+    let mut follower = Follower::new(&mut script);
+    let watch = |script: &mut Script, prefix: String, key: Option<String>| {
+        let mut request = follower.0.clone();
+        (request.wait_ms, request.filter.prefix) = (5_000, prefix.into());
+        request.filter.key = key.map(|key| Key::new(key).unwrap());
+        script.ask(node(1), Request::Changes(request))
+    };
+    let of_keys =
+        Vec::from_iter((0..50).map(|it| watch(&mut script, String::new(), Some(format!("w{it}")))));
+    let of_prefix = watch(&mut script, "w1".into(), None);
+    script.wait(milliseconds(200));
+    script.seen().sent.clear();
+    for key in ["a", "w", "w0x", "z"] {
+        script.write(node(2), key, "value", &[]);
+        script.wait(milliseconds(100));
+    }
+    let sent = script.seen().sent.iter().filter(|(_, to, _)| *to == node(2));
+    assert_eq!(sent.filter(|(.., it)| matches!(it, PeerMessage::AskLog { .. })).count(), 4);
+
+    script.write(node(2), "w12", "value", &[]);
+    script.wait(milliseconds(50));
+    let has_key = |script: &Script, asked| matches!(script.answer(asked), Some(Reply::Changes(page)) if page.keys.len() == 1);
+    assert!(has_key(&script, of_keys[12]) && has_key(&script, of_prefix));
+    assert_eq!(of_keys.iter().filter_map(|asked| script.answer(*asked)).count(), 1);
+
+    script.wait(5 * SECOND);
+    let Some(Reply::Changes(page)) = script.answer(of_keys[0]) else { panic!("no page") };
+    follower.0.cursor = Some(page.cursor.clone());
     assert_eq!(follower.read(&mut script, node(1)), (named([]), 0));
 }

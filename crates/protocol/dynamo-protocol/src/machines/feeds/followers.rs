@@ -23,7 +23,7 @@ use crate::event::ClientId;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::OVERLOADED;
 
-/// Requests that may wait for a change. Each change that they take wakes them all.
+/// Requests that may wait for a change. One change wakes them all, unless they have filters.
 const WAITS_MAX: usize = 256;
 /// All requests together. So many take their rounds within a second, if their pages are short.
 const FOLLOWERS_MAX: usize = 1024;
@@ -37,6 +37,8 @@ const ENTRIES_PER_KEY: u32 = 8;
 /// But each may send this many.
 const ENTRIES_MIN: u32 = 16;
 
+const AHEAD_OF_CLUSTER: &str = "the cluster has lost the settings or members that the cursor knows";
+
 #[derive(Debug)]
 pub(super) struct Follower {
     client: ClientId,
@@ -48,6 +50,7 @@ pub(super) struct Follower {
     is_ahead: bool,
     /// `more` and `missing` of the last round, which has found no key.
     last: Option<(bool, u32)>,
+    pub(super) arrived: Instant,
     pub(super) waits_until: Instant,
     /// How long a round may wait for its turn, and again for its answers.
     round_time: Duration,
@@ -86,8 +89,7 @@ impl Follower {
 }
 
 impl FeedsState {
-    /// A member, which may be this node, has answered. Without a page it counts as silent.
-    pub(crate) fn log_read(
+    pub(super) fn note_answer(
         &mut self,
         now: Instant,
         from: NodeId,
@@ -106,8 +108,9 @@ impl FeedsState {
     }
 
     pub(crate) fn peer_lost(&mut self, now: Instant, node: NodeId) {
+        self.shared_reads.retain(|_, read| read.member != node);
         for id in Vec::from_iter(self.followers.keys().copied()) {
-            self.log_read(now, node, id, None);
+            self.note_answer(now, node, id, None);
         }
     }
 }
@@ -145,6 +148,7 @@ impl Feeds<'_> {
             cursor,
             is_ahead: false,
             last,
+            arrived: now,
             waits_until,
             round_time,
             stage,
@@ -152,6 +156,14 @@ impl Feeds<'_> {
         self.state.followers.insert(self.base.new_operation(), follower);
         self.state.has_news = true;
         Ok(None)
+    }
+
+    /// Ends the request of a client that has disconnected, and frees its slot.
+    pub(crate) fn client_gone(&mut self, client: ClientId) {
+        for id in self.followers_where(|follower| follower.client == client) {
+            self.state.followers.remove(&id);
+            self.reply(client, Reply::Failed(OVERLOADED));
+        }
     }
 
     /// Ends the rounds that are over, and begins as many as there is room for.
@@ -251,13 +263,17 @@ impl Feeds<'_> {
         for (node, start) in starts {
             let mut question = question.clone();
             question.start = start;
-            if node == self.base.here {
-                self.log_asked(node, operation, question);
-            } else {
-                self.base.send(node, Lane::Background, PeerMessage::AskLog { operation, question });
-            }
+            self.ask_log(node, operation, question);
         }
         places
+    }
+
+    pub(super) fn ask_log(&mut self, node: NodeId, operation: OperationId, question: LogQuestion) {
+        if node == self.base.here {
+            self.log_asked(node, operation, question);
+        } else {
+            self.base.send(node, Lane::Background, PeerMessage::AskLog { operation, question });
+        }
     }
 
     fn is_ahead(&self, cursor: &Cursor, bucket: &Bucket, roster: &Roster) -> bool {
@@ -269,9 +285,17 @@ impl Feeds<'_> {
     /// The id of the bucket's feed, if this node can continue the follower's cursor in it.
     fn feed_for(&self, follower: &Follower, roster: &Roster) -> Result<u64, Box<Reply>> {
         let (bucket, cursor) = (&follower.request.bucket, follower.cursor.as_ref());
+        let may_lack_settings = || {
+            (follower.is_ahead || !self.buckets.has_cluster_settings())
+                && roster.needed().any(|node| *node != self.base.here)
+        };
         Err(Box::new(match self.buckets.table().row(bucket).feed_id() {
             // Gossip may bring the feed soon.
-            None if follower.is_ahead && roster.members().len() > 1 => Reply::Failed(OVERLOADED),
+            None if may_lack_settings() => Reply::Failed(OVERLOADED),
+            None if follower.is_ahead => lost(AHEAD_OF_CLUSTER),
+            None if cursor.is_some() && !self.buckets.table().contains(bucket) => {
+                lost("the bucket or its settings were deleted")
+            }
             None => {
                 let detail =
                     format!("bucket {bucket} has no feed of changes; set its `changes_ms`");
@@ -290,9 +314,9 @@ impl Feeds<'_> {
         if follower.is_ahead {
             // If all members share this node's older view, the cluster has lost the state that the
             // cursor refers to. Otherwise gossip may just be late, and the consumer must retry.
-            let do_all_agree = round.answers.len() == round.roster.members().len();
-            let reason = "the cluster has lost the settings or members that the cursor knows";
-            let reply = if do_all_agree { lost(reason) } else { Reply::Failed(OVERLOADED) };
+            let do_all_agree = round.roster.needed().all(|node| round.answers.contains_key(node));
+            let reply =
+                if do_all_agree { lost(AHEAD_OF_CLUSTER) } else { Reply::Failed(OVERLOADED) };
             return self.reply(follower.client, reply);
         }
         let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
@@ -302,7 +326,7 @@ impl Feeds<'_> {
             Ok(merged) => merged,
             Err(losses) if is_new => {
                 let count = |nodes: usize| u8::try_from(nodes).unwrap_or(u8::MAX);
-                let needed = round.roster.members().len().saturating_sub(losses.tolerated.into());
+                let needed = round.roster.needed().count().saturating_sub(losses.tolerated.into());
                 let (reached, needed) = (count(round.answers.len()), count(needed));
                 let failure = Failure::NotEnoughReplicas { reached, needed };
                 return self.reply(follower.client, Reply::Failed(failure));
@@ -370,7 +394,7 @@ fn reason_of(TooManyLosses { lost, tolerated, is_trimmed }: TooManyLosses) -> St
     }
     format!(
         "the cursor has lost the logs of {lost} nodes, and may lose {tolerated}; a log is lost with its \
-         node or disk, or if the node was away when the cursor was made"
+         node or disk, if the disk was rolled back, or if the node was away when the cursor was made"
     )
 }
 

@@ -98,6 +98,9 @@ impl Feeds<'_> {
             let is_fit = !may_be_set_back
                 && reading.question.members == members
                 && (has_publications || is_late);
+            if is_fit && reading.question.start == LogStart::Unknown {
+                self.base.replica.logs.note_skip(&reading.question.bucket, self.base.now.monotonic);
+            }
             match is_fit.then(|| self.empty_page(&reading.question, has_publications)).flatten() {
                 Some((page, numbers)) if numbers.is_empty() => self.answer(&reading, Some(page)),
                 Some((page, numbers)) if is_late || self.has_room_for_scan() => {
@@ -186,7 +189,7 @@ impl Feeds<'_> {
 
     fn answer(&mut self, &Reading { asker, operation, .. }: &Reading, page: Option<LogPage>) {
         if asker == self.base.here {
-            self.state.log_read(self.base.now.monotonic, asker, operation, page);
+            self.log_read(asker, operation, page);
         } else {
             self.base.send(asker, Lane::Background, PeerMessage::LogRead { operation, page });
         }

@@ -1,6 +1,8 @@
 //! Followers that wait for a change. At each tick the coordinator asks all members where their logs end, once
 //! for all buckets and followers. The members answer from memory.
 
+use core::time::Duration;
+
 use dynamo_messages::PeerMessage;
 use dynamo_messages::feed::LogPosition;
 use dynamo_types::{Bucket, NodeId};
@@ -8,6 +10,10 @@ use dynamo_types::{Bucket, NodeId};
 use super::Feeds;
 use super::followers::{Follower, Stage};
 use crate::effect::Lane;
+
+/// The longest wait while too many members are unreachable. The client can then move to another node,
+/// and one that stays sends only one request in this time.
+const PARTITIONED_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Feeds<'_> {
     /// The node is stopping, so its followers must go on at another one.
@@ -27,8 +33,16 @@ impl Feeds<'_> {
         if waiting.is_empty() || self.must_end_waits() {
             return waiting.into_iter().for_each(|id| self.end_early(id));
         }
-        let (members, now) = (self.roster().digest(), self.base.now.monotonic);
-        let table = self.buckets.table();
+        let (roster, now) = (self.roster(), self.base.now.monotonic);
+        let unreachable = roster.needed().filter(|node| !self.base.is_reachable(**node)).count();
+        if unreachable > self.registers.least_spare_replicas().into() {
+            for id in &waiting {
+                let follower = self.state.followers.get_mut(id).expect("it was just found");
+                follower.waits_until =
+                    follower.waits_until.min(now.max(follower.arrived + PARTITIONED_WAIT_MAX));
+            }
+        }
+        let (members, table) = (roster.digest(), self.buckets.table());
         let is_watched = self.state.wake(|follower| {
             let feed = follower.cursor.as_ref().map(|cursor| cursor.feed());
             now >= follower.waits_until
@@ -55,11 +69,16 @@ impl Feeds<'_> {
         ends: &[(Bucket, LogPosition)],
         is_closed: bool,
     ) {
-        self.state.wake(|Follower { request, cursor, .. }| {
-            let end = ends.iter().find(|(bucket, _)| *bucket == request.bucket);
-            end.zip(cursor.as_ref())
-                .is_some_and(|((_, end), cursor)| cursor.is_behind(from, *end, is_closed))
+        self.state.wake(|follower| {
+            let end = ends.iter().find(|(bucket, _)| *bucket == follower.request.bucket);
+            end.zip(follower.cursor.as_ref()).is_some_and(|((_, end), cursor)| {
+                let can_share = follower.watches(from, end.epoch).is_some_and(|at| at < end.number);
+                !can_share && cursor.is_behind(from, *end, is_closed)
+            })
         });
+        for (bucket, end) in ends {
+            self.begin_shared_read(from, bucket, *end);
+        }
     }
 }
 

@@ -159,9 +159,7 @@ impl Transfers<'_> {
         self.state.needs_review = true;
         self.state.changed.insert(id);
         self.tell_logs_smallest_set();
-        if self.facts().ends_uncompared(id, before, &after) {
-            self.base.replica.logs.break_all(&mut self.base.counters);
-        }
+        self.report_missed_comparisons(id, before, &after);
         self.reset_progress(id, before, &after);
         if before.epoch != after.epoch {
             self.state.asked_at.remove(&id);

@@ -46,27 +46,35 @@ impl TransferFacts<'_> {
         awaited.filter(|_| involved).collect()
     }
 
-    /// Whether a transfer to this node has ended without its comparison with a leaving node that is not removed.
-    /// No log then names what that node had missed (protocol rule 18).
-    pub(super) fn ends_uncompared(
-        &self,
-        id: PartitionId,
-        before: &Register,
-        after: &Register,
-    ) -> bool {
+    /// The other members of a committed replica set with which this new member has not exchanged since
+    /// the commit. They may lack versions that this node has copied without logging them.
+    fn unsynced_members(&self, id: PartitionId, register: &Register) -> Vec<NodeId> {
+        let synced = self.state.synced_with.get(&id);
+        let is_unsynced = |node: &NodeId| {
+            *node != self.base.here && synced.is_none_or(|nodes| !nodes.contains(node))
+        };
+        register.settled_set().iter().filter(is_unsynced).collect()
+    }
+
+    /// If a transfer to this node has just ended, counts the leaving nodes that this node has not
+    /// compared with. No log lists the changes that those nodes had missed (protocol rule 18).
+    fn uncompared_leavers(&self, id: PartitionId, before: &Register, after: &Register) -> usize {
         let here = self.base.here;
         if before.epoch == after.epoch || !before.receivers().contains(&here) {
-            return false;
+            return 0;
         }
         let is_next_epoch = after.epoch == before.epoch.next();
         // Such an epoch follows only once all comparisons were reported, perhaps by an earlier process.
         if is_next_epoch && after.movement.is_none() {
-            return false;
+            return 0;
         }
         let was_cancelled = !before.is_decided() && is_next_epoch && !after.current.contains(here);
+        if was_cancelled {
+            return 0;
+        }
         let compared = self.state.caught_up_with.get(&id);
         let compared = compared.filter(|_| before.stage() == Some(Stage::Committed));
-        let is_uncompared = |node: NodeId| {
+        let is_uncompared = |&node: &NodeId| {
             node != here
                 && !self.membership.is_removed(node)
                 && compared.is_none_or(|(_, nodes)| !nodes.contains(&node))
@@ -78,17 +86,48 @@ impl TransferFacts<'_> {
         } else {
             before.current.iter().filter(has_left).collect()
         };
-        !was_cancelled && leavers.into_iter().any(is_uncompared)
+        leavers.into_iter().filter(is_uncompared).count()
     }
 }
 
 impl Transfers<'_> {
+    /// Tells the change logs if a transfer to this node has ended before all its comparisons.
+    pub(super) fn report_missed_comparisons(
+        &mut self,
+        id: PartitionId,
+        before: &Register,
+        after: &Register,
+    ) {
+        let uncompared = self.facts().uncompared_leavers(id, before, after);
+        let are_members_synced = || {
+            before.stage() == Some(Stage::Committed)
+                && after.epoch == before.epoch.next()
+                && self.facts().unsynced_members(id, before).is_empty()
+        };
+        if uncompared == 1 && are_members_synced() {
+            // All other members have every version that this node has copied, so only the entries
+            // of the leaving node are missing.
+            self.base.replica.logs.reduce_tolerance(&mut self.base.counters);
+        } else if uncompared > 0 {
+            self.base.replica.logs.break_all(&mut self.base.counters);
+        }
+    }
+
     /// Asks anti-entropy for the exchanges that a reconfiguration waits for.
     pub(super) fn exchange_for_transfer(&mut self, id: PartitionId) {
         if !self.registers.is_synced(id) {
             return;
         }
         let mut awaited = self.facts().awaited(id);
+        let register = self.registers.register(id);
+        if register.stage() == Some(Stage::Committed)
+            && !self.base.replica.logs.is_empty()
+            && awaited.iter().any(|leaver| !self.base.is_healthy(*leaver))
+        {
+            // Another plan may end this transfer before the leaving node returns. These exchanges
+            // then keep the change logs valid.
+            awaited.extend(self.facts().unsynced_members(id, register));
+        }
         awaited.retain(|node| self.base.is_reachable(*node));
         for node in awaited {
             self.exchanges().repair_event(AntiEntropyEvent::Exchange { node, partition: id });
@@ -97,6 +136,9 @@ impl Transfers<'_> {
 
     /// This node now has everything that another member of the partition had.
     pub(crate) fn caught_up_with(&mut self, id: PartitionId, member: NodeId) {
+        if self.registers.register(id).stage() == Some(Stage::Committed) {
+            self.state.synced_with.entry(id).or_default().insert(member);
+        }
         if !self.facts().awaited(id).contains(&member) {
             return;
         }
@@ -115,6 +157,7 @@ impl Transfers<'_> {
     pub(crate) fn became_incomplete(&mut self, id: PartitionId) {
         self.state.needs_review = true;
         self.state.caught_up_with.remove(&id);
+        self.state.synced_with.remove(&id);
     }
 
     /// What this node has done for a reconfiguration: before the commit, the members of the current
@@ -215,6 +258,7 @@ impl Transfers<'_> {
         }
         self.state.needs_review = true;
         self.state.caught_up_with.remove(&id);
+        self.state.synced_with.remove(&id);
         self.forget_taken(id);
         self.handoff.reroute_soon(now);
         let handed_to = self.state.handed_to.remove(&id).unwrap_or_default();

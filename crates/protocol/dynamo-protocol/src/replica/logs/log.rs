@@ -61,8 +61,12 @@ pub(super) struct Log {
     is_urgent: bool,
     /// When this process made the mark with each end. `MARKS_MAX` bounds them.
     marked_at: BTreeMap<u64, Instant>,
-    /// No trimmed entry is newer than this.
+    /// No trimmed or skipped entry is newer than this.
     trimmed_at: Instant,
+    /// The end of the log when a cursor last skipped all its entries.
+    skipped_to: Option<u64>,
+    /// Whether an empty epoch with a lower tolerance must precede the next epoch.
+    is_reduction_due: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,6 +122,8 @@ impl Log {
             is_urgent: true,
             marked_at: BTreeMap::new(),
             trimmed_at: Instant::ZERO,
+            skipped_to: None,
+            is_reduction_due: false,
         }
     }
 
@@ -160,7 +166,20 @@ impl Log {
         self.header_changed();
     }
 
+    /// Makes all existing cursors tolerate one lost log less. Later cursors are not affected.
+    pub(super) fn reduce_tolerance(&mut self) {
+        self.is_reduction_due = true;
+        self.begin_epoch();
+    }
+
+    pub(super) fn note_skip(&mut self, now: Instant) {
+        if self.skipped_to.replace(self.applied) != Some(self.applied) {
+            self.trimmed_at = now;
+        }
+    }
+
     pub(super) fn forget_epochs(&mut self, counters: &mut Counters) {
+        self.is_reduction_due = false;
         counters.feed_logs_broken += u64::from(!self.header.epochs.is_empty());
         self.header.epochs.clear();
         self.header.is_original = false;
@@ -191,17 +210,22 @@ impl Log {
         self.is_urgent || !self.pending.is_empty()
     }
 
-    /// Begins an epoch with this id, if one is due. Returns whether it was.
-    pub(super) fn take_epoch(&mut self, id: u64, tolerated: u8) -> bool {
+    /// Begins an epoch if one is due, and returns whether it was. Advances `next_id` past the ids used.
+    pub(super) fn take_epoch(&mut self, next_id: &mut u64, tolerated: u8) -> bool {
         if self.epoch != EpochStage::Due {
             return false;
         }
+        let reduced =
+            core::mem::take(&mut self.is_reduction_due).then(|| tolerated.saturating_sub(1));
         let header = &mut self.header;
-        if header.epochs.len() >= EPOCHS_MAX {
-            header.epochs.pop_front();
-            header.is_original = false;
+        for tolerated in reduced.into_iter().chain([tolerated]) {
+            if header.epochs.len() >= EPOCHS_MAX {
+                header.epochs.pop_front();
+                header.is_original = false;
+            }
+            header.epochs.push_back(LogEpoch { id: *next_id, first: self.next, tolerated });
+            *next_id = next_id.wrapping_add(1);
         }
-        header.epochs.push_back(LogEpoch { id, first: self.next, tolerated });
         self.epoch = EpochStage::Since(self.revision);
         true
     }
@@ -324,23 +348,28 @@ impl Log {
         let end = self.end().filter(|_| self.header.feed == feed)?;
         let LogHeader { epochs, is_original, trimmed, .. } = &self.header;
         let present = epochs.len() - 1;
-        let found = match start {
-            LogStart::Now => Some((present, end.number)),
-            LogStart::New if *is_original => Some((0, epochs[0].first)),
+        let lost = (present, epochs[present].first, true);
+        let (place, first, is_lost) = match start {
+            LogStart::Now => (present, end.number, false),
+            // The log does not know which entries predate the cursor, so it skips all of them.
+            LogStart::Unknown => (present, end.number, true),
+            LogStart::New if *is_original => (0, epochs[0].first, false),
             LogStart::At(at) => {
-                epochs.iter().rposition(|epoch| epoch.id == at.epoch).map(|place| {
-                    // After a power cut, the next epoch has used the numbers of the lost entries again.
+                epochs.iter().rposition(|epoch| epoch.id == at.epoch).map_or(lost, |place| {
                     let epoch_end = epochs.range(place + 1..).map(|later| later.first).min();
-                    (place, at.number.min(epoch_end.unwrap_or(end.number)))
+                    let epoch_end = epoch_end.unwrap_or(end.number);
+                    // A position beyond the end of its epoch means that a power failure or a revert
+                    // to a snapshot has undone changes that the consumer has seen. The next epoch
+                    // reuses the numbers of their entries.
+                    (place, at.number.min(epoch_end), at.number > epoch_end)
                 })
             }
-            _ => None,
+            _ => lost,
         };
-        let (place, first) = found.unwrap_or((present, epochs[present].first));
         let mut page = LogPage::default();
         page.reached = end;
-        page.is_trimmed = found.is_some() && first < *trimmed;
-        page.is_lost = found.is_none() || page.is_trimmed;
+        page.is_trimmed = !is_lost && first < *trimmed;
+        page.is_lost = is_lost || page.is_trimmed;
         page.tolerated = epochs.range(place..).map(|epoch| epoch.tolerated).min()?;
         Some((page, first.max(*trimmed)..end.number))
     }
