@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use bytes::Bytes;
 use dynamo_json::KeyBody;
 use dynamo_messages::feed::{FeedPage, FeedRequest};
@@ -18,6 +18,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::router::{json_response, unexpected};
 use crate::state::HttpState;
 use crate::target::{self, Query};
+use crate::watched::HangUp;
 
 /// A page of changed keys.
 #[derive(Serialize, ToSchema)]
@@ -49,15 +50,21 @@ struct PageBody<'a> {
 )]
 pub(crate) async fn page(
     State(state): State<Arc<HttpState>>,
+    Extension(hang_up): Extension<Arc<HangUp>>,
     uri: Uri,
 ) -> Result<Response<Body>, Problem> {
-    let request = parse(&uri)?;
+    let mut request = parse(&uri)?;
     let may_wait = request.wait_ms > 0;
-    // The state machine hears of a stop only after this listener has ended, so the wait ends here.
     let reply = tokio::select! {
         biased;
-        reply = state.ask(Request::Changes(request)) => reply?,
+        reply = state.ask(Request::Changes(request.clone())) => reply?,
+        // The state machine hears of a stop only after this listener has ended, so the wait ends here.
         () = state.stop_begun(), if may_wait => return Err(Problem::of_ask(AskError::Stopping, false)),
+        () = hang_up.noticed(), if may_wait => {
+            // The client may have closed only its sending side, so it still gets a page.
+            request.wait_ms = 0;
+            state.ask(Request::Changes(request)).await?
+        }
     };
     let body = match reply {
         Reply::Changes(page) => page_body(&page),

@@ -21,7 +21,7 @@ use crate::metrics::route_of;
 use crate::problem::{Problem, ProblemKind};
 use crate::routes::{self, Routes, Shortcut};
 use crate::state::HttpState;
-use crate::watched::{ConnectionPhase, WatchedBody};
+use crate::watched::{ConnectionPhase, HangUp, WatchedBody};
 use crate::{audit, browsers, objects, target, write_headers};
 
 /// The requests that a connection may make.
@@ -39,6 +39,7 @@ pub(crate) struct Connection {
     pub(crate) address: SocketAddr,
     pub(crate) admission: Admission,
     pub(crate) phase: Arc<ConnectionPhase>,
+    pub(crate) hang_up: Arc<HangUp>,
     pub(crate) abandoned: Abandoned,
 }
 
@@ -70,6 +71,9 @@ async fn respond(
     let with_body = |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(abandoned.clone());
+        if route == Route::Changes {
+            request.extensions_mut().insert(Arc::clone(&connection.hang_up));
+        }
         request
     };
     // Boxing the other futures keeps that of a get small.

@@ -79,8 +79,10 @@ impl HttpServer {
         let stop_connection = stop.clone();
         let task = |(socket, address), admission| {
             let (state, routes) = (Arc::clone(&self.state), routes.clone());
-            let (phase, abandoned) = (Arc::default(), Abandoned::default());
-            let shared = Connection { state, routes, address, admission, phase, abandoned };
+            let (phase, hang_up, abandoned) =
+                (Arc::default(), Arc::default(), Abandoned::default());
+            let shared =
+                Connection { state, routes, address, admission, phase, hang_up, abandoned };
             serve_connection(Arc::new(shared), socket, stop_connection.clone())
         };
         let connections_max = self.state.settings.http.connections_max;
@@ -146,7 +148,7 @@ async fn serve_connection(
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
-    let Connection { state, phase, .. } = &*shared;
+    let Connection { state, phase, hang_up, .. } = &*shared;
     let http = &state.settings.http;
     let is_regular = shared.admission == Admission::Regular;
     let handshake_time = if is_regular { http.header_timeout } else { RESERVED_HEAD_TIME };
@@ -158,7 +160,8 @@ async fn serve_connection(
     let Some(socket) = opened else { return };
     let pace = Pace::new(http, state.clock);
     let socket = Sliced::new(socket, state.door.allowance());
-    let socket = WatchedIo::new(socket, Arc::clone(phase), http.header_timeout, pace);
+    let socket =
+        WatchedIo::new(socket, Arc::clone(phase), Arc::clone(hang_up), http.header_timeout, pace);
     let service = service_fn(|request| serve(&shared, request));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())

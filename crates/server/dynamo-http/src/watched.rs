@@ -4,17 +4,21 @@
 //! [`WatchedIo`] sits between the library and the socket, and replaces such a response by a
 //! problem. Such a response is the only one written while no handler has a request, and
 //! [`ConnectionPhase`] tracks that.
+//!
+//! The library does not read while a request is being served, so the wrapper also detects when the
+//! client of a long poll closes its connection.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use dynamo_service::pace::Pace;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Notify;
 use tokio::time::Sleep;
 
 use crate::problem::{Problem, ProblemKind};
@@ -68,6 +72,28 @@ impl ConnectionPhase {
     }
 }
 
+/// Tells a long poll that its client has closed the connection, or at least its sending side.
+#[derive(Debug, Default)]
+pub(crate) struct HangUp {
+    is_awaited: AtomicBool,
+    noticed: Notify,
+}
+
+impl HangUp {
+    /// Completes once the client has hung up.
+    pub(crate) async fn noticed(&self) {
+        struct Awaited<'a>(&'a AtomicBool);
+        impl Drop for Awaited<'_> {
+            fn drop(&mut self) {
+                self.0.store(false, Ordering::Relaxed);
+            }
+        }
+        self.is_awaited.store(true, Ordering::Relaxed);
+        let _awaited = Awaited(&self.is_awaited);
+        self.noticed.notified().await;
+    }
+}
+
 /// The body of a response. The request counts as being served until the library drops the body:
 /// the library also flushes between chunks, and such a flush does not end the response.
 pub(crate) struct WatchedBody {
@@ -105,6 +131,9 @@ impl Drop for WatchedBody {
 pub(crate) struct WatchedIo<T> {
     socket: T,
     phase: Arc<ConnectionPhase>,
+    hang_up: Arc<HangUp>,
+    /// A byte of the next request, which was read while looking for a hang-up.
+    read_ahead: Option<u8>,
     /// The problem to write in place of a bare refusal; empty without one.
     substitute: Vec<u8>,
     substituted: usize,
@@ -122,18 +151,40 @@ impl<T> WatchedIo<T> {
     pub(crate) fn new(
         socket: T,
         phase: Arc<ConnectionPhase>,
+        hang_up: Arc<HangUp>,
         head_timeout: Duration,
         pace: Pace,
     ) -> Self {
         Self {
             socket,
             phase,
+            hang_up,
+            read_ahead: None,
             substitute: Vec::new(),
             substituted: 0,
             head_timeout,
             head_timer: None,
             pace,
             is_flushing: false,
+        }
+    }
+}
+
+impl<T: AsyncRead + Unpin> WatchedIo<T> {
+    /// Looks for the end of the client's data, if a long poll waits for it. A client that has sent
+    /// a further request is taken to be alive.
+    fn watch_for_hang_up(&mut self, cx: &mut Context<'_>) {
+        if !self.hang_up.is_awaited.load(Ordering::Relaxed) || self.read_ahead.is_some() {
+            return;
+        }
+        let mut byte = [0];
+        let mut buffer = ReadBuf::new(&mut byte);
+        if Pin::new(&mut self.socket).poll_read(cx, &mut buffer).is_ready() {
+            // A failed read counts as a hang-up. Writing the response then reports the failure.
+            self.read_ahead = buffer.filled().first().copied();
+            if self.read_ahead.is_none() {
+                self.hang_up.noticed.notify_one();
+            }
         }
     }
 }
@@ -225,7 +276,13 @@ impl<T: AsyncRead + Unpin> AsyncRead for WatchedIo<T> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let read = Pin::new(&mut self.socket).poll_read(cx, buffer);
+        let read = match self.read_ahead.take_if(|_| buffer.remaining() > 0) {
+            Some(byte) => {
+                buffer.put_slice(&[byte]);
+                Poll::Ready(Ok(()))
+            }
+            None => Pin::new(&mut self.socket).poll_read(cx, buffer),
+        };
         if buffer.filled().len() > before {
             self.phase.change(IDLE, READING_HEAD);
         }
@@ -244,7 +301,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for WatchedIo<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
+impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -275,6 +332,8 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // The library flushes after each poll of a handler, even if it has written nothing.
+        self.watch_for_hang_up(cx);
         ready!(self.poll_substitute(cx))?;
         // TLS buffers the end of a response, so a slow peer can also stall the flush.
         let Poll::Ready(flushed) = Pin::new(&mut self.socket).poll_flush(cx) else {

@@ -28,6 +28,7 @@ use dynamo_types::Instant;
 use crate::links::{ClientLink, Links};
 use crate::older_clients;
 use crate::peers::Peers;
+use crate::waiters::is_long_poll;
 pub(crate) use pipelines::{Exit, Pipelines, ReplySize};
 use replies::Encoding;
 
@@ -78,6 +79,10 @@ struct AuditNote {
 }
 
 impl Call {
+    pub(crate) fn is_disconnected(&self, links: &Links) -> bool {
+        links.client(self.link).is_none()
+    }
+
     pub(crate) fn is_bulk(&self) -> bool {
         self.id & BULK_ID_BIT != 0
     }
@@ -166,7 +171,7 @@ impl NativeServer {
             forbidden(&request)
         } else if matches!(request.plain(), Request::Revoke { key, .. } if *key == client.key) {
             own_revocation()
-        } else if !may_wait(&request) && call.ticket.take_place(&client.places).is_err() {
+        } else if !is_long_poll(&request) && call.ticket.take_place(&client.places).is_err() {
             links.counters.client_requests_over_cap += 1;
             overloaded()
         } else if !has_room {
@@ -177,11 +182,6 @@ impl NativeServer {
         self.reply(links, call, refusal);
         None
     }
-}
-
-/// A follower that waits takes no place from its client's other requests. The state machine bounds such waits.
-fn may_wait(request: &Request) -> bool {
-    matches!(request.plain(), Request::Changes(follower) if follower.wait_ms > 0)
 }
 
 /// An update's size is about its frame plus twelve bytes for each element of a list. Decoded, such an

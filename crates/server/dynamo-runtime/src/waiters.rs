@@ -1,13 +1,19 @@
 //! The clients that wait for replies of the state machine.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
 use dynamo_service::input::ReplyTo;
+use dynamo_types::Instant;
 use dynamo_types::id_map::IdMap;
 
+use crate::links::Links;
 use crate::native::Call;
+
+/// How often the event loop looks for long polls whose clients have disconnected.
+const LONG_POLL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A client that waits for a reply.
 #[derive(Debug)]
@@ -25,6 +31,9 @@ pub(crate) enum Waiter {
 pub(crate) struct Waiters {
     next: u64,
     waiting: IdMap<ClientId, Waiter>,
+    /// The waiting clients whose requests are long polls.
+    long_polls: BTreeSet<ClientId>,
+    next_check: Option<Instant>,
 }
 
 impl Waiters {
@@ -38,7 +47,28 @@ impl Waiters {
 
     /// Removes the client that waits under this id.
     pub(crate) fn take(&mut self, client: ClientId) -> Option<Waiter> {
+        self.long_polls.remove(&client);
         self.waiting.remove(&client)
+    }
+
+    /// Marks a request as a long poll. It may need the slot of an abandoned one, so a check is now due.
+    pub(crate) fn note_long_poll(&mut self, client: ClientId) {
+        self.long_polls.insert(client);
+        self.next_check = None;
+    }
+
+    /// The long polls whose clients have disconnected, if a check is due.
+    pub(crate) fn abandoned_long_polls(&mut self, links: &Links, now: Instant) -> Vec<ClientId> {
+        if self.long_polls.is_empty() || self.next_check.is_some_and(|at| now < at) {
+            return Vec::new();
+        }
+        self.next_check = Some(now + LONG_POLL_CHECK_INTERVAL);
+        let is_gone = |client: &ClientId| match self.waiting.get(client) {
+            Some(Waiter::Task(answer)) => answer.is_closed(),
+            Some(Waiter::Native(call)) => call.is_disconnected(links),
+            None => false,
+        };
+        self.long_polls.iter().copied().filter(is_gone).collect()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -51,4 +81,9 @@ pub(crate) fn wait_max(request: &mut Request, default_timeout: Duration) -> Dura
     // The state machine must see a timeout of 0, to call it invalid.
     let own = request.options_mut().and_then(|options| options.timeout_ms).filter(|ms| *ms > 0);
     own.map_or(default_timeout, |ms| default_timeout.min(Duration::from_millis(ms.into())))
+}
+
+/// Whether the request waits for a change in a change feed. The state machine bounds such requests.
+pub(crate) fn is_long_poll(request: &Request) -> bool {
+    matches!(request.plain(), Request::Changes(feed) if feed.wait_ms > 0)
 }

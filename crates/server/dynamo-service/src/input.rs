@@ -67,6 +67,12 @@ impl ReplyTo {
         self.end(Ok(reply))
     }
 
+    /// Whether the task that asked has stopped waiting for the reply.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        matches!(&self.0, Some(Receiver::Task(task)) if task.is_closed())
+    }
+
     fn end(&mut self, result: Result<Reply, AskError>) -> Result<(), ClientGone> {
         match self.0.take().ok_or(ClientGone)? {
             Receiver::Task(task) => task.send(result).map_err(|_| ClientGone),

@@ -145,6 +145,42 @@ fn a_wait_outlasts_the_timeouts_takes_no_place_and_ends_with_its_key() {
 }
 
 #[tokio::test]
+async fn a_closed_connection_ends_its_wait() {
+    let cluster = alone("");
+    let cursor = turn_on(cluster.http(1), "b");
+    let waiting = || cluster.metric(1, "dynamo_requests_waiting");
+    let before = waiting();
+    let mut native = NativeClient::of_role(&cluster, "read").await;
+    let mut wait = FeedRequest::new(name("k").bucket, None);
+    wait.wait_ms = 50_000;
+    native.send(1, Request::Changes(wait));
+    assert!(matches!(native.ask(2, Request::Cluster).await, Reply::Cluster(_)));
+    let connection = begin_wait(&cluster, &format!("cursor={cursor}"));
+    assert_eq!(waiting(), before + 2);
+
+    drop(connection);
+    native.close().await;
+    // This gives up long before the waits would end by themselves.
+    until("no request waits", || waiting() == before);
+}
+
+#[test]
+fn a_wait_is_answered_after_a_half_close_and_before_a_pipelined_request() {
+    let cluster = alone("");
+    let query = format!("cursor={}", turn_on(cluster.http(1), "b"));
+    let mut half_closed = begin_wait(&cluster, &query);
+    half_closed.finish_sending();
+    assert_eq!(half_closed.response().json()["keys"], json!([]));
+
+    until("no request waits", || cluster.metric(1, "dynamo_requests_waiting") == 0);
+    let mut pipelined = begin_wait(&cluster, &query);
+    pipelined.send("GET /v1/kv/b/k HTTP/1.1\r\n\r\n");
+    write(cluster.http(1), "PUT", "b/k");
+    assert_eq!(pipelined.response().json()["keys"], json!(["k"]));
+    assert_eq!(pipelined.response().text(), "v");
+}
+
+#[tokio::test]
 async fn a_stop_ends_all_waits_at_once() {
     let mut cluster = alone("timing.shutdown_grace = '1h'\nnative.requests_max = 1");
     turn_on(cluster.http(1), "b");

@@ -46,9 +46,9 @@ impl Response {
     }
 }
 
-trait Stream: Read + Write + Send {}
+trait Stream: Read + Write + Send + std::any::Any {}
 
-impl<T: Read + Write + Send> Stream for T {}
+impl<T: Read + Write + Send + 'static> Stream for T {}
 
 /// A connection that is kept alive.
 pub(crate) struct Connection {
@@ -83,6 +83,12 @@ impl Connection {
     /// Sends bytes as they are.
     pub(crate) fn send(&mut self, bytes: impl AsRef<[u8]>) {
         self.stream.write_all(bytes.as_ref()).unwrap();
+    }
+
+    /// Closes the sending side of a connection without TLS.
+    pub(crate) fn finish_sending(&self) {
+        let socket = (&*self.stream as &dyn std::any::Any).downcast_ref::<TcpStream>().unwrap();
+        socket.shutdown(std::net::Shutdown::Write).unwrap();
     }
 
     /// Sends a request with a body if there is one.

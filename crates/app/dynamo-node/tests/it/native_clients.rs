@@ -46,7 +46,7 @@ fn bind_knowing(
 }
 
 pub(crate) struct NativeClient {
-    _endpoint: Endpoint,
+    endpoint: Endpoint,
     events: Events,
     link: Link,
     unread: VecDeque<Bytes>,
@@ -67,7 +67,11 @@ impl NativeClient {
     async fn connect(cluster: &Cluster, number: usize, identity: Identity) -> Self {
         let (endpoint, events) = bind(cluster, identity, Vec::new());
         let link = endpoint.dial(cluster.quic(number), None).await.unwrap();
-        Self { _endpoint: endpoint, events, link, unread: VecDeque::new() }
+        Self { endpoint, events, link, unread: VecDeque::new() }
+    }
+
+    pub(crate) async fn close(self) {
+        self.endpoint.shutdown().await;
     }
 
     pub(crate) fn send(&self, id: u64, request: Request) {
@@ -176,7 +180,7 @@ async fn extras_grant_no_permission_and_never_reach_a_client_of_an_older_release
     let identity = certified(&cluster, Role::Client, "old");
     let (endpoint, events) = bind_knowing(Format(2), &cluster, identity, Vec::new());
     let link = endpoint.dial(cluster.quic(1), None).await.unwrap();
-    let mut old = NativeClient { _endpoint: endpoint, events, link, unread: VecDeque::new() };
+    let mut old = NativeClient { endpoint, events, link, unread: VecDeque::new() };
     assert!(matches!(old.ask(1, Request::ListBuckets).await, Reply::Buckets(_)));
 }
 

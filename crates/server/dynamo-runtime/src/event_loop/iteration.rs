@@ -26,7 +26,7 @@ use super::{Arrived, Sources, status};
 use crate::effect_executor::{EffectExecutor, Purpose, ScanRequest};
 use crate::native;
 use crate::survey::{Shell, Survey, Viewer};
-use crate::waiters::Waiter;
+use crate::waiters::{Waiter, is_long_poll};
 
 /// A large batch makes good use of its sync, but an iteration must end within a few milliseconds,
 /// because the socket tasks may share its thread.
@@ -204,14 +204,25 @@ impl<'a> Iteration<'a> {
         if let Request::Measurements { bucket } = request {
             return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
         }
-        let Self { node, executor, .. } = self;
         let is_bulk = matches!(&waiter, Waiter::Native(call) if call.is_bulk());
-        let client = executor.waiters.add(waiter);
+        let client = self.executor.waiters.add(waiter);
+        if is_long_poll(&request) {
+            self.executor.waiters.note_long_poll(client);
+            self.end_abandoned_long_polls();
+        }
+        let Self { node, executor, .. } = self;
         let refused_reads = executor.read_memory.refusals();
         let admit = if is_bulk { Admission::admit_bulk } else { Admission::admit };
         let verdict =
             admit(&mut executor.admission, node, self.now, client, request, refused_reads);
         self.apply_verdict(client, verdict);
+    }
+
+    fn end_abandoned_long_polls(&mut self) {
+        let EffectExecutor { waiters, links, .. } = self.executor;
+        for client in waiters.abandoned_long_polls(links, self.now.monotonic) {
+            self.node.abandon_feed_request(client);
+        }
     }
 
     fn apply_verdict(&mut self, client: ClientId, verdict: Verdict) {
@@ -263,6 +274,7 @@ impl<'a> Iteration<'a> {
 
     /// Starts the requests whose turn has come and fires due timers, then carries out all effects.
     pub(super) fn finish(&mut self) {
+        self.end_abandoned_long_polls();
         while let Some((client, verdict)) = self.executor.wide_requests.poll() {
             self.carry_out(client, verdict);
         }
