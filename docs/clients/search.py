@@ -26,6 +26,7 @@ from urllib.parse import quote
 from urllib.request import Request, urlopen
 
 WAIT_MS = 30_000
+MISSING_MAX = 1  # N minus a majority, for N = 3.
 SCHEMA = """
     PRAGMA journal_mode = WAL;
     CREATE TABLE IF NOT EXISTS progress (id INTEGER PRIMARY KEY CHECK (id = 1), cursor TEXT NOT NULL);
@@ -65,7 +66,12 @@ class Bucket:
     def changes(self, cursor: str | None, wait_ms: int = 0) -> Page:
         """Returns the keys that have changed since the cursor. Without one, the feed begins now."""
         after = f"&cursor={cursor}" if cursor else ""
-        page = self._json(f"/v1/changes/{self.name}?wait_ms={wait_ms}{after}")
+        for _ in self.nodes:
+            page = self._json(f"/v1/changes/{self.name}?wait_ms={wait_ms}{after}")
+            if page["missing"] <= MISSING_MAX:
+                break
+            # This node may be on the wrong side of a network partition, so try the next one.
+            self.nodes = [*self.nodes[1:], self.nodes[0]]
         return Page([decode_key(key) for key in page["keys"]], page["cursor"], page["more"])
 
     def majority(self) -> str:

@@ -24,6 +24,11 @@ impl PartitionTable {
         Some(Self { count, n, replicas: view.replicas, version: view.version })
     }
 
+    /// N minus a majority.
+    pub(crate) fn spare_replicas(&self) -> usize {
+        (self.n - 1) / 2
+    }
+
     /// The replicas of a key.
     pub(crate) fn replicas(&self, bucket: &Bucket, key: &Key) -> &[NodeId] {
         let partition = self.count.partition_of(Position::of(bucket, key));

@@ -83,6 +83,7 @@ impl Follower<'_> {
         if *follow {
             feed = feed.wait(FOLLOW_WAIT);
         }
+        let mut has_asked_again = false;
         loop {
             self.consumer.deliver(&page.keys).await?;
             self.has_begun = true;
@@ -90,7 +91,11 @@ impl Follower<'_> {
                 file.save(page.cursor)?;
             }
             if !page.more && !follow {
-                return Ok(());
+                // A page with keys may come from a partitioned node. The client then asks another node next.
+                let is_doubtful = page.missing > 0 && !page.keys.is_empty();
+                if !is_doubtful || std::mem::replace(&mut has_asked_again, true) {
+                    return Ok(());
+                }
             }
             page = self.next_page(&mut feed).await?;
         }

@@ -48,8 +48,8 @@ pub(crate) struct CallOptions {
     pub(crate) preferred: Option<NodeId>,
     /// The only node that may be asked.
     pub(crate) only: Option<NodeId>,
-    /// The node to ask only after all others.
-    pub(crate) avoided: Option<NodeId>,
+    /// The nodes to ask only after all others.
+    pub(crate) avoided: Vec<NodeId>,
     /// How long the nodes may hold the request back, in all attempts together. Both timeouts count
     /// from the end of this wait.
     pub(crate) wait: Duration,
@@ -159,7 +159,7 @@ impl Client {
         inner.budgets().earn();
 
         let (mut attempts, mut preferred) = (0, options.preferred);
-        let (mut asked, mut first_began) = (Vec::from_iter(options.avoided), None);
+        let (mut asked, mut first_began) = (options.avoided.clone(), None);
         loop {
             let Some(link) = self.reach_live(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
@@ -227,6 +227,12 @@ impl Inner {
 }
 
 impl Client {
+    /// Whether a change feed page lacks more logs than N minus a majority, so that its node may be
+    /// on the wrong side of a network partition.
+    pub(crate) fn lacks_too_many_logs(&self, missing: u32) -> bool {
+        missing as usize > self.inner.cluster.table().map_or(0, |table| table.spare_replicas())
+    }
+
     fn is_abroad(&self, node: NodeId) -> bool {
         self.zone.as_ref().is_some_and(|zone| !self.inner.cluster.is_in_zone(node, zone))
     }

@@ -19,6 +19,10 @@ use crate::{clock, retry};
 /// Nodes refuse a request that waits longer.
 const REQUEST_WAIT_MAX: Duration = Duration::from_millis(FEED_WAIT_MS_MAX as u64);
 
+/// How many further nodes one call asks because a page lacked too many logs. During an outage, all
+/// nodes return such pages.
+const FAILOVERS_MAX: usize = 3;
+
 /// A follower of a bucket's feed: pages of the keys that have changed since a cursor. The bucket
 /// needs [`Client::keep_changes`].
 ///
@@ -47,6 +51,8 @@ pub struct Changes {
     request: FeedRequest,
     wait: Duration,
     call: CallOptions,
+    /// The nodes whose last page lacked too many logs. It never lists all connected nodes.
+    partitioned: Vec<NodeId>,
 }
 
 impl Changes {
@@ -56,6 +62,7 @@ impl Changes {
             request: FeedRequest::new(bucket, None),
             wait: Duration::ZERO,
             call: CallOptions::default(),
+            partitioned: Vec::new(),
         }
     }
 
@@ -108,12 +115,15 @@ impl Changes {
     /// [`more`](FeedPage::more) is set. No key is skipped after an error, or if the caller drops the
     /// future.
     ///
+    /// If a node cannot read enough of the members' logs, the client moves to another node. It returns
+    /// such a page only if the page has keys, or if other nodes do no better.
+    ///
     /// # Errors
     /// See [`ChangesError`].
     pub async fn next_page(&mut self) -> Result<FeedPage, ChangesError> {
         self.check()?;
         let ends = self.client.deadline(Some(self.wait));
-        let (mut avoided, mut early_answers) = (None, 0);
+        let (mut stopping, mut early_answers) = (None, 0);
         loop {
             // Take a cursor before the first wait. Otherwise a retry would begin at a later time, and
             // miss the changes in between.
@@ -122,20 +132,67 @@ impl Changes {
                 Some(_) => ends.saturating_duration_since(began).min(REQUEST_WAIT_MAX),
                 None => Duration::ZERO,
             };
-            let (node, page) = self.ask(CallOptions { wait, avoided, ..self.call.clone() }).await?;
-            self.request.cursor = Some(page.cursor.clone());
+            let (node, page) = self.ask_with_failover(wait, stopping).await?;
             let now = clock::now();
             if !page.keys.is_empty() || now >= ends {
                 return Ok(page);
             }
             // A node that is stopping ends every wait at once. Go on at another node, after a pause.
-            avoided = (now < began + wait).then_some(node);
-            if avoided.is_some() {
+            stopping = (now < began + wait).then_some(node);
+            if stopping.is_some() {
                 early_answers += 1;
                 let pause = retry::pause(early_answers, Duration::ZERO, rand::random());
                 sleep_until(ends.min(now + pause)).await;
             }
         }
+    }
+
+    /// Fetches a page and keeps its cursor. Asks further nodes while the pages are empty and lack too
+    /// many logs, within the time that the first request had.
+    async fn ask_with_failover(
+        &mut self,
+        wait: Duration,
+        stopping: Option<NodeId>,
+    ) -> Result<(NodeId, FeedPage), ChangesError> {
+        let (waits_until, deadline) =
+            (clock::now() + wait, self.client.deadline(self.call.timeout) + wait);
+        let mut call = CallOptions { wait, ..self.call.clone() };
+        let (mut incomplete, mut failovers) = (None, 0);
+        loop {
+            call.avoided = self.partitioned.iter().copied().chain(stopping).collect();
+            let (node, page) = match self.ask(call.clone()).await {
+                Ok(answer) => answer,
+                // The next call reports the error if it persists.
+                Err(error) => return incomplete.ok_or(error),
+            };
+            self.request.cursor = Some(page.cursor.clone());
+            if !self.moves_on_after(node, &page)
+                || !page.keys.is_empty()
+                || failovers == FAILOVERS_MAX
+            {
+                return Ok((node, page));
+            }
+            let now = clock::now();
+            call.wait = waits_until.saturating_duration_since(now);
+            call.timeout = Some(deadline.saturating_duration_since(now + call.wait));
+            (incomplete, failovers) = (Some((node, page)), failovers + 1);
+        }
+    }
+
+    /// Notes whether a node's page lacks too many logs. Returns true if it does, and another node may
+    /// do better.
+    fn moves_on_after(&mut self, node: NodeId, page: &FeedPage) -> bool {
+        self.partitioned.retain(|other| *other != node);
+        if !self.client.lacks_too_many_logs(page.missing) {
+            return false;
+        }
+        let connected = self.client.connected_nodes();
+        self.partitioned.retain(|other| connected.contains(other));
+        self.partitioned.push(node);
+        if connected.iter().all(|other| self.partitioned.contains(other)) {
+            self.partitioned.clear();
+        }
+        !self.partitioned.is_empty()
     }
 
     /// Refuses a request that a node's decoder would reject, which would close the link.

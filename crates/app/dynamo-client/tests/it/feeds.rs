@@ -90,6 +90,32 @@ async fn a_long_wait_takes_several_requests_and_leaves_a_node_that_ends_it_early
     assert_ne!(asked[0].0, asked[1].0);
 }
 
+fn page_that_lacks(missing: u32) -> Behaviour {
+    let mut page = FeedPage::default();
+    (page.cursor, page.missing) = ("b".into(), missing);
+    Behaviour::Answer(Reply::Changes(page))
+}
+
+#[tokio::test]
+async fn a_node_that_lacks_most_logs_is_left_for_good() {
+    let complete = std::iter::repeat_with(|| page_that_lacks(0)).take(10);
+    let (cluster, client) =
+        patient([page_that_lacks(2)].into_iter().chain(complete).collect()).await;
+    let mut changes = client.changes(&object(0).0).after("a");
+    for _ in 0..10 {
+        assert_eq!(changes.next_page().await.unwrap().missing, 0);
+    }
+    let asked = asked(&cluster);
+    assert!(asked[1..].iter().all(|(node, _)| *node != asked[0].0), "{asked:?}");
+}
+
+#[tokio::test]
+async fn a_page_that_lacks_logs_is_returned_if_no_node_does_better() {
+    let (cluster, client) = patient(vec![page_that_lacks(2), page_that_lacks(2)]).await;
+    assert_eq!(client.changes(&object(0).0).after("a").next_page().await.unwrap().missing, 2);
+    assert_eq!(cursors(&cluster), ["a", "b"]);
+}
+
 #[tokio::test]
 async fn a_silent_node_is_given_up_only_after_the_wait() {
     let (cluster, client) = connected(2, in_turn(vec![Behaviour::Silence, page("b", 0)])).await;
