@@ -25,6 +25,7 @@ pub(crate) struct Report {
     pub(crate) ended: Option<String>,
     /// The N of the source cluster. Releases up to 0.1.4 recorded it only with bucket settings.
     pub(crate) replication: Option<u8>,
+    pub(super) final_cursors: manifest::FinalCursors,
     /// `None` without `--incremental`.
     pub(crate) link: Option<Link>,
     /// The checksum of the manifest's last line, by which the next backup names this one.
@@ -175,7 +176,8 @@ impl Report {
                         _ = self.orphans.insert(part.number, Orphan { part, last_bucket })
                     }
                 },
-                Ok(Entry::End { at, revocations, chain, replication }) => {
+                Ok(Entry::End { at, revocations, chain, replication, final_cursors }) => {
+                    self.final_cursors = final_cursors;
                     self.replication = replication.or(self.replication);
                     self.link = self.link.take().or(chain);
                     self.ended = Some(at);

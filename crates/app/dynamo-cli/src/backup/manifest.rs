@@ -1,5 +1,7 @@
 //! The manifest: one entry a line, each with a checksum that also covers all lines before it.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context as _, ensure};
 use dynamo_client::{Bucket, Revocation};
 use dynamo_types::Format;
@@ -39,8 +41,15 @@ pub(crate) enum Entry {
         /// The cluster's N. Releases up to 0.1.4 neither write nor read it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         replication: Option<u8>,
+        /// Releases up to 0.1.4 neither write nor read these.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        final_cursors: FinalCursors,
     },
 }
+
+/// For each bucket name, a change feed cursor that was taken after the bucket's last read, or `None` if
+/// the feed gave none. If the feed can continue from it, no value in the backup has been rolled back.
+pub(crate) type FinalCursors = BTreeMap<String, Option<String>>;
 
 /// Precedes the parts of a bucket. Released programs refuse unknown fields in `settings`, but not beside it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -25,6 +25,8 @@ pub(crate) struct Plan {
     pub(crate) link: Link,
     /// The buckets of the parent, each with its cursor or with the reason to save it in full.
     pub(crate) cursors: BTreeMap<Bucket, Result<String, &'static str>>,
+    /// The cursors that the parent took after reading each bucket.
+    pub(crate) final_cursors: manifest::FinalCursors,
     /// The buckets that the last backup has saved or selected, even if a new chain begins.
     pub(crate) last_buckets: BTreeSet<Bucket>,
 }
@@ -144,13 +146,15 @@ fn continued(
         (bucket, cursor)
     });
     let link = Link { number, first: link.first, parent: Some(newest.last_check) };
-    Ok(Some(Plan { link, cursors: cursors.collect(), ..Plan::full(number) }))
+    let (cursors, final_cursors) = (cursors.collect(), newest.final_cursors);
+    Ok(Some(Plan { link, cursors, final_cursors, ..Plan::full(number) }))
 }
 
 impl Plan {
     fn full(number: u64) -> Self {
         let link = Link { number, first: number, parent: None };
-        Self { link, cursors: BTreeMap::new(), last_buckets: BTreeSet::new() }
+        let (cursors, final_cursors, last_buckets) = Default::default();
+        Self { link, cursors, final_cursors, last_buckets }
     }
 }
 

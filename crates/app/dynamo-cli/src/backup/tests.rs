@@ -291,6 +291,7 @@ fn parts_without_labels_are_salvaged_behind_a_damaged_line_but_never_into_anothe
         }
     }
     entries.push(Entry::End {
+        final_cursors: Default::default(),
         at: String::new(),
         revocations: Vec::new(),
         chain: None,

@@ -39,6 +39,7 @@ pub(crate) struct Writer {
     cluster: String,
     link: Option<Link>,
     replication: Option<Replication>,
+    final_cursors: manifest::FinalCursors,
     place: Place,
     saved: Saved,
 }
@@ -56,7 +57,9 @@ impl Writer {
         let (cluster, only) = (cluster.to_string(), only.iter().map(Bucket::to_string).collect());
         let (text, manifest) = folder.open_manifest()?;
         let (place, saved) = (Place::default(), Saved::default());
-        let mut writer = Self { folder, manifest, cluster, link, replication: None, place, saved };
+        let (replication, final_cursors) = Default::default();
+        let mut writer =
+            Self { folder, manifest, cluster, link, replication, final_cursors, place, saved };
         if let Some(earlier) = unfinished_start(&text)? {
             ensure!(
                 earlier.cluster == writer.cluster,
@@ -142,6 +145,11 @@ impl Writer {
         self.append(&Entry::Part(part), bytes)
     }
 
+    /// Records the cursor that follows the last read of the bucket that was begun last.
+    pub(crate) fn end_bucket(&mut self, final_cursor: Option<String>) {
+        self.final_cursors.insert(self.saved.heading.name.clone(), final_cursor);
+    }
+
     pub(crate) fn finish(&mut self, revocations: Vec<SavedRevocation>) -> anyhow::Result<()> {
         // A backup may take hours, in which a job that tidies up can remove its first files.
         let stored = part::stored(&*self.folder)?;
@@ -150,8 +158,9 @@ impl Writer {
             ensure!(stored.get(&number) == Some(bytes), "{name} was removed or changed meanwhile");
         }
         let (chain, replication) = (self.link.clone(), self.replication.map(Replication::get));
+        let (at, final_cursors) = (super::now(), std::mem::take(&mut self.final_cursors));
         let line =
-            self.encode(&Entry::End { at: super::now(), revocations, chain, replication })?;
+            self.encode(&Entry::End { at, revocations, chain, replication, final_cursors })?;
         self.manifest.finish(&line)
     }
 

@@ -38,6 +38,8 @@ const WAITING_STEPS_MAX: usize = 1;
 enum Step {
     Bucket(Heading),
     Part(Draft),
+    /// Follows the last part of a bucket whose heading has a cursor.
+    FinalCursor(Option<String>),
     Finish(Vec<SavedRevocation>),
 }
 
@@ -241,6 +243,7 @@ fn write(mut writer: Writer, mut steps: mpsc::Receiver<Step>) -> anyhow::Result<
         match step {
             Step::Bucket(heading) => writer.begin_bucket(heading)?,
             Step::Part(draft) => writer.add_part(draft)?,
+            Step::FinalCursor(cursor) => writer.end_bucket(cursor),
             Step::Finish(revocations) => writer.finish(revocations)?,
         }
     }

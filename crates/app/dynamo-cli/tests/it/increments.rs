@@ -48,6 +48,15 @@ fn a_key_that_the_listing_misses_is_in_the_next_backup() {
 }
 
 #[test]
+fn a_revert_to_a_snapshot_from_during_the_last_backup_causes_a_full_one() {
+    let store = store_with_feed();
+    store.add_after_next_read("b", "first", "2");
+    assert_says(&back_up(&store, &[]), 0, "saved 1 object in");
+    store.revert_last_feed_entry();
+    assert_says(&back_up(&store, &[]), 0, "b is saved in full: changes may be missing");
+}
+
+#[test]
 fn a_resumed_backup_keeps_nothing_that_was_read_with_the_r_of_an_old_n() {
     let store = with_feed(FakeStore::start(3));
     store.change_n_at_next_get(3);

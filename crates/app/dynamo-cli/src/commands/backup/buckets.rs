@@ -51,6 +51,9 @@ impl Backup<'_> {
             let (details, keys) =
                 (self.metadata.settings(bucket).await?, Keys::ListedAfter(earlier.key));
             self.save_objects(&details, keys).await?;
+            if earlier.heading.cursor.is_some() {
+                self.save_final_cursor(bucket).await?;
+            }
         }
         for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
             let details = self.metadata.settings(bucket).await?;
@@ -59,8 +62,12 @@ impl Backup<'_> {
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
             heading.changes_ms = details.retention.map(|it| it.milliseconds().into());
             let keys = self.choose_keys(&details, &mut heading).await;
+            let has_cursor = heading.cursor.is_some();
             self.send(Step::Bucket(heading)).await?;
             self.save_objects(&details, keys).await?;
+            if has_cursor {
+                self.save_final_cursor(bucket).await?;
+            }
         }
         self.send(Step::Finish(self.metadata.revocations().await?.known)).await
     }
@@ -94,14 +101,24 @@ impl Backup<'_> {
         }
         // The cursor comes before the listing, so the next backup has every write that this one misses.
         if details.retention.is_some() {
-            match feed::cursor(self.client, bucket, self.patience).await {
-                Ok(cursor) => heading.cursor = Some(cursor),
-                Err(error) => warn(format!(
-                    "the feed of {bucket} gives no cursor, so the next backup saves it in full: {error}"
-                )),
-            }
+            heading.cursor = self.new_cursor(bucket).await;
         }
         Keys::ListedAfter(None)
+    }
+
+    async fn new_cursor(&self, bucket: &Bucket) -> Option<String> {
+        let warn = |error| {
+            self.progress.note(&format!(
+                "warning: the feed of {bucket} gives no cursor, so the next backup saves it in full: {error}"
+            ));
+        };
+        feed::cursor(self.client, bucket, self.patience).await.map_err(warn).ok()
+    }
+
+    /// The reads may have returned writes that follow the heading's cursor. If the volumes are reverted
+    /// to a snapshot from in between, only this later cursor is lost.
+    async fn save_final_cursor(&self, bucket: &Bucket) -> anyhow::Result<()> {
+        self.send(Step::FinalCursor(self.new_cursor(bucket).await)).await
     }
 
     /// The error is the reason to save the bucket in full.
@@ -112,6 +129,10 @@ impl Backup<'_> {
     ) -> Result<ChangedKeys, String> {
         retention.ok_or("it has no feed, which `dynamo bucket set --changes-seconds` turns on")?;
         let cursor = plan.cursors.get(bucket).ok_or("the last backup does not have it")?.clone()?;
+        if let Some(last) = plan.final_cursors.get(&bucket.to_string()) {
+            let last = last.as_deref().ok_or("the last backup has no cursor of its feed")?;
+            feed::check_cursor(self.client, (bucket, last), self.patience).await?;
+        }
         feed::changed_keys(self.client, (bucket, &cursor), self.replication, self.patience).await
     }
 

@@ -35,6 +35,16 @@ pub(super) async fn cursor(
     Ok(next_page(&mut client.changes(bucket), patience.min(SHORT_PATIENCE)).await?.cursor)
 }
 
+/// Checks that the feed can continue from a cursor. The error is the reason to save the bucket in full.
+pub(super) async fn check_cursor(
+    client: &Client,
+    (bucket, cursor): (&Bucket, &str),
+    patience: Duration,
+) -> Result<(), String> {
+    let mut changes = client.changes(bucket).after(cursor).page_size(1);
+    next_page(&mut changes, patience).await.map(drop).map_err(reason_of)
+}
+
 /// Reads a feed to its end. The error is the reason to save the bucket in full.
 pub(super) async fn changed_keys(
     client: &Client,

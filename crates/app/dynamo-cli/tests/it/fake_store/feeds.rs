@@ -29,6 +29,11 @@ impl FakeStore {
         feeds.trimmed = feeds.log.len();
     }
 
+    /// Undoes the last entry of the log, as a revert to a snapshot does. Cursors beyond it are lost.
+    pub(crate) fn revert_last_feed_entry(&self) {
+        self.store.lock().unwrap().feeds.log.pop().unwrap();
+    }
+
     /// Removes a bucket's settings, and with them its feed.
     pub(crate) fn remove_settings(&self, bucket: &str) {
         let (mut store, bucket) =
@@ -91,7 +96,7 @@ impl Feeds {
         let Some(start) = start else {
             return refused(FeedRefusal::InvalidCursor, "the cursor is damaged");
         };
-        if start < self.trimmed {
+        if start < self.trimmed || start > self.log.len() {
             return refused(FeedRefusal::Lost, "changes may be missing");
         }
         let mut unread = (self.log.iter().enumerate().skip(start))
