@@ -276,11 +276,16 @@ impl Acceptor {
         self.learn(register);
         let holders = self.state.register.settled_set();
         let Memory::Asking { told } = &mut self.state.memory else { return };
-        if !holders.contains(from) || from == self.node || !told.insert(from) {
+        if !holders.contains(from) || from == self.node {
             return;
         }
+        // A repeated answer is evaluated too. The set may have shrunk since the first one, so that the
+        // members that have already answered are now its majority.
+        let is_first_answer = told.insert(from);
         // Forget members of an earlier set, so that those of the present one count.
+        let count = told.len();
         told.retain(|node| holders.contains(*node));
+        let has_changed = is_first_answer || told.len() < count;
         // With one or two replicas, the one that has answered is in every majority. It knows everything
         // that this node has forgotten, and nothing was decided without it.
         let other_is_in_all = holders.len() <= 2;
@@ -291,6 +296,8 @@ impl Acceptor {
             if planted(PlantedBug::ForgetfulVotesOnceTold) {
                 self.state.memory = Memory::Whole;
             }
+        } else if !has_changed {
+            return;
         }
         self.store();
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use dynamo_coordination::put::Placement;
 use dynamo_register::requests::{self, CopyOf, holds_leftovers, read_set, write_sets};
 use dynamo_register::{
-    Acceptor, AcceptorEffect, AcceptorState, Admission, Answer, Driver, DriverEffect, Goal,
+    Acceptor, AcceptorEffect, AcceptorState, Admission, Answer, Driver, DriverEffect, Goal, Memory,
     Register, Request, Stage, Vote,
 };
 use dynamo_ring::ReplicaSet;
@@ -265,6 +265,31 @@ fn history_21_a_member_that_forgot_its_votes_waits_for_the_next_epoch() {
     ask(&mut member, Request::Learn(renewed));
     assert!(member.takes_part());
     assert_eq!(member.admit(&renewed), Admission::Now);
+}
+
+#[test]
+fn members_that_answered_before_their_set_shrank_count_as_its_majority() {
+    let first_nodes = |n| ReplicaSet::new(&Vec::from_iter((0..n).map(NodeId))).unwrap();
+    // Node 0 has lost its disk, and the nodes from `survivors` on are dead.
+    for (n, survivors) in [(3, 2), (4, 2), (4, 3), (5, 3), (6, 4), (7, 4)] {
+        let before = Register::first(first_nodes(n));
+        let mut member = Acceptor::after_rollback(NodeId(0), AcceptorState::new(before));
+        let answer_all = |member: &mut Acceptor, register: &Register| {
+            (1..survivors).for_each(|from| member.told(NodeId(from), register));
+        };
+        answer_all(&mut member, &before);
+        ask(&mut member, Request::Learn(before));
+        answer_all(&mut member, &before);
+        assert!(matches!(member.state().memory, Memory::Asking { .. }), "a member counts once");
+        assert!(member.is_synced(), "an answer that changes nothing causes no store");
+
+        let forced = Register::force_any_size(&[before], first_nodes(survivors), &[].into());
+        let forced = forced.unwrap().register;
+        answer_all(&mut member, &forced);
+        assert_eq!(member.takes_part(), survivors == 2, "the force may be older than the loss");
+        member.learn(&Register { epoch: forced.epoch.next(), ..forced });
+        assert!(member.takes_part(), "from {n} to {survivors} replicas");
+    }
 }
 
 #[test]

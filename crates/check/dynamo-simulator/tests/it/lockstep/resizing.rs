@@ -313,6 +313,32 @@ fn force_lowers_n_if_fewer_nodes_remain() {
 }
 
 #[test]
+fn a_new_disk_is_refilled_after_a_force_to_fewer_copies() {
+    for (n, survivors, lower) in [(4, 3, 3), (4, 3, 1), (3, 2, 2), (5, 3, 3), (6, 4, 3)] {
+        let mut script = cluster(n, n, n);
+        let [a, b] = [1, 2].map(node);
+        script.write(a, "k", "v", &[]);
+        script.wait(15 * SECOND);
+        let dead = Vec::from_iter((survivors + 1..=n).map(node));
+        dead.iter().for_each(|host| script.isolate(*host, true));
+        script.lose_disks(&[b]);
+        script.wait(20 * SECOND);
+        assert_eq!(script.node(b).forgotten_promises().count(), 1, "too few replicas answer");
+
+        committed(&script.force_resize(a, &dead, Some(lower)));
+        script.await_rest_of(&Vec::from_iter((1..=survivors).map(node)), MINUTE);
+        let holders = script.replica_set(a, PARTITION);
+        assert_eq!(holders.len(), usize::from(lower));
+        assert!(holders.iter().all(|host| script.has_row(*host, "k")), "from {n} to {lower}");
+        assert_eq!(strict_get(&mut script, b).unwrap(), ["v"]);
+        script.wait(10 * SECOND);
+        let begun = script.counters(b).moves_begun;
+        script.wait(MINUTE);
+        assert_eq!(script.counters(b).moves_begun, begun, "the transfers have ended");
+    }
+}
+
+#[test]
 fn history_147_the_member_that_stayed_notices_a_disk_from_before_the_shrinking() {
     let mut script = cluster(3, 3, 3);
     committed(&script.resize(node(1), &[], 1));
