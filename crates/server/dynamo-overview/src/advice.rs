@@ -24,7 +24,7 @@ pub enum Remedy {
     Start,
     /// Wait until the replicas have caught up.
     Wait,
-    /// Let a new node take the place of a dead one.
+    /// Let a new node take the place of one that is dead or cannot recover.
     Replace,
     /// Let a new node with a larger disk take over from a running one.
     Enlarge,

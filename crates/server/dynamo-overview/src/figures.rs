@@ -43,6 +43,8 @@ pub struct Figures {
     /// Partitions that the member has not compared with another replica since their link came up.
     pub uncompared_partitions: u64,
     pub unsettled_partitions: Backlog,
+    /// Partitions whose transfer the member keeps starting again.
+    pub restarting_transfers: u64,
     /// By how much the member's oldest settled point is older than its settling period.
     pub settling_overdue_seconds: u64,
     /// The first keys of which another replica holds another value under the same dot, as `bucket/key`.

@@ -10,7 +10,7 @@ use dynamo_membership::gossip::MEMBERS_JOINED_MAX;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::advice::Command;
+use crate::advice::{Command, Remedy};
 use crate::facts::{Facts, Time};
 use crate::figures::{DIVERGENT_KEYS_MAX, Figures};
 use crate::reach::Quorum;
@@ -86,6 +86,7 @@ impl Judge<'_> {
             self.hint_space_low(),
             self.handoff_stalled(),
             self.transfer_stalled(),
+            self.transfer_restarts(),
             self.disk_low(),
             self.refill_stalled(),
             self.expiry_stalled(),
@@ -326,6 +327,37 @@ impl Judge<'_> {
                 },
                 since: Some(self.facts.time.before(seconds)),
                 commands: self.bring_back(self.away().find(|node| awaited.contains(&&*node.name))),
+            }
+        })
+    }
+
+    /// Transfers that end without effect look like progress to `transfer_stalled`.
+    fn transfer_restarts(&self) -> Option<Finding> {
+        let (member, figures) = self.facts.reports().max_by_key(|(_, f)| f.restarting_transfers)?;
+        (figures.restarting_transfers > 0).then(|| {
+            let name = &member.name;
+            // Only a node that cannot recover its own copies is itself the likely cause.
+            let is_recovering =
+                figures.incomplete_partitions.count > 0 || !figures.forgotten_promises.is_empty();
+            let commands = match self.away().next() {
+                None if is_recovering => vec![self.facts.tools.advise(
+                    Remedy::Replace,
+                    &format!("If this continues, replace {name}"),
+                    &["commit", "--replace", &format!("{name}=NEW")],
+                )],
+                None => vec![self.wait_for_network()],
+                away => self.bring_back(away),
+            };
+            Finding {
+                level: Level::Look,
+                kind: "transfer_restarts",
+                title: format!(
+                    "{name} keeps restarting the transfer of {}",
+                    count(figures.restarting_transfers, "partition")
+                ),
+                detail: "Check the logs for nodes that repeatedly disconnect or lose data.".into(),
+                since: None,
+                commands,
             }
         })
     }

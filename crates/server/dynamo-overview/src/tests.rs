@@ -317,6 +317,23 @@ fn each_rule_applies_from_its_threshold_on() {
 }
 
 #[test]
+fn restarting_transfers_are_a_finding_whose_remedy_depends_on_the_cause() {
+    let remedy = |cause: fn(&mut Facts)| {
+        let overview = six_nodes(|facts| {
+            figures(facts, 2).restarting_transfers = 32;
+            cause(facts);
+        });
+        let finding = overview.findings.iter().find(|it| it.kind == "transfer_restarts").unwrap();
+        assert_eq!(finding.title, "node-2 keeps restarting the transfer of 32 partitions");
+        finding.commands[0].remedy
+    };
+    assert_eq!(remedy(|_| {}), Some(Remedy::Wait));
+    assert_eq!(remedy(|facts| kill(facts, 5)), Some(Remedy::Start));
+    let refill = |facts: &mut Facts| figures(facts, 2).incomplete_partitions.count = 32;
+    assert_eq!(remedy(refill), Some(Remedy::Replace));
+}
+
+#[test]
 fn silence_is_a_finding_unless_the_release_cannot_answer() {
     let without_figures = |change: fn(&mut Facts)| {
         six_nodes(|facts| {

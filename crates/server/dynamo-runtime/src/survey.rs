@@ -229,6 +229,7 @@ impl Survey {
             linearizable_requests: shell.node.counters().linearizable_requests,
             incomplete_copies: Some(shell.node.incomplete_copies().collect()),
             forgotten_promises: shell.node.forgotten_promises().collect(),
+            restarting_transfers: shell.node.restarting_transfers() as u64,
             uncompared_partitions: shell.node.uncompared_partitions() as u64,
             settling_overdue_seconds: overdue.as_secs(),
             zones: crate::zones::views(self.own, shell.node, shell.links),

@@ -43,6 +43,7 @@ mod sites;
 mod slow_disks;
 mod steering;
 mod stores;
+mod transfer_restarts;
 mod twins;
 pub(crate) mod updates;
 mod version_skew;

@@ -99,6 +99,9 @@ pub(crate) struct TransfersState {
     /// When each reconfiguration last made progress. A change need not be progress: two drivers
     /// that outbid each other change the configuration forever.
     progressed_at: BTreeMap<PartitionId, Instant>,
+    /// How many reconfigurations this node has begun since a partition last needed none, and when it
+    /// began the latest. At most one entry for each partition.
+    attempts: BTreeMap<PartitionId, (u32, Instant)>,
     /// When other replicas last asked for a partition's configuration in its present epoch. At most
     /// one entry for each replica of each partition.
     asked_at: BTreeMap<PartitionId, BTreeMap<NodeId, Instant>>,
@@ -208,11 +211,11 @@ impl Transfers<'_> {
                 self.exchange_for_transfer(*id);
                 self.tell_progress(*id);
             }
-            self.state.needs_review = !moving.is_empty()
-                || count.partitions().any(|id| {
-                    !self.placement.is_settled(self.registers, id)
-                        || self.facts().needs_next_epoch(id)
-                });
+            let mut attempts = core::mem::take(&mut self.state.attempts);
+            attempts.retain(|id, _| self.facts().is_unfinished(*id));
+            self.state.attempts = attempts;
+            self.state.needs_review =
+                !moving.is_empty() || count.partitions().any(|id| self.facts().is_unfinished(id));
         }
         true
     }

@@ -390,6 +390,13 @@ impl Node {
         count.partitions().filter(|id| !self.placement.is_settled(&self.registers, *id)).count()
     }
 
+    /// Partitions whose transfer this node has started at least ten times in a row without achieving its
+    /// purpose, most recently within the last minute. A slow transfer does not count.
+    #[must_use]
+    pub fn restarting_transfers(&self) -> usize {
+        self.transfer_facts().restarting()
+    }
+
     /// The first unsettled partition and what it waits for, as text for people. Empty if every
     /// partition is settled.
     #[must_use]

@@ -25,6 +25,11 @@ const TAKEOVER_INTERVALS: u32 = 10;
 /// An operator may force a reconfiguration that has made no progress for this long. A healthy one
 /// advances within a second, and any disk delivers the data of one partition within this time.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
+/// From this many reconfigurations in a row, a partition counts as restarting. A plan needs one, and
+/// a lost disk two or three.
+const RESTARTING_FROM: u32 = 10;
+/// For how long after the latest of them the partition still counts as restarting.
+const RESTARTING_FOR: Duration = Duration::from_secs(60);
 
 impl TransferFacts<'_> {
     /// Whether this node has forgotten its promises about the partition, or its copy has lost votes. It
@@ -33,6 +38,21 @@ impl TransferFacts<'_> {
     pub(super) fn needs_next_epoch(&self, id: PartitionId) -> bool {
         !self.registers.remembers_promises(id)
             || self.base.replica.copies.awaits_next_configuration(id)
+    }
+
+    /// Whether a partition is being reconfigured, or needs a further reconfiguration.
+    pub(super) fn is_unfinished(&self, id: PartitionId) -> bool {
+        !self.placement.is_settled(self.registers, id) || self.needs_next_epoch(id)
+    }
+
+    /// The number of partitions for which this node keeps beginning reconfigurations, because none of
+    /// them achieves its purpose. Each one ends, so they never look stalled.
+    pub(crate) fn restarting(&self) -> usize {
+        let is_restarting = |(count, latest): &&(u32, Instant)| {
+            *count >= RESTARTING_FROM
+                && self.base.now.monotonic.saturating_since(*latest) < RESTARTING_FOR
+        };
+        self.state.attempts.values().filter(is_restarting).count()
     }
 
     fn has_forgotten_role(&self, id: PartitionId) -> bool {
@@ -203,6 +223,8 @@ impl Transfers<'_> {
             room -= 1;
             self.base.spend(Work::Transfer, RECONFIGURATION_UNITS);
             self.base.counters.moves_begun += 1;
+            let earlier = self.state.attempts.get(&id).map_or(0, |(count, _)| *count);
+            self.state.attempts.insert(id, (earlier.saturating_add(1), self.base.now.monotonic));
             self.step(id, goal);
         }
     }
