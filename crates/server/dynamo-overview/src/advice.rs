@@ -28,7 +28,7 @@ pub enum Remedy {
     Replace,
     /// Let a new node with a larger disk take over from a running one.
     Enlarge,
-    /// Admit new nodes, so that N remain once others are given up.
+    /// Admit new nodes, so that N can rise, or N remain once others are given up.
     Join,
     /// Give up dead nodes by force.
     GiveUp,

@@ -66,6 +66,34 @@ fn several_nodes_with_one_copy_are_a_finding() {
 }
 
 #[test]
+fn a_single_copy_is_a_finding_while_running_nodes_wait_to_join() {
+    let advice = |nodes, change: fn(&mut Facts)| {
+        let mut facts = cluster(nodes, 60);
+        facts.ring.replication = Replication::new(1).unwrap();
+        facts.ring.replicas = vec![NodeId(1); 60];
+        facts.members[1..].iter_mut().for_each(|member| member.status = MemberStatus::Joining);
+        change(&mut facts);
+        let finding = Overview::of(facts).findings.into_iter().find(|it| it.kind == "one_copy");
+        finding.map(|finding| finding.commands[0].command.clone())
+    };
+    assert_eq!(
+        advice(3, |_| {}).unwrap(),
+        "dynamo cluster commit --join node-2 --join node-3 --replication 3"
+    );
+    assert_eq!(
+        advice(3, |facts| kill(facts, 2)).unwrap(),
+        "dynamo cluster commit --join node-3 --replication 2"
+    );
+    assert_eq!(advice(1, |_| {}), None);
+    assert_eq!(advice(2, |facts| facts.members[1].status = MemberStatus::Removed), None);
+    let growing = |facts: &mut Facts| {
+        let (sets, planned) = (vec![vec![NodeId(1)]; 60], Replication::new(3).ok());
+        facts.resizing = Some(Resizing { sets, planned });
+    };
+    assert_eq!(advice(3, growing), None);
+}
+
+#[test]
 fn divergent_keys_are_named_once_and_only_the_first_ten() {
     let verdict = |keys: usize| {
         let keys: Vec<String> = (0..keys).map(|number| format!("carts/{number:02}")).collect();
