@@ -11,23 +11,23 @@ pub(crate) const OWN_BUCKET: &str = "bench";
 /// `dynamo bench`.
 #[derive(Debug, Clone, Args)]
 pub struct BenchArguments {
-    /// The operations: a mix of the Yahoo Cloud Serving Benchmark, or one operation only.
+    /// The workload: a mix from the Yahoo Cloud Serving Benchmark (YCSB), or a single operation.
     #[arg(long, value_enum, default_value_t = Mix::A)]
     pub mix: Mix,
-    /// Concurrent callers; with --rate, the most operations under way at once.
+    /// The number of concurrent clients. With --rate, the maximum number of operations in progress.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub clients: u32,
     /// Starts this many operations per second, without waiting for answers (open loop).
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub rate: Option<u32>,
-    /// Speaks HTTP instead of the native protocol, or HTTPS if the nodes serve that. The variable
-    /// DYNAMO_TOKEN gives a token, and SSL_CERT_FILE authorities besides that of the cluster.
+    /// Uses HTTP instead of the native protocol, or HTTPS if the nodes serve it. Set DYNAMO_TOKEN to
+    /// send a token, and SSL_CERT_FILE to trust other CAs in addition to the cluster's CA.
     #[arg(long)]
     pub http: bool,
-    /// Objects that exist before the measurement.
+    /// How many objects to load before the measurement.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     pub records: u64,
-    /// Bytes of a value.
+    /// The size of each value, in bytes.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(0..=16_777_216))]
     pub value_bytes: u32,
     /// How the operations are distributed over the objects.
@@ -36,34 +36,34 @@ pub struct BenchArguments {
     /// How long to measure, such as 30s.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "10s")]
     pub duration: Duration,
-    /// Ends after this many operations, if that is earlier.
+    /// Stops after this many operations, even if --duration has not elapsed.
     #[arg(long)]
     pub operations: Option<u64>,
     /// How long to run before measuring.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "2s")]
     pub warm_up: Duration,
-    /// Repeats the same sequence of choices.
+    /// The random seed. The same seed gives the same sequence of operations and keys.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// The bucket to write into. One that has keys or settings keeps its settings, apart from those that
-    /// the next four options name; only `bench` and `:bench` are reset. In a linearizable bucket, each
-    /// read-modify-write is a compare-and-set loop.
+    /// The bucket to write to. A bucket that has keys or settings keeps its settings, except for any
+    /// that --profile, --w, --r or --buffered specify. Only `bench` and `:bench` are reset. In a
+    /// linearizable bucket, each read-modify-write is a compare-and-set loop.
     #[arg(long, default_value = OWN_BUCKET, value_parser = bucket)]
     pub bucket: Bucket,
-    /// The bucket's profile; `timestamp` for a new bucket. Where the last write wins, puts carry no
-    /// context; else each carries the last one that was seen for its key.
+    /// The bucket's profile, by default `timestamp` for a new bucket. In a last-write-wins bucket, puts
+    /// carry no context. Otherwise each put carries the last context seen for its key.
     #[arg(long, value_parser = profile)]
     pub profile: Option<Profile>,
-    /// Copies that a put waits for, instead of the profile's.
+    /// How many copies a put waits for. Overrides the profile's w.
     #[arg(long)]
     pub w: Option<u8>,
-    /// Replies that a get waits for, instead of the profile's.
+    /// How many replies a get waits for. Overrides the profile's r.
     #[arg(long)]
     pub r: Option<u8>,
-    /// Puts are answered before they are on disk everywhere.
+    /// Acknowledges puts before all of their copies are synced to disk.
     #[arg(long)]
     pub buffered: bool,
-    /// Does not write the records first: they are there from an earlier run.
+    /// Skips loading the records, and uses those of an earlier run.
     #[arg(long)]
     pub no_load: bool,
     /// Reads the nodes' CPU time from these processes instead of from /metrics.
@@ -96,9 +96,9 @@ pub enum Mix {
 /// How the operations are distributed over the objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Distribution {
-    /// All equally often.
+    /// All objects are equally likely.
     Uniform,
-    /// A few very often: Zipf's law with exponent 0.99, spread over the key space.
+    /// A few objects are very popular: Zipf's law with exponent 0.99, spread over the key space.
     Zipfian,
 }
 

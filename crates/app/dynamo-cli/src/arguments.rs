@@ -37,15 +37,15 @@ pub use typed::{
     TypedTarget,
 };
 
-/// Reads and writes objects of a Dynamo cluster, and manages its members.
+/// Reads and writes objects in a Dynamo cluster, and manages the cluster's membership.
 #[derive(Debug, Parser)]
 #[command(name = "dynamo", version, arg_required_else_help = true)]
 pub struct Arguments {
-    /// The file that says how to reach the cluster.
+    /// The client configuration file, with the cluster's addresses and the client's credentials.
     ///
-    /// Without it, dynamo takes the first of these files that exists:
-    /// target/cluster/client/client.toml in this directory or one above it (a local cluster of the
-    /// source tree), ~/.config/dynamo/client.toml, /etc/dynamo/client.toml.
+    /// By default, dynamo uses the first of these files that exists: target/cluster/client/client.toml
+    /// in the current directory or any parent (a local cluster started from the source tree),
+    /// ~/.config/dynamo/client.toml, /etc/dynamo/client.toml.
     #[arg(long, short = 'c', value_name = "FILE", env = "DYNAMO_CONFIG", global = true)]
     #[arg(value_parser = path())]
     pub config: Option<PathBuf>,
@@ -59,45 +59,45 @@ pub struct Arguments {
 pub enum Command {
     /// Writes a value.
     ///
-    /// Versions that are there already stay beside it, unless --replace or --context says
-    /// otherwise. Prints how many copies were stored, and a context with which the next put replaces
-    /// this version. In a typed bucket, whose name begins with @, it replaces the key with a string.
-    /// In a linearizable bucket, whose name begins with : or @:, it replaces the value and prints the
-    /// new version.
+    /// Existing versions remain as siblings, unless you pass --replace or --context. The command prints
+    /// the number of stored copies and a context, which a later put can pass to replace this version.
+    /// In a typed bucket (its name begins with @), the key's value is replaced with a string. In a
+    /// linearizable bucket (its name begins with : or @:), the value is replaced and the new version is
+    /// printed.
     Put(PutArguments),
     /// Prints an object's value.
     ///
-    /// If the object has several versions, all are printed, as JSON or, on a terminal, as text, and
-    /// the exit code is 3. If it has none, the exit code is 4. A set, hash or sorted set is printed
-    /// with one entry a line.
+    /// If the object has siblings, all of them are printed and the exit code is 3. Siblings are printed
+    /// as text on a terminal, and as JSON otherwise. If the key has no value, the exit code is 4. A
+    /// set, hash or sorted set is printed with one entry per line.
     Get(GetArguments),
-    /// Lets an object's value live longer, without writing it again.
+    /// Extends an object's TTL without rewriting its value.
     ///
-    /// A renewal never shortens a life, and a concurrent put or delete always wins. If the object has
-    /// several versions, the exit code is 3. If it has none, the exit code is 4.
+    /// Renewing never shortens the TTL, and a concurrent put or delete always wins. The exit code is 3
+    /// if the object has siblings, and 4 if the key has no value.
     Renew(RenewArguments),
     /// Deletes an object.
     ///
-    /// Deletes the versions that are there now, or those that --context covers.
+    /// Deletes all current versions, or only the versions that --context covers.
     Delete(DeleteArguments),
     /// Changes counters, sets, hashes and sorted sets.
     #[command(flatten)]
     Typed(TypedCommand),
-    /// Prints the keys of a bucket, in the order of the ring.
+    /// Prints the keys of a bucket, in ring (hash) order.
     List(ListArguments),
     /// Prints the keys of a bucket that have changed since a cursor.
     ///
     /// Every changed key is printed at least once, in no particular order. If the change feed cannot
     /// guarantee this, for example because the cursor is older than its retention, the exit code is 8.
     Changes(ChangesArguments),
-    /// Shows or changes the settings of buckets.
+    /// Shows or changes bucket settings.
     #[command(subcommand)]
     Bucket(BucketCommand),
-    /// Shows the members of the cluster; subcommands change them.
+    /// Shows the cluster's members. Subcommands check its health and change its membership.
     Cluster(ClusterArguments),
-    /// Shows the transfers of partitions that are under way between nodes.
+    /// Shows the partition transfers that are in progress between nodes.
     Transfers(TransfersArguments),
-    /// Shows how many partitions each node holds; with --json, the nodes of each partition.
+    /// Shows how many partitions each node holds. With --json, lists the replicas of each partition.
     Ring(JsonArguments),
     /// Shows which versions each replica of an object holds, and which replicas are stale.
     Explain(ExplainArguments),
@@ -108,7 +108,7 @@ pub enum Command {
     Import(ImportArguments),
     /// Prints a bucket as newline-delimited JSON, which `dynamo import` reads.
     Export(ExportArguments),
-    /// Checks that every node returns exactly the values of a file.
+    /// Checks that every node returns exactly the values in a file.
     Verify(VerifyArguments),
     /// Backs up all buckets, with their settings, siblings and expiry times, to a directory or S3.
     ///
@@ -130,16 +130,16 @@ pub enum Command {
     /// unfinished or damaged backup is rejected before anything is written; in S3, corrupt contents
     /// are found that early only with --check-first. It is safe to run an interrupted restore again.
     Restore(RestoreArguments),
-    /// Measures the cluster under load.
+    /// Runs a benchmark against the cluster.
     Bench(BenchArguments),
-    /// Prints a script that lets a shell complete this command line.
+    /// Prints a shell completion script.
     Completions {
         /// The shell.
         shell: Shell,
     },
-    /// Writes the manual: a page for dynamo and one for each subcommand.
+    /// Writes the man pages for dynamo and each of its subcommands.
     Man {
-        /// Where to write the pages; created if it is missing.
+        /// The output directory. It is created if it does not exist.
         #[arg(long, value_name = "DIRECTORY", value_parser = path())]
         dir: PathBuf,
     },
@@ -153,7 +153,7 @@ pub struct ObjectArguments {
     pub bucket: Bucket,
     /// The key.
     pub key: String,
-    /// KEY is in base64, for keys that are not text.
+    /// Decodes KEY from base64, for keys that are not text.
     #[arg(long)]
     pub key_base64: bool,
 }
@@ -161,13 +161,14 @@ pub struct ObjectArguments {
 /// Options of a request.
 #[derive(Debug, Args)]
 pub struct RequestArguments {
-    /// Counts only the key's own replicas, not the fallbacks that stand in for them.
+    /// Counts only the key's own replicas towards the quorum, and no fallback nodes.
     #[arg(long)]
     pub strict: bool,
-    /// Waits for the replicas in the zone of client.toml, or for any, instead of the bucket's choice.
+    /// Overrides the bucket's quorum scope: `local` waits for replicas in the zone that client.toml
+    /// specifies, and `any` for replicas in any zone.
     #[arg(long, value_parser = one_of(["any", "local"], QuorumScope::from_name), conflicts_with = "strict")]
     pub quorum: Option<QuorumScope>,
-    /// How long to try, connecting included, such as 500ms or 3s.
+    /// The total timeout, including the time to connect, such as 500ms or 3s.
     #[arg(long, value_parser = humantime::parse_duration)]
     pub timeout: Option<Duration>,
     /// Prints JSON.
@@ -181,26 +182,26 @@ pub struct PutArguments {
     /// The object.
     #[command(flatten)]
     pub object: ObjectArguments,
-    /// The value as text, or `@FILE` for the content of a file, or `-` for stdin.
+    /// The value: literal text, `@FILE` to read a file, or `-` to read stdin.
     #[arg(default_value = "-", allow_hyphen_values = true)]
     pub value: String,
     /// Reads the object first, and replaces every version found.
     #[arg(long, conflicts_with = "context")]
     pub replace: bool,
-    /// Replaces the versions that this context covers; `dynamo get --json` and `dynamo put` print one.
-    /// Can be repeated.
+    /// Replaces the versions that this context covers. `dynamo get --json` and `dynamo put` print
+    /// contexts. Can be repeated.
     #[arg(long)]
     pub context: Vec<String>,
     /// The media type of the value.
     #[arg(long, default_value = "application/octet-stream")]
     pub content_type: String,
-    /// Lets the value expire after this time, such as 90s or 30days, instead of the bucket's expiry.
+    /// The value's TTL, such as 90s or 30days. Overrides the bucket's expiry.
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub expiry: Option<Duration>,
-    /// Lets the value expire at this time in UTC, such as 2030-01-31T12:00:00Z, or `never`.
+    /// The value's expiry time in UTC, such as 2030-01-31T12:00:00Z, or `never`.
     #[arg(long, value_name = "TIME", value_parser = dynamo_json::parse_expires_at, conflicts_with = "expiry")]
     pub expires_at: Option<dynamo_client::Expiry>,
-    /// Copies to store before the answer, instead of the bucket's w.
+    /// How many copies must be stored before the write is acknowledged. Overrides the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
     /// The condition, if any.
@@ -217,7 +218,7 @@ pub struct GetArguments {
     /// The object.
     #[command(flatten)]
     pub object: ObjectArguments,
-    /// Replicas that must answer, instead of the bucket's r.
+    /// How many replicas must answer. Overrides the bucket's r.
     #[arg(long, short = 'r')]
     pub r: Option<u8>,
     /// Prints a single value byte for byte, even on a terminal.
@@ -235,13 +236,13 @@ pub struct RenewArguments {
     /// The object.
     #[command(flatten)]
     pub object: ObjectArguments,
-    /// Lets the value live at least this long from now, such as 90s or 30days.
+    /// Extends the TTL to at least this long from now, such as 90s or 30days.
     #[arg(long, group = "until", value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub expiry: Option<Duration>,
-    /// Lets the value live at least until this time in UTC, such as 2030-01-31T12:00:00Z, or `never`.
+    /// Postpones the expiry to at least this time in UTC, such as 2030-01-31T12:00:00Z, or `never`.
     #[arg(long, group = "until", value_name = "TIME", value_parser = dynamo_json::parse_expires_at)]
     pub expires_at: Option<dynamo_client::Expiry>,
-    /// Copies to store before the answer, instead of the bucket's w.
+    /// How many copies must be stored before the write is acknowledged. Overrides the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
     /// The condition, if any.
@@ -258,11 +259,11 @@ pub struct DeleteArguments {
     /// The object.
     #[command(flatten)]
     pub object: ObjectArguments,
-    /// Deletes the versions that this context covers; `dynamo get --json` and `dynamo put` print one.
-    /// Can be repeated.
+    /// Deletes the versions that this context covers. `dynamo get --json` and `dynamo put` print
+    /// contexts. Can be repeated.
     #[arg(long)]
     pub context: Vec<String>,
-    /// Copies to store before the answer, instead of the bucket's w.
+    /// How many copies must be stored before the write is acknowledged. Overrides the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
     /// The condition, if any.
@@ -308,13 +309,15 @@ pub enum BucketCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Changes a bucket's settings; those without an option stay as they are.
+    /// Changes a bucket's settings. Settings that you do not specify are unchanged.
     Set(BucketSetArguments),
-    /// Predicts each choice of r, w, quorum and durability, and recommends one for the bucket's SLA.
+    /// Predicts the effect of each combination of r, w, quorum and durability, and recommends settings
+    /// that meet the bucket's SLA.
     ///
-    /// The predictions rest on the bucket's requests of the last minutes. The command changes
-    /// nothing. It gives up a guarantee only if the SLA demands that, and then names it. It fails if
-    /// no choice meets the SLA, or if there are too few measurements.
+    /// The predictions are based on the bucket's requests in the last few minutes. The command changes
+    /// nothing. It recommends weakening a guarantee only if the SLA requires it, and then reports which
+    /// guarantee is affected. It fails if no combination meets the SLA, or if there are too few
+    /// measurements.
     Advise {
         /// The bucket, which must have an SLA.
         #[arg(value_parser = bucket)]
@@ -323,19 +326,19 @@ pub enum BucketCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Lists the buckets whose settings were changed at least once; with --all, every bucket.
+    /// Lists the buckets that have their own settings. With --all, lists every bucket.
     List(BucketListArguments),
-    /// Deletes all objects of a bucket, and its settings.
+    /// Deletes all objects in a bucket, and the bucket's settings.
     Delete(BucketDeleteArguments),
 }
 
 /// `dynamo bucket list`.
 #[derive(Debug, Args)]
 pub struct BucketListArguments {
-    /// Lists every bucket that holds data or has settings, with its keys and bytes.
+    /// Lists every bucket that holds data or has settings, with its key count and size in bytes.
     #[arg(long)]
     pub all: bool,
-    /// Replicas of each partition that must answer, instead of a majority.
+    /// How many replicas of each partition must answer. The default is a majority.
     #[arg(long, short = 'r', requires = "all")]
     pub r: Option<u8>,
     /// Prints JSON.
@@ -349,11 +352,12 @@ pub struct BucketDeleteArguments {
     /// The bucket.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
-    /// Replicas of each partition that must list their keys. With fewer than the default, a key may
-    /// survive. The default is all replicas if w is 1, or if the bucket is local or degraded.
+    /// How many replicas of each partition must list their keys. With fewer than the default, some keys
+    /// may not be deleted. The default is all replicas if w is 1, or if the bucket uses local quorums
+    /// or serves degraded requests.
     #[arg(long, short = 'r', value_parser = clap::value_parser!(u8).range(1..))]
     pub r: Option<u8>,
-    /// Deletes without asking.
+    /// Skips the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     /// Prints JSON.
@@ -367,42 +371,42 @@ pub struct BucketSetArguments {
     /// The bucket.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
-    /// The pattern of use. Resets all settings that have no option of their own here, except the SLA
-    /// and the feed.
+    /// A preset for a usage pattern. It resets every setting that this command does not specify, except
+    /// the SLA and the change feed.
     #[arg(long, value_parser = one_of(Profile::ALL.map(Profile::name), Profile::from_name))]
     pub profile: Option<Profile>,
-    /// What a get returns of concurrent versions: all of them, or the last one written.
+    /// How a get handles concurrent versions: it returns all of them, or only the last one written.
     #[arg(long, value_parser = one_of(["siblings", "last-write-wins"], Reconciliation::from_name))]
     pub reconciliation: Option<Reconciliation>,
-    /// Replicas that must answer a get.
+    /// How many replicas must answer a get.
     #[arg(long, short = 'r')]
     pub r: Option<u8>,
-    /// Copies that a put stores before it is answered.
+    /// How many copies must be stored before a put is acknowledged.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
-    /// Whether the w copies of a put must be synced to disk, or may count from memory.
+    /// Whether the w copies of a put must be synced to disk, or may still be buffered in memory.
     #[arg(long, value_parser = one_of(["synced", "buffered"], Durability::from_name))]
     pub durability: Option<Durability>,
-    /// Seconds after which a version expires; 0 for never.
+    /// The TTL of new versions, in seconds. 0 disables expiry.
     #[arg(long, value_name = "SECONDS")]
     pub expiry_seconds: Option<u64>,
     /// Whether a request waits for any r or w replicas, or for a majority of those in its own zone.
     #[arg(long, value_parser = one_of(["any", "local"], QuorumScope::from_name))]
     pub quorum: Option<QuorumScope>,
-    /// Whether a request that cannot reach its quorum fails, or completes with the nodes it reaches.
+    /// Whether a request that cannot reach its quorum fails, or completes with the reachable nodes.
     #[arg(long, value_parser = one_of(["refuse", "serve"], Degraded::from_name))]
     pub degraded: Option<Degraded>,
-    /// The SLA's share of gets and writes, in percent, such as 99.9.
+    /// The percentage of gets and writes that must meet the SLA's latency target, such as 99.9.
     #[arg(long, value_name = "PERCENT", allow_negative_numbers = true)]
     pub sla_percentile: Option<f64>,
-    /// The time within which that share must succeed, such as 300 or 0.5.
+    /// The SLA's latency target: the time within which those requests must succeed, such as 300 or 0.5.
     #[arg(long, value_name = "MILLISECONDS", allow_negative_numbers = true)]
     pub sla_within_ms: Option<f64>,
-    /// Removes the SLA, which ends the measuring of the bucket.
+    /// Removes the SLA, and stops measuring the bucket's requests.
     #[arg(long, conflicts_with_all = ["sla_percentile", "sla_within_ms"])]
     pub no_sla: bool,
-    /// Seconds for which the bucket keeps a feed of its changed keys, for `dynamo changes`; 0 turns
-    /// the feed off.
+    /// The retention of the bucket's change feed, which `dynamo changes` reads, in seconds. 0 disables
+    /// the feed.
     #[arg(long, value_name = "SECONDS", value_parser = keys::feed_setting)]
     pub changes_seconds: Option<FeedSetting>,
 }
@@ -430,29 +434,33 @@ pub struct ClusterArguments {
 /// What to do with the members.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Says what is wrong, one line for each finding, with the command that helps.
+    /// Reports the cluster's problems, one per line, each with a command that helps to fix it.
     ///
-    /// The exit code is 0 without findings, 5 if clients are not hurt, and 6 if they are.
+    /// The exit code is 0 if there are no problems, 5 if the problems do not affect clients, and 6 if
+    /// they do.
     Health(JsonArguments),
-    /// Waits until the next node of a rolling restart may stop.
+    /// Waits until it is safe to stop the next node in a rolling restart.
     ///
-    /// That is when all members are up and linked, have the writes that they missed, and transfer
-    /// no partitions.
+    /// It is safe when all members are up and connected, they have received the writes that they
+    /// missed, and no partition transfer is in progress.
     Wait(WaitArguments),
-    /// Shows what a change of the members would move, and changes nothing.
+    /// Shows which data a membership change would move, without applying the change.
     ///
-    /// Without an option for a change, it shows what is left to do of earlier changes, or how the
-    /// layout could be improved.
+    /// If no change is specified, it shows the remaining work of earlier changes, or how the layout
+    /// could be improved.
     Plan(PlanArguments),
-    /// Plans a change of the members, asks, and carries it out.
+    /// Plans a membership change, asks for confirmation, and applies it.
     Commit(CommitArguments),
     /// Cancels the transfers that can still be cancelled.
     Cancel(JsonArguments),
-    /// Revives partitions whose majority has lost its disks, or is lost for good.
+    /// Recovers partitions after a majority of their replicas have lost their disks or failed
+    /// permanently.
     Force(ForceArguments),
-    /// Asks, and then shuts a client or a removed node out for good.
+    /// Permanently revokes the certificate of a client or a removed node, after asking for
+    /// confirmation.
     ///
-    /// All members close its links, and refuse every certificate of its key, renewed ones included.
+    /// All members close the holder's connections, and reject every certificate with the same key,
+    /// including renewed certificates.
     Revoke(RevokeArguments),
     /// Lists the revoked certificates.
     Revocations(JsonArguments),
@@ -461,10 +469,10 @@ pub enum ClusterCommand {
 /// `dynamo cluster revoke`.
 #[derive(Debug, Args)]
 pub struct RevokeArguments {
-    /// The file with the certificate, such as cluster/shop/certificate.pem.
+    /// The certificate file, such as cluster/shop/certificate.pem.
     #[arg(value_parser = path())]
     pub certificate: PathBuf,
-    /// Does not ask.
+    /// Skips the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     /// Prints JSON.
@@ -472,22 +480,24 @@ pub struct RevokeArguments {
     pub json: bool,
 }
 
-/// Changes of the members. A node is named by its name or id, and every option can be repeated.
+/// Membership changes. A node is specified by its name or id, and every option can be repeated.
 #[derive(Debug, Args, Clone)]
 pub struct ChangeArguments {
-    /// Gives this node its share of the data. It must be running: `dynamo cluster` shows it as joining.
+    /// Assigns this node its share of the data. The node must be running, so that `dynamo cluster`
+    /// shows it as joining.
     #[arg(long, value_name = "NODE")]
     pub join: Vec<String>,
-    /// Moves this node's data to the others, then removes it.
+    /// Moves this node's data to the other nodes, and then removes the node.
     #[arg(long, value_name = "NODE")]
     pub leave: Vec<String>,
-    /// Removes this node at once, with its data. Use it for a node that is lost for good.
+    /// Removes this node immediately, and abandons its data. Use it for a node that has failed
+    /// permanently.
     #[arg(long, value_name = "NODE")]
     pub remove: Vec<String>,
-    /// Lets NEW join, and OLD leave; OLD is removed at once if it is down.
+    /// Joins NEW and makes OLD leave. If OLD is down, it is removed immediately.
     #[arg(long, value_name = "OLD=NEW", value_parser = pair)]
     pub replace: Vec<(String, String)>,
-    /// Sets a node's capacity relative to the others, at least 1.
+    /// Sets a node's capacity relative to the other nodes. The minimum is 1.
     #[arg(long, value_name = "NODE=WEIGHT", value_parser = weight)]
     pub weight: Vec<(String, u32)>,
     /// Sets a node's failure zone.
@@ -501,7 +511,7 @@ pub struct ChangeArguments {
 /// `dynamo cluster wait`.
 #[derive(Debug, Args)]
 pub struct WaitArguments {
-    /// Fails after this time.
+    /// How long to wait before failing.
     #[arg(long, default_value = "10min", value_parser = humantime::parse_duration)]
     pub timeout: Duration,
 }
@@ -523,11 +533,11 @@ pub struct CommitArguments {
     /// What changes.
     #[command(flatten)]
     pub change: ChangeArguments,
-    /// Commits without asking, but only if the plan is still the one that `dynamo cluster plan` showed
-    /// with this id. Repeat the changes of that plan.
+    /// Commits without a confirmation prompt, but only if the plan is unchanged since `dynamo cluster
+    /// plan` printed this id. Pass the same change options again.
     #[arg(long, value_name = "ID", value_parser = plan_id)]
     pub plan: Option<u128>,
-    /// Commits without asking.
+    /// Skips the confirmation prompt.
     #[arg(long, short = 'y')]
     pub yes: bool,
     /// Prints JSON.
@@ -538,14 +548,15 @@ pub struct CommitArguments {
 /// `dynamo cluster force`.
 #[derive(Debug, Args)]
 pub struct ForceArguments {
-    /// The nodes that are lost for good. Writes that only they acknowledged are lost until they return.
-    /// Leave it out if the nodes run again, but most replicas of a partition lost their disks.
+    /// The permanently failed nodes to force-remove. Writes that only these nodes acknowledged are lost
+    /// unless they return. Omit this option if the nodes are running again, but most replicas of a
+    /// partition have lost their disks.
     #[arg(long, value_name = "NODE", num_args = 1..)]
     pub given_up: Vec<String>,
     /// Also changes N, the number of copies of each key, for example if fewer than N nodes remain.
     #[arg(long, value_name = "N", value_parser = replication)]
     pub replication: Option<Replication>,
-    /// Proceeds without asking.
+    /// Skips the confirmation prompt.
     #[arg(long, short = 'y')]
     pub yes: bool,
     /// Prints JSON.
@@ -556,7 +567,7 @@ pub struct ForceArguments {
 /// `dynamo transfers`.
 #[derive(Debug, Args)]
 pub struct TransfersArguments {
-    /// Asks this node, by name or id, and also shows what it still holds of partitions that it no
+    /// Queries this node, by name or id, and also shows its leftover data from partitions that it no
     /// longer owns.
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,

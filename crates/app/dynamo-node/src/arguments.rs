@@ -18,15 +18,15 @@ pub const INSTALLED_CONFIG: &str = "/etc/dynamo/dynamo.toml";
 
 /// How a new user begins.
 pub const FIRST_STEPS: &str = "\
-To make a cluster, name the address of each machine; `init` prints the next steps:
+To create a cluster, specify the address of each machine. `init` prints the next steps:
   dynamo-node init --dir cluster --node a=10.0.0.1 --node b=10.0.0.2 --node c=10.0.0.3
-To make one of three nodes on this machine alone:
+To create a three-node cluster on this machine:
   dynamo-node init --dir cluster
-To start a node with the configuration that `init` made for it:
+To start a node with the configuration that `init` created for it:
   dynamo-node run --config DIRECTORY/dynamo.toml
-To try it, run `dynamo-node run --single-node DIRECTORY`, or in a checkout `cargo xtask cluster up`.";
+For a quick trial, run `dynamo-node run --single-node DIRECTORY`, or `cargo xtask cluster up` in a checkout.";
 
-/// Runs a node of a Dynamo cluster, and makes the files that a cluster begins with.
+/// Runs a node of a Dynamo cluster, and creates the cluster's configuration and certificates.
 #[derive(Debug, Parser)]
 #[command(name = "dynamo-node", version, after_help = FIRST_STEPS)]
 pub struct Arguments {
@@ -40,40 +40,40 @@ pub struct Arguments {
 pub enum Command {
     /// Run a node until SIGTERM or SIGINT.
     ///
-    /// The node tells systemd when it serves and when it stops (Type=notify).
+    /// The node notifies systemd when it is ready and when it is stopping (Type=notify).
     Run(SettingsArguments),
-    /// Ask whether the node with these settings serves, and has caught up since its start.
+    /// Check whether the node with these settings is serving requests and has caught up since it started.
     ///
-    /// Exits with 0 if `GET /readyz?settled` answers 200, and otherwise with 1.
+    /// Exits with 0 if `GET /readyz?settled` returns 200, and with 1 otherwise.
     Ready(SettingsArguments),
-    /// Make the files of a new cluster.
+    /// Create the configuration and certificates for a new cluster.
     ///
-    /// With --node, each node has a machine of its own: its directory is copied to /etc/dynamo there.
-    /// Without it, all nodes share one address, for a cluster on one machine.
+    /// With --node, each node runs on its own machine, and you copy its directory to /etc/dynamo there.
+    /// Without --node, all nodes share one address, for a cluster on a single machine.
     Init(InitArguments),
-    /// Make the files of further nodes for an existing cluster, or for a single node.
+    /// Create the files for new nodes, to grow an existing cluster or a single node.
     ///
-    /// A node joins once it has started and `dynamo cluster commit --join NAME` has run.
+    /// To join a new node, start it and then run `dynamo cluster commit --join NAME`.
     AddNode(AddNodeArguments),
-    /// Make the files of a native client: client.toml, a certificate and its key.
+    /// Create the files for a native client: client.toml, a certificate and its key.
     AddClient(AddClientArguments),
-    /// Issue new certificates for all nodes and clients, or replace the cluster's authority.
+    /// Issue new certificates for all nodes and clients, or replace the cluster's CA.
     ///
-    /// The keys stay the same, so nodes keep their ids and revoked clients stay revoked. A node takes
-    /// its new files within seconds.
+    /// The keys are unchanged, so nodes keep their ids and revoked clients stay revoked. A running node
+    /// reloads its new files within seconds.
     Renew(RenewArguments),
-    /// Copy one node's files out of a mounted Secret of Kubernetes. The Helm chart runs this.
+    /// Copy one node's files from a mounted Kubernetes Secret. The Helm chart runs this command.
     Unpack(UnpackArguments),
     /// Check or explain settings.
     Config(ConfigArguments),
-    /// Print completions for a shell.
+    /// Print a shell completion script.
     Completions {
-        /// The shell to complete commands in.
+        /// The shell to generate the script for.
         shell: Shell,
     },
-    /// Write the man pages of this program and its commands.
+    /// Write the man pages for this program and its subcommands.
     Man {
-        /// Where the pages go; pages of the same name are replaced.
+        /// The output directory. Existing pages with the same names are replaced.
         #[arg(long, value_name = "DIRECTORY", value_parser = path())]
         dir: PathBuf,
     },
@@ -82,13 +82,13 @@ pub enum Command {
 /// Where settings come from.
 #[derive(Debug, Args)]
 pub struct SettingsArguments {
-    /// The node's configuration file. Without one, DYNAMO_GENESIS and other variables suffice.
+    /// The node's configuration file. DYNAMO_GENESIS and other environment variables can replace it.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG, value_parser = path())]
     pub config: PathBuf,
-    /// Keep a cluster of one node in this directory; the first start creates it. `add-node` grows it.
+    /// Use a single-node cluster in this directory. The first start creates it, and `add-node` grows it.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "config", value_parser = path())]
     pub single_node: Option<PathBuf>,
-    /// Set a value that overrides the file and the environment; may repeat.
+    /// Override a setting from the file or the environment. Can be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
 }
@@ -100,19 +100,19 @@ pub struct ConfigArguments {
     /// The node's configuration file [default: /etc/dynamo/dynamo.toml].
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub config: Option<PathBuf>,
-    /// The directory of a node of `run --single-node`.
+    /// The directory that was passed to `run --single-node`.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "config", value_parser = path())]
     pub single_node: Option<PathBuf>,
-    /// Set a value that overrides the file and the environment; may repeat.
+    /// Override a setting from the file or the environment. Can be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
     /// Check the settings, the genesis file and the identity, without starting anything.
     #[arg(long, group = "what")]
     pub check: bool,
-    /// Print all settings with unit, default and reason.
+    /// Print every setting with its unit, default and rationale.
     #[arg(long, group = "what")]
     pub explain: bool,
-    /// Explain the settings as the page docs/operate/configuration.md.
+    /// Print the explanation as Markdown, as in docs/operate/configuration.md.
     #[arg(long, requires = "explain")]
     pub markdown: bool,
 }
@@ -120,13 +120,13 @@ pub struct ConfigArguments {
 /// Options of `unpack`.
 #[derive(Debug, Args)]
 pub struct UnpackArguments {
-    /// The directory with the files of all nodes, as scripts/deploy/secrets.sh names them.
+    /// The directory with the files of all nodes, under the names that scripts/deploy/secrets.sh uses.
     #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     pub from: PathBuf,
     /// The node's name.
     #[arg(long)]
     pub name: String,
-    /// Where the node's files go; files of the same name are replaced.
+    /// The output directory. Existing files with the same names are replaced.
     #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     pub into: PathBuf,
 }
@@ -134,39 +134,39 @@ pub struct UnpackArguments {
 /// Options of a new cluster.
 #[derive(Debug, Args)]
 pub struct InitArguments {
-    /// Where the files go; nothing is overwritten.
+    /// The output directory. Existing files are never overwritten.
     #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     pub dir: PathBuf,
-    /// Succeed without a change if the directory holds the cluster that these arguments describe.
+    /// Succeed without changes if the directory already holds the cluster that these arguments describe.
     #[arg(long)]
     pub keep_existing: bool,
-    /// A node on a machine of its own; repeat it for each node.
+    /// A node that runs on its own machine. Repeat this option for each node.
     ///
-    /// HOST is an IP address or a DNS name. Options follow it, as in
-    /// `b=10.0.0.2,zone=hall-b,weight=2,quic=7200,http=8200`: the failure zone (by default the node's
-    /// name), the capacity relative to the others (1), and the ports for QUIC (7100) and HTTP (8100).
+    /// HOST is an IP address or a DNS name. Options can follow it, as in
+    /// `b=10.0.0.2,zone=hall-b,weight=2,quic=7200,http=8200`. They set the failure zone (default: the
+    /// node's name), the relative capacity (1), and the ports for QUIC (7100) and HTTP (8100).
     #[arg(
         long = "node",
         value_name = "NAME=HOST[,OPTION=VALUE]",
         conflicts_with_all = ["nodes", "host", "quic_base", "http_base", "zones"]
     )]
     pub machines: Vec<Machine>,
-    /// Where each node of --node keeps its database.
+    /// The data directory of each node that --node specifies.
     #[arg(long, value_name = "DIRECTORY", default_value = DATA_DIRECTORY, requires = "machines")]
     pub data: String,
-    /// N, the copies of every object. `dynamo cluster commit --replication` changes it.
+    /// N, the number of copies of each object. `dynamo cluster commit --replication` changes it later.
     #[arg(long, value_name = "N", default_value = "3", value_parser = parse_replication)]
     pub replication: Replication,
-    /// Q, the partitions of the ring, a power of two. It can never change.
+    /// Q, the number of partitions in the ring. It must be a power of two, and can never be changed.
     #[arg(long, value_name = "Q", default_value = "1024", value_parser = parse_partitions)]
     pub partitions: PartitionCount,
-    /// The cluster's name in the certificate of its authority.
+    /// The cluster's name in its CA certificate.
     #[arg(long, default_value = "dynamo")]
     pub name: String,
-    /// How many nodes share one address, as node-1 and up.
+    /// How many nodes to create on one shared address. They are named node-1, node-2 and so on.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub nodes: u16,
-    /// The address that all nodes share, without --node.
+    /// The address that all nodes share if --node is not used.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     pub host: IpAddr,
     /// Node i uses this port plus i for QUIC.
@@ -175,7 +175,7 @@ pub struct InitArguments {
     /// Node i uses this port plus i for HTTP.
     #[arg(long, value_name = "PORT", default_value_t = 8100)]
     pub http_base: u16,
-    /// Failure zones, assigned to the nodes in turn. By default each node is its own zone.
+    /// Failure zones, assigned to the nodes round-robin. By default each node has its own zone.
     #[arg(long, value_delimiter = ',', value_name = "ZONE,…")]
     pub zones: Vec<String>,
 }
@@ -184,16 +184,16 @@ pub struct InitArguments {
 // A released struct cannot grow, so only the parser's matches hold `--keep-existing` and each `--node`.
 #[derive(Debug, Args)]
 #[command(arg = Arg::new("keep_existing").long("keep-existing").action(ArgAction::SetTrue)
-    .help("Skip each node that the directory holds as these arguments describe it"))]
+    .help("Skip nodes that already exist in the directory and match these arguments"))]
 pub struct AddNodeArguments {
-    /// The directory that `init` or `run --single-node` made, with genesis.toml and ca/.
+    /// The directory that `init` or `run --single-node` created, which contains genesis.toml and ca/.
     #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     pub dir: PathBuf,
-    /// A node on a machine of its own, as for `init`; repeat it for each node.
+    /// A node that runs on its own machine, as for `init`. Repeat this option for each node.
     ///
-    /// If the cluster began with one node, name that node too, with the address at which the others
-    /// reach it. Its dynamo.toml and client/client.toml then get that address and `seeds`. The new nodes
-    /// get its token, also from DYNAMO_HTTP_TOKEN.
+    /// If the cluster started as a single node, specify that node too, with the address at which the
+    /// others can reach it. Its dynamo.toml and client/client.toml are then updated with that address
+    /// and `seeds`. The new nodes get the first node's token, which can also come from DYNAMO_HTTP_TOKEN.
     #[arg(
         long = "node",
         action = ArgAction::Append,
@@ -201,7 +201,7 @@ pub struct AddNodeArguments {
         conflicts_with_all = ["name", "address", "http_address", "weight", "zone"]
     )]
     pub machine: Option<Machine>,
-    /// Where each new node of --node keeps its database.
+    /// The data directory of each new node that --node specifies.
     #[arg(long, value_name = "DIRECTORY", default_value = DATA_DIRECTORY, requires = "machine")]
     pub data: String,
     /// The name of the node and of its directory.
@@ -225,10 +225,10 @@ pub struct AddNodeArguments {
         hide_default_value = true
     )]
     pub http_address: String,
-    /// The node's capacity, relative to the others.
+    /// The node's capacity, relative to the other nodes.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub weight: u32,
-    /// The node's failure zone. By default the node gets its own, unless the first nodes share zones.
+    /// The node's failure zone. By default it gets its own zone, unless the initial nodes share zones.
     #[arg(long)]
     pub zone: Option<String>,
 }

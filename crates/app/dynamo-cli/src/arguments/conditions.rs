@@ -7,14 +7,14 @@ use dynamo_client::{Condition, Version};
 #[derive(Debug, Args, Clone, Copy, Default)]
 #[group(multiple = false)]
 pub struct ConditionArguments {
-    /// Takes effect only if the key has no value; otherwise the exit code is 7. Conditions need a
-    /// linearizable bucket, whose name begins with : or @:.
+    /// Applies the write only if the key has no value. If a condition fails, the exit code is 7.
+    /// Conditions require a linearizable bucket (its name begins with : or @:).
     #[arg(long)]
     pub if_absent: bool,
-    /// Takes effect only if the key has a value.
+    /// Applies the write only if the key has a value.
     #[arg(long)]
     pub if_present: bool,
-    /// Takes effect only if the key's value has this version, which `get` and `put` print.
+    /// Applies the write only if the key's value has this version. `get` and `put` print versions.
     #[arg(long, value_name = "VERSION")]
     pub if_version: Option<Version>,
 }

@@ -17,8 +17,8 @@ pub struct ImportArguments {
     /// What to import, and where to.
     #[command(flatten)]
     pub source: SourceArguments,
-    /// Writes each key without reading it first. This is faster, but in a plain bucket any existing
-    /// values remain as siblings of the imported ones.
+    /// Writes each key without reading it first. This is faster and needs no majority, but in a plain
+    /// bucket any existing values remain as siblings of the imported ones.
     #[arg(long)]
     pub blind: bool,
     /// How many objects to write concurrently.

@@ -12,7 +12,7 @@ use super::{ConditionArguments, ObjectArguments, RequestArguments};
 pub enum TypedCommand {
     /// Adds to a counter in a typed bucket, and prints its new value.
     ///
-    /// Concurrent increments all count. The name of a typed bucket begins with @.
+    /// Concurrent increments are all counted. The name of a typed bucket begins with @.
     Increment {
         /// The key.
         #[command(flatten)]
@@ -20,11 +20,11 @@ pub enum TypedCommand {
         /// The amount, which may be negative.
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         by: i64,
-        /// Counts in this field of a hash.
+        /// Increments this field of a hash.
         #[arg(long)]
         field: Option<String>,
     },
-    /// Changes a set in a typed bucket; `dynamo get` prints it.
+    /// Changes a set in a typed bucket. Use `dynamo get` to print the set.
     #[command(subcommand)]
     Set(SetCommand),
     /// Reads or changes fields of a hash in a typed bucket.
@@ -33,7 +33,7 @@ pub enum TypedCommand {
     /// Reads or changes a sorted set in a typed bucket.
     #[command(subcommand)]
     SortedSet(SortedSetCommand),
-    /// Sets when a key of a typed bucket expires. If it has no value, the exit code is 4.
+    /// Sets the expiry of a key in a typed bucket. If the key has no value, the exit code is 4.
     Expire {
         /// The key.
         #[command(flatten)]
@@ -42,9 +42,10 @@ pub enum TypedCommand {
         #[arg(value_parser = expiry)]
         when: Expiry,
     },
-    /// Runs commands in JSON on a key of a typed bucket, and prints their results.
+    /// Runs JSON commands on a key in a typed bucket, and prints their results.
     ///
-    /// All of the commands take effect, or none. They are those of the HTTP interface.
+    /// Either all of the commands take effect, or none does. They are the same commands as in the HTTP
+    /// API.
     Update {
         /// The key.
         #[command(flatten)]
@@ -58,7 +59,7 @@ pub enum TypedCommand {
 /// `dynamo set`.
 #[derive(Debug, Subcommand)]
 pub enum SetCommand {
-    /// Adds members. An addition beats a concurrent removal.
+    /// Adds members. An addition wins over a concurrent removal.
     Add(MembersArguments),
     /// Removes members.
     Remove(MembersArguments),
@@ -67,7 +68,7 @@ pub enum SetCommand {
 /// `dynamo hash`.
 #[derive(Debug, Subcommand)]
 pub enum HashCommand {
-    /// Prints the value of a field. If there is none, the exit code is 4.
+    /// Prints the value of a field. If the field does not exist, the exit code is 4.
     Get {
         /// The key.
         #[command(flatten)]
@@ -75,7 +76,7 @@ pub enum HashCommand {
         /// The field.
         field: String,
     },
-    /// Sets fields. Of two concurrent values of one field, the later wins.
+    /// Sets fields. If a field is set concurrently, the later write wins.
     Set {
         /// The key.
         #[command(flatten)]
@@ -91,7 +92,7 @@ pub enum HashCommand {
 /// `dynamo sorted-set`.
 #[derive(Debug, Subcommand)]
 pub enum SortedSetCommand {
-    /// Adds members, or changes their scores. Of two concurrent scores, the later wins.
+    /// Adds members, or changes their scores. If a score is set concurrently, the later write wins.
     Add {
         /// The key.
         #[command(flatten)]
@@ -128,10 +129,10 @@ pub struct TypedTarget {
     /// The key.
     #[command(flatten)]
     pub object: ObjectArguments,
-    /// Replicas that must answer first, instead of the bucket's r.
+    /// How many replicas must answer the initial read. Overrides the bucket's r.
     #[arg(long, short = 'r')]
     pub r: Option<u8>,
-    /// Copies to store of a change before the answer, instead of the bucket's w.
+    /// How many copies must be stored before a change is acknowledged. Overrides the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
     /// The condition, if any.
@@ -148,7 +149,7 @@ pub struct TypedChange {
     /// The key.
     #[command(flatten)]
     pub target: TypedTarget,
-    /// Also lets the key expire after this time, such as 90s or 30days.
+    /// Also sets the key's TTL, such as 90s or 30days.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub expiry: Option<Duration>,
 }

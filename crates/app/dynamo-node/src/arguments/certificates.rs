@@ -11,13 +11,14 @@ use super::path;
 /// Options of a new client.
 #[derive(Debug, Args)]
 pub struct AddClientArguments {
-    /// The directory that `init` made, with genesis.toml and ca/; nothing is overwritten.
+    /// The directory that `init` created, which contains genesis.toml and ca/. No file is overwritten.
     #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     dir: PathBuf,
     /// The client's name in the audit log, and the name of its directory.
     #[arg(long)]
     name: String,
-    /// `read` gets and lists; `write` also puts and deletes; `admin` also changes buckets and members.
+    /// `read` allows gets and listings, `write` also allows puts and deletes, and `admin` also allows
+    /// changes to bucket settings and membership.
     #[arg(long, value_name = "read|write|admin")]
     role: ClientRole,
     #[command(flatten)]
@@ -27,19 +28,19 @@ pub struct AddClientArguments {
 /// Options of a renewal.
 #[derive(Debug, Args)]
 pub struct RenewArguments {
-    /// The directory that `init` made, with ca/ and the directories of nodes and clients.
+    /// The directory that `init` created, which contains ca/ and the node and client directories.
     #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     dir: PathBuf,
-    /// Renew only this node or client; may repeat.
+    /// Renew only this node or client. Can be repeated.
     #[arg(long, value_name = "NAME", conflicts_with = "authority")]
     only: Vec<String>,
-    /// A further DNS name or IP address for HTTPS, which later renewals keep; may repeat.
+    /// Add a DNS name or IP address to the HTTPS certificates. Later renewals keep it. Can be repeated.
     #[arg(long, value_name = "HOST", conflicts_with = "authority")]
     https_name: Vec<String>,
-    /// Take one of the three steps that replace the authority.
+    /// Run one of the three steps that replace the CA.
     ///
-    /// `introduce` trusts a new authority beside the old one. `switch` renews all certificates with
-    /// it. `retire` stops trusting the old one. Distribute the files after each step.
+    /// `introduce` trusts a new CA in addition to the old CA. `switch` reissues all certificates from
+    /// the new CA. `retire` stops trusting the old CA. Distribute the files after each step.
     #[arg(long, value_name = "introduce|switch|retire")]
     authority: Option<AuthorityStep>,
     #[command(flatten)]
@@ -48,7 +49,7 @@ pub struct RenewArguments {
 
 #[derive(Debug, Args)]
 struct Validity {
-    /// How long certificates are valid; those for HTTPS 820 days at most.
+    /// How many days the certificates are valid. HTTPS certificates are limited to 820 days.
     #[arg(long, default_value_t = 3650, value_parser = clap::value_parser!(u64).range(1..=3650))]
     days: u64,
 }
