@@ -142,16 +142,33 @@ fn keep_unknown(root: &dyn Folder, chain: &mut StoredChain, cluster: &str) -> an
     Ok(())
 }
 
-/// Removes the newest backup first and each manifest last. So after an interruption no backup lacks
-/// its parent, and the next run recognises what is left.
+/// Removes the newest backup of a series if it is unfinished. Fails if another process is writing it.
+pub(crate) fn discard_unfinished(root: &dyn Folder) -> anyhow::Result<()> {
+    let Some(number) = series::numbers(root)?.pop() else { return Ok(()) };
+    let folder = root.inside(&folder_name(number));
+    if !series::has_manifest(&*folder)? {
+        return folder.remove_if_empty();
+    }
+    let (_, _lock) = folder.open_manifest()?;
+    if series::read(&*folder)?.is_none_or(|report| report.is_unfinished()) {
+        remove_backup(&*folder)?;
+    }
+    Ok(())
+}
+
+/// Removes the manifest last, so that after an interruption the next run recognises what is left.
+fn remove_backup(folder: &dyn Folder) -> anyhow::Result<()> {
+    for number in part::stored(folder)?.into_keys() {
+        folder.remove(&part::file_name(number))?;
+    }
+    folder.remove(manifest::FILE_NAME)?;
+    folder.remove_if_empty()
+}
+
+/// Removes the newest backup first, so that after an interruption no backup lacks its parent.
 fn remove(root: &dyn Folder, chain: &StoredChain) -> anyhow::Result<()> {
-    for number in chain.numbers.iter().rev().copied() {
-        let folder = root.inside(&folder_name(number));
-        for number in part::stored(&*folder)?.into_keys() {
-            folder.remove(&part::file_name(number))?;
-        }
-        folder.remove(manifest::FILE_NAME)?;
-        folder.remove_if_empty()?;
+    for number in chain.numbers.iter().rev() {
+        remove_backup(&*root.inside(&folder_name(*number)))?;
     }
     let (name, backups) = (folder_name(chain.first), counted(chain.numbers.len(), "backup"));
     status::note(&format!("removed {backups} of the chain that began with {name}"));

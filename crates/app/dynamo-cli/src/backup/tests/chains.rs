@@ -317,3 +317,20 @@ fn an_incomplete_or_unfinished_backup_does_not_replace_an_expired_chain() {
     prune_at(root, CLUSTER, DAY, in_days(2));
     assert_eq!(series::numbers(root).unwrap(), [2, 3, 4]);
 }
+
+#[test]
+fn only_an_unfinished_backup_that_nobody_is_writing_is_discarded() {
+    let directory = tempdir().unwrap();
+    let root = &*folder(directory.path());
+    add(root, &["a x=1"]);
+    let mut writer = begin(root, DAY).1;
+    add_bucket(&mut writer, "a x=2");
+    let refusal = prune::discard_unfinished(root).unwrap_err();
+    assert_eq!(refusal.to_string(), "another backup is writing to it");
+    drop(writer);
+    for _ in 0..2 {
+        prune::discard_unfinished(root).unwrap();
+        assert_eq!(series::numbers(root).unwrap(), [1]);
+    }
+    assert_eq!(restored(root, 1), ["a x=1"]);
+}

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use super::{Unfinished, failure, save};
 use crate::arguments::BackupArguments;
 use crate::backup::check::Depth;
-use crate::backup::folder::Folder;
+use crate::backup::folder::{Folder, Location};
 use crate::backup::writer::Saved;
 use crate::backup::{plan, prune, series, status};
 use crate::commands::metadata::Metadata;
@@ -34,13 +34,32 @@ impl Series<'_> {
                  leave out -r, or back up to another directory without --incremental"
             );
         }
-        retry_if_disk_full(|| self.catch_up(), || self.prune(Depth::Checksums)).await?;
+        retry_if_disk_full(|| self.catch_up_or_discard(), || self.prune(Depth::Checksums)).await?;
         self.prune_after_backup().await
     }
 
     async fn prune_after_backup(&self) -> anyhow::Result<()> {
         let pruned = self.prune(self.arguments.location.default_depth()).await;
         pruned.map(drop).context("the backup is complete, but --keep cannot remove old backups")
+    }
+
+    /// Leaves no unfinished backup on a full disk. Finishing it later would need room for a catch-up
+    /// increment too, which is a second copy of every bucket without a change feed.
+    async fn catch_up_or_discard(&self) -> anyhow::Result<()> {
+        let error = match self.catch_up().await {
+            Err(error) if is_disk_full(&error) => error,
+            other => return other,
+        };
+        let error = error.downcast().map_or_else(|error| error, |Unfinished(cause)| cause);
+        // The series does not exist if the disk had no room for its directory.
+        if matches!(&self.arguments.location, Location::Directory(path) if path.exists()) {
+            let root = Arc::clone(&self.root);
+            let discarded = spawn_blocking(move || prune::discard_unfinished(&*root)).await?;
+            if let Err(failure) = discarded {
+                output::note(&format!("warning: cannot remove the unfinished backup: {failure:#}"));
+            }
+        }
+        Err(error)
     }
 
     async fn catch_up(&self) -> anyhow::Result<()> {
@@ -92,15 +111,21 @@ async fn retry_if_disk_full(
     mut back_up: impl AsyncFnMut() -> anyhow::Result<()>,
     prune: impl AsyncFnOnce() -> anyhow::Result<usize>,
 ) -> anyhow::Result<()> {
-    let error = match back_up().await {
+    let mut error = match back_up().await {
         Err(error) if is_disk_full(&error) => error,
         other => return other,
     };
-    if prune().await.with_context(|| format!("{error:#}; pruning failed too"))? == 0 {
-        bail!("{error:#}; add disk space, or remove backups with `dynamo prune-backups`");
+    if prune().await.with_context(|| format!("{error:#}; pruning failed too"))? > 0 {
+        output::note("warning: the backup disk was full; removed expired backups, and retrying");
+        error = match back_up().await {
+            Err(error) if is_disk_full(&error) => error,
+            other => return other,
+        };
     }
-    output::note("warning: the backup disk was full; removed expired backups, and retrying");
-    back_up().await
+    bail!(
+        "{error:#}; a new backup does not fit next to the retained ones; add disk space, or remove \
+         backups with `dynamo prune-backups` and a shorter --keep"
+    )
 }
 
 pub(super) fn is_disk_full(error: &anyhow::Error) -> bool {

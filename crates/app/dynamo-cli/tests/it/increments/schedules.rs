@@ -1,6 +1,9 @@
 //! Unattended backups: resuming, retention, checks and monitoring.
 
 use std::fs;
+use std::io::{self, ErrorKind, Read as _};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 use dynamo_types::WallTime;
 use serde_json::{Value, json};
@@ -27,14 +30,18 @@ fn edit_manifest(store: &FakeStore, folder: &str, edit: impl FnOnce(&mut Vec<Val
 /// A series of full backups that ended this many days ago.
 fn series_aged(days: &[u64]) -> FakeStore {
     let store = store_with_feed();
+    add_aged_backups(&store, days);
+    store
+}
+
+fn add_aged_backups(store: &FakeStore, days: &[u64]) {
     for (number, days) in (1..).zip(days) {
-        assert_says(&back_up(&store, &FULL), 0, "");
+        assert_says(&back_up(store, &FULL), 0, "");
         let at = WallTime(dynamo_cli::clock::wall().0 - days * 24 * 3_600_000_000);
-        edit_manifest(&store, &format!("root/{number:06}"), |entries| {
+        edit_manifest(store, &format!("root/{number:06}"), |entries| {
             entries.last_mut().unwrap()["end"]["at"] = json!(dynamo_json::timestamp(at));
         });
     }
-    store
 }
 
 fn on_series(store: &FakeStore, command: &str) -> Output {
@@ -233,4 +240,68 @@ fn an_explicit_majority_reads_no_fallbacks() {
     let before = store.sloppy_gets();
     assert_says(&on_series(&store, "backup --bucket b -r 2"), 0, "saved 1 object");
     assert_eq!(store.sloppy_gets(), before);
+}
+
+#[test]
+fn a_metrics_file_on_a_full_disk_does_not_prevent_the_backup_or_the_pruning() {
+    let store = series_aged(&[50, 40]);
+    let run = back_up(&store, &["--keep", "30d", "--metrics-file", "/dev/full"]);
+    assert_says(&run, 1, "the backup is complete, but was not recorded");
+    assert_eq!(listed(&store, "backup"), ["000002", "000003"]);
+}
+
+/// A tmpfs of 2 MiB. Dropping it unmounts it.
+struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    /// `None` if this process may not mount file systems.
+    #[expect(clippy::print_stdout, reason = "a test says what it could not check")]
+    fn mount(path: PathBuf) -> Option<Self> {
+        fs::create_dir(&path).unwrap();
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", "size=2m", "none"]).arg(&path).stderr(Stdio::null());
+        if !mount.status().is_ok_and(|status| status.success()) {
+            println!("not checked: this process may not mount a small file system");
+            return None;
+        }
+        Some(Self(path))
+    }
+
+    fn leave_free(&self, bytes: u64) {
+        let mut ballast = fs::File::create(self.0.join("ballast")).unwrap();
+        let full = io::copy(&mut io::repeat(1).take(4 << 20), &mut ballast).unwrap_err();
+        assert_eq!(full.kind(), ErrorKind::StorageFull);
+        ballast.set_len(ballast.metadata().unwrap().len() - bytes).unwrap();
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let unmounted = Command::new("umount").arg(&self.0).status();
+        assert!(unmounted.is_ok_and(|status| status.success()), "a mount is left behind");
+    }
+}
+
+#[test]
+fn a_series_on_a_full_disk_recovers_as_soon_as_one_backup_fits() {
+    let store = FakeStore::start(1);
+    let Some(disk) = SmallDisk::mount(store.path("root")) else { return };
+    // The bucket has no change feed, so every backup holds this incompressible value.
+    let mut value = vec![0; 256 << 10];
+    blake3::Hasher::new().finalize_xof().fill(&mut value);
+    assert_says(&store.dynamo_with_input(&["put", "b", "first"], &value), 0, "");
+    add_aged_backups(&store, &[50, 40]);
+    let run = || back_up(&store, &["--keep", "30d"]);
+
+    disk.leave_free(100 << 10);
+    assert_says(&run(), 0, "removed expired backups");
+    assert_eq!(listed(&store, "backup"), ["000002", "000003"]);
+
+    assert_says(&run(), 1, "a new backup does not fit next to the retained ones");
+    assert_eq!(listed(&store, "state"), ["finished", "finished"]);
+
+    disk.leave_free(356 << 10);
+    assert_says(&run(), 0, "saved 1 object");
+    assert_says(&on_series(&store, "restore --check"), 0, "");
+    assert_restores(&store);
 }
