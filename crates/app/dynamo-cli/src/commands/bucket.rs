@@ -13,9 +13,11 @@ use dynamo_client::{
 };
 use dynamo_json::{BucketBody, profile_name};
 
+use super::metadata::Metadata;
 use crate::arguments::{BucketCommand, BucketSetArguments};
 use crate::output;
 use crate::progress::Progress;
+use crate::retries::SHORT_PATIENCE;
 use crate::saved_settings::Fitted;
 
 pub(super) async fn run(
@@ -58,9 +60,11 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
         no_sla,
         changes_seconds: feed,
     } = arguments;
-    let cluster = client.cluster().await?;
+    // The settings without an option are written back, so a stale copy would undo earlier changes.
+    // Without a majority the change is still sent, and fails with an unknown outcome.
+    let metadata = Metadata::discover(client, Some(1), SHORT_PATIENCE).await?;
+    let (cluster, current) = (&metadata.cluster, metadata.settings(&bucket).await?);
     let n = Some(cluster.replication);
-    let current = client.bucket_details_for(&bucket, n).await?;
     let (before, mut policy) = match profile {
         Some(profile) => {
             let settings = BucketSettings::of_profile(profile, cluster.replication);
@@ -94,7 +98,7 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
     if settings.expiry != current.settings.expiry {
         output::note("the new expiry applies to later writes; existing values keep theirs");
     }
-    if let Some(warning) = dynamo_json::policy_warning(policy, &cluster) {
+    if let Some(warning) = dynamo_json::policy_warning(policy, cluster) {
         output::note(&format!("warning: {warning}"));
     }
     Ok(stored)

@@ -10,10 +10,11 @@ use anyhow::{Context as _, anyhow, bail};
 use dynamo_client::{Changes, ChangesError, Client, FeedPage};
 use dynamo_text::shell_word;
 
+use super::metadata::Metadata;
 use super::reading::{listing, next_page};
 use crate::arguments::ChangesArguments;
 use crate::output::{self, counted_as};
-use crate::retries::{LONG_PATIENCE, RequestError as _, Retries, SHORT_PATIENCE, repeat};
+use crate::retries::{LONG_PATIENCE, RequestError as _, Retries, SHORT_PATIENCE};
 use crate::signals::Signals;
 use consumer::{Consumer, closed_stdout};
 use cursor_file::CursorFile;
@@ -130,14 +131,14 @@ impl Follower<'_> {
     /// the cursor.
     async fn list(&mut self) -> anyhow::Result<()> {
         let ChangesArguments { bucket, prefix, .. } = self.arguments;
-        let n = repeat(LONG_PATIENCE, || self.client.cluster()).await?.replication;
-        let r = (!bucket.is_linearizable()).then(|| n.majority());
+        let metadata = Metadata::discover(self.client, None, LONG_PATIENCE).await?;
+        let r = (!bucket.is_linearizable()).then(|| metadata.cluster.replication.majority());
         let mut list = listing(self.client, bucket, None, r).prefix(prefix.clone());
         while let Some((keys, rest)) = next_page(list, LONG_PATIENCE).await? {
             self.consumer.deliver(&keys).await?;
             list = rest;
         }
-        Ok(())
+        metadata.ensure_same_replication().await
     }
 }
 

@@ -110,7 +110,7 @@ async fn write_all(
     }
     out.flush()?;
     progress.finish();
-    super::resizing::check_unchanged(client, n, patience).await?;
+    metadata.ensure_same_replication().await?;
     output::note(&format!("{}, {:.0}/s", counted(progress.done(), "object"), progress.rate()));
     if with_own_expiry > 0 {
         output::note(&format!(

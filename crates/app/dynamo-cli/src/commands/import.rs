@@ -25,7 +25,8 @@ use crate::{clock, output};
 /// Keys that are remembered to warn of repetitions, at about 16 bytes each.
 const KEYS_REMEMBERED_MAX: usize = 1_000_000;
 
-struct Import {
+struct Import<'a> {
+    metadata: &'a Metadata,
     destination: Destination,
     /// The expiry that the bucket gives to new values.
     expiry: Option<Duration>,
@@ -48,11 +49,12 @@ pub(super) async fn import(
     let ImportArguments { source, blind, concurrency } = arguments;
     let (bucket, source) = Source::open(source).await?;
     let (name, unit) = (source.name().to_owned(), source.unit());
-    // Objects can be written without a majority of the members, so its absence only causes a warning.
-    let metadata = Metadata::discover(client, Some(1), SHORT_PATIENCE).await?;
+    // A blind import compares nothing, so it can do without a majority.
+    let metadata = Metadata::discover(client, blind.then_some(1), SHORT_PATIENCE).await?;
     let n = metadata.cluster.replication;
     let BucketSettings { r, w, expiry, .. } = metadata.settings(&bucket).await?.settings;
     let mut import = Import {
+        metadata: &metadata,
         expiry,
         destination: Destination {
             client: client.clone(),
@@ -78,7 +80,7 @@ pub(super) async fn import(
     progress.finish();
     let written = counted(progress.done() - unchanged - expired, "object");
     read.with_context(|| format!("the import stopped after writing {written}"))?;
-    super::resizing::check_unchanged(client, n, SHORT_PATIENCE).await?;
+    metadata.ensure_same_replication().await?;
     if progress.done() + skipped + failed == 0 {
         output::note(&format!("warning: {name} holds no objects"));
     }
@@ -119,16 +121,14 @@ fn read_quorum(r: u8, n: Replication, is_blind: bool) -> u8 {
     if is_blind { r } else { r.max(n.majority()) }
 }
 
-impl Jobs for Import {
+impl Jobs for Import<'_> {
     type Outcome = Result<Outcome, ObjectError>;
 
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
         let Destination { client, bucket, .. } = &self.destination;
-        // Only a majority can confirm that the settings are in force already.
-        let metadata = Metadata::discover(client, self.blind.then_some(1), SHORT_PATIENCE).await?;
-        let n = metadata.cluster.replication;
+        let n = self.metadata.cluster.replication;
         let fitted = saved.fit_for(bucket, n);
-        let before = metadata.settings(bucket).await?;
+        let before = self.metadata.settings(bucket).await?;
         let restored = bucket::restore(client, &before, &fitted, &self.progress).await;
         let BucketSettings { r, w, expiry, .. } = fitted.settings;
         self.destination.r = read_quorum(r, n, self.blind);

@@ -3,21 +3,24 @@
 //! Each node answers these requests from its own state, which is stale during a network partition.
 //! A settings change is acknowledged once a majority has stored it, so a value on which a majority
 //! agrees is at least that new. Taking the highest version would be wrong, because nodes report
-//! removed settings as version 0.
+//! removed settings as version 0. [`voters`] extends this rule to joining nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod voters;
+
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use dynamo_client::{
-    Bucket, BucketDetails, Client, ClusterView, DescribeError, Invalid, MemberView, NodeId,
+    Bucket, BucketDetails, Client, ClusterView, DescribeError, Invalid, NodeId, Replication,
 };
 use tokio::task::JoinSet;
 
 use crate::backup::manifest::SavedRevocation;
-use crate::retries::{RequestError, Retries, repeat};
+use crate::retries::{RequestError, Retries, SHORT_PATIENCE, repeat};
 use crate::{clock, output};
+use voters::{Replies, View, Voters};
 
 /// A revocation is acknowledged without a majority, so slower members get this long to report theirs.
 const REVOCATIONS_GRACE: Duration = Duration::from_secs(1);
@@ -25,7 +28,7 @@ const REVOCATIONS_GRACE: Duration = Duration::from_secs(1);
 pub(super) struct Metadata {
     /// The cluster as a majority saw it when the command began.
     pub(super) cluster: ClusterView,
-    voters: Mutex<BTreeSet<NodeId>>,
+    voters: Mutex<Voters>,
     poller: Poller,
 }
 
@@ -38,7 +41,7 @@ pub(super) struct Revocations {
 
 impl Metadata {
     /// If the operator has lowered `quorum` to 1 or below a majority of N, the members that reply
-    /// are enough, with a warning.
+    /// are enough, with a warning, once a few seconds have passed without a majority.
     pub(super) async fn discover(
         client: &Client,
         quorum: Option<u8>,
@@ -53,15 +56,36 @@ impl Metadata {
         };
         let poller =
             Poller { client: client.clone(), patience, accepts_minority, warning: Once::new() };
-        let ask = |client: Client, node| async move {
-            client.cluster_at(node).await.map(|view| (voters_of(&view), view))
+        let mut agreed = None;
+        let is_agreed = |views: &Replies<View>| {
+            agreed = View::agreed(views, client.connected_nodes().len());
+            agreed.is_some()
         };
-        let connected = client.connected_nodes().len();
-        let is_agreed = |views: &[View]| agreed_view(views, connected).is_some();
-        let views = poller.poll(None, Duration::ZERO, ask, is_agreed).await;
+        let views = poller.poll(None, Duration::ZERO, View::read, is_agreed).await;
         let views = views.context("cannot read the cluster's membership")?;
-        let (voters, cluster) = agreed_view(&views, connected).unwrap_or(&views[0]).clone();
+        let view = agreed.or_else(|| views.into_values().next());
+        let View { voters, cluster, .. } = view.expect("a poll returns at least one reply");
         Ok(Self { cluster, voters: Mutex::new(voters), poller })
+    }
+
+    /// Fails unless N is still that of [`Self::cluster`], from which the command derived its r and w.
+    pub(super) async fn ensure_same_replication(&self) -> anyhow::Result<()> {
+        let before = self.cluster.replication;
+        let ask = |client: Client, node| async move {
+            client.cluster_at(node).await.map(|view| view.replication)
+        };
+        let now = self
+            .agreed(ask, |n: &Replication| *n == before)
+            .await
+            .context("cannot read the cluster's N")?;
+        ensure!(
+            now == before,
+            "N has changed from {} to {} meanwhile, and with it the meaning of r and w; run the \
+             command again after `dynamo cluster wait`",
+            before.get(),
+            now.get()
+        );
+        Ok(())
     }
 
     /// A bucket's settings, with r and w for the N of [`Self::cluster`].
@@ -71,54 +95,69 @@ impl Metadata {
             let bucket = bucket.clone();
             async move { client.bucket_details_at(node, &bucket, n).await }
         };
-        let agreed = |all: &[BucketDetails]| {
-            let votes = |one| all.iter().filter(|other| *other == one).count();
-            all.iter().find(|one| votes(*one) >= self.majority()).cloned()
-        };
-        let all = self.poll_voters(Duration::ZERO, ask, |all| agreed(all).is_some());
-        let all = all.await.with_context(|| format!("cannot read the settings of {bucket}"))?;
-        let best = agreed(&all).or_else(|| all.into_iter().max_by_key(|details| details.version));
-        Ok(best.expect("a poll returns at least one reply"))
+        let details = self.agreed(ask, |details: &BucketDetails| details.version).await;
+        details.with_context(|| format!("cannot read the settings of {bucket}"))
     }
 
     /// The buckets that have their own settings.
     pub(super) async fn configured_buckets(&self) -> anyhow::Result<Vec<Bucket>> {
         let ask = |client: Client, node| async move {
             let all = client.all_bucket_details_at(node, None).await?;
-            Ok(Vec::from_iter(all.into_iter().map(|details| details.bucket)))
+            Ok(BTreeSet::from_iter(all.into_iter().map(|details| details.bucket)))
         };
-        let is_decided = |lists: &[Vec<Bucket>]| {
-            lists.len() >= self.majority()
-                && tally(lists)
-                    .into_values()
-                    .all(|votes| votes.max(lists.len() - votes) >= self.majority())
+        let is_agreed = |lists: &Replies<BTreeSet<Bucket>>, bucket: &Bucket, is_listed: bool| {
+            self.voters().is_quorum(lists, |list| list.contains(bucket) == is_listed)
+        };
+        let is_decided = |lists: &Replies<BTreeSet<Bucket>>| {
+            self.is_quorum(lists)
+                && union(lists)
+                    .iter()
+                    .all(|bucket| is_agreed(lists, bucket, true) || is_agreed(lists, bucket, false))
         };
         let lists = self.poll_voters(Duration::ZERO, ask, is_decided).await;
         let lists = lists.context("cannot list the buckets with settings")?;
-        let mut buckets = tally(&lists);
-        buckets.retain(|_, votes| lists.len() - *votes < self.majority());
-        Ok(buckets.into_keys().cloned().collect())
+        let mut buckets = union(&lists);
+        buckets.retain(|bucket| !is_agreed(&lists, bucket, false));
+        Ok(buckets)
     }
 
     pub(super) async fn revocations(&self) -> anyhow::Result<Revocations> {
         let ask = |client: Client, node| async move {
             match client.revocations_at(node).await {
                 // A node of an earlier format is a member, so nothing can have been revoked.
-                Err(DescribeError::Invalid { reason: Invalid::Unsupported, .. }) => Ok(Vec::new()),
-                known => Ok(Vec::from_iter(known?.into_iter().map(SavedRevocation::from))),
+                Err(DescribeError::Invalid { reason: Invalid::Unsupported, .. }) => {
+                    Ok(BTreeSet::new())
+                }
+                known => Ok(BTreeSet::from_iter(known?.into_iter().map(SavedRevocation::from))),
             }
         };
-        let is_enough = |lists: &[_]| lists.len() >= self.majority();
+        let is_enough = |lists: &Replies<BTreeSet<SavedRevocation>>| self.is_quorum(lists);
         let lists = self.poll_voters(REVOCATIONS_GRACE, ask, is_enough).await;
         let lists = lists.context("cannot read the revocations")?;
-        let reported_by = |count| {
-            let reported = tally(&lists).into_iter().filter(|(_, votes)| *votes >= count);
-            reported.map(|(revocation, _)| revocation.clone()).collect()
-        };
-        Ok(Revocations {
-            known: reported_by(1),
-            in_force: reported_by(self.majority().min(lists.len())),
-        })
+        let known = union(&lists);
+        let mut in_force = known.clone();
+        in_force.retain(|revocation| {
+            lists.values().all(|list| list.contains(revocation))
+                || self.voters().is_quorum(&lists, |list| list.contains(revocation))
+        });
+        Ok(Revocations { known, in_force })
+    }
+
+    /// The reply of a quorum. If a minority is accepted instead, the reply with the highest `rank`.
+    async fn agreed<T, F, R: Ord>(
+        &self,
+        ask: impl Fn(Client, NodeId) -> F,
+        rank: impl Fn(&T) -> R,
+    ) -> anyhow::Result<T>
+    where
+        T: Clone + PartialEq + Send + 'static,
+        F: Future<Output = Result<T, DescribeError>> + Send + 'static,
+    {
+        let is_agreed = |replies: &Replies<T>| self.voters().agreed(replies).is_some();
+        let replies = self.poll_voters(Duration::ZERO, ask, is_agreed).await?;
+        let agreed = self.voters().agreed(&replies).cloned();
+        let best = agreed.or_else(|| replies.into_values().max_by_key(rank));
+        Ok(best.expect("a poll returns at least one reply"))
     }
 
     /// Polls the members. If they give no majority, some may have left since the command began, so
@@ -127,8 +166,8 @@ impl Metadata {
         &self,
         grace: Duration,
         ask: impl Fn(Client, NodeId) -> F,
-        is_enough: impl Fn(&[T]) -> bool,
-    ) -> anyhow::Result<Vec<T>>
+        is_enough: impl Fn(&Replies<T>) -> bool,
+    ) -> anyhow::Result<Replies<T>>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, DescribeError>> + Send + 'static,
@@ -146,17 +185,14 @@ impl Metadata {
         }
     }
 
-    fn voters(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+    fn voters(&self) -> MutexGuard<'_, Voters> {
         self.voters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn majority(&self) -> usize {
-        self.voters().len() / 2 + 1
+    fn is_quorum<T>(&self, replies: &Replies<T>) -> bool {
+        self.voters().is_quorum(replies, |_| true)
     }
 }
-
-/// A node's view of the cluster, with the members that count towards a majority in that view.
-type View = (BTreeSet<NodeId>, ClusterView);
 
 struct Poller {
     client: Client,
@@ -169,7 +205,7 @@ struct Poller {
 #[error(
     "no majority of the members gave the same answer ({replies} replied); check `dynamo cluster \
      health`, or accept possibly stale data with `backup -r 1` (not incremental), `restore -w 1`, \
-     `export -r 1` or `verify --reachable`"
+     `export -r 1`, `import --blind` or `verify --reachable`"
 )]
 struct NoMajority {
     replies: usize,
@@ -187,29 +223,34 @@ impl Poller {
     /// It then waits up to `grace` for the other nodes. Returns at least one reply.
     async fn poll<T, F>(
         &self,
-        nodes: Option<&BTreeSet<NodeId>>,
+        nodes: Option<&Voters>,
         grace: Duration,
         ask: impl Fn(Client, NodeId) -> F,
-        is_enough: impl Fn(&[T]) -> bool,
-    ) -> anyhow::Result<Vec<T>>
+        mut is_enough: impl FnMut(&Replies<T>) -> bool,
+    ) -> anyhow::Result<Replies<T>>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, DescribeError>> + Send + 'static,
     {
         let mut retries = Retries::new(self.patience);
+        // Early in a command, the client may still be connecting to the other members.
+        let mut before_minority = Retries::new(self.patience.min(SHORT_PATIENCE));
         loop {
             let connected = self.client.connected_nodes().into_iter();
-            let asked = connected.filter(|node| nodes.is_none_or(|nodes| nodes.contains(node)));
-            let mut pending: JoinSet<_> =
-                asked.map(|node| ask(self.client.clone(), node)).collect();
-            let (mut replies, mut source, mut deadline) = (Vec::new(), None, None);
+            let asked = connected.filter(|node| nodes.is_none_or(|nodes| nodes.contains(*node)));
+            let mut pending = JoinSet::new();
+            for node in asked {
+                let reply = ask(self.client.clone(), node);
+                pending.spawn(async move { reply.await.map(|reply| (node, reply)) });
+            }
+            let (mut replies, mut source, mut deadline) = (Replies::new(), None, None);
             while let Some(reply) = match deadline {
                 None => pending.join_next().await,
                 Some(_) if grace.is_zero() => None,
                 Some(at) => tokio::time::timeout_at(at, pending.join_next()).await.ok().flatten(),
             } {
                 match reply? {
-                    Ok(reply) => replies.push(reply),
+                    Ok((node, reply)) => drop(replies.insert(node, reply)),
                     Err(error) => source = Some(error),
                 }
                 if deadline.is_none() && is_enough(&replies) {
@@ -219,75 +260,27 @@ impl Poller {
             if deadline.is_some() {
                 return Ok(replies);
             }
-            if self.accepts_minority && !replies.is_empty() {
+            let needs_majority = !self.accepts_minority || replies.is_empty();
+            if let Some(refusal) = source.take_if(|error| needs_majority && error.is_refusal()) {
+                return Err(refusal.into());
+            }
+            let error = NoMajority { replies: replies.len(), source };
+            if needs_majority {
+                retries.after(error).await?;
+            } else if self.warning.is_completed() || before_minority.after(error).await.is_err() {
                 self.warning.call_once(|| {
                     output::note(
                         "warning: no majority of the members gave the same answer, so bucket \
-                     settings and revocations may be stale",
-                    )
+                         settings and revocations may be stale",
+                    );
                 });
                 return Ok(replies);
             }
-            if let Some(refusal) = source.take_if(|error| error.is_refusal()) {
-                return Err(refusal.into());
-            }
-            retries.after(NoMajority { replies: replies.len(), source }).await?;
         }
     }
 }
 
-/// A joining node without data does not count, because it may have vanished without being admitted.
-fn voters_of(view: &ClusterView) -> BTreeSet<NodeId> {
-    let counts = |member: &&MemberView| match member.state.as_str() {
-        "removed" => false,
-        "joining" => member.replicas_held > 0,
-        _ => true,
-    };
-    view.members.iter().filter(counts).map(|member| member.node).collect()
-}
-
-/// A view whose members and N are confirmed by a majority of those members, and of the `connected`
-/// nodes. On a new disk, the first node of a grown cluster would otherwise be its own majority.
-fn agreed_view(views: &[View], connected: usize) -> Option<&View> {
-    views.iter().find(|(voters, view)| {
-        let same = views
-            .iter()
-            .filter(|(others, other)| (others, other.replication) == (voters, view.replication));
-        let voting = same.clone().filter(|(_, other)| voters.contains(&other.answered_by));
-        voting.count() > voters.len() / 2 && same.count() > connected / 2
-    })
-}
-
-/// How many of the lists contain each item.
-fn tally<T: Ord>(lists: &[Vec<T>]) -> BTreeMap<&T, usize> {
-    let mut votes = BTreeMap::new();
-    for item in lists.iter().flatten() {
-        *votes.entry(item).or_default() += 1;
-    }
-    votes
-}
-
-#[cfg(test)]
-mod tests {
-    use dynamo_client::{ClusterId, Replication};
-
-    use super::*;
-
-    fn view(node: u64, members: u8) -> View {
-        let view = ClusterView {
-            cluster: ClusterId(1),
-            answered_by: NodeId(node),
-            replication: Replication::new(members).unwrap(),
-            partition_count: 8,
-            members: Vec::new(),
-        };
-        ((1..=members.into()).map(NodeId).collect(), view)
-    }
-
-    #[test]
-    fn a_node_that_has_forgotten_the_other_members_is_outvoted() {
-        let views = [view(1, 1), view(2, 3), view(3, 3)];
-        assert_eq!(agreed_view(&views[..2], 3), None);
-        assert_eq!(agreed_view(&views, 3), Some(&views[1]));
-    }
+/// The items that any node has listed, in order.
+fn union<T: Ord + Clone>(lists: &Replies<BTreeSet<T>>) -> Vec<T> {
+    lists.values().flatten().collect::<BTreeSet<_>>().into_iter().cloned().collect()
 }

@@ -1,13 +1,9 @@
-//! What commands show and check when N changes.
+//! What commands show when N changes.
 
-use std::time::Duration;
-
-use anyhow::ensure;
 use dynamo_client::{Client, ClusterView, Replication};
 use dynamo_json::{ResizeBody, ResizedBucketBody};
 
 use crate::output;
-use crate::retries::repeat;
 
 /// A plan shows so many buckets. Its JSON has all.
 const SHOWN_BUCKETS_MAX: usize = 20;
@@ -68,21 +64,4 @@ pub(super) fn warn(&ResizeBody { from, to, .. }: &ResizeBody) {
         ));
     }
     output::note(&format!("warning: requests with an r or w above {to} will be rejected"));
-}
-
-/// Fails unless N is still what it was when a command fixed its r and w.
-pub(super) async fn check_unchanged(
-    client: &Client,
-    began_with: Replication,
-    patience: Duration,
-) -> anyhow::Result<()> {
-    let now = repeat(patience, || client.cluster()).await?.replication;
-    ensure!(
-        now == began_with,
-        "N has changed from {} to {} meanwhile, and with it the meaning of r and w; run the command \
-         again after `dynamo cluster wait`",
-        began_with.get(),
-        now.get()
-    );
-    Ok(())
 }

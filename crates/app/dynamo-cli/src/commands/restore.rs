@@ -131,8 +131,7 @@ pub(super) async fn restore(
     let mut restore = Restore::new(client, arguments, &metadata, objects);
     let mut restored = restore.run(waiting).await;
     if restored.is_ok() {
-        let (n, patience) = (cluster.replication, arguments.patience());
-        restored = super::resizing::check_unchanged(client, n, patience).await;
+        restored = metadata.ensure_same_replication().await;
     }
     let Restore { progress, counts, .. } = restore;
     progress.finish();

@@ -108,7 +108,10 @@ pub(super) async fn verify(
     }
     // A file may be one of many for its bucket, but the bucket of a server should mirror it.
     if let Some(server) = source.into_server() {
-        let found = verification.find_surplus(server).await;
+        // With r=1, a stale replica could hide a key. `--reachable` cannot wait for a majority.
+        let majority = verification.metadata.cluster.replication.majority();
+        let r = if reachable { r } else { r.max(majority) };
+        let found = verification.find_surplus(server, r).await;
         found.context("cannot look for keys that only the bucket has")?;
     }
     verification.report(unit)
@@ -213,14 +216,14 @@ impl Probe<'_> {
 
 impl Verification {
     /// Names the keys that the server has lost since an import, such as sessions that have ended.
-    async fn find_surplus(&mut self, mut server: Box<RedisSource>) -> anyhow::Result<()> {
-        let mut list = listing(&self.client, &self.bucket, None, Some(self.r));
+    async fn find_surplus(&mut self, mut server: Box<RedisSource>, r: u8) -> anyhow::Result<()> {
+        let mut list = listing(&self.client, &self.bucket, None, Some(r));
         while let Some((keys, rest)) = next_page(list, SHORT_PATIENCE).await? {
             let absent;
             (absent, server) =
                 tokio::task::spawn_blocking(move || (server.absent(keys), server)).await?;
             for key in absent? {
-                let read = || read_typed(&self.client, &self.bucket, &key, self.r);
+                let read = || read_typed(&self.client, &self.bucket, &key, r);
                 let Some(found) = repeat(SHORT_PATIENCE, read).await? else { continue };
                 let left = found.expires_at.map(|at| at.0.saturating_sub(clock::wall().0));
                 if left.is_none_or(|micros| Duration::from_micros(micros) > LATE_EXPIRY_MAX) {

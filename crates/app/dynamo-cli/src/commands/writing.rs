@@ -75,12 +75,23 @@ impl Destination {
         self.write_typed(key, value, false).await
     }
 
+    /// Counts only the key's own replicas, as a linearizable bucket always does. A fallback would
+    /// report a key as absent, or return an old hint.
     pub(super) async fn read(&self, key: &Key) -> Result<Object, GetError> {
-        repeat(self.patience, || read_object(&self.client, &self.bucket, key, self.r)).await
+        let get = || {
+            let get = read_object(&self.client, &self.bucket, key, self.r);
+            if self.bucket.is_linearizable() { get } else { get.strict() }
+        };
+        repeat(self.patience, get).await
     }
 
+    /// Like [`Self::read`], for a typed value.
     pub(super) async fn read_typed(&self, key: &Key) -> Result<Option<Snapshot>, UpdateError> {
-        repeat(self.patience, || read_typed(&self.client, &self.bucket, key, self.r)).await
+        let read = || {
+            let read = read_typed(&self.client, &self.bucket, key, self.r);
+            if self.bucket.is_linearizable() { read } else { read.strict() }
+        };
+        repeat(self.patience, read).await
     }
 
     /// Replaces what `context` has seen. Without one, the versions stand beside those of the object.

@@ -17,7 +17,7 @@ use dynamo_messages::{
     ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView, LinkView,
     ListPage, MemberView, Mutation, ObjectReply, PlanView, PlannedNodeView, Receipt, ReplicaState,
     ReplicaView, Reply, ReplyExtras, Request, RingView, SiblingReply, SiblingView, TransferView,
-    TransfersView, Updated,
+    TransfersView, Update, Updated,
 };
 use dynamo_transport::certificates::Authority;
 use dynamo_transport::{PeerName, Role};
@@ -73,9 +73,9 @@ struct Store {
     rival: Option<(ObjectName, SiblingReply)>,
     /// An object that another client creates after so many further listings.
     latecomer: Option<(u32, ObjectName)>,
-    /// Gets that fallbacks could have answered.
+    /// Gets and typed reads that fallbacks could have answered.
     sloppy_gets: u64,
-    /// The r of each get and listing.
+    /// The r of each get, update and listing.
     read_quorums: Vec<Option<u8>>,
     /// The r of the latest get.
     last_r: Option<u8>,
@@ -142,6 +142,11 @@ impl FakeStore {
     /// Lets every listing fail, and asks the client to try again after a second.
     pub(crate) fn refuse_listings(&self) {
         self.store.lock().unwrap().unlistable = true;
+    }
+
+    pub(crate) fn set_n(&self, n: u8) {
+        let (store, n) = (&mut *self.store.lock().unwrap(), Replication::new(n).unwrap());
+        (store.replication, store.next_replication) = (Some(n), Some(n));
     }
 
     pub(crate) fn change_n_at_next_get(&self, n: u8) {
@@ -228,7 +233,7 @@ impl FakeStore {
         self.store.lock().unwrap().sloppy_gets
     }
 
-    /// The r of each get and listing since the last call.
+    /// The r of each get, update and listing since the last call.
     pub(crate) fn take_read_quorums(&self) -> Vec<Option<u8>> {
         std::mem::take(&mut self.store.lock().unwrap().read_quorums)
     }
@@ -358,7 +363,10 @@ impl Store {
 
     fn answer(&mut self, node: NodeId, request: Request) -> Reply {
         let replication = self.replication.unwrap_or(Replication::new(1).unwrap());
-        if let Request::Get { options, .. } | Request::List { options, .. } = &request {
+        if let Request::Get { options, .. }
+        | Request::List { options, .. }
+        | Request::Update(Update { options, .. }) = &request
+        {
             self.read_quorums.push(options.r);
         }
         match request {
@@ -404,7 +412,9 @@ impl Store {
             Request::Renew { .. } => panic!("real nodes serve the tests of renewals"),
             Request::Changes(request) => self.feeds.page(&request),
             Request::Update(update) => {
-                if !update.is_read() {
+                if update.is_read() {
+                    self.sloppy_gets += u64::from(!update.options.strict);
+                } else {
                     self.feeds.log(&update.name);
                 }
                 let new = || Replica::new(ActorId(1));

@@ -157,3 +157,82 @@ fn export_import_and_verify_use_the_settings_of_the_majority() {
         assert!(text(&imported.stderr).contains("now has the settings"), "{imported:?}");
     }
 }
+
+#[test]
+fn an_import_waits_for_members_that_are_not_connected_yet() {
+    let store = FakeStore::start(3);
+    // The client dials these nodes only in the background, after the command has begun.
+    store.see(2, false, "suspect");
+    store.see(3, false, "suspect");
+    let line = b"{\"key\":\"k\",\"value\":1}\n";
+    for command in [&["import", "b", "-"][..], &["import", "b", "-", "--blind"]] {
+        let import = store.dynamo_with_input(command, line);
+        assert_says(&import, 0, "1 object written");
+        assert!(!text(&import.stderr).contains("warning"), "{import:?}");
+    }
+}
+
+#[test]
+fn without_a_majority_only_a_blind_import_continues() {
+    let store = FakeStore::start(2);
+    store.fail_metadata(2);
+    assert_says(&store.dynamo(&["import", "b", "-"]), 1, "no majority");
+    assert_says(&store.dynamo(&["import", "b", "-", "--blind"]), 0, "may be stale");
+}
+
+#[test]
+fn a_blind_import_of_typed_values_needs_only_the_r_of_the_bucket() {
+    let store = FakeStore::start(3);
+    store.set_n(3);
+    store.must(&["bucket", "set", "@b", "-r", "1"]);
+    let line = br#"{"key":"k","type":"string","value":"5"}"#;
+    let import = store.dynamo_with_input(&["import", "@b", "-", "--blind"], line);
+    assert_says(&import, 0, "1 object written");
+    assert_eq!(store.take_read_quorums(), [Some(1)]);
+}
+
+#[test]
+fn an_import_compares_with_replicas_and_not_with_fallbacks() {
+    let store = FakeStore::start(1);
+    for (bucket, line) in
+        [("b", r#"{"key":"k","value":1}"#), ("@b", r#"{"key":"k","type":"string","value":"5"}"#)]
+    {
+        let import = store.dynamo_with_input(&["import", bucket, "-"], line.as_bytes());
+        assert_says(&import, 0, "1 object written");
+        assert_eq!(store.sloppy_gets(), 0, "{bucket}");
+    }
+}
+
+#[test]
+fn bulk_commands_use_the_n_of_the_majority() {
+    // Every node is stale once, whichever the client would choose.
+    for stale in 1..=3 {
+        let store = FakeStore::start(3);
+        store.set_n(3);
+        store.must(&["bucket", "set", "b", "-r", "1", "--changes-seconds", "60"]);
+        store.add("b", b"k", "milk", "text/plain");
+        store.freeze_n(stale, 1);
+        for (command, code) in [
+            (&["changes", "b", "--all"][..], 0),
+            (&["bucket", "delete", "b"], 1),
+            (&["export", "b"], 0),
+        ] {
+            assert_says(&store.dynamo(command), code, "");
+            let mut quorums = store.take_read_quorums();
+            quorums.dedup();
+            assert_eq!(quorums, [Some(2)], "{command:?}");
+        }
+    }
+}
+
+#[test]
+fn changing_one_setting_does_not_bring_back_the_others_from_a_stale_node() {
+    for stale in 1..=3 {
+        let store = FakeStore::start(3);
+        store.must(&["bucket", "set", "b", "--expiry-seconds", "60"]);
+        store.freeze_settings(stale);
+        store.must(&["bucket", "set", "b", "--expiry-seconds", "90"]);
+        store.must(&["bucket", "set", "b", "--durability", "buffered"]);
+        assert_eq!(store.json(&["export", "b", "--settings"])["settings"]["expiry_ms"], 90_000);
+    }
+}

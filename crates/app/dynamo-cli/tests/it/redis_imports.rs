@@ -169,6 +169,17 @@ fn verify_names_the_keys_that_the_server_has_lost_since_the_import() {
 }
 
 #[test]
+fn verify_asks_a_majority_for_the_keys_that_only_the_bucket_has() {
+    let store = FakeStore::start(3);
+    store.set_n(3);
+    store.must(&["bucket", "set", "@redis-3", "-r", "1"]);
+    store.must(&["put", "@redis-3", "extra", "value"]);
+    store.take_read_quorums();
+    assert_says(&run(&store, "verify", PASSWORD, keys()).0, 1, "extra is only in @redis-3");
+    assert!(store.take_read_quorums().ends_with(&[Some(2), Some(2)]));
+}
+
+#[test]
 fn a_port_that_is_silent_after_the_start_of_tls_is_named() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("rediss://{}", silent.local_addr().unwrap());

@@ -15,7 +15,6 @@ use crate::backup::status;
 use crate::backup::writer::Saved;
 use crate::commands::metadata::Metadata;
 use crate::commands::reading::{Found, NextPage, ReadOptions, Reading, listing};
-use crate::commands::resizing;
 use crate::ndjson::Value;
 use crate::output::counted;
 use crate::progress::Progress;
@@ -184,7 +183,7 @@ impl Backup<'_> {
     /// Drops what was read after a change of N. Its gets may have asked too few replicas, and the next
     /// run keeps all that this one has written.
     async fn send(&self, step: Step) -> anyhow::Result<()> {
-        resizing::check_unchanged(self.client, self.replication, self.patience).await?;
+        self.metadata.ensure_same_replication().await?;
         self.steps.send(step).await.ok().context("writing has stopped")
     }
 }

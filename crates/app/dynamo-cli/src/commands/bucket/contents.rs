@@ -7,9 +7,11 @@ use serde::Serialize;
 
 use super::super::change::confirm;
 use crate::arguments::{BucketDeleteArguments, BucketListArguments};
+use crate::commands::metadata::Metadata;
 use crate::output;
 use crate::output::counted;
 use crate::progress::Progress;
+use crate::retries::SHORT_PATIENCE;
 
 #[derive(Serialize)]
 struct SizedBucketBody<'a> {
@@ -65,8 +67,9 @@ pub(super) async fn delete(
     if !yes {
         if r.is_none() {
             // If the bucket's r is 1, one stale replica could make a full bucket look empty.
-            let majority = client.cluster().await?.replication.majority();
-            list = list.r(client.bucket(&bucket).await?.settings.r.max(majority));
+            let metadata = Metadata::discover(client, None, SHORT_PATIENCE).await?;
+            let majority = metadata.cluster.replication.majority();
+            list = list.r(metadata.settings(&bucket).await?.settings.r.max(majority));
         }
         let listed = list.next_page().await.context("cannot list the keys")?.unwrap_or_default();
         let has_more = list.next_page().await.context("cannot list the keys")?.is_some();

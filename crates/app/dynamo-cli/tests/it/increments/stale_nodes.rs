@@ -40,8 +40,16 @@ fn without_a_majority_only_an_explicitly_lowered_quorum_succeeds() {
     set_expiry(&store, "b", "60");
     assert_says(&back_up(&store, &["-r", "1", "--timeout", "2s"]), 1, "no majority");
     let folder = store.path("single");
-    assert_says(&store.dynamo(&["backup", argument(&folder), "-r", "1"]), 0, "may be stale");
-    assert_says(&store.dynamo(&["restore", argument(&folder), "-w", "1"]), 0, "may be stale");
+    assert_says(
+        &store.dynamo(&["backup", argument(&folder), "-r", "1", "--timeout", "2s"]),
+        0,
+        "may be stale",
+    );
+    assert_says(
+        &store.dynamo(&["restore", argument(&folder), "-w", "1", "--timeout", "2s"]),
+        0,
+        "may be stale",
+    );
 }
 
 #[test]
@@ -54,4 +62,53 @@ fn a_revocation_at_one_member_is_saved_but_does_not_count_as_restored() {
     for holder in holders {
         assert_says(&restore, 0, &format!("{holder} was revoked, but"));
     }
+}
+
+/// Three members, and two joining nodes that a committed plan has not given any data yet.
+fn store_early_in_a_join() -> FakeStore {
+    let store = FakeStore::start(5);
+    store.set_joining(&[4, 5]);
+    store.begin_moves(200);
+    set_expiry(&store, "b", "60");
+    store
+}
+
+#[test]
+fn early_in_a_join_two_stale_members_are_not_a_majority() {
+    let store = store_early_in_a_join();
+    // Nodes 1, 4 and 5 are a majority of the admitted members, and acknowledge the change.
+    store.freeze_settings(2);
+    store.freeze_settings(3);
+    set_expiry(&store, "b", "90");
+    assert_says(&back_up(&store, &["--timeout", "2s"]), 1, "no majority");
+}
+
+#[test]
+fn during_a_join_a_backup_outvotes_any_one_stale_node() {
+    for stale in [1, 4] {
+        let store = store_early_in_a_join();
+        store.freeze_settings(stale);
+        set_expiry(&store, "b", "90");
+        assert!(saved_manifest(&store, "single").contains("\"expiry_ms\":90000"));
+    }
+}
+
+#[test]
+fn joining_nodes_that_no_plan_has_admitted_need_not_reply() {
+    let store = with_feed(FakeStore::start(3));
+    store.set_joining(&[2, 3]);
+    let _silent = [2, 3].map(|node| store.make_unreachable(node));
+    assert_says(&back_up(&store, &[]), 0, "saved 1 object");
+    store.begin_moves(200);
+    assert_says(&back_up(&store, &["--timeout", "2s"]), 1, "no majority");
+}
+
+#[test]
+fn a_backup_outlasts_the_replacement_of_all_members() {
+    let store = with_feed(FakeStore::start(2));
+    store.set_joining(&[2]);
+    store.begin_moves(200);
+    store.replace_members_at_next_get();
+    assert_says(&back_up(&store, &["--timeout", "2s"]), 0, "saved 1 object");
+    store.must(&["restore", "--check", argument(&store.path("root"))]);
 }
