@@ -19,7 +19,7 @@ pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
     run_scenarios(workspace, passed, with_release)
 }
 
-/// Runs all scenarios but `upgrade`.
+/// Runs the scenarios of `--scenario all`, except `upgrade`.
 pub(crate) fn run_without_upgrade(workspace: &Workspace) -> Result<()> {
     run_scenarios(workspace, Passed::of(""), false)
 }
@@ -31,13 +31,15 @@ fn upgrades(passed: &Passed) -> bool {
 
 fn run_scenarios(workspace: &Workspace, mut passed: Passed, with_release: bool) -> Result<()> {
     let profile = passed.take("--profile").unwrap_or_else(|| DEV.to_owned());
-    let needed: &[Program] =
-        if passed.asks_for_help() { &[CHAOS] } else { &[NODE, COMMAND, CHAOS] };
+    let builds_nodes = !passed.asks_for_help() && passed.value("--binaries").is_none();
+    let needed: &[Program] = if builds_nodes { &[NODE, COMMAND, CHAOS] } else { &[CHAOS] };
     let programs = programs::build(workspace, needed, &profile)?;
     let chaos = || Command::new(programs.join("chaos"));
     if !passed.asks_for_help() {
         passed.check_with(&mut chaos())?;
-        passed.default_to("--node", || Ok(programs.join("dynamo-node")))?;
+        if builds_nodes {
+            passed.default_to("--node", || Ok(programs.join("dynamo-node")))?;
+        }
         passed.default_to("--dir", || Ok(workspace.own_target().join("chaos")))?;
         if with_release {
             passed.default_to("--old", || release::build(workspace, DEV))?;

@@ -5,6 +5,7 @@
 mod additions;
 mod files;
 mod releases;
+mod snapshots;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

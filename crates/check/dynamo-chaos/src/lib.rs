@@ -14,7 +14,7 @@
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
-//! - `restarts`, `linearizable`, `long_life`, `once`, [`one_bad_node`]: the scenarios of these names, likewise.
+//! - `restarts`, `linearizable`, `long_life`, `once`, `backups`, [`one_bad_node`]: the scenarios of these names, likewise.
 //! - [`calls`]: how a request has ended. `clients`: runs the clients of these scenarios.
 //!   `redis`: connects them.
 //! - `starts`: tells clients when a node listens.
@@ -33,6 +33,7 @@
 //! system; the simulator covers power losses.
 
 pub mod audit;
+mod backups;
 pub mod bridge;
 pub mod calls;
 mod clients;

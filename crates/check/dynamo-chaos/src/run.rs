@@ -34,7 +34,7 @@ use crate::session::{Session, Way};
 use crate::starts::Protocol;
 use crate::verdict::{self, Judgement, Verdict};
 use crate::workload::Workload;
-use crate::{linearizable, long_life, once, one_bad_node, restarts, typed};
+use crate::{backups, linearizable, long_life, once, one_bad_node, restarts, typed};
 
 /// How many clients use HTTP.
 const HTTP_CLIENTS: u16 = 6;
@@ -56,7 +56,7 @@ pub struct RunOptions {
     pub seed: u64,
     /// How long clients work under faults.
     pub time: Duration,
-    /// The `dynamo-node` program. The scenario `long-life` also runs the `dynamo` beside it.
+    /// The `dynamo-node` program. `long-life` and `backups` also run the `dynamo` in its directory.
     pub program: PathBuf,
     /// The directory with the programs of the last release. Only scenarios that upgrade need it.
     pub old_programs: Option<PathBuf>,
@@ -147,6 +147,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     }
     if options.scenario.procedure == Some(Procedure::OneBadNode) {
         return Box::pin(one_bad_node::run(options)).await;
+    }
+    if options.scenario.procedure == Some(Procedure::Backups) {
+        return Box::pin(backups::run(options)).await;
     }
     if options.scenario.is_long_life() {
         return Box::pin(long_life::run(options)).await;

@@ -79,6 +79,8 @@ pub enum Procedure {
     Once,
     /// One node has one fault at a time, and no request may fail or be slow.
     OneBadNode,
+    /// Scheduled incremental backups run under faults, and each one is restored.
+    Backups,
 }
 
 const MIXED_PROCESS: [ProcessFault; 4] =
@@ -102,7 +104,7 @@ const MIXED_NETWORK: [NetworkFault; 8] = [
 ];
 
 /// All scenarios.
-pub const ALL: [Scenario; 16] = [
+pub const ALL: [Scenario; 17] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
@@ -214,6 +216,13 @@ pub const ALL: [Scenario; 16] = [
         procedure: Some(Procedure::LongLife),
     },
     Scenario {
+        name: "backups",
+        about: "50 scheduled backups are restored, after reverted volumes, partitions and kills",
+        process: &[],
+        network: &[],
+        procedure: Some(Procedure::Backups),
+    },
+    Scenario {
         name: "upgrade",
         about: "nodes change one by one from the last release to this program, back, and again",
         process: &[],
@@ -235,10 +244,11 @@ impl Scenario {
         self.procedure == Some(Procedure::LongLife)
     }
 
-    /// Whether the scenario checks latency, so that nothing else may run at the same time.
+    /// Whether `all` omits the scenario. `one-bad-node` needs an idle machine, and `backups` takes
+    /// several minutes.
     #[must_use]
-    pub fn needs_idle_machine(&self) -> bool {
-        self.procedure == Some(Procedure::OneBadNode)
+    pub fn runs_only_by_name(&self) -> bool {
+        matches!(self.procedure, Some(Procedure::OneBadNode | Procedure::Backups))
     }
 
     /// Whether the members change.

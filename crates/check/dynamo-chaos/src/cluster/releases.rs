@@ -1,7 +1,7 @@
 //! Nodes that change their program, and commands of another release.
 
-use std::path::Path;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -79,11 +79,28 @@ impl Cluster {
         arguments: &[&str],
         within: Duration,
     ) -> Result<String> {
-        let seeds = self.members.iter().map(|node| self.advertised(*node).to_string());
-        let config = files::set_client_seeds(&self.nodes, seeds.collect())?;
-        let log = self.nodes.directory().join(OPERATOR_LOG);
+        let (config, log) = self.operator_files()?;
         run_dynamo(program, (&config, &log), arguments, within).await
     }
+
+    /// Like [`Self::operate`], but returns the running process and discards its standard output.
+    pub(crate) fn start_operation(&self, program: &Path, arguments: &[&str]) -> Result<Process> {
+        let (config, log) = self.operator_files()?;
+        Process::start(&mut dynamo_command(program, &config, arguments), &log)
+    }
+
+    /// Updates the operator's `client.toml`, and returns its path and that of the operator's log.
+    fn operator_files(&self) -> Result<(PathBuf, PathBuf)> {
+        let seeds = self.members.iter().map(|node| self.advertised(*node).to_string());
+        let config = files::set_client_seeds(&self.nodes, seeds.collect())?;
+        Ok((config, self.nodes.directory().join(OPERATOR_LOG)))
+    }
+}
+
+fn dynamo_command(program: &Path, config: &Path, arguments: &[&str]) -> Command {
+    let mut dynamo = confined(program);
+    dynamo.env("RUST_BACKTRACE", "1").arg("--config").arg(config).args(arguments);
+    dynamo
 }
 
 async fn run_dynamo(
@@ -92,10 +109,8 @@ async fn run_dynamo(
     arguments: &[&str],
     within: Duration,
 ) -> Result<String> {
-    let mut dynamo = confined(program);
-    dynamo.env("RUST_BACKTRACE", "1");
-    dynamo.arg("--config").arg(config).args(arguments).stdout(Stdio::piped());
-    let process = Process::start(&mut dynamo, log)?;
+    let mut dynamo = dynamo_command(program, config, arguments);
+    let process = Process::start(dynamo.stdout(Stdio::piped()), log)?;
     let status = process.end_within(within).await;
     let failed = || format!("`dynamo {}` fails", arguments.join(" "));
     let status = status.with_context(failed)?;

@@ -69,8 +69,11 @@ pub(crate) enum Command {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The `dynamo-node` program, with `dynamo` beside it. `cargo xtask` builds both, and also the last release.
-    #[arg(long, value_name = "PROGRAM")]
-    pub(crate) node: PathBuf,
+    #[arg(long, value_name = "PROGRAM", required_unless_present = "binaries")]
+    node: Option<PathBuf>,
+    /// Test the `dynamo-node` and `dynamo` in this directory, such as those of an earlier release.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "node")]
+    binaries: Option<PathBuf>,
     /// The directory with `dynamo-node` and `dynamo` of the last release. Without it, `all` leaves out
     /// the scenario `upgrade`.
     #[arg(long, value_name = "DIRECTORY")]
@@ -79,7 +82,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DIRECTORY", default_value = "target/chaos")]
     pub(crate) dir: PathBuf,
     /// Which scenario, or `all`: `long-life` beside the others, which run in turn. `all` omits
-    /// `one-bad-node`, which needs an idle machine.
+    /// `one-bad-node`, which needs an idle machine, and `backups`.
     #[arg(long, value_name = "NAME|all", default_value = "all", value_parser = scenarios)]
     pub(crate) scenario: Scenarios,
     /// How long clients work under faults, in each scenario. An upgrade takes about a minute even if
@@ -126,7 +129,7 @@ pub(crate) struct Scenarios(pub(crate) Vec<Scenario>);
 
 fn scenarios(name: &str) -> Result<Scenarios, String> {
     if name == "all" {
-        let all = scenario::ALL.into_iter().filter(|scenario| !scenario.needs_idle_machine());
+        let all = scenario::ALL.into_iter().filter(|scenario| !scenario.runs_only_by_name());
         return Ok(Scenarios(all.collect()));
     }
     let known = || {
@@ -142,6 +145,12 @@ fn database(text: &str) -> Result<u32, &'static str> {
 }
 
 impl Arguments {
+    /// The `dynamo-node` program to test.
+    pub(crate) fn node(&self) -> PathBuf {
+        let in_directory = self.binaries.as_ref().map(|directory| directory.join("dynamo-node"));
+        in_directory.or_else(|| self.node.clone()).expect("clap demands --node or --binaries")
+    }
+
     pub(crate) fn time(&self, scenario: &Scenario) -> Duration {
         let default = if self.full && scenario.is_long_life() { FULL_SECONDS } else { SECONDS };
         Duration::from_secs(self.seconds.unwrap_or(default))
@@ -151,6 +160,9 @@ impl Arguments {
     pub(crate) fn again(&self, scenario: &Scenario) -> String {
         let mut command =
             format!("cargo xtask chaos --scenario {} --seed {}", scenario.name, self.seed);
+        if let Some(binaries) = &self.binaries {
+            command.push_str(&format!(" --binaries {}", binaries.display()));
+        }
         if let Some(seconds) = self.seconds {
             command.push_str(&format!(" --seconds {seconds}"));
         }

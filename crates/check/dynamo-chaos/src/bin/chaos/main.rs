@@ -54,7 +54,7 @@ fn main() -> ExitCode {
         // With more threads, starting or killing a node does not delay the measured requests.
         return run_on(Builder::new_multi_thread(), run_drill(&options));
     }
-    let arguments = scenarios.expect("clap demands --node without a subcommand");
+    let arguments = scenarios.expect("clap demands --node or --binaries without a subcommand");
     run_scenarios(&arguments)
 }
 
@@ -184,7 +184,7 @@ async fn run_in_turn(arguments: &Arguments, scenarios: &[Scenario]) -> Result<Ex
             scenario: *scenario,
             seed: arguments.seed,
             time: arguments.time(scenario),
-            program: absolute(&arguments.node)?,
+            program: absolute(&arguments.node())?,
             old_programs: arguments.old.as_ref().map(absolute).transpose()?,
             directory: directory.path.clone(),
             wipes: arguments.wipe,
