@@ -204,6 +204,7 @@ fn release_group(workspace: &Workspace) -> Result<Vec<Check>> {
         scenario("upgrade", "upgrade")
             .needs(release::require_commit)
             .after(&[Build::Programs, Build::LastRelease]),
+        scenario("backups", "backups"),
         check(Programs, "s3", |it| s3::run(it, &s3::Options::FOR_CI))
             .runs(&[NODE, COMMAND])
             .reads(&[s3::TRIAL, s3::SERVERS])
