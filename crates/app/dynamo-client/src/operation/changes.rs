@@ -162,7 +162,10 @@ impl Changes {
             call.avoided = self.partitioned.iter().copied().chain(stopping).collect();
             let (node, page) = match self.ask(call.clone()).await {
                 Ok(answer) => answer,
-                // The next call reports the error if it persists.
+                Err(error @ (ChangesError::Lost { .. } | ChangesError::Off { .. })) => {
+                    return Err(error);
+                }
+                // An incomplete page is more useful than another node's failure to answer.
                 Err(error) => return incomplete.ok_or(error),
             };
             self.request.cursor = Some(page.cursor.clone());

@@ -117,6 +117,14 @@ async fn a_page_that_lacks_logs_is_returned_if_no_node_does_better() {
 }
 
 #[tokio::test]
+async fn an_incomplete_page_does_not_hide_a_loss_that_the_next_node_reports() {
+    let lost = Reply::ChangesRefused { reason: FeedRefusal::Lost, detail: String::new() };
+    let (_cluster, client) = patient(vec![page_that_lacks(2), Behaviour::Answer(lost)]).await;
+    let page = client.changes(&object(0).0).after("a").next_page().await;
+    assert!(matches!(page, Err(ChangesError::Lost { .. })), "{page:?}");
+}
+
+#[tokio::test]
 async fn a_silent_node_is_given_up_only_after_the_wait() {
     let (cluster, client) = connected(2, in_turn(vec![Behaviour::Silence, page("b", 0)])).await;
     // The wait is longer than an attempt's timeout and its reply's transit together.
