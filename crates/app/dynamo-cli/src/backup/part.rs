@@ -120,6 +120,9 @@ pub(crate) struct Part {
     pub(super) objects: u64,
     pub(super) missing: u64,
     last_key_base64: String,
+    /// A change feed cursor that was taken after this part was read. Only some parts have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cursor: Option<String>,
 }
 
 /// Why a file cannot be used. The message names it.
@@ -135,6 +138,7 @@ impl Part {
             objects,
             missing,
             last_key_base64,
+            cursor: None,
         }
     }
 

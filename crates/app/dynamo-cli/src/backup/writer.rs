@@ -28,6 +28,8 @@ pub(crate) struct Saved {
     pub(crate) heading: Heading,
     /// When the interrupted run began, if this backup keeps any data or settings from that run.
     pub(crate) resumed_from: Option<WallTime>,
+    /// The latest cursor of each bucket that has one.
+    pub(crate) final_cursors: manifest::FinalCursors,
     /// The size of each part, in the order of their numbers.
     parts: Vec<u64>,
 }
@@ -39,7 +41,8 @@ pub(crate) struct Writer {
     cluster: String,
     link: Option<Link>,
     replication: Option<Replication>,
-    final_cursors: manifest::FinalCursors,
+    /// The cursor for the next part's entry.
+    new_cursor: Option<String>,
     place: Place,
     saved: Saved,
 }
@@ -57,9 +60,9 @@ impl Writer {
         let (cluster, only) = (cluster.to_string(), only.iter().map(Bucket::to_string).collect());
         let (text, manifest) = folder.open_manifest()?;
         let (place, saved) = (Place::default(), Saved::default());
-        let (replication, final_cursors) = Default::default();
+        let (replication, new_cursor) = Default::default();
         let mut writer =
-            Self { folder, manifest, cluster, link, replication, final_cursors, place, saved };
+            Self { folder, manifest, cluster, link, replication, new_cursor, place, saved };
         if let Some(earlier) = unfinished_start(&text)? {
             ensure!(
                 earlier.cluster == writer.cluster,
@@ -127,6 +130,7 @@ impl Writer {
     /// Adds objects to the bucket that was begun last.
     pub(crate) fn add_part(&mut self, draft: Draft) -> anyhow::Result<()> {
         let number = self.saved.parts.len() as u64 + 1;
+        let cursor = self.new_cursor.take();
         let Some((mut file, summary)) = draft.compress(number)? else { return Ok(()) };
         let label = Label {
             format: manifest::format_of(self.link.as_ref()),
@@ -139,15 +143,17 @@ impl Writer {
             part: summary,
         };
         let hash = label.append_to(&mut file)?;
-        let part = Part::new(label.part, file.len(), hash);
+        let mut part = Part::new(label.part, file.len(), hash);
+        part.cursor = cursor;
         self.folder.create(&part::file_name(number), file.into())?;
         let bytes = part.bytes;
         self.append(&Entry::Part(part), bytes)
     }
 
-    /// Records the cursor that follows the last read of the bucket that was begun last.
-    pub(crate) fn end_bucket(&mut self, final_cursor: Option<String>) {
-        self.final_cursors.insert(self.saved.heading.name.clone(), final_cursor);
+    /// Records a cursor that follows all reads of the current bucket, including those of the next part.
+    pub(crate) fn set_final_cursor(&mut self, cursor: Option<String>) {
+        self.saved.final_cursors.insert(self.saved.heading.name.clone(), cursor.clone());
+        self.new_cursor = cursor;
     }
 
     pub(crate) fn finish(&mut self, revocations: Vec<SavedRevocation>) -> anyhow::Result<()> {
@@ -158,7 +164,7 @@ impl Writer {
             ensure!(stored.get(&number) == Some(bytes), "{name} was removed or changed meanwhile");
         }
         let (chain, replication) = (self.link.clone(), self.replication.map(Replication::get));
-        let (at, final_cursors) = (super::now(), std::mem::take(&mut self.final_cursors));
+        let (at, final_cursors) = (super::now(), self.saved.final_cursors.clone());
         let line =
             self.encode(&Entry::End { at, revocations, chain, replication, final_cursors })?;
         self.manifest.finish(&line)
@@ -222,10 +228,16 @@ impl Saved {
             Entry::Bucket(heading) | Entry::LinearizableBucket(heading) => {
                 let bucket = Bucket::parse(heading.name.clone())?;
                 self.buckets.insert(bucket.clone());
+                if heading.cursor.is_some() {
+                    self.final_cursors.insert(heading.name.clone(), heading.cursor.clone());
+                }
                 (self.bucket, self.heading, self.key) = (Some(bucket), heading.clone(), None);
             }
             Entry::Part(part) => {
                 self.parts.push(part.bytes);
+                if part.cursor.is_some() {
+                    self.final_cursors.insert(self.heading.name.clone(), part.cursor.clone());
+                }
                 self.objects += part.objects;
                 self.missing += part.missing;
                 self.key = Some(part.last_key()?);

@@ -38,7 +38,7 @@ const WAITING_STEPS_MAX: usize = 1;
 enum Step {
     Bucket(Heading),
     Part(Draft),
-    /// Follows the last part of a bucket whose heading has a cursor.
+    /// Precedes some parts of a bucket whose heading has a cursor, and always its last part.
     FinalCursor(Option<String>),
     Finish(Vec<SavedRevocation>),
 }
@@ -243,7 +243,7 @@ fn write(mut writer: Writer, mut steps: mpsc::Receiver<Step>) -> anyhow::Result<
         match step {
             Step::Bucket(heading) => writer.begin_bucket(heading)?,
             Step::Part(draft) => writer.add_part(draft)?,
-            Step::FinalCursor(cursor) => writer.end_bucket(cursor),
+            Step::FinalCursor(cursor) => writer.set_final_cursor(cursor),
             Step::Finish(revocations) => writer.finish(revocations)?,
         }
     }

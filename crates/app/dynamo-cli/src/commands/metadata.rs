@@ -204,7 +204,7 @@ struct Poller {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "no majority of the members gave the same answer ({replies} replied); check `dynamo cluster \
-     health`, or accept possibly stale data with `backup -r 1` (not incremental), `restore -w 1`, \
+     health` for members and joining nodes that are down, or accept possibly stale data with `backup -r 1` (not incremental), `restore -w 1`, \
      `export -r 1`, `import --blind` or `verify --reachable`"
 )]
 struct NoMajority {

@@ -57,6 +57,15 @@ fn a_revert_to_a_snapshot_from_during_the_last_backup_causes_a_full_one() {
 }
 
 #[test]
+fn a_final_cursor_that_too_few_logs_confirm_is_not_trusted() {
+    let store = store_with_feed();
+    store.miss_logs(1);
+    assert_says(&back_up(&store, &[]), 0, "the next backup saves b in full: its feed lacks");
+    store.miss_logs(0);
+    assert_says(&back_up(&store, &[]), 0, "b is saved in full: the last backup has no cursor");
+}
+
+#[test]
 fn a_resumed_backup_keeps_nothing_that_was_read_with_the_r_of_an_old_n() {
     let store = with_feed(FakeStore::start(3));
     store.change_n_at_next_get(3);

@@ -334,3 +334,21 @@ fn only_an_unfinished_backup_that_nobody_is_writing_is_discarded() {
     }
     assert_eq!(restored(root, 1), ["a x=1"]);
 }
+
+#[test]
+fn a_resumed_backup_keeps_the_final_cursors_of_its_parts() {
+    let directory = tempdir().unwrap();
+    let root = &*folder(directory.path());
+    let mut interrupted = begin(root, DAY).1;
+    add_bucket(&mut interrupted, "a");
+    interrupted.set_final_cursor(Some("after the reads".to_owned()));
+    let part = draft(vec![SavedObject::deleted(Key::new("k").unwrap())]);
+    interrupted.add_part(part).unwrap();
+    add_bucket(&mut interrupted, "b x=1");
+    drop(interrupted);
+
+    begin(root, DAY).1.finish(Vec::new()).unwrap();
+    let cursors = plan_of(root).final_cursors;
+    assert_eq!(cursors["a"].as_deref(), Some("after the reads"));
+    assert_eq!(cursors["b"].as_deref(), Some("b x=1"));
+}

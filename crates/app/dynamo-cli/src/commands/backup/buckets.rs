@@ -13,12 +13,17 @@ use crate::backup::part::{Draft, SavedObject};
 use crate::backup::plan::Plan;
 use crate::backup::status;
 use crate::backup::writer::Saved;
+use crate::clock;
 use crate::commands::metadata::Metadata;
 use crate::commands::reading::{Found, NextPage, ReadOptions, Reading, listing};
 use crate::ndjson::Value;
 use crate::output::counted;
 use crate::progress::Progress;
 use crate::saved_settings::SavedSettings;
+
+/// How often a part records a cursor, for a run that resumes after an interruption. A cursor in every
+/// part would fill the manifest of a large cluster.
+const CURSOR_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Backup<'a> {
     pub(super) client: &'a Client,
@@ -49,10 +54,8 @@ impl Backup<'_> {
         if let Some(bucket) = &earlier.bucket {
             let (details, keys) =
                 (self.metadata.settings(bucket).await?, Keys::ListedAfter(earlier.key));
-            self.save_objects(&details, keys).await?;
-            if earlier.heading.cursor.is_some() {
-                self.save_final_cursor(bucket).await?;
-            }
+            let cursor = earlier.final_cursors.get(&earlier.heading.name).cloned().flatten();
+            self.save_objects(&details, keys, cursor).await?;
         }
         for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
             let details = self.metadata.settings(bucket).await?;
@@ -61,12 +64,9 @@ impl Backup<'_> {
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
             heading.changes_ms = details.retention.map(|it| it.milliseconds().into());
             let keys = self.choose_keys(&details, &mut heading).await;
-            let has_cursor = heading.cursor.is_some();
+            let cursor = heading.cursor.clone();
             self.send(Step::Bucket(heading)).await?;
-            self.save_objects(&details, keys).await?;
-            if has_cursor {
-                self.save_final_cursor(bucket).await?;
-            }
+            self.save_objects(&details, keys, cursor).await?;
         }
         self.send(Step::Finish(self.metadata.revocations().await?.known)).await
     }
@@ -100,24 +100,26 @@ impl Backup<'_> {
         }
         // The cursor comes before the listing, so the next backup has every write that this one misses.
         if details.retention.is_some() {
-            heading.cursor = self.new_cursor(bucket).await;
+            match feed::cursor(self.client, bucket, self.patience).await {
+                Ok(cursor) => heading.cursor = Some(cursor),
+                Err(error) => warn(format!(
+                    "the feed of {bucket} gives no cursor, so the next backup saves it in full: {error}"
+                )),
+            }
         }
         Keys::ListedAfter(None)
     }
 
-    async fn new_cursor(&self, bucket: &Bucket) -> Option<String> {
-        let warn = |error| {
-            self.progress.note(&format!(
-                "warning: the feed of {bucket} gives no cursor, so the next backup saves it in full: {error}"
-            ));
-        };
-        feed::cursor(self.client, bucket, self.patience).await.map_err(warn).ok()
-    }
-
-    /// The reads may have returned writes that follow the heading's cursor. If the volumes are reverted
-    /// to a snapshot from in between, only this later cursor is lost.
-    async fn save_final_cursor(&self, bucket: &Bucket) -> anyhow::Result<()> {
-        self.send(Step::FinalCursor(self.new_cursor(bucket).await)).await
+    /// Replaces a bucket's final cursor with one that follows all reads so far.
+    ///
+    /// Reads can return writes that follow the heading's cursor. If the volumes are reverted to a
+    /// snapshot from in between, only a later cursor is lost.
+    async fn renew_final_cursor(&self, bucket: &Bucket, last: &str) -> Result<String, String> {
+        let renewed = feed::cursor(self.client, bucket, self.patience).await;
+        let renewed = renewed.map_err(|error| error.to_string())?;
+        // The new cursor would hide a revert that has already happened.
+        feed::check_cursor(self.client, (bucket, last), self.replication, self.patience).await?;
+        Ok(renewed)
     }
 
     /// The error is the reason to save the bucket in full.
@@ -130,7 +132,8 @@ impl Backup<'_> {
         let cursor = plan.cursors.get(bucket).ok_or("the last backup does not have it")?.clone()?;
         if let Some(last) = plan.final_cursors.get(&bucket.to_string()) {
             let last = last.as_deref().ok_or("the last backup has no cursor of its feed")?;
-            feed::check_cursor(self.client, (bucket, last), self.patience).await?;
+            feed::check_cursor(self.client, (bucket, last), self.replication, self.patience)
+                .await?;
         }
         feed::changed_keys(self.client, (bucket, &cursor), self.replication, self.patience).await
     }
@@ -139,6 +142,7 @@ impl Backup<'_> {
         &mut self,
         BucketDetails { bucket, settings, .. }: &BucketDetails,
         keys: Keys,
+        mut cursor: Option<String>,
     ) -> anyhow::Result<()> {
         // Anything less than a strict majority could come from the stale side of a network partition.
         // A series never settles for less: the feed may stop reporting a write once a majority has it.
@@ -155,7 +159,7 @@ impl Backup<'_> {
         };
         let mut reading = if is_strict { reading.strict() } else { reading };
         let is_full = if is_of_changes { Draft::is_full_of_changes } else { Draft::is_full };
-        let mut draft = Draft::default();
+        let (mut draft, mut renewed_at) = (Draft::default(), clock::now());
         while let Some((key, found)) = reading.next_key().await? {
             let object = match found {
                 Some(Found::Object(siblings)) => Some(saved_object(key, siblings)),
@@ -174,8 +178,25 @@ impl Backup<'_> {
                 }
             }
             if is_full(&draft) {
+                // A failed renewal keeps the last cursor, which the next renewal checks again.
+                if let Some(last) = &mut cursor
+                    && clock::now() >= renewed_at + CURSOR_INTERVAL
+                {
+                    if let Ok(renewed) = self.renew_final_cursor(bucket, last).await {
+                        last.clone_from(&renewed);
+                        self.send(Step::FinalCursor(Some(renewed))).await?;
+                    }
+                    renewed_at = clock::now();
+                }
                 self.send(Step::Part(std::mem::take(&mut draft))).await?;
             }
+        }
+        if let Some(last) = &cursor {
+            let renewed = self.renew_final_cursor(bucket, last).await.inspect_err(|reason| {
+                self.progress
+                    .note(&format!("warning: the next backup saves {bucket} in full: {reason}"));
+            });
+            self.send(Step::FinalCursor(renewed.ok())).await?;
         }
         self.send(Step::Part(draft)).await
     }

@@ -39,10 +39,27 @@ pub(super) async fn cursor(
 pub(super) async fn check_cursor(
     client: &Client,
     (bucket, cursor): (&Bucket, &str),
+    n: Replication,
     patience: Duration,
 ) -> Result<(), String> {
     let mut changes = client.changes(bucket).after(cursor).page_size(1);
-    next_page(&mut changes, patience).await.map(drop).map_err(reason_of)
+    let mut checked = Ok(());
+    // After a page that lacks too many logs, the client asks another node.
+    for _ in 0..ENDS_MAX {
+        let page = next_page(&mut changes, patience).await.map_err(reason_of)?;
+        checked = check_missing(page.missing, n);
+        if checked.is_ok() {
+            break;
+        }
+    }
+    checked
+}
+
+fn check_missing(missing: u32, n: Replication) -> Result<(), String> {
+    if missing > u32::from(n.get() - n.majority()) {
+        return Err(format!("its feed lacks the logs of {missing} of the nodes"));
+    }
+    Ok(())
 }
 
 /// Reads a feed to its end. The error is the reason to save the bucket in full.
@@ -73,9 +90,7 @@ pub(super) async fn changed_keys(
         if more || ends < ENDS_MAX {
             continue;
         }
-        if missing > u32::from(n.get() - n.majority()) {
-            return Err(format!("its feed lacks the logs of {missing} of the nodes"));
-        }
+        check_missing(missing, n)?;
         let keys = keys.into_iter().map(|(_, key)| key).collect();
         return Ok(ChangedKeys { keys, cursor, missing });
     }
