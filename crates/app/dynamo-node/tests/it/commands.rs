@@ -98,7 +98,7 @@ fn every_command_has_a_man_page() {
     expected.push("dynamo-node.1".to_owned());
     assert_eq!(found, expected);
     let page = std::fs::read_to_string(pages.join("dynamo-node-init.1")).unwrap();
-    assert!(page.contains("A node on a machine of its own"), "{page}");
+    assert!(page.contains("each node runs on its own machine"), "{page}");
     let page = std::fs::read_to_string(pages.join("dynamo-node.1")).unwrap();
     assert!(page.contains("Runs a node of a Dynamo cluster"), "{page}");
     assert!(page.contains("\n\n  dynamo\\-node run "), "{page}");
