@@ -317,6 +317,13 @@ fn seeds_1000231_and_1000898_a_joiner_keeps_its_log() {
     }
 }
 
+/// A single node has lost the feed's settings with its disk, so it reports that the feed is off.
+#[test]
+fn seed_1002892_a_single_node_without_settings_reports_no_loss() {
+    let report = run_seed(SeedOptions::of_seed(1_002_892, Duration::from_secs(60)), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// A new node's inquiry holds its briefing back. It then learns of its partitions just before the feeds.
 #[test]
 fn seed_1005844_a_joiner_that_hears_of_a_feed_late_has_a_whole_log() {

@@ -37,8 +37,6 @@ const ENTRIES_PER_KEY: u32 = 8;
 /// But each may send this many.
 const ENTRIES_MIN: u32 = 16;
 
-const AHEAD_OF_CLUSTER: &str = "the cluster has lost the settings or members that the cursor knows";
-
 #[derive(Debug)]
 pub(super) struct Follower {
     client: ClientId,
@@ -292,7 +290,6 @@ impl Feeds<'_> {
         Err(Box::new(match self.buckets.table().row(bucket).feed_id() {
             // Gossip may bring the feed soon.
             None if may_lack_settings() => Reply::Failed(OVERLOADED),
-            None if follower.is_ahead => lost(AHEAD_OF_CLUSTER),
             None if cursor.is_some() && !self.buckets.table().contains(bucket) => {
                 lost("the bucket or its settings were deleted")
             }
@@ -315,8 +312,8 @@ impl Feeds<'_> {
             // If all members share this node's older view, the cluster has lost the state that the
             // cursor refers to. Otherwise gossip may just be late, and the consumer must retry.
             let do_all_agree = round.roster.needed().all(|node| round.answers.contains_key(node));
-            let reply =
-                if do_all_agree { lost(AHEAD_OF_CLUSTER) } else { Reply::Failed(OVERLOADED) };
+            let reason = "the cluster has lost the settings or members that the cursor knows";
+            let reply = if do_all_agree { lost(reason) } else { Reply::Failed(OVERLOADED) };
             return self.reply(follower.client, reply);
         }
         let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
