@@ -36,8 +36,8 @@ const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
     (PlantedBug::SmallerQuorumForBothSets, 93),
     (PlantedBug::QuorumsKeepTheirNumbers, 13),
     (PlantedBug::ShrinksWithoutCopying, 172),
-    (PlantedBug::LoneReplicaAsksNoMember, 90),
-    (PlantedBug::FeedOmitsRepairs, 1_000_085),
+    (PlantedBug::LoneReplicaAsksNoMember, 21),
+    (PlantedBug::FeedOmitsRepairs, 1_000_078),
 ];
 
 /// The planted bug with this name.
