@@ -7,7 +7,7 @@ use axum::extract::{Extension, State};
 use bytes::Bytes;
 use dynamo_json::KeyBody;
 use dynamo_messages::feed::{FeedPage, FeedRequest};
-use dynamo_messages::{Reply, Request};
+use dynamo_messages::{Failure, Reply, Request};
 use dynamo_service::input::AskError;
 use http::{Response, Uri};
 use serde::Serialize;
@@ -19,6 +19,11 @@ use crate::router::{json_response, unexpected};
 use crate::state::HttpState;
 use crate::target::{self, Query};
 use crate::watched::HangUp;
+
+/// Replaces the general text for an overload, whose settings are rarely the cause for a change feed.
+const OVERLOADED: &str = "the node cannot serve this change feed now: it has too many waiting or \
+    pending requests, or has not yet received the bucket settings or members that the cursor refers \
+    to; retry with the same cursor, here or at another node";
 
 /// A page of changed keys.
 #[derive(Serialize, ToSchema)]
@@ -70,6 +75,9 @@ pub(crate) async fn page(
         Reply::Changes(page) => page_body(&page),
         Reply::ChangesRefused { reason, detail } => {
             return Err(Problem::new(ProblemKind::of_feed_refusal(reason), detail));
+        }
+        Reply::Failed(Failure::Overloaded { retry_after_ms }) => {
+            return Err(Problem::retry(ProblemKind::Overloaded, OVERLOADED, retry_after_ms));
         }
         other => return Err(unexpected(other)),
     };
