@@ -356,6 +356,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// Starts all nodes, including spares, and waits until the members are ready.
+    pub(crate) async fn start_all(&mut self, ready_within: Duration) -> Result<()> {
+        self.start(&self.all().collect::<Vec<_>>()).await?;
+        self.wait_ready(&self.members, ready_within).await
+    }
+
     /// Starts a node's process without waiting for it.
     pub(crate) fn launch(&mut self, node: HostIndex) -> Result<()> {
         self.paused[node.index()] = false;

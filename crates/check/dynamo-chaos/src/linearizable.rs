@@ -24,7 +24,7 @@ use dynamo_simulator::random::Stream;
 use futures_util::future::try_join_all;
 
 use crate::clock::{self, RunClock};
-use crate::cluster::{Cluster, NodeKnobs, NodeProgram, SERVE_REDIS, nodes};
+use crate::cluster::{Cluster, NodeProgram, SERVE_REDIS};
 use crate::http::HttpClient;
 use crate::nemesis::{Journal, NetworkNemesis, ResizeNemesis};
 use crate::run::{self, RunOptions, RunReport};
@@ -55,12 +55,10 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
     let clock = RunClock::start();
     let mut random = Stream::new(options.seed, "linearizable");
-    let knobs: Vec<NodeKnobs> = nodes().map(|_| NodeKnobs::draw(&mut random)).collect();
     let program = NodeProgram::new(options.program.clone()).with_settings([SERVE_REDIS]);
-    let mut cluster = Cluster::create(&program, &options.directory, &knobs, options.seed).await?;
+    let mut cluster = run::create_cluster(options, &program, &mut random).await?;
     cluster.keep_spare()?;
-    cluster.start(&nodes().collect::<Vec<_>>()).await?;
-    cluster.wait_ready(&cluster.members(), PATIENCE).await?;
+    cluster.start_all(PATIENCE).await?;
 
     let (history, journal) = (History::new(clock, options.redis_database)?, Journal::new(clock));
     let (clients, began) = (clients::start(&history, &cluster, options.seed), clock::now());

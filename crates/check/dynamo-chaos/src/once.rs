@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::clients::Clients;
 use crate::clock::{self, RunClock};
-use crate::cluster::{Cluster, NodeKnobs, NodeProgram, REPLICATION, SERVE_REDIS, nodes};
+use crate::cluster::{Cluster, NodeProgram, REPLICATION, SERVE_REDIS, nodes};
 use crate::http::HttpClient;
 use crate::nemesis::{Journal, NetworkNemesis};
 use crate::run::{self, RunOptions, RunReport};
@@ -58,11 +58,9 @@ const COUNTERS: [&str; 4] = [
 pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
     let clock = RunClock::start();
     let (journal, mut random) = (Journal::new(clock), Stream::new(options.seed, "single faults"));
-    let knobs: Vec<NodeKnobs> = nodes().map(|_| NodeKnobs::draw(&mut random)).collect();
     let program = NodeProgram::new(options.program.clone()).with_settings(SETTINGS);
-    let mut cluster = Cluster::create(&program, &options.directory, &knobs, options.seed).await?;
-    cluster.start(&cluster.members()).await?;
-    cluster.wait_ready(&cluster.members(), SETTLE_WITHIN).await?;
+    let mut cluster = run::create_cluster(options, &program, &mut random).await?;
+    cluster.start_all(SETTLE_WITHIN).await?;
     let sessions = BucketSettings::of_profile(Profile::Timestamp, Replication::new(REPLICATION)?);
     run::declare_bucket(&cluster, &Kind::Session.bucket(), &sessions).await?;
 

@@ -158,13 +158,12 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     let journal = Journal::new(clock);
     let workload = Arc::new(Workload::draw(options.seed, options.wipes));
     let mut random = Stream::new(options.seed, "nodes");
-    let knobs: Vec<NodeKnobs> = nodes().map(|_| NodeKnobs::draw(&mut random)).collect();
     let releases = releases(options)?;
     let program = match &releases {
         Some(releases) => releases.old.clone(),
         None => NodeProgram::new(options.program.clone()),
     };
-    let mut cluster = Cluster::create(&program, &options.directory, &knobs, options.seed).await?;
+    let mut cluster = create_cluster(options, &program, &mut random).await?;
     if options.scenario.resizes() {
         cluster.keep_spare()?;
     }
@@ -249,6 +248,16 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     report.judgement = report.judgement.and(judgement::judge(&samples));
     report.judgement.checked.extend(cluster.starts().early_requests());
     RunReport { network: cluster.proxy().counters(), ..report }.close(options, &journal)
+}
+
+/// Creates the files of a scenario's cluster, and draws each node's knobs from `random`.
+pub(crate) async fn create_cluster(
+    options: &RunOptions,
+    program: &NodeProgram,
+    random: &mut Stream,
+) -> Result<Cluster> {
+    let knobs: Vec<NodeKnobs> = nodes().map(|_| NodeKnobs::draw(random)).collect();
+    Cluster::create(program, &options.directory, &knobs, options.seed).await
 }
 
 pub(crate) fn unknown(why: &str) -> Judgement {

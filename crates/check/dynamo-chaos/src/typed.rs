@@ -26,7 +26,7 @@ use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, Key, ObjectName};
 
 use crate::clock::{self, RunClock};
-use crate::cluster::{Cluster, NodeKnobs, NodeProgram, SERVE_REDIS, nodes};
+use crate::cluster::{Cluster, NodeProgram, SERVE_REDIS, nodes};
 use crate::http::HttpClient;
 use crate::nemesis::Journal;
 use crate::run::{self, RunOptions, RunReport};
@@ -58,11 +58,9 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
     let clock = RunClock::start();
     let mut random = Stream::new(options.seed, "rounds");
-    let knobs: Vec<NodeKnobs> = nodes().map(|_| NodeKnobs::draw(&mut random)).collect();
     let program = NodeProgram::new(options.program.clone()).with_settings(SETTINGS);
-    let mut cluster = Cluster::create(&program, &options.directory, &knobs, options.seed).await?;
-    cluster.start(&cluster.members()).await?;
-    cluster.wait_ready(&cluster.members(), SETTLE_WITHIN).await?;
+    let mut cluster = run::create_cluster(options, &program, &mut random).await?;
+    cluster.start_all(SETTLE_WITHIN).await?;
 
     let mut run = Run {
         cluster,
