@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: builds or finds the stores, and lets `bench-runner` of `dynamo-testbed`
+//! `cargo xtask bench`: builds or finds the stores, and lets `bench-runner` of `dynamo-perf`
 //! measure them.
 
 use std::os::unix::process::CommandExt as _;
@@ -15,7 +15,7 @@ use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{conda, release, setup};
 
-const RUNNER: Program = ("dynamo-testbed", "bench-runner");
+const RUNNER: Program = ("dynamo-perf", "bench-runner");
 
 const ETCD: Need = Need {
     name: "etcd",
@@ -83,7 +83,9 @@ pub(crate) fn build_runner(workspace: &Workspace, profile: &str) -> Result<PathB
     }
     // The training has built this runner already, and `dist` would compile all its libraries again.
     let profile = if profile == DIST { RELEASE } else { profile };
-    let arguments = ["build", "--profile", profile, "--package", package, "--features", "trials"];
-    must_succeed(workspace.cargo().args(arguments))?;
+    let mut cargo = workspace.cargo();
+    cargo.args(["build", "--profile", profile, "--package", package]);
+    // The default features would add the drills, and with them the simulator and the checker.
+    must_succeed(cargo.args(["--no-default-features", "--features", "trials"]))?;
     Ok(workspace.target().join(programs::folder(profile)).join(program))
 }

@@ -9,9 +9,9 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::passed::Passed;
-use crate::programs::{self, CHAOS, COMMAND, DEV, NODE, Program, RELEASE};
+use crate::programs::{self, CHAOS, COMMAND, DEV, NODE, Program};
+use crate::release;
 use crate::workspace::{Workspace, must_succeed_or_quote};
-use crate::{release, setup};
 
 /// Runs scenarios; fails when one of them breaks a promise or cannot be judged.
 pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
@@ -46,28 +46,6 @@ fn run_scenarios(workspace: &Workspace, mut passed: Passed, with_release: bool) 
         }
     }
     must_succeed_or_quote(chaos().args(passed.words()))
-}
-
-/// Runs a subcommand of `chaos`. Builds the `measured` programs too, unless the arguments name
-/// others or ask for help.
-pub(crate) fn run_subcommand(
-    workspace: &Workspace,
-    name: &str,
-    measured: &[Program],
-    mut passed: Passed,
-) -> Result<()> {
-    let profile = passed.take("--profile").unwrap_or_else(|| RELEASE.to_owned());
-    let builds_nodes = !passed.asks_for_help() && passed.value("--binaries").is_none();
-    if builds_nodes && profile != DEV {
-        // The figures of optimised nodes must hold for packages.
-        setup::with_archive(workspace)?;
-    }
-    let mut chaos = Command::new(programs::build(workspace, &[CHAOS], &profile)?.join("chaos"));
-    chaos.args([name, "--dir"]).arg(workspace.own_target().join("chaos"));
-    if builds_nodes {
-        chaos.arg("--binaries").arg(programs::build(workspace, measured, &profile)?);
-    }
-    must_succeed_or_quote(chaos.args(passed.words()))
 }
 
 #[cfg(test)]

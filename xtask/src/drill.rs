@@ -1,9 +1,9 @@
-//! `cargo xtask drill`: builds the programs, and runs a drill of `dynamo-chaos`.
+//! `cargo xtask drill`: builds the programs, and runs a drill of `dynamo-perf`.
 
 use anyhow::Result;
 
-use crate::chaos;
 use crate::passed::Passed;
+use crate::perf;
 use crate::programs::{COMMAND, DEV, NODE};
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::Workspace;
@@ -25,7 +25,7 @@ pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
     if passed.words().any(|word| word == "clocks") {
         provide_tools()?;
     }
-    chaos::run_subcommand(workspace, "drill", &[NODE, COMMAND], passed)
+    perf::run_subcommand(workspace, "drill", &[NODE, COMMAND], passed)
 }
 
 pub(crate) fn provide_tools() -> Result<()> {
@@ -44,8 +44,8 @@ mod tests {
     use super::{DRILLS, Workspace};
 
     #[test]
-    fn the_list_has_every_drill_of_the_chaos_program() {
-        let path = "crates/check/dynamo-chaos/src/drill/options.rs";
+    fn the_list_has_every_drill_of_the_runner() {
+        let path = "crates/check/dynamo-perf/src/drill/options.rs";
         let source = fs_err::read_to_string(Workspace::find().unwrap().root().join(path)).unwrap();
         let (_, rest) = source.split_once("enum Kind {").unwrap();
         let variants: BTreeSet<String> = rest

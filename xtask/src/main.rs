@@ -38,6 +38,7 @@ mod optimise;
 mod package;
 mod paper;
 mod passed;
+mod perf;
 mod programs;
 mod python;
 mod release;

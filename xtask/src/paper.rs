@@ -1,16 +1,16 @@
 //! `cargo xtask paper`: repeats the paper's experiments, and writes the results to docs/paper.
 //!
-//! `dynamo-chaos` runs those on real nodes, and `dynamo-experiments` those on models. Both are compiled
+//! `dynamo-perf` runs those on real nodes, and `dynamo-experiments` those on models. Both are compiled
 //! optimised: the nodes are timed, and some models place a thousand nodes.
 
 use anyhow::Result;
 
-use crate::chaos;
 use crate::passed::Passed;
+use crate::perf;
 use crate::programs::{DEV, NODE, RELEASE};
 use crate::workspace::{Workspace, must_succeed};
 
-/// The experiments of `dynamo-chaos`. `tidy` checks the names in the documents against both lists.
+/// The experiments of `dynamo-perf`. `tidy` checks the names in the documents against both lists.
 pub(crate) const ON_NODES: [&str; 5] = ["day", "buffering", "imbalance", "versions", "routing"];
 /// The experiments of `dynamo-experiments`.
 pub(crate) const ON_MODELS: [&str; 2] = ["load-balance", "ring-scale"];
@@ -27,7 +27,7 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
         cargo.args(["--package", "dynamo-experiments", "--bin", "paper", "--"]);
         return must_succeed(cargo.args(passed.words()));
     }
-    chaos::run_subcommand(workspace, "paper", &[NODE], passed)
+    perf::run_subcommand(workspace, "paper", &[NODE], passed)
 }
 
 /// A second of each experiment on real nodes, with the programs that the tests have built. It writes

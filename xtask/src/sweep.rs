@@ -1,16 +1,16 @@
-//! `cargo xtask sweep`: builds the programs, and runs the sweep of `dynamo-chaos`.
+//! `cargo xtask sweep`: builds the programs, and runs the sweep of `dynamo-perf`.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::chaos;
 use crate::passed::Passed;
+use crate::perf;
 use crate::programs::{self, DEV, NODE};
 use crate::workspace::Workspace;
 
 pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
-    chaos::run_subcommand(workspace, "sweep", &[NODE], passed)
+    perf::run_subcommand(workspace, "sweep", &[NODE], passed)
 }
 
 /// Sends every case in every way to small values, and judges allocated bytes and steps, but no time.

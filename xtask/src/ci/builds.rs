@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::Checks;
 use crate::optimise::programs_for_users;
-use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
+use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE, PERF};
 use crate::simulate::{self, SIMULATOR};
 use crate::workspace::Workspace;
 use crate::{model, package, release, semver, sweep, test};
@@ -16,6 +16,8 @@ use crate::{model, package, release, semver, sweep, test};
 pub(super) enum Build {
     Tests,
     Programs,
+    /// Only the full tier runs this program.
+    PerfRunner,
     Examples,
     /// The node that counts its allocations.
     CountedNode,
@@ -56,6 +58,7 @@ impl Build {
         match self {
             Self::Tests => test::build(workspace),
             Self::Programs => programs::build(workspace, &[NODE, COMMAND, CHAOS], DEV).map(drop),
+            Self::PerfRunner => programs::build(workspace, &[PERF], DEV).map(drop),
             Self::Examples => programs::build_examples(workspace, &EXAMPLES).map(drop),
             Self::CountedNode => sweep::build_counted_node(workspace).map(drop),
             Self::LastRelease => release::build(workspace, DEV).map(drop),

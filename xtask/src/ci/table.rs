@@ -10,7 +10,7 @@ use super::Part::{self, Exclusive, Lints, Programs, Simulations};
 use super::builds::Build;
 use super::inputs::Input;
 use crate::passed::Passed;
-use crate::programs::{CHAOS, COMMAND, DEV, NODE, Program};
+use crate::programs::{CHAOS, COMMAND, DEV, NODE, PERF, Program};
 use crate::simulate::SIMULATOR;
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
@@ -169,24 +169,31 @@ fn faults_group() -> Vec<Check> {
         // This includes the gate's scenarios, because only a run of all scenarios checks that every
         // invariant had something to judge.
         check(Programs, "chaos", chaos::run_without_upgrade).runs(&[NODE, COMMAND, CHAOS]),
-        check(Programs, "paper", paper::run_briefly).runs(&[NODE, CHAOS]),
+        check(Programs, "paper", paper::run_briefly)
+            .runs(&[NODE, PERF])
+            .after(&[Build::Programs, Build::PerfRunner]),
         Check { part: Exclusive, ..scenario("chaos", "one-bad-node") },
     ];
     checks.extend(drill::DRILLS.map(|name| {
         check(Exclusive, "drill", move |it| drill::run_small(it, name))
             .named(format!("drill {name}"))
-            .runs(&[NODE, COMMAND, CHAOS])
+            .runs(&[NODE, COMMAND, PERF])
             .needs(|_| drill::provide_tools())
+            .after(&[Build::Programs, Build::PerfRunner])
     }));
     checks
 }
 
 fn limits_group() -> Vec<Check> {
     vec![
-        check(Exclusive, "soak", soak::run_briefly).runs(&[NODE, CHAOS]),
-        check(Exclusive, "sweep", sweep::run_briefly)
-            .runs(&[NODE, CHAOS])
-            .after(&[Build::Programs, Build::CountedNode]),
+        check(Exclusive, "soak", soak::run_briefly)
+            .runs(&[NODE, PERF])
+            .after(&[Build::Programs, Build::PerfRunner]),
+        check(Exclusive, "sweep", sweep::run_briefly).runs(&[NODE, PERF]).after(&[
+            Build::Programs,
+            Build::PerfRunner,
+            Build::CountedNode,
+        ]),
     ]
 }
 

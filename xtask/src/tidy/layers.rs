@@ -70,10 +70,10 @@ const ALL: &[&[&str]] = &[
     WIRED,
     BENCH,
     &["dynamo-advice", "dynamo-page", "dynamo-node", "dynamo-cli", "dynamo-testbed"],
-    &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments"],
+    &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments", "dynamo-perf"],
 ];
 
-const TABLE: [Row; 38] = [
+const TABLE: [Row; 39] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -114,7 +114,7 @@ const TABLE: [Row; 38] = [
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
     row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, TLS, CLIENT]),
     // The testbed starts nodes as processes, so it can also run those of another release.
-    row("app", "dynamo-testbed", &[MODEL, TLS, CLIENT, BENCH]),
+    row("app", "dynamo-testbed", &[MODEL, CLIENT, BENCH]),
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
     row(
         "app",
@@ -125,6 +125,7 @@ const TABLE: [Row; 38] = [
     row("check", "dynamo-checker", &[MODEL]),
     row("check", "dynamo-simulator", ALL),
     row("check", "dynamo-chaos", ALL),
+    row("check", "dynamo-perf", ALL),
     // Experiments on placement and gossip run no cluster.
     row("check", "dynamo-experiments", &[MODEL, MACHINES]),
     row("check", "dynamo-features", ALL),

@@ -4,6 +4,6 @@ use std::time::Instant;
 
 /// The current monotonic time.
 #[expect(clippy::disallowed_methods, reason = "this is the shell's clock")]
-pub(crate) fn now() -> Instant {
+pub fn now() -> Instant {
     Instant::now()
 }

@@ -17,20 +17,19 @@
 //! - [`Ports`]: addresses that no other cluster uses. [`process`]: a child process with a log.
 //! - [`http`], [`redis`]: one client for each protocol. Neither repeats a request.
 //! - [`usage`]: what a process and a directory take of the machine.
-//! - `trials`, behind the feature of that name: the measurements of `cargo xtask bench`.
+//! - [`clock`]: the monotonic time.
 //!
 //! # What it does not do
-//! It has no faulty network and judges no history: `dynamo-chaos` adds both. No node outlives the
-//! program that started it; `cargo xtask cluster` starts nodes that do.
+//! It has no faulty network and judges no history: `dynamo-chaos` adds both. The benchmarks are in
+//! `dynamo-perf`. No node outlives the program that started it; `cargo xtask cluster` starts nodes
+//! that do.
 
-mod clock;
+pub mod clock;
 mod cluster;
 mod ports;
 pub mod process;
 mod program;
 pub mod redis;
-#[cfg(feature = "trials")]
-pub mod trials;
 pub mod usage;
 
 pub use cluster::{Cluster, Listening, client_config, node_name};

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 /// How long to pause between two checks of a condition: short for a person, long for a processor.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The current monotonic time.
 #[must_use]
@@ -14,13 +14,13 @@ pub fn now() -> Instant {
 }
 
 /// The seconds that have passed since a moment.
-pub(crate) fn seconds_since(moment: Instant) -> f64 {
+pub fn seconds_since(moment: Instant) -> f64 {
     (now() - moment).as_secs_f64()
 }
 
 /// The time of day in UTC, as in the nodes' logs.
 #[expect(clippy::disallowed_methods, reason = "this is the crate's clock")]
-pub(crate) fn time_of_day() -> String {
+pub fn time_of_day() -> String {
     humantime::format_rfc3339_seconds(SystemTime::now()).to_string()[11..19].to_owned()
 }
 

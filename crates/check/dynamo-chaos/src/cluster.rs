@@ -40,7 +40,7 @@ pub const SPARE: HostIndex = HostIndex(NODES - 1);
 pub const REPLICATION: u8 = 3;
 
 /// The setting by which a node serves Redis clients.
-pub(crate) const SERVE_REDIS: &str = "redis.address=127.0.0.1:0";
+pub const SERVE_REDIS: &str = "redis.address=127.0.0.1:0";
 /// Q in scenarios. There are few partitions, so that keys share partitions and their clocks.
 pub(crate) const PARTITIONS: u32 = 16;
 /// How long a node may take from its start until it listens. It reads its database log first, and
@@ -60,7 +60,7 @@ fn number(node: HostIndex) -> usize {
 }
 
 /// A node's name among the members, which is also that of its directory.
-pub(crate) fn name(node: HostIndex) -> String {
+pub fn name(node: HostIndex) -> String {
     testbed::node_name(number(node))
 }
 
@@ -176,7 +176,7 @@ impl Cluster {
 
     /// Creates the files of `total` nodes that have the default settings and reach each other
     /// directly. The first `members` are in the genesis file; the others may join.
-    pub(crate) fn create_direct(
+    pub fn create_direct(
         program: &NodeProgram,
         directory: &Path,
         (members, total): (u8, u8),
@@ -192,7 +192,7 @@ impl Cluster {
 
     /// Creates the files of nodes with the default settings, behind the proxy. Each site has two
     /// members, dealt out in turn. One more node may join the first site.
-    pub(crate) async fn create_in_sites(
+    pub async fn create_in_sites(
         program: &NodeProgram,
         directory: &Path,
         (sites, replication): (u8, u8),
@@ -251,7 +251,8 @@ impl Cluster {
         self.members.clone()
     }
 
-    pub(crate) fn set_members(&mut self, members: Vec<HostIndex>) {
+    /// Records the members after a join or a leave. It sends nothing to the nodes.
+    pub fn set_members(&mut self, members: Vec<HostIndex>) {
         self.members = members;
     }
 
@@ -267,7 +268,7 @@ impl Cluster {
     }
 
     /// Where a node serves HTTP, or did before it was killed.
-    pub(crate) fn address(&self, node: HostIndex) -> Result<SocketAddr> {
+    pub fn address(&self, node: HostIndex) -> Result<SocketAddr> {
         self.http.get(node).with_context(|| format!("{node} never listened"))
     }
 
@@ -276,23 +277,24 @@ impl Cluster {
     }
 
     /// The nodes that were started and not killed since, members or not.
-    pub(crate) fn running(&self) -> Vec<HostIndex> {
+    pub fn running(&self) -> Vec<HostIndex> {
         self.all().filter(|node| self.is_up(*node)).collect()
     }
 
     /// The node with this id, as the HTTP interface writes it.
-    pub(crate) fn node_of_id(&self, id: &str) -> Result<HostIndex> {
+    pub fn node_of_id(&self, id: &str) -> Result<HostIndex> {
         let found = self.all().find(|node| self.secrets.nodes[node.index()].to_string() == id);
         found.with_context(|| format!("no node has the id {id}"))
     }
 
     /// The home of an explained key while all nodes are healthy.
-    pub(crate) fn home(&self, explained: &Explained) -> Result<HostIndex> {
+    pub fn home(&self, explained: &Explained) -> Result<HostIndex> {
         let first = explained.replicas.first().context("a key has no replicas")?;
         self.node_of_id(&first.node.to_string())
     }
 
-    pub(crate) fn process_id(&self, node: HostIndex) -> Option<u32> {
+    /// The id of a node's process; none if the node was killed or never started.
+    pub fn process_id(&self, node: HostIndex) -> Option<u32> {
         self.nodes.process(number(node)).map(|process| process.child().id())
     }
 
@@ -363,13 +365,13 @@ impl Cluster {
     }
 
     /// Starts a node's process without waiting for it.
-    pub(crate) fn launch(&mut self, node: HostIndex) -> Result<()> {
+    pub fn launch(&mut self, node: HostIndex) -> Result<()> {
         self.paused[node.index()] = false;
         self.nodes.launch(number(node))
     }
 
     /// Whether a started node listens. If it does, this notes its addresses.
-    pub(crate) fn listens(&self, node: HostIndex) -> Result<bool> {
+    pub fn listens(&self, node: HostIndex) -> Result<bool> {
         let Some(Listening { quic, http, redis, since }) = self.nodes.listening(number(node))?
         else {
             return Ok(false);
@@ -454,7 +456,7 @@ impl Cluster {
 
     /// Repeats an attempt, with pauses, until it succeeds. Fails with its last error after the
     /// deadline, and at once if a node has ended by itself.
-    pub(crate) async fn retry<T>(
+    pub async fn retry<T>(
         &self,
         deadline: Instant,
         pause: Duration,
@@ -471,7 +473,7 @@ impl Cluster {
     }
 
     /// Waits until each of these nodes passes a check, which gets the node's HTTP address.
-    pub(crate) async fn wait_for_each(
+    pub async fn wait_for_each(
         &self,
         which: &[HostIndex],
         within: Duration,
@@ -489,7 +491,7 @@ impl Cluster {
     }
 
     /// Waits until these nodes report that they are ready.
-    pub(crate) async fn wait_ready(&self, which: &[HostIndex], within: Duration) -> Result<()> {
+    pub async fn wait_ready(&self, which: &[HostIndex], within: Duration) -> Result<()> {
         let http = HttpClient::default();
         let is_ready = async |address| http.members_if_ready(address).await.map(drop);
         self.wait_for_each(which, within, is_ready).await
@@ -497,14 +499,15 @@ impl Cluster {
 
     /// Fails if a node has ended by itself, if `outcome` is an error, or if a node has panicked.
     /// A node that has ended comes first, because it explains any other failure.
-    pub(crate) fn conclude(&self, outcome: Result<()>) -> Result<()> {
+    pub fn conclude(&self, outcome: Result<()>) -> Result<()> {
         self.check_running().and(outcome)?;
         let panics = self.panics()?;
         ensure!(panics.is_empty(), "{}", panics.join("\n"));
         Ok(())
     }
 
-    pub(crate) fn log(&self, node: HostIndex) -> Result<String> {
+    /// A node's whole log, including the lines of its earlier processes.
+    pub fn log(&self, node: HostIndex) -> Result<String> {
         let text = fs_err::read(self.nodes.log(number(node)))?;
         Ok(String::from_utf8_lossy(&text).into_owned())
     }

@@ -12,14 +12,16 @@ use crate::http::HttpClient;
 /// Enough for a value of about 26 kB, which the nodes change by patches.
 const MEMBERS: u64 = 500;
 
+/// A set of constant size on the nodes, and the members that it must contain.
 #[derive(Debug)]
-pub(crate) struct RollingSet {
+pub struct RollingSet {
     name: ObjectName,
     oldest: u64,
 }
 
 impl RollingSet {
-    pub(crate) async fn create(http: &HttpClient, node: SocketAddr, key: &str) -> Result<Self> {
+    /// Stores a full set under this key of the bucket `@rolling`.
+    pub async fn create(http: &HttpClient, node: SocketAddr, key: &str) -> Result<Self> {
         let name =
             ObjectName { bucket: Bucket::parse("@rolling")?, key: Key::new(key.to_owned())? };
         let add = json!([{ "op": "add-members", "members": members(0..MEMBERS) }]);
@@ -28,12 +30,7 @@ impl RollingSet {
     }
 
     /// Replaces the oldest members, and checks the results.
-    pub(crate) async fn step(
-        &mut self,
-        http: &HttpClient,
-        node: SocketAddr,
-        count: u64,
-    ) -> Result<()> {
+    pub async fn step(&mut self, http: &HttpClient, node: SocketAddr, count: u64) -> Result<()> {
         let (old, new) = (self.oldest, self.oldest + MEMBERS);
         let commands = json!([
             { "op": "remove-members", "members": members(old..old + count) },
@@ -47,7 +44,7 @@ impl RollingSet {
     }
 
     /// Checks that a node returns exactly the present members.
-    pub(crate) async fn verify(&self, http: &HttpClient, node: SocketAddr) -> Result<()> {
+    pub async fn verify(&self, http: &HttpClient, node: SocketAddr) -> Result<()> {
         let results = http.update(node, &self.name, json!([{ "op": "read" }])).await?;
         let expected = json!(members(self.oldest..self.oldest + MEMBERS));
         let is_equal = results.first().is_some_and(|set| set["value"] == expected);

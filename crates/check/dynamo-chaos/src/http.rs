@@ -24,10 +24,10 @@ use serde::{Deserialize, Deserializer};
 use tokio::time::timeout;
 
 use crate::calls::Failure;
-pub(crate) use conditions::{Precondition, Versioned};
+pub use conditions::{Precondition, Versioned};
 pub use explain::{Explained, ExplainedReplica, ExplainedSibling};
 pub use members::SeenMember;
-pub(crate) use operator::Plan;
+pub use operator::{Metrics, Plan, PlannedLink};
 
 /// How long a client waits for one answer, unless it is told otherwise.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -112,7 +112,7 @@ pub struct Change<'a> {
 
 impl<'a> Change<'a> {
     /// A put, or a delete if there is no value, without contexts, idempotency key and options.
-    pub(crate) fn new(name: &'a ObjectName, value: Option<Bytes>) -> Self {
+    pub fn new(name: &'a ObjectName, value: Option<Bytes>) -> Self {
         let query = Query::default();
         Self { name, value, contexts: &[], idempotency_key: None, attempt: None, query }
     }
@@ -127,7 +127,8 @@ impl Default for HttpClient {
 type RawAnswer = Response<Bytes>;
 
 impl HttpClient {
-    pub(crate) fn with_patience(patience: Duration) -> Self {
+    /// A client that waits at most this long for each answer.
+    pub fn with_patience(patience: Duration) -> Self {
         Self { sender: Sender::new(HttpAccess::default()), patience }
     }
 
@@ -148,11 +149,8 @@ impl HttpClient {
         }
     }
 
-    pub(crate) async fn get_path(
-        &self,
-        address: SocketAddr,
-        path: &str,
-    ) -> Result<RawAnswer, Failure> {
+    /// Sends a GET for any path, and returns the answer whatever its status.
+    pub async fn get_path(&self, address: SocketAddr, path: &str) -> Result<RawAnswer, Failure> {
         self.ask((Method::GET, address, path), &[], None).await
     }
 
@@ -200,7 +198,7 @@ impl HttpClient {
     }
 
     /// The values and the context of an object. Every other answer is an error.
-    pub(crate) async fn must_get(
+    pub async fn must_get(
         &self,
         address: SocketAddr,
         name: &ObjectName,
@@ -215,7 +213,7 @@ impl HttpClient {
     }
 
     /// The context of a stored put or delete. Every other answer is an error.
-    pub(crate) async fn must_store(
+    pub async fn must_store(
         &self,
         address: SocketAddr,
         change: &Change<'_>,
@@ -235,7 +233,7 @@ impl HttpClient {
 }
 
 /// The path of an object. The names in a run need no escaping.
-pub(crate) fn object_path(name: &ObjectName) -> String {
+pub fn object_path(name: &ObjectName) -> String {
     format!("/v1/kv/{}/{}", name.bucket, name.key)
 }
 

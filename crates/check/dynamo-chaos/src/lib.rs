@@ -20,13 +20,14 @@
 //! - `starts`: tells clients when a node listens.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
-//! - [`drill`]: measures an operator's events on larger clusters.
-//! - [`paper`]: repeats the paper's experiments on real nodes.
+//! - [`collection`]: a large set that changes at each step.
 //! - [`network`]: the proxy alone, for a local cluster in several sites.
-//! - [`soak`]: finds resources that keep growing on nodes whose periods are shortened.
-//! - [`sweep`]: finds requests that take too much of a node's memory or time.
+//! - [`program`]: the signal handling and run directories of `chaos` and `perf-runner`.
 //!
 //! # What it does not do
+//! The drills, the soak, the sweep and the paper's experiments are in `dynamo-perf`, which uses this
+//! crate's cluster, proxy and HTTP client.
+//!
 //! A run does not repeat packet by packet. The seed decides the faults, the clients and their
 //! random choices, but the machine decides the timing. To analyse a failure, look for it in the
 //! simulator, where it repeats. Disks lose only what a killed process had not yet written to the
@@ -39,8 +40,7 @@ pub mod calls;
 mod clients;
 pub mod clock;
 pub mod cluster;
-mod collection;
-pub mod drill;
+pub mod collection;
 pub mod health;
 pub mod http;
 mod linearizable;
@@ -50,16 +50,14 @@ pub mod network;
 pub mod observations;
 mod once;
 pub mod one_bad_node;
-pub mod paper;
+pub mod program;
 pub mod proxy;
 mod redis;
 mod restarts;
 pub mod run;
 pub mod scenario;
 pub mod session;
-pub mod soak;
 mod starts;
-pub mod sweep;
 pub mod typed;
 pub mod verdict;
 pub mod workload;

@@ -26,7 +26,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::clock::{self, RunClock};
 use crate::cluster::REPLICATION;
-use crate::drill::console::say;
 use crate::linearizable::clients;
 use crate::linearizable::history::History;
 use crate::nemesis::Journal;
@@ -129,8 +128,9 @@ impl Run<'_> {
             let name = format!("episode {number} of {count}, {}", episode.name());
             self.journal.fault(episode.name(), &name);
             let took = self.play_episode(*episode).await.with_context(|| name.clone())?;
+            #[expect(clippy::print_stdout, reason = "a full run takes half an hour")]
             if self.options.full {
-                say!("{name}: healed in {took:.1?}");
+                println!("{} {name}: healed in {took:.1?}", clock::time_of_day());
             }
         }
         // On a slow machine, the clients need longer to meet every outcome.

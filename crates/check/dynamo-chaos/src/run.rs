@@ -285,11 +285,7 @@ fn releases(options: &RunOptions) -> Result<Option<Releases>> {
 }
 
 /// Learns the replicas of each key, puts the buckets' settings and waits until all nodes have them.
-pub(crate) async fn prepare(
-    cluster: &Cluster,
-    workload: &Workload,
-    recorder: &Recorder,
-) -> Result<()> {
+pub async fn prepare(cluster: &Cluster, workload: &Workload, recorder: &Recorder) -> Result<()> {
     let http = HttpClient::default();
     let first = cluster.address(HostIndex(0))?;
     for key in workload.key_indices() {
@@ -304,7 +300,7 @@ pub(crate) async fn prepare(
 }
 
 /// Puts a bucket's settings, and waits until all running nodes have them.
-pub(crate) async fn declare_bucket(
+pub async fn declare_bucket(
     cluster: &Cluster,
     bucket: &Bucket,
     settings: &BucketSettings,
@@ -424,7 +420,7 @@ async fn judge(
 }
 
 /// Empties the recorder, and joins its observations with the audit's.
-pub(crate) fn gather(
+pub fn gather(
     cluster: &Cluster,
     recorder: &Recorder,
     audit: Audit,

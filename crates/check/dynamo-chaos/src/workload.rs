@@ -57,7 +57,7 @@ impl Workload {
     }
 
     /// One bucket for each profile, with that profile's settings and an equal share of these keys.
-    pub(crate) fn of_profiles(numbers: impl ExactSizeIterator<Item = usize>) -> Self {
+    pub fn of_profiles(numbers: impl ExactSizeIterator<Item = usize>) -> Self {
         let n = Replication::new(REPLICATION).expect("N is between 1 and 7");
         let buckets = Profile::ALL.map(|profile| WorkloadBucket {
             policy: BucketPolicy::default(),

@@ -12,18 +12,23 @@ use super::{Answer, Failure, HttpClient, RawAnswer, context_of, object_path, pro
 
 /// What a write demands of its key, in `If-None-Match` or `If-Match`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Precondition {
+pub enum Precondition {
+    /// The key has no value.
     Absent,
+    /// The key has a value.
     Present,
+    /// The key has exactly this version.
     Version(Dot),
 }
 
 /// A node's answer. Each version is that of the `ETag`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Versioned {
+pub enum Versioned {
     /// What a get has found.
     Read(Option<(Bytes, Dot)>),
+    /// A put has stored this version.
     Stored(Dot),
+    /// A delete has succeeded.
     Deleted,
     /// The condition was false. The key has this version, or no value.
     ConditionFailed(Option<Dot>),
@@ -41,7 +46,7 @@ impl HttpClient {
     }
 
     /// Sends a put, or a delete if there is no value.
-    pub(crate) async fn change_if(
+    pub async fn change_if(
         &self,
         address: SocketAddr,
         name: &ObjectName,

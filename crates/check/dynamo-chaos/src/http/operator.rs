@@ -33,34 +33,43 @@ pub(crate) struct Transfer {
 
 /// A planned or committed change of the members.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Plan {
+pub struct Plan {
     plan: String,
-    pub(crate) copies: u32,
-    pub(crate) copies_moved: u32,
-    pub(crate) copies_lower_bound: u32,
-    pub(crate) bytes: f64,
-    pub(crate) links: Vec<PlannedLink>,
+    /// How many partition copies the cluster has in total.
+    pub copies: u32,
+    /// How many copies the plan transfers.
+    pub copies_moved: u32,
+    /// The fewest copies that any balanced plan must transfer.
+    pub copies_lower_bound: u32,
+    /// The estimated size of all transfers.
+    pub bytes: f64,
+    /// The transfers, grouped by sender and receiver.
+    pub links: Vec<PlannedLink>,
 }
 
 /// How many copies one node sends to another, by their ids.
 #[derive(Debug, Deserialize)]
-pub(crate) struct PlannedLink {
-    pub(crate) from: String,
-    pub(crate) to: String,
-    pub(crate) copies: u32,
+pub struct PlannedLink {
+    /// The sender's id.
+    pub from: String,
+    /// The receiver's id.
+    pub to: String,
+    /// The number of partition copies.
+    pub copies: u32,
 }
 
 /// The text of `/metrics`.
 #[derive(Debug)]
-pub(crate) struct Metrics(String);
+pub struct Metrics(String);
 
 impl Metrics {
-    pub(crate) fn has(&self, name: &str) -> bool {
+    /// Whether the node declares this metric, even without a sample.
+    pub fn has(&self, name: &str) -> bool {
         self.0.contains(&format!("# TYPE {name} "))
     }
 
     /// The sum of a metric's samples; none if it has no sample. An unknown name is an error.
-    pub(crate) fn sum(&self, name: &str) -> Result<Option<f64>> {
+    pub fn sum(&self, name: &str) -> Result<Option<f64>> {
         ensure!(self.has(name), "there is no metric {name}");
         let mut sum = None;
         for (series, value) in self.0.lines().filter_map(|line| line.rsplit_once(' ')) {
@@ -72,13 +81,13 @@ impl Metrics {
     }
 
     /// The value of one series, which is named with its labels.
-    pub(crate) fn sample(&self, series: &str) -> Result<f64> {
+    pub fn sample(&self, series: &str) -> Result<f64> {
         let value = self.0.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
         Ok(value.with_context(|| format!("there is no series {series}"))?.parse()?)
     }
 
     /// Like [`Self::sum`], for a metric that must have a sample.
-    pub(crate) fn total(&self, name: &str) -> Result<f64> {
+    pub fn total(&self, name: &str) -> Result<f64> {
         self.sum(name)?.with_context(|| format!("{name} has no value"))
     }
 }
@@ -94,7 +103,7 @@ fn parse<T: DeserializeOwned>(answer: &RawAnswer) -> Result<T> {
 
 impl HttpClient {
     /// Plans changes of the members and commits them.
-    pub(crate) async fn commit(&self, address: SocketAddr, changes: &Value) -> Result<Plan> {
+    pub async fn commit(&self, address: SocketAddr, changes: &Value) -> Result<Plan> {
         let post = async |path, body| self.call(address, Method::POST, path, Some(body)).await;
         for _ in 0..PLANS_MAX {
             let plan = post("/v1/cluster/plan", json!({ "changes": changes })).await?;
@@ -115,7 +124,7 @@ impl HttpClient {
     }
 
     /// Fails while a node knows of a transfer or a leave that has not ended.
-    pub(crate) async fn check_settled(&self, address: SocketAddr) -> Result<()> {
+    pub async fn check_settled(&self, address: SocketAddr) -> Result<()> {
         let Transfers { transfers, settled, partitions, leaving } = self.transfers(address).await?;
         ensure!(
             settled == partitions && transfers.is_empty() && leaving.is_empty(),
@@ -150,13 +159,14 @@ impl HttpClient {
     }
 
     /// All buckets' settings as a node knows them. Equal settings give equal text.
-    pub(crate) async fn buckets(&self, address: SocketAddr) -> Result<String> {
+    pub async fn buckets(&self, address: SocketAddr) -> Result<String> {
         let mut buckets: Vec<Value> = self.get_field(address, "/v1/buckets", "buckets").await?;
         buckets.sort_by_key(ToString::to_string);
         Ok(format!("{buckets:?}"))
     }
 
-    pub(crate) async fn put_settings(
+    /// Sets a bucket's profile, reconciliation, quorums, durability and expiry.
+    pub async fn put_settings(
         &self,
         address: SocketAddr,
         bucket: &Bucket,
@@ -174,7 +184,7 @@ impl HttpClient {
     }
 
     /// Sets a bucket's settings from their JSON.
-    pub(crate) async fn put_bucket(
+    pub async fn put_bucket(
         &self,
         address: SocketAddr,
         bucket: &Bucket,
@@ -202,20 +212,18 @@ impl HttpClient {
     }
 
     /// What each replica of an object holds.
-    pub(crate) async fn explain(
-        &self,
-        address: SocketAddr,
-        name: &ObjectName,
-    ) -> Result<Explained> {
+    pub async fn explain(&self, address: SocketAddr, name: &ObjectName) -> Result<Explained> {
         self.get_json(address, &format!("/v1/explain/{}/{}", name.bucket, name.key)).await
     }
 
-    pub(crate) async fn metrics(&self, address: SocketAddr) -> Result<Metrics> {
+    /// A node's current metrics.
+    pub async fn metrics(&self, address: SocketAddr) -> Result<Metrics> {
         let answer = self.call(address, Method::GET, "/metrics", None).await?;
         Ok(Metrics(String::from_utf8_lossy(successful(&answer)?).into_owned()))
     }
 
-    pub(crate) async fn get_json<T: DeserializeOwned>(
+    /// Parses the JSON at a path. Any status other than 200 is an error.
+    pub async fn get_json<T: DeserializeOwned>(
         &self,
         address: SocketAddr,
         path: &str,
@@ -223,7 +231,8 @@ impl HttpClient {
         parse(&self.call(address, Method::GET, path, None).await?).with_context(|| path.to_owned())
     }
 
-    pub(crate) async fn get_field<T: DeserializeOwned>(
+    /// Like [`Self::get_json`], for one top-level field of the answer.
+    pub async fn get_field<T: DeserializeOwned>(
         &self,
         address: SocketAddr,
         path: &str,

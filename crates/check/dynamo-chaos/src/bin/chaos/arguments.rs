@@ -6,13 +6,9 @@ use std::time::Duration;
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use dynamo_chaos::audit::Convergence;
-use dynamo_chaos::drill::DrillOptions;
 use dynamo_chaos::network::NetworkOptions;
 use dynamo_chaos::one_bad_node::fault_names;
-use dynamo_chaos::paper::PaperOptions;
 use dynamo_chaos::scenario::{self, Scenario};
-use dynamo_chaos::soak::SoakOptions;
-use dynamo_chaos::sweep::SweepOptions;
 use dynamo_types::Bucket;
 use dynamo_types::limits::LINEARIZABLE_REDIS_DATABASES_FROM as REDIS_DATABASE;
 
@@ -27,13 +23,6 @@ const SECONDS: u64 = 30;
 const RESTARTS: u8 = 3;
 /// With three nodes, the bad node is a replica of every key.
 const NODES: u8 = 3;
-/// `cargo xtask paper` also runs the experiments of `dynamo-experiments`.
-const PAPER_ON_MODELS: &str = "\
-Two more experiments start no nodes, and take only --seed and --out:
-  load-balance  Figure 8: the three strategies of section 6.2, and ours beside them
-  ring-scale    Balance, movement, planning time and gossip from 3 to 1,000 nodes
-
---profile is the Cargo profile of all programs [default: release].";
 
 /// Runs real nodes under faults, and checks every promise.
 #[derive(Debug, Parser)]
@@ -49,19 +38,6 @@ pub(crate) struct CommandLine {
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Measure an operator's event on real nodes, and fail if a demand is not met.
-    #[command(override_usage = "cargo xtask drill [--profile PROFILE] <DRILL> [OPTIONS]")]
-    Drill(DrillOptions),
-    /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
-    #[command(override_usage = "cargo xtask soak [--profile PROFILE] [OPTIONS]")]
-    Soak(SoakOptions),
-    /// Send every kind of request to the largest values, and fail if one takes a node's memory or time.
-    #[command(override_usage = "cargo xtask sweep [--profile PROFILE] [OPTIONS]")]
-    Sweep(SweepOptions),
-    /// Repeat the paper's experiments on real nodes.
-    #[command(override_usage = "cargo xtask paper [EXPERIMENT] [--profile PROFILE] [OPTIONS]")]
-    #[command(after_help = PAPER_ON_MODELS)]
-    Paper(PaperOptions),
     /// Be the network between the sites of a local cluster. `cargo xtask cluster up` starts this.
     Network(NetworkOptions),
 }

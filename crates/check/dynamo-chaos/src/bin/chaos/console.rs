@@ -1,18 +1,14 @@
-//! All output of the program.
+//! The reports of the program.
 #![expect(clippy::print_stderr, reason = "failures go to standard error")]
 
 use std::path::Path;
 
+use dynamo_chaos::program::complain;
 use dynamo_chaos::run::{HISTORIES, RunReport, VERDICT};
 use dynamo_chaos::scenario::Scenario;
 use dynamo_chaos::verdict::Verdict;
 
 use crate::arguments::Arguments;
-
-/// Prints what went wrong.
-pub(crate) fn complain(what: &str) {
-    eprintln!("chaos: {what}");
-}
 
 /// Prints what a run did, and its result.
 pub(crate) fn report(arguments: &Arguments, scenario: &Scenario, report: &RunReport) {

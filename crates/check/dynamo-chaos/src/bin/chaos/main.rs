@@ -4,7 +4,6 @@
 //! chaos --node target/debug/dynamo-node                        all scenarios, 30 s each
 //! chaos --node … --scenario pause --seconds 120 --seed 7       one of them, longer, with another seed
 //! chaos --node … --scenario upgrade --old DIRECTORY            with programs of the last release
-//! chaos drill two-down --binaries target/release               a drill instead of scenarios
 //! ```
 #![expect(clippy::print_stdout, reason = "the report is what this program is for")]
 
@@ -12,143 +11,30 @@ mod arguments;
 mod console;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
 use clap::Parser as _;
-use dynamo_chaos::drill::{self, DrillOptions};
 use dynamo_chaos::network;
-use dynamo_chaos::paper::{self, PaperOptions};
+use dynamo_chaos::program::{RunDirectory, complain, run_on};
 use dynamo_chaos::run::{self, RunOptions};
 use dynamo_chaos::scenario::Scenario;
-use dynamo_chaos::soak::{self, SoakOptions};
-use dynamo_chaos::sweep::{self, SweepOptions};
 use dynamo_chaos::verdict::Verdict;
 use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
 
 use arguments::{Arguments, Command, CommandLine};
-
-/// The exit code that shells use for an interrupted program.
-const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
     // The kernel kills each node when the thread that started it ends. Nodes are therefore started
     // only on a thread that lasts for the whole run, never in spawned tasks.
     let CommandLine { command, scenarios } = CommandLine::parse();
-    if let Some(Command::Soak(options)) = &command {
-        return run_on(Builder::new_current_thread(), run_soak(options));
-    }
-    if let Some(Command::Sweep(options)) = &command {
-        return run_on(Builder::new_current_thread(), run_sweep(options));
-    }
-    if let Some(Command::Paper(options)) = &command {
-        return run_on(Builder::new_current_thread(), run_paper(options));
-    }
     if let Some(Command::Network(options)) = &command {
         let relay = async { network::run(options).await.map(|()| ExitCode::SUCCESS) };
         return run_on(Builder::new_current_thread(), relay);
     }
-    if let Some(Command::Drill(options)) = command {
-        // With more threads, starting or killing a node does not delay the measured requests.
-        return run_on(Builder::new_multi_thread(), run_drill(&options));
-    }
     let arguments = scenarios.expect("clap demands --node or --binaries without a subcommand");
     run_scenarios(&arguments)
-}
-
-/// Runs until the work ends or a signal interrupts it.
-fn run_on(mut runtime: Builder, work: impl Future<Output = Result<ExitCode>>) -> ExitCode {
-    let runtime = runtime.enable_all().build();
-    let outcome = runtime.context("cannot start the runtime").and_then(|runtime| {
-        runtime.block_on(async {
-            tokio::select! {
-                outcome = work => outcome,
-                interrupted = interrupted() => {
-                    interrupted?;
-                    console::complain("interrupted");
-                    Ok(ExitCode::from(INTERRUPTED))
-                }
-            }
-        })
-    });
-    match outcome {
-        Ok(code) => code,
-        Err(error) => {
-            console::complain(&format!("error: {error:#}"));
-            ExitCode::FAILURE
-        }
-    }
-}
-
-async fn interrupted() -> Result<()> {
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot catch SIGINT")?;
-    let mut terminate = signal(SignalKind::terminate()).context("cannot catch SIGTERM")?;
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-    }
-    Ok(())
-}
-
-/// The files of a run. Dropping this removes them, also after an interrupt, unless they are to be
-/// kept.
-struct RunDirectory {
-    path: PathBuf,
-    keep: bool,
-}
-
-impl RunDirectory {
-    fn new(dir: &Path, name: &str, seed: u64, keep: bool) -> Result<Self> {
-        fs_err::create_dir_all(dir)?;
-        let dir = dir.canonicalize().with_context(|| format!("cannot find {}", dir.display()))?;
-        let name = format!("{name}-{seed}-{}", std::process::id());
-        Ok(Self { path: dir.join(name), keep })
-    }
-}
-
-impl Drop for RunDirectory {
-    fn drop(&mut self) {
-        if self.keep {
-            return;
-        }
-        if let Err(error) = std::fs::remove_dir_all(&self.path)
-            && error.kind() != std::io::ErrorKind::NotFound
-        {
-            console::complain(&format!("cannot remove {}: {error}", self.path.display()));
-        }
-    }
-}
-
-async fn run_drill(options: &DrillOptions) -> Result<ExitCode> {
-    let mut directory = RunDirectory::new(&options.dir, "drill", options.seed, false)?;
-    let outcome = Box::pin(drill::run(options, &directory.path)).await;
-    if outcome.is_err() && directory.path.exists() {
-        directory.keep = true;
-        console::complain(&format!("the nodes' logs are under {}", directory.path.display()));
-    }
-    outcome.map(|()| ExitCode::SUCCESS)
-}
-
-async fn run_soak(options: &SoakOptions) -> Result<ExitCode> {
-    let mut directory = RunDirectory::new(&options.dir, "soak", 0, options.keep)?;
-    let outcome = Box::pin(soak::run(options, &directory.path)).await;
-    if (outcome.is_err() || options.keep) && directory.path.exists() {
-        directory.keep = true;
-        console::complain(&format!("samples and logs: {}", directory.path.display()));
-    }
-    outcome.map(|()| ExitCode::SUCCESS)
-}
-
-async fn run_sweep(options: &SweepOptions) -> Result<ExitCode> {
-    let directory = RunDirectory::new(&options.dir, "sweep", 0, false)?;
-    Box::pin(sweep::run(options, &directory.path)).await.map(|()| ExitCode::SUCCESS)
-}
-
-async fn run_paper(options: &PaperOptions) -> Result<ExitCode> {
-    let directory = RunDirectory::new(&options.dir, "paper", options.seed, false)?;
-    paper::run(options, &directory.path).await.map(|()| ExitCode::SUCCESS)
 }
 
 /// Runs the requested scenarios.
@@ -217,7 +103,7 @@ async fn run_in_turn(arguments: &Arguments, scenarios: &[Scenario]) -> Result<Ex
     if let Some((name, _)) = checked.iter().find(|(_, facts)| **facts == 0)
         && scenarios.len() > 1
     {
-        console::complain(&format!("{name} found nothing to look at in any scenario"));
+        complain(&format!("{name} found nothing to look at in any scenario"));
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)

@@ -1,0 +1,34 @@
+//! Measures real nodes: their throughput, latency, recovery times and use of resources.
+//!
+//! Each public module implements one task of `cargo xtask`. It starts its own clusters, applies a
+//! load and prints the results.
+//!
+//! # Map
+//! The feature `drills`, which is on by default, builds the program `perf-runner`. Its modules use
+//! the cluster, the proxy and the HTTP client of `dynamo-chaos`:
+//! - `drill`: measures an operator's events on larger clusters.
+//! - `soak`: finds resources that keep growing on nodes whose periods are shortened.
+//! - `sweep`: finds requests that take too much of a node's memory or time.
+//! - `paper`: repeats the paper's experiments on real nodes.
+//! - `console`: the progress lines and tables of these four modules.
+//!
+//! The feature `trials` builds the program `bench-runner`:
+//! - `trials`: the benchmarks of `cargo xtask bench`, which also train PGO builds. It must not use
+//!   `dynamo-chaos`, because every PGO build would then compile the simulator and the checker.
+//!
+//! # What it does not do
+//! The scenarios that check consistency under random faults are in `dynamo-chaos`. The load generator
+//! is `dynamo-bench`, which users run as `dynamo bench`.
+
+#[cfg(feature = "drills")]
+mod console;
+#[cfg(feature = "drills")]
+pub mod drill;
+#[cfg(feature = "drills")]
+pub mod paper;
+#[cfg(feature = "drills")]
+pub mod soak;
+#[cfg(feature = "drills")]
+pub mod sweep;
+#[cfg(feature = "trials")]
+pub mod trials;

@@ -1,0 +1,229 @@
+//! The sweep: sends every kind of request to the largest values, in every way that multiplies its cost.
+//!
+//! It fails if a node ends, outgrows its memory, is judged down, or lets a small get wait.
+//! `docs/internals/sweep.md` describes it.
+//!
+//! # Map, in reading order
+//! - `options`: the command line. `cases`: one request for each command, route and native request.
+//! - `stage`: the cluster, and its values in each state. `load`: sends a case in one way.
+//! - `probe`: the small gets beside it. `meter`: the figures of the nodes. `native`: a bare native link.
+
+mod cases;
+mod load;
+mod meter;
+mod native;
+mod options;
+mod probe;
+mod stage;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::ValueEnum as _;
+use dynamo_testbed::redis::{from_redis_value, line};
+
+use crate::console::{say, table};
+
+pub use options::SweepOptions;
+
+use cases::{Aftermath, Case};
+use meter::Meter;
+use options::{State, Way};
+use probe::{Probe, Wait};
+use stage::{Stage, Target};
+
+/// The resident memory that a node with default settings may reach.
+const MEMORY_BYTES_MAX: u64 = 2 << 30;
+/// The parts of it that do not shrink with the values: the program, its connections, and the
+/// 119 MiB that the smallest budget for reads has.
+const FIXED_RESIDENT_BYTES: u64 = 512 << 20;
+const FIXED_HEAP_BYTES: u64 = 192 << 20;
+/// The time that the serving thread may compute while a small get waits.
+const WAIT_MAX: Duration = Duration::from_millis(100);
+/// The steps of commands in one turn. With more, that turn alone would take about as long.
+const TURN_STEPS_MAX: u64 = 6_000_000;
+/// The report shows so many of the worst trials, by each measure.
+const SHOWN_MAX: usize = 5;
+
+/// What one case has cost, sent in one way to a value in one state.
+#[derive(Debug)]
+struct Trial {
+    name: String,
+    /// The highest memory of any node.
+    memory_bytes: u64,
+    wait: Wait,
+    /// The most steps of any turn, this trial's or an earlier one's.
+    turn_steps: Option<u64>,
+    errors: Vec<anyhow::Error>,
+}
+
+/// Runs the chosen trials on new clusters below `directory`, and prints the worst.
+///
+/// # Errors
+/// If a request has no case, or a trial breaks a bound.
+pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
+    let all = cases::all();
+    let chosen = options.cases(&all)?;
+    let (mut trials, mut failures) = (Vec::new(), Vec::new());
+    for state in options.states() {
+        let name = state.to_possible_value().expect("none is hidden").get_name().to_owned();
+        let cases: Vec<&Case> = chosen.iter().copied().filter(|case| state.suits(case)).collect();
+        if cases.is_empty() {
+            continue;
+        }
+        let mut stage = Stage::start(options, state, &directory.join(&name)).await?;
+        check_cases(&stage, &all).await?;
+        if state == State::Versions {
+            stage.make_versions(0, &cases).await?;
+        }
+        say!("{name}: {} cases on {} nodes", cases.len(), stage.nodes());
+        let mut probe = Probe::connect(&stage).await?;
+        for (number, case) in cases.into_iter().enumerate() {
+            // The case before it may have deleted all keys.
+            if state == State::Versions && case.aftermath() != Aftermath::None {
+                stage.make_versions(number, &[case]).await?;
+                probe = Probe::connect(&stage).await?;
+            }
+            for way in options.ways(state).into_iter().filter(|way| case.can_go(*way)) {
+                let value = case.value.map_or_else(String::new, |value| format!("{value:?}, "));
+                let name =
+                    format!("{} ({})", case.name, format!("{value}{name}, {way:?}").to_lowercase());
+                let target = match stage.prepare(number, case).await {
+                    Ok(target) => target,
+                    Err(error) => {
+                        say!("  FAILED: the nodes do not recover: {error:#}");
+                        failures.push(format!("before {name}: {error:#}"));
+                        stage.restart().await?;
+                        probe = Probe::connect(&stage).await?;
+                        stage.prepare(number, case).await.with_context(|| name.clone())?
+                    }
+                };
+                let trial =
+                    Trial::run((&stage, &probe), (case, &target), way, name, options).await?;
+                let found = trial.failures(options);
+                say!(
+                    "{}: {} MiB, {} ms",
+                    trial.name,
+                    trial.memory_bytes >> 20,
+                    trial.wait.cpu.as_millis()
+                );
+                found.iter().for_each(|failure| say!("  FAILED: {failure}"));
+                // The next trials shall not fail for what this one has left behind.
+                if trial.has_spoilt_nodes(options) {
+                    stage.restart().await?;
+                    probe = Probe::connect(&stage).await?;
+                }
+                failures.extend(found.iter().map(|failure| format!("{}: {failure}", trial.name)));
+                trials.push(trial);
+            }
+        }
+    }
+    ensure!(!trials.is_empty(), "no chosen case suits the chosen states and ways");
+    report(&mut trials);
+    ensure!(failures.is_empty(), "the sweep failed\n{}", failures.join("\n"));
+    say!("{} trials kept their bounds", trials.len());
+    Ok(())
+}
+
+/// Small values have small budgets, but a node's fixed memory stays.
+fn memory_bytes_max(options: &SweepOptions) -> u64 {
+    let fixed =
+        if options.counted_node.is_some() { FIXED_HEAP_BYTES } else { FIXED_RESIDENT_BYTES };
+    fixed + (MEMORY_BYTES_MAX - fixed) / u64::from(options.shrink)
+}
+
+impl Trial {
+    async fn run(
+        (stage, probe): (&Stage, &Probe),
+        request: (&Case, &Target),
+        way: Way,
+        name: String,
+        options: &SweepOptions,
+    ) -> Result<Self> {
+        let (meter, bytes_max) = (Meter::start(stage)?, memory_bytes_max(options));
+        let work = async {
+            load::send((stage, &meter), request, way, bytes_max).await?;
+            meter.finish(bytes_max).await
+        };
+        let (turn_steps, wait) = probe.beside(stage, work).await;
+        let mut errors = Vec::new();
+        Ok(Self {
+            name,
+            memory_bytes: or_note(meter.peak_bytes(), &mut errors),
+            wait: or_note(wait, &mut errors),
+            turn_steps: or_note(turn_steps, &mut errors),
+            errors,
+        })
+    }
+
+    fn failures(&self, options: &SweepOptions) -> Vec<String> {
+        let memory = (self.memory_bytes > memory_bytes_max(options))
+            .then(|| format!("a node took {} MiB", self.memory_bytes >> 20));
+        let wait = (self.wait.cpu > WAIT_MAX && !options.no_times).then(|| {
+            format!(
+                "a small {} get waited for {} ms of CPU",
+                self.wait.protocol,
+                self.wait.cpu.as_millis()
+            )
+        });
+        let steps = self.turn_steps.filter(|steps| *steps > TURN_STEPS_MAX);
+        let steps = steps.map(|steps| format!("a turn took {steps} steps"));
+        let errors = self.errors.iter().map(|error| format!("{error:#}"));
+        errors.chain(memory).chain(wait).chain(steps).collect()
+    }
+
+    fn has_spoilt_nodes(&self, options: &SweepOptions) -> bool {
+        !self.errors.is_empty()
+            || self.memory_bytes > memory_bytes_max(options)
+            || self.turn_steps > Some(TURN_STEPS_MAX)
+    }
+}
+
+fn or_note<T: Default>(result: Result<T>, errors: &mut Vec<anyhow::Error>) -> T {
+    result.map_err(|error| errors.push(error)).unwrap_or_default()
+}
+
+/// Fails if the node names a command or a route that has no case. A test does the same for native requests.
+async fn check_cases(stage: &Stage, cases: &[Case]) -> Result<()> {
+    let commands: Vec<String> =
+        from_redis_value(stage.redis().await?.call(line("COMMAND LIST")).await?)?;
+    let is_container =
+        |name: &&String| commands.iter().any(|it| it.starts_with(&format!("{name}|")));
+    let description: serde_json::Value =
+        stage.http.get_json(stage.http_address(), "/v1/openapi.json").await?;
+    let paths = description["paths"].as_object().context("the description has no paths")?;
+    let methods =
+        paths.values().filter_map(serde_json::Value::as_object).flat_map(|path| path.values());
+    let routes: Vec<&str> = methods.filter_map(|method| method["operationId"].as_str()).collect();
+    ensure!(!commands.is_empty() && !routes.is_empty(), "the node names no command or no route");
+    let covered: BTreeSet<&str> = cases.iter().map(|case| case.name).collect();
+    let named =
+        commands.iter().filter(|name| !is_container(name)).map(String::as_str).chain(routes);
+    // A HEAD runs the handler of its GET.
+    let missing: Vec<&str> =
+        named.filter(|name| !covered.contains(name.trim_end_matches("_head"))).collect();
+    ensure!(missing.is_empty(), "sweep/cases.rs has no case for {}", missing.join(", "));
+    Ok(())
+}
+
+fn report(trials: &mut [Trial]) {
+    let row = |trial: &Trial| {
+        let name = trial.name.replace('|', " ");
+        format!("{name}|{}|{}", trial.memory_bytes >> 20, trial.wait.cpu.as_millis())
+    };
+    trials.sort_by_key(|trial| trial.memory_bytes);
+    table(
+        "most memory|MiB|wait, ms",
+        &Vec::from_iter(trials.iter().rev().take(SHOWN_MAX).map(row)),
+    );
+    trials.sort_by_key(|trial| trial.wait);
+    if let Some(steps) = trials.iter().filter_map(|trial| trial.turn_steps).max() {
+        say!("the longest turn took {steps} steps");
+    }
+    table(
+        "longest wait|MiB|wait, ms",
+        &Vec::from_iter(trials.iter().rev().take(SHOWN_MAX).map(row)),
+    );
+}
