@@ -3,6 +3,11 @@
 //! cargo-semver-checks compares rustdoc's JSON of both trees. It does not follow re-exports into
 //! other crates, so the internal libraries are compared too, and so are the names that each crate's
 //! root re-exports. The tool does not notice a changed type of a field, parameter or result.
+//!
+//! Released items that have moved to another crate would look as if they were removed. Such a crate
+//! is therefore [merged](merge) into the library that re-exports its items.
+
+mod merge;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,11 +19,15 @@ use cargo_metadata::Package;
 use serde_json::Value;
 
 use crate::console::{progress, say};
-use crate::workspace::{Workspace, must_succeed, written};
+use crate::workspace::{Workspace, create_empty, must_succeed, written};
 use crate::{crates, programs, release, setup, tools};
 
 /// The tool must understand the toolchain's JSON. This version reads that of Rust 1.95.
 const TOOL_VERSION: &str = "0.48.0";
+
+/// Each library, with a crate that was split off from it. That crate's only released items are those that
+/// the library re-exports, so the two are compared as one.
+const SPLIT_OFF: [(&str, &str); 1] = [("dynamo-protocol", "dynamo-replica")];
 
 /// The exhaustive types that may change: their library, their names, and the lints that they are exempt
 /// from. `docs/internals/changing-formats.md` says how to extend any other type.
@@ -60,13 +69,14 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     // no offered crate needs them.
     let mut libraries = crates::libraries(&sources)?;
     libraries.retain(|library| !library.manifest_path.starts_with(sources.join("crates/server")));
+    libraries.retain(|library| SPLIT_OFF.iter().all(|(_, part)| library.name.as_str() != *part));
     progress("semver: documenting the last release and this tree");
     let released = document(workspace, &sources, &libraries)?;
     let current = document(workspace, workspace.root(), &libraries)?;
 
     let mut breaks = Vec::new();
     for Package { name, .. } in &libraries {
-        let file = format!("{}.json", name.replace('-', "_"));
+        let file = json_file(name);
         let (released, current) = (released.join(&file), current.join(&file));
         for finding in compare(&tool, &released, &current)? {
             if !finding.is_exempt(name) {
@@ -92,12 +102,40 @@ fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result
     cargo.args(["doc", "--quiet", "--locked", "--no-deps", "--all-features", "--manifest-path"]);
     cargo.arg(tree.join("Cargo.toml")).args(["--config", &format!("profile.dev.debug={debug}")]);
     cargo.args(libraries.iter().flat_map(|library| ["--package", &library.name]));
+    // An older release lacks the crates that were split off later.
+    let present = crates::libraries(tree)?;
+    let mut split_off = SPLIT_OFF.to_vec();
+    split_off.retain(|(_, part)| present.iter().any(|library| library.name.as_str() == *part));
+    cargo.args(split_off.iter().flat_map(|(_, part)| ["--package", *part]));
     // With these settings, Cargo reuses the dependencies that `cargo xtask crates` has compiled.
     cargo.args(programs::library_settings(workspace)?);
     cargo.env("CARGO_BUILD_BUILD_DIR", crates::build_directory(workspace));
     cargo.env("RUSTDOC", workspace.root().join("xtask/src/semver/rustdoc-json.sh"));
     must_succeed(cargo.env("CARGO_TARGET_DIR", &target))?;
-    Ok(target.join("doc"))
+
+    // Cargo does not rewrite the JSON of an unchanged crate, so its files must stay as they are.
+    let (written_by_cargo, merged) = (target.join("doc"), target.join("merged"));
+    create_empty(&merged)?;
+    for Package { name, .. } in libraries {
+        let mut docs = read_json(&written_by_cargo.join(json_file(name)))?;
+        for (_, part) in split_off.iter().filter(|(library, _)| *library == name.as_str()) {
+            merge::merge(&mut docs, read_json(&written_by_cargo.join(json_file(part)))?)
+                .with_context(|| format!("cannot merge the JSON of {part} into that of {name}"))?;
+        }
+        let file = merged.join(json_file(name));
+        fs::write(&file, docs.to_string())
+            .with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok(merged)
+}
+
+fn json_file(library: &str) -> String {
+    format!("{}.json", library.replace('-', "_"))
+}
+
+fn read_json(file: &Path) -> Result<Value> {
+    let unreadable = || format!("cannot read {}", file.display());
+    serde_json::from_slice(&fs::read(file).with_context(unreadable)?).with_context(unreadable)
 }
 
 /// Runs the tool on the JSON of one library.
@@ -152,8 +190,7 @@ fn findings(report: &str) -> BTreeSet<Finding> {
 /// The public names in a crate's root, defined there or re-exported.
 fn root_names(json: &Path) -> Result<BTreeSet<String>> {
     let unreadable = || format!("cannot read {}", json.display());
-    let bytes = fs::read(json).with_context(unreadable)?;
-    let docs: Value = serde_json::from_slice(&bytes).with_context(unreadable)?;
+    let docs = read_json(json)?;
     let item = |id: &Value| &docs["index"][id.to_string()];
     let ids =
         item(&docs["root"])["inner"]["module"]["items"].as_array().with_context(unreadable)?;
