@@ -37,6 +37,7 @@ const MACHINES: &[&str] = &[
     "dynamo-register",
     "dynamo-ledger",
 ];
+const REPLICA: &[&str] = &["dynamo-replica"];
 const PROTOCOL: &[&str] = &["dynamo-protocol"];
 const ADMISSION: &[&str] = &["dynamo-admission"];
 const STORAGE: &[&str] = &["dynamo-storage"];
@@ -57,6 +58,7 @@ const BENCH: &[&str] = &["dynamo-bench"];
 const ALL: &[&[&str]] = &[
     MODEL,
     MACHINES,
+    REPLICA,
     PROTOCOL,
     ADMISSION,
     STORAGE,
@@ -90,7 +92,8 @@ const TABLE: [Row; 39] = [
     row("protocol", "dynamo-repair", &[MODEL]),
     row("protocol", "dynamo-register", &[MODEL]),
     row("protocol", "dynamo-ledger", &[MODEL]),
-    row("protocol", "dynamo-protocol", &[MODEL, MACHINES]),
+    row("protocol", "dynamo-replica", &[MODEL, MACHINES]),
+    row("protocol", "dynamo-protocol", &[MODEL, MACHINES, REPLICA]),
     row("protocol", "dynamo-admission", &[MODEL, PROTOCOL]),
     row("io", "dynamo-storage", &[]),
     row("io", "dynamo-text", &[]),

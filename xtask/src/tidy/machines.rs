@@ -28,11 +28,8 @@ pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
         let Some(module) = path.strip_prefix(SOURCES) else { continue };
         let module: Vec<&str> = module.trim_end_matches(".rs").split('/').collect();
         node_blocks += count_node_blocks(tokens);
-        let forbidden = match module[..] {
-            ["replica", ..] => &machines[..],
-            ["machines", own, ..] => machines.rsplit(|name| *name == own).next().unwrap_or(&[]),
-            _ => continue,
-        };
+        let ["machines", own, ..] = module[..] else { continue };
+        let forbidden = machines.rsplit(|name| *name == own).next().unwrap_or(&[]);
         for (token, used) in crate_paths(tokens, &module) {
             if let Some(message) = objection(&used, forbidden) {
                 findings.push(Finding::at(&path, token, message));
@@ -122,7 +119,7 @@ fn follow_path<'a>(
     }
 }
 
-/// Why a machine or the replica may not use this path, if it may not.
+/// Why a machine may not use this path, if it may not.
 fn objection(path: &[&str], forbidden: &[&str]) -> Option<String> {
     match *path {
         ["node" | "Node", ..] => Some("only `Node` knows all machines: return news to it".into()),
@@ -144,9 +141,8 @@ mod tests {
     use crate::tidy::packages::Package;
     use crate::tidy::tree::Tree;
 
-    const FILES: [(&str, &str); 6] = [
-        ("lib.rs", "mod machines; mod replica; impl Node {} impl Debug for crate::Node {}"),
-        ("replica.rs", ""),
+    const FILES: [(&str, &str); 5] = [
+        ("lib.rs", "mod machines; impl Node {} impl Debug for crate::Node {}"),
         ("machines.rs", "/// Sends.\npub(crate) mod outbox;\n\npub(crate) mod read_repair;"),
         ("machines/outbox.rs", "mod part; pub(crate) struct Other { pub(crate) a: u8 }"),
         ("machines/outbox/part.rs", ""),
@@ -168,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_machine_may_name_itself_and_earlier_machines() {
-        let code = "use crate::{machines::{Notice, outbox::Outbox, read_repair}, replica::Node};";
+        let code = "use crate::{machines::{Notice, outbox::Outbox, read_repair}, config::Node};";
         assert_eq!(messages("machines/read_repair.rs", code), [""; 0]);
         assert_eq!(messages("machines/outbox/part.rs", "use super::{*, read_repair};"), [""; 0]);
     }
@@ -181,7 +177,6 @@ mod tests {
             (outbox, "use super::ReadRepair;", "`read_repair` comes later"),
             (part, "use crate::{a, machines::{b::{c, d}, read_repair::X}};", "comes later"),
             (part, "use super::super::read_repair;", "comes later"),
-            ("replica.rs", "use crate::machines::outbox;", "`outbox` comes later"),
             (part, "use crate::machines::{self};", "hides which machines"),
             (part, "use crate::node::A;", "only `Node`"),
             (part, "fn f(node: &crate::Node) {}", "only `Node`"),

@@ -1,18 +1,16 @@
 //! The configuration of a node, and what its database held at the start.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::Bytes;
 use dynamo_membership::{Formats, Genesis, GenesisError, GenesisMember};
 use dynamo_repair::budget::BudgetConfig;
+use dynamo_replica::ReplicaConfig;
 use dynamo_ring::Layout;
 use dynamo_types::{ClusterId, Format, Limits, NodeId};
 
-use crate::replica::HintCount;
-use crate::rows;
+pub use dynamo_replica::Recovered;
 
 /// The default of [`Node::set_settling_period`](crate::Node::set_settling_period). Fallbacks have
 /// this long to hand over their hints.
@@ -150,6 +148,19 @@ impl NodeConfig {
             tree_depth: 2,
         })
     }
+
+    pub(crate) fn for_replica(&self) -> ReplicaConfig {
+        ReplicaConfig {
+            cluster_secret: self.cluster_secret,
+            partition_count: self.layout.partition_count(),
+            format: self.formats.in_use,
+            tree_depth: self.tree_depth,
+            bytes_in_flight_max: self.bytes_in_flight_max,
+            hint_bytes_max: self.hint_bytes_max,
+            retries_remembered_max: self.retries_remembered_max,
+            retry_window: self.timing.retry_window,
+        }
+    }
 }
 
 /// Timeouts and intervals. Each field's text ends with the default.
@@ -223,32 +234,6 @@ impl Default for Timing {
             ask_down_period: Duration::from_secs(15),
             move_interval: Duration::from_secs(1),
             return_window: Duration::from_secs(72 * 3600),
-        }
-    }
-}
-
-/// What the database held when the node started.
-#[derive(Debug, Clone, Default)]
-pub struct Recovered {
-    /// All rows of [`Column::Meta`](crate::Column::Meta), in key order; `None` for a damaged value.
-    pub meta: Vec<(Bytes, Option<Bytes>)>,
-    /// What [`Column::Hints`](crate::Column::Hints) holds for each node, counted by
-    /// [`count_hint`](Self::count_hint).
-    pub hints: BTreeMap<NodeId, HintCount>,
-    /// Whether the database may lack writes that this node acknowledged, because it was wiped or
-    /// its log was damaged. The node then answers nothing from its own data alone until the other
-    /// members have filled it (protocol rule 4). Once it has recorded the loss durably, it emits
-    /// [`Effect::IncompletenessRecorded`](crate::Effect::IncompletenessRecorded).
-    pub incomplete: bool,
-}
-
-impl Recovered {
-    /// Counts a row of [`Column::Hints`](crate::Column::Hints), damaged or not.
-    pub fn count_hint(&mut self, key: &Bytes, value_bytes: usize) {
-        if let Some((intended, ..)) = rows::parse_hint_key(key) {
-            let count = self.hints.entry(intended).or_default();
-            count.rows += 1;
-            count.bytes += (key.len() + value_bytes) as u64;
         }
     }
 }

@@ -9,31 +9,7 @@ use dynamo_types::{Durability, Format, NodeId};
 
 use crate::event::ClientId;
 
-/// Identifies one load.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LoadId(pub u64);
-
-/// Identifies one store. The ids ascend in the order in which the node asks for stores.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct StoreId(pub u64);
-
-/// Identifies one scan.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ScanId(pub u64);
-
-/// A column of the database.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Column {
-    /// Records, by position on the ring, so that a partition is one range.
-    Objects,
-    /// Hints for other nodes. A key is the intended node followed by the key of the object's row.
-    Hints,
-    /// What a node must know when it starts: clock checkpoints, journal rows, bucket settings,
-    /// members. [`Recovered`](crate::Recovered) brings all its rows, except those of the
-    /// [index of names](crate::rows::INDEX), of which there is one for each record, and the
-    /// [entries of logs](crate::rows::LOG_ENTRIES).
-    Meta,
-}
+pub use dynamo_replica::{Column, LoadId, ScanId, StoreId, StoreWrite};
 
 /// The stream of a connection that carries a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -147,41 +123,4 @@ pub enum Effect {
         /// Stop after the row that brings keys and values to this many bytes.
         bytes_max: u32,
     },
-}
-
-/// One write of a store.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum StoreWrite {
-    /// Set a row.
-    Put {
-        /// The column of the row.
-        column: Column,
-        /// The row's key.
-        key: Bytes,
-        /// Its new value.
-        value: Bytes,
-    },
-    /// Remove a row.
-    Delete {
-        /// The column of the row.
-        column: Column,
-        /// The row's key.
-        key: Bytes,
-    },
-    /// Remove all rows of a range.
-    DeleteRange {
-        /// The column of the rows.
-        column: Column,
-        /// The inclusive start of the range.
-        from: Bytes,
-        /// First key that stays.
-        to: Bytes,
-    },
-}
-
-impl StoreWrite {
-    /// Sets a row of [`Column::Meta`].
-    pub(crate) fn meta(key: Bytes, value: Bytes) -> Self {
-        Self::Put { column: Column::Meta, key, value }
-    }
 }

@@ -7,9 +7,10 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_messages::{Envelope, PeerMessage, Request};
 use dynamo_types::{Format, NodeId};
-use dynamo_versioning::StoredRecord;
 
 use crate::effect::{LoadId, ScanId, StoreId};
+
+pub use dynamo_replica::{LoadedRow, ScannedRow, StoreResult};
 
 /// Identifies one client request. The shell chooses the id, and never uses it twice in a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -83,49 +84,6 @@ pub enum Event {
         /// The error that ended the scan early.
         failed: Option<String>,
     },
-}
-
-/// What a load found.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LoadedRow {
-    /// The row's value, as it was stored.
-    Found(Bytes),
-    /// No such row.
-    Absent,
-    /// A row whose checksum is wrong: it must not be served.
-    Damaged,
-    /// The disk could not be read, or the queue for reads is full. The row may exist.
-    Failed,
-}
-
-/// The outcome of a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StoreResult {
-    /// Applied as a whole.
-    Applied {
-        /// Whether it is synced, which a `Synced` store always is.
-        synced: bool,
-    },
-    /// Nothing was applied, because the disk or the write queue is full.
-    Refused,
-    /// Any part of the store may be on disk, or none. The node accepts no more writes.
-    Failed,
-}
-
-/// A row that a scan found.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScannedRow {
-    /// The key within the scanned column.
-    pub key: Bytes,
-    /// Its value, or `None` if the row is damaged.
-    pub value: Option<Bytes>,
-}
-
-impl ScannedRow {
-    /// The record in a row of objects. `None` if the row is damaged or cannot be decoded.
-    pub(crate) fn stored(&self) -> Option<StoredRecord> {
-        StoredRecord::decode(self.value.as_ref()?).ok()
-    }
 }
 
 impl Event {

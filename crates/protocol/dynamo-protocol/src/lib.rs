@@ -11,8 +11,8 @@
 //! - [`node`] routes each event to one of the `machines`.
 //! - `machines` has one for each subject: requests, hinted handoff, anti-entropy, membership, the
 //!   transfer of partitions, and so on.
-//! - `replica` stores records: one slot per key, dot clocks, and write batches with their journal
-//!   rows.
+//! - The crate `dynamo-replica` stores records: one slot per key, dot clocks, and write batches with
+//!   their journal rows.
 //! - `registers` keeps the configuration of every partition: which nodes replicate it, and the
 //!   stage of a change.
 //! - [`rows`] defines the rows on disk, byte by byte.
@@ -22,9 +22,7 @@
 
 extern crate alloc;
 
-mod collections;
 pub mod config;
-pub mod counters;
 pub mod effect;
 pub mod event;
 mod long_work;
@@ -32,23 +30,23 @@ mod machines;
 mod memory_disk;
 pub mod node;
 mod registers;
-mod replica;
-pub mod rows;
-pub mod trace;
 
-pub use collections::{CollectionSettings, GrowingBytes};
 pub use config::{
     Announcement, MemberInfo, NodeConfig, Recovered, SETTLING_PERIOD_DEFAULT, Timing,
 };
 pub use counters::Counters;
 pub use dynamo_repair::anti_entropy::AntiEntropyCounters;
 pub use dynamo_repair::budget::BudgetConfig;
+pub use dynamo_replica::{
+    CollectionSettings, GrowingBytes, HintCount, LongWorkSettings, ResultMemory,
+};
+#[doc(inline)]
+pub use dynamo_replica::{counters, rows, trace};
 pub use effect::{Column, Effect, Lane, LoadId, ScanId, StoreId, StoreWrite};
 pub use event::{ClientId, Event, LoadedRow, ScannedRow, StoreResult};
-pub use long_work::{FinishedWork, LongWork, LongWorkSettings, ResultMemory};
+pub use long_work::{FinishedWork, LongWork};
 pub use memory_disk::MemoryDisk;
 pub use node::{FormatWait, Node, StartError, TradeOffs};
-pub use replica::HintCount;
 
 // What every shell needs of the crates beneath this one.
 pub use dynamo_membership::{

@@ -16,18 +16,18 @@ use core::time::Duration;
 use dynamo_membership::{DecodeGossipError, SwimEvent};
 use dynamo_messages::{Mutation, Options};
 use dynamo_repair::hinted_handoff::HandoffEvent;
+use dynamo_replica::{CollectionSettings, LongWorkSettings, Replica, TaskResult};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, Instant, NodeId, Now, ObjectName};
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use thiserror::Error;
 
-use crate::collections::CollectionSettings;
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::effect::{Effect, StoreId};
 use crate::event::Event;
-use crate::long_work::{FinishedWork, LongWork, LongWorkSettings};
+use crate::long_work::{FinishedWork, LongWork};
 use crate::machines::base::{Base, Owner, Page};
 use crate::machines::buckets::{Buckets, BucketsState};
 use crate::machines::checks::Checks;
@@ -50,7 +50,6 @@ use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
 use crate::machines::upkeep::{Upkeep, UpkeepState};
 use crate::registers::Registers;
-use crate::replica::{Replica, TaskKind, Waiter};
 
 pub use dynamo_messages::OperationId;
 
@@ -140,7 +139,14 @@ impl Node {
         // would make all of them look old.
         let wall = last_write(recovered).map_or(now.wall, |last| last.min(now.wall));
         let started = Now { wall, ..now };
-        let replica = Replica::new(&config, recovered, standings, actor, started, &mut counters);
+        let replica = Replica::new(
+            &config.for_replica(),
+            recovered,
+            standings,
+            actor,
+            started,
+            &mut counters,
+        );
         let mut node = Self {
             membership,
             revocations: RevocationsState::recover(recovered, &mut counters),
@@ -362,7 +368,7 @@ impl Node {
     /// Once any node of a cluster has called this, **the shells of all nodes must
     /// [join tails](crate::rows::join_tails)**, as [`MemoryDisk`](crate::MemoryDisk) does.
     pub fn patch_collections(&mut self, settings: CollectionSettings) {
-        self.base.replica.chains.enable(settings);
+        self.base.replica.patch_collections(settings);
     }
 
     /// Gives each turn a budget for the commands of typed values, and leaves longer work to the shell. Without
@@ -371,14 +377,13 @@ impl Node {
     /// After the effects of each turn, the shell must then [poll](Self::poll_long_work) for such work. It must
     /// also give each turn its own time, and all events of a turn the same.
     pub fn delegate_long_work(&mut self, settings: LongWorkSettings) {
-        self.base.replica.chains.discard_with(settings.discard);
-        self.base.replica.schedule.enable(settings);
+        self.base.replica.delegate_long_work(settings);
     }
 
     /// Work to [run](LongWork::run) on another thread, and to [return](Self::finish_long_work). There is one at
     /// a time.
     pub fn poll_long_work(&mut self) -> Option<LongWork> {
-        let task = self.base.replica.schedule.poll_task()?;
+        let task = self.base.replica.poll_task()?;
         self.base.counters.long_work_runs += 1;
         Some(LongWork(task))
     }
@@ -387,30 +392,25 @@ impl Node {
     ///
     /// # Panics
     /// The work is that of another node.
-    pub fn finish_long_work(&mut self, now: Now, FinishedWork(mut task): FinishedWork) {
+    pub fn finish_long_work(&mut self, now: Now, FinishedWork(task): FinishedWork) {
         self.time().set_time(now);
         self.notice_pause();
-        let replica = &mut self.base.replica;
-        replica.chains.take_back((task.key.0, &task.key.1), &mut task.loan);
-        match replica.schedule.finish(task) {
-            (Waiter::Slot(key), _) => replica.wake_slot(&key),
-            (Waiter::Operation(id), task) => match task.map(|it| it.kind) {
-                Some(TaskKind::Other(update)) => self.homes().long_update_finished(id, update),
-                Some(TaskKind::Read { outcomes: Some(outcomes), .. }) => {
-                    match self.base.operations.owner(id) {
-                        Some(Owner::Listings) => self.listings().count_finished(id, &outcomes),
-                        _ => self.requests().read_finished(id, outcomes),
-                    }
-                }
-                _ => unreachable!("the finished task of an operation has its result"),
+        match self.base.replica.finish_task(task) {
+            Some((id, TaskResult::Computed(update))) => {
+                self.homes().long_update_finished(id, update)
+            }
+            Some((id, TaskResult::Read(outcomes))) => match self.base.operations.owner(id) {
+                Some(Owner::Listings) => self.listings().count_finished(id, &outcomes),
+                _ => self.requests().read_finished(id, outcomes),
             },
+            None => {}
         }
         self.settle();
     }
 
     /// Lets the collections outside linearizable buckets grow to this size, in place of the limit on values.
     pub fn limit_collections(&mut self, bytes_max: usize) {
-        self.base.replica.collection_bytes_max = Some(bytes_max);
+        self.base.replica.limit_collections(bytes_max);
     }
 
     /// Lets the node run [scripts](dynamo_datatypes::Command::Script). Give all nodes of a cluster the same
@@ -419,18 +419,18 @@ impl Node {
         &mut self,
         interpreter: alloc::sync::Arc<dyn dynamo_datatypes::Interpreter>,
     ) {
-        self.base.replica.interpreter = Some(interpreter);
+        self.base.replica.set_interpreter(interpreter);
     }
 
     /// Makes the node keep a trace of what it does with typed values, for a checker. The trace grows
     /// until the shell takes it with [`take_type_traces`](Self::take_type_traces).
     pub fn trace_types(&mut self) {
-        self.base.replica.traces.get_or_insert_default();
+        self.base.replica.trace_types();
     }
 
     /// The traces since the last call, oldest first.
     pub fn take_type_traces(&mut self) -> Vec<crate::trace::TypeTrace> {
-        self.base.replica.traces.as_mut().map(core::mem::take).unwrap_or_default()
+        self.base.replica.take_type_traces()
     }
 
     /// Notes how long a new write waits for the disk of a member, which may be this node. Zero says

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use dynamo_messages::{PeerMessage, RESIZING_FROM};
 use dynamo_register::requests::{holds_leftovers, read_set, write_sets};
 use dynamo_register::{Acceptor, AcceptorState, Memory, Register, Stage};
+use dynamo_replica::{Role, Standing};
 use dynamo_ring::{MixedLayout, ReplicaSet};
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::{
@@ -21,7 +22,6 @@ use dynamo_types::{
 
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
-use crate::replica::{Role, Standing};
 use crate::rows;
 
 /// A partition's configuration, with its tag and digest.

@@ -15,6 +15,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_membership::{PeerHealth, Probes, Rank, Ranking};
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
+use dynamo_replica::Replica;
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
@@ -26,7 +27,6 @@ use crate::counters::Counters;
 use crate::effect::{Column, Effect, Lane, ScanId};
 use crate::event::ScannedRow;
 use crate::registers::Registers;
-use crate::replica::Replica;
 use budget::BackgroundBudget;
 use operations::Operations;
 use outbox::Outbox;
@@ -257,7 +257,7 @@ impl Base {
 
     /// Turns the messages that wait for the end of the turn into effects.
     pub(crate) fn close_batches(&mut self) {
-        self.outbox.close_batches(self.replica.clock.last());
+        self.outbox.close_batches(self.replica.last_timestamp());
     }
 
     pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
@@ -265,7 +265,7 @@ impl Base {
     }
 
     pub(crate) fn send(&mut self, to: NodeId, lane: Lane, message: PeerMessage) {
-        self.outbox.send((to, lane), self.replica.clock.last(), message);
+        self.outbox.send((to, lane), self.replica.last_timestamp(), message);
     }
 
     /// Asks the shell for a page of rows: hints for the handoff, and objects for all other owners.
@@ -290,7 +290,7 @@ impl Base {
         rows_max: u32,
         bytes_max: u32,
     ) -> ScanId {
-        let scan = self.replica.loads.next_scan();
+        let scan = self.replica.next_scan();
         self.scans.insert(scan, owner);
         self.emit(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
         scan

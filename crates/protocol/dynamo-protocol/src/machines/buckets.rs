@@ -17,6 +17,7 @@ use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
 use dynamo_messages::feed::FeedSetting;
 use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{Failure, Invalid, OperationId, PeerMessage, Reply, ReplyExtras};
+use dynamo_replica::{MetaTag, put_meta};
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Format, NodeId, Replication, Retention, WallTime,
 };
@@ -25,7 +26,6 @@ use dynamo_versioning::Sibling;
 use crate::config::Recovered;
 use crate::effect::{Column, Lane, StoreWrite};
 use crate::machines::base::{Base, invalid};
-use crate::replica::MetaTag;
 use crate::rows;
 use known::Known;
 use removals::KnownRemovals;
@@ -366,5 +366,5 @@ fn row(bucket: &Bucket, row: &BucketRow) -> StoreWrite {
     if row.entry.version == 0 {
         return StoreWrite::Delete { column: Column::Meta, key };
     }
-    StoreWrite::meta(key, row.encode())
+    put_meta(key, row.encode())
 }

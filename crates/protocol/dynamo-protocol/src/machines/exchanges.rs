@@ -14,6 +14,7 @@ use dynamo_repair::anti_entropy::{
     LeafItem, ReadId, StateToken,
 };
 use dynamo_repair::budget::Work;
+use dynamo_replica::{IncomingWrite, Job, LoadOwner, Place, ReplyTo, record_in};
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{Dot, Record, StoredRecord};
 
@@ -24,7 +25,6 @@ use crate::machines::base::{Base, Page, ROWS_PER_UNIT, SESSION_UNITS, ScanOwner,
 use crate::machines::membership::MembershipState;
 use crate::machines::reports::{Reports, ReportsState};
 use crate::registers::Registers;
-use crate::replica::{IncomingWrite, Job, LoadOwner, Place, ReplyTo};
 use crate::rows;
 use kept_leaves::{KeptLeaves, LeafRecords, Revision};
 
@@ -358,7 +358,7 @@ impl Exchanges<'_> {
             }
             AntiEntropyEffect::ReadRecord { read, name, .. } => {
                 self.base.spend(work, 1);
-                let load = self.base.replica.loads.begin(LoadOwner::Exchanges);
+                let load = self.base.replica.register_load(LoadOwner::Exchanges);
                 let key = rows::object_key(&name);
                 self.state.loads.insert(load, (read, name, work));
                 self.base.emit(Effect::Load { load, column: Column::Objects, key });
@@ -431,7 +431,7 @@ impl Exchanges<'_> {
                 self.base.counters.rows_damaged += 1;
                 continue;
             };
-            match row.stored() {
+            match record_in(row) {
                 Some(stored) => {
                     if let Some(digest) =
                         self.base.replica.copies.digest_of(&row.key, &stored.record)

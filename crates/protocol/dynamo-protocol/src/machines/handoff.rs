@@ -30,6 +30,7 @@ use dynamo_repair::budget::Work;
 use dynamo_repair::hinted_handoff::{
     DeliveryId, HandoffConfig, HandoffEffect, HandoffEvent, HintRow, HintedHandoff,
 };
+use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{DotSet, Record};
@@ -39,7 +40,6 @@ use crate::machines::base::{Base, Owner, Page, ScanOwner, units_of_record};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::{PlacementState, Preference};
 use crate::registers::Registers;
-use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 use crate::rows;
 use crate::rows::Hint;
 

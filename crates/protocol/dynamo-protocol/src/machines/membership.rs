@@ -22,15 +22,15 @@ use dynamo_membership::{
     MemberDetails, MemberStatus, Members, Stamp,
 };
 use dynamo_messages::PeerMessage;
+use dynamo_replica::{MetaTag, put_meta};
 use dynamo_ring::Zone;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, Now};
 
 use crate::config::{Announcement, MemberInfo, NodeConfig, Recovered};
 use crate::counters::Counters;
-use crate::effect::{Effect, Lane, StoreWrite};
+use crate::effect::{Effect, Lane};
 use crate::machines::base::Base;
-use crate::replica::MetaTag;
 use crate::rows;
 use inquiry::Inquiries;
 use liveness::Detector;
@@ -271,7 +271,7 @@ impl Membership<'_> {
         if planted(PlantedBug::RowOfLaterFormat) {
             key = Bytes::from_static(b"~");
         }
-        let row = StoreWrite::meta(key, self.state.members().encode());
+        let row = put_meta(key, self.state.members().encode());
         self.base.replica.store_meta(Vec::from([row]), MetaTag::Members);
     }
 

@@ -7,20 +7,20 @@
 //! the reporter's disk was set back.
 //!
 //! When a member connects, this node sends it the checkpoint names of its last reports, so that the
-//! member can check its disk for a rollback: see `replica::rollbacks` and `replica::introductions`.
+//! member can check its disk for a rollback: see `rollbacks.rs` and `introductions.rs` in `dynamo-replica`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
 use dynamo_messages::{ClockReport, KnownBy, PeerMessage};
+use dynamo_replica::{MetaTag, ReportVerdict, put_report, shows_all};
 use dynamo_types::{CheckpointName, NodeId, PartitionId};
 
 use crate::effect::Lane;
 use crate::machines::base::Base;
 use crate::machines::membership::MembershipState;
 use crate::registers::Registers;
-use crate::replica::{MetaTag, ReportVerdict, shows_all};
 use crate::rows::Report;
 
 /// Reports in one message. At about 100 bytes each, they stay far below a frame.
@@ -298,7 +298,7 @@ impl Reports<'_> {
         }
         let rows = news.iter().map(|report| {
             let stored = Report { dots: report.dots.clone(), checkpoints: vec![report.checkpoint] };
-            stored.row(report.partition, from)
+            put_report(report.partition, from, &stored)
         });
         let writes = rows.collect();
         self.state.storing.insert((from, number), Storing { reports: news, all_accepted });

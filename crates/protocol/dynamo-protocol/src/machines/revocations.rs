@@ -15,15 +15,15 @@ use dynamo_messages::revocation::HOLDER_BYTES_MAX;
 use dynamo_messages::{
     Failure, Invalid, OperationId, PeerMessage, REVOCATIONS_FROM, Reply, Revocation,
 };
+use dynamo_replica::{MetaTag, put_meta};
 use dynamo_types::{Instant, NodeId};
 
 use crate::config::Recovered;
 use crate::counters::Counters;
-use crate::effect::{Lane, StoreWrite};
+use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::{Base, invalid};
 use crate::machines::membership::MembershipState;
-use crate::replica::MetaTag;
 use crate::rows;
 
 /// A revocation is urgent, and must not wait behind background work.
@@ -182,8 +182,7 @@ impl Revocations<'_> {
 
     fn save(&mut self, awaited_by: Option<(NodeId, OperationId)>) {
         self.state.is_unsaved = false;
-        let row =
-            StoreWrite::meta(Bytes::from_static(&[rows::REVOCATIONS]), self.state.list.encode());
+        let row = put_meta(Bytes::from_static(&[rows::REVOCATIONS]), self.state.list.encode());
         self.base.replica.store_meta(Vec::from([row]), MetaTag::Revocations(awaited_by));
     }
 

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::{PeerMessage, RENEWALS_FROM};
+use dynamo_replica::NotesWait;
 use dynamo_types::{Instant, NodeId, PartitionId, RegisterTag, WallTime};
 use dynamo_versioning::DotSet;
 
@@ -19,7 +20,6 @@ use crate::machines::exchanges::ExchangesState;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::registers::Registers;
-use crate::replica::NotesWait;
 
 /// The longest wait for a node outside the replica set. It may hold hints, but a dead node must not
 /// fill the disks of all others with expired data.

@@ -13,6 +13,7 @@ use core::time::Duration;
 
 use dynamo_membership::{ClockOffset, ClusterClock, ClusterTime};
 use dynamo_messages::PeerMessage;
+use dynamo_replica::{MetaTag, put_meta};
 use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
 
 use crate::config::Recovered;
@@ -22,7 +23,6 @@ use crate::machines::base::Base;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::registers::Registers;
-use crate::replica::MetaTag;
 use crate::rows;
 use crate::rows::{JournalRow, TimeRow};
 use monotonic::MonotonicClock;
@@ -207,7 +207,7 @@ impl Time<'_> {
         let write = match (self.state.stored_time, time) {
             (None, None) => return,
             (Some(stored), Some(time)) if is_near(stored, time) => return,
-            (_, Some(time)) => StoreWrite::meta(rows::time_key(), TimeRow(time).encode()),
+            (_, Some(time)) => put_meta(rows::time_key(), TimeRow(time).encode()),
             // If it was the other clocks that were wrong, the row would mislead every later start.
             (Some(_), None) => StoreWrite::Delete { column: Column::Meta, key: rows::time_key() },
         };

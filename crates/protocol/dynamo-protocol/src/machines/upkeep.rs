@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::budget::Work;
+use dynamo_replica::{PAGE_BYTES, PAGE_ROWS};
 use dynamo_types::Instant;
 
 use crate::config::NodeConfig;
@@ -18,7 +19,6 @@ use crate::machines::exchanges::{Exchanges, ExchangesState};
 use crate::machines::membership::MembershipState;
 use crate::machines::reports::ReportsState;
 use crate::registers::Registers;
-use crate::replica::{PAGE_BYTES, PAGE_ROWS};
 use comparison::Comparisons;
 use sweep::Sweep;
 

@@ -11,6 +11,7 @@ use dynamo_messages::{
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
+use dynamo_replica::{CheckOrigin, LoadOwner, MetaTag, ReplicaEffect, ReplyTo, Waiter};
 use dynamo_types::{BucketKind, Bytes, Instant, NodeId, Position};
 use dynamo_versioning::Hlc;
 
@@ -25,7 +26,6 @@ use crate::machines::holder::{OwnAnswer, OwnReply};
 use crate::machines::listings::ListPurpose;
 use crate::machines::membership::{Screened, UNCONFIRMED};
 use crate::machines::transfers::{Commit, TransferFacts};
-use crate::replica::{CheckOrigin, LoadOwner, MetaTag, ReplicaEffect, ReplyTo, Waiter};
 
 /// The answer to a request beyond the limit, and to a commit while too many others wait for the disk.
 const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
@@ -294,7 +294,7 @@ impl Node {
 
     pub(super) fn envelope_received(&mut self, from: NodeId, envelope: Envelope) {
         if !self.membership.is_removed(from) && !self.membership.holds_testimony_of(from) {
-            self.base.replica.clock.observe(envelope.hlc);
+            self.base.replica.observe_timestamp(envelope.hlc);
         }
         let comparison = self.start().compare(&envelope.message);
         self.received(from, envelope);
@@ -581,7 +581,7 @@ impl Node {
 
     /// Wakes a request that has waited in the schedule, or begins a merge. Returns false if there was neither.
     pub(super) fn continue_deferred_work(&mut self) -> bool {
-        match self.base.replica.schedule.next(self.base.now.monotonic) {
+        match self.base.replica.next_waiter(self.base.now.monotonic) {
             Some(Waiter::Slot(key)) => self.base.replica.wake_slot(&key),
             Some(Waiter::Operation(id)) => {
                 match self.base.operations.owner(id) {
@@ -589,7 +589,7 @@ impl Node {
                     Some(Owner::Listings) => self.listings().resume_count(id),
                     _ => self.requests().resume_read(id),
                 }
-                self.base.replica.schedule.has_run(|| Waiter::Operation(id));
+                self.base.replica.operation_has_run(id);
             }
             None => {
                 let Some(merge) = self.requests().poll_merge() else { return false };
@@ -621,7 +621,7 @@ impl Node {
     /// Passes on a row, and the value that the cache has beside it.
     pub(super) fn loaded(&mut self, load: LoadId, row: LoadedRow, value: Option<Bytes>) {
         let Base { replica, counters, now, .. } = &mut self.base;
-        match replica.loads.ended(load) {
+        match replica.end_load(load) {
             Some(LoadOwner::Read) => {
                 if let Some(answer) = self.holder().read_loaded(load, row, value) {
                     self.own_read_answered(answer);

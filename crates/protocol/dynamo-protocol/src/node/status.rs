@@ -11,6 +11,7 @@ use dynamo_messages::samples::Samples;
 use dynamo_messages::{ClusterView, MemberView, RingView, TransfersView};
 use dynamo_register::Register;
 use dynamo_repair::anti_entropy::AntiEntropyCounters;
+use dynamo_replica::{HintCount, LoadOwner};
 use dynamo_ring::ReplicaSet;
 use dynamo_types::{Bucket, Format, NodeId, ObjectName, PartitionId, Replication, WallTime};
 use dynamo_versioning::DotSet;
@@ -19,7 +20,6 @@ use super::{Node, TradeOffs};
 use crate::counters::Counters;
 use crate::effect::{LoadId, StoreId};
 use crate::machines::membership::FormatWait;
-use crate::replica::{HintCount, LoadOwner};
 
 impl Node {
     /// Everything counted since this process started.
@@ -264,7 +264,7 @@ impl Node {
     /// fail such a load: the coordinator then asks another replica.
     #[must_use]
     pub fn loads_for_read(&self, load: LoadId) -> bool {
-        matches!(self.base.replica.loads.owner(load), Some(LoadOwner::Read | LoadOwner::Walk))
+        matches!(self.base.replica.load_owner(load), Some(LoadOwner::Read | LoadOwner::Walk))
     }
 
     /// Whether the index of names covers all records. Until then, a listing reads the records of all

@@ -9,6 +9,7 @@ use dynamo_membership::Members;
 use dynamo_messages::{
     Failure, Invalid, OperationId, PeerMessage, Receipt, Reply, SiblingReply, Updated,
 };
+use dynamo_replica::SHORT_STEPS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, ObjectName, WallTime};
 use dynamo_versioning::{ClientContext, Content, Dot, Record, Sibling};
@@ -16,7 +17,6 @@ use dynamo_versioning::{ClientContext, Content, Dot, Record, Sibling};
 use super::{Base, invalid};
 use crate::effect::{Effect, Lane};
 use crate::event::ClientId;
-use crate::long_work::SHORT_STEPS_MAX;
 
 /// The refusal of an overloaded node. A queue usually drains within this time.
 pub(crate) const OVERLOADED: Failure = Failure::Overloaded { retry_after_ms: 200 };

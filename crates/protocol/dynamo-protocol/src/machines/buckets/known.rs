@@ -6,12 +6,11 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_replica::{MetaTag, put_meta};
 use dynamo_types::Format;
 
 use super::{Buckets, BucketsState};
 use crate::config::Recovered;
-use crate::effect::StoreWrite;
-use crate::replica::MetaTag;
 use crate::rows;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,7 +52,7 @@ impl Buckets<'_> {
         let is_due = self.state.known == Known::InMemory && !self.state.is_unstored;
         if is_due && format >= rows::SETTINGS_KNOWN_FROM {
             self.state.known = Known::OnDisk;
-            let row = StoreWrite::meta(rows::settings_known_key(), Bytes::new());
+            let row = put_meta(rows::settings_known_key(), Bytes::new());
             self.base.replica.store_meta(Vec::from([row]), MetaTag::Buckets);
         }
     }

@@ -10,13 +10,13 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_membership::BucketRow;
 use dynamo_messages::{Failure, Invalid, PeerMessage};
+use dynamo_replica::{MetaTag, put_meta};
 use dynamo_types::{Bucket, NodeId};
 
 use super::Buckets;
 use crate::config::Recovered;
 use crate::effect::{Column, Lane, StoreWrite};
 use crate::machines::base::invalid;
-use crate::replica::MetaTag;
 use crate::rows;
 
 const FORGOTTEN_KEY: Bytes = Bytes::from_static(&[rows::FORGOTTEN_REMOVALS]);
@@ -89,7 +89,7 @@ impl Buckets<'_> {
     pub(super) fn forgotten_row(&self) -> Option<StoreWrite> {
         let up_to = self.state.table.forgotten_up_to();
         let value = Bytes::copy_from_slice(&up_to.to_be_bytes());
-        (up_to > 0).then(|| StoreWrite::meta(FORGOTTEN_KEY, value))
+        (up_to > 0).then(|| put_meta(FORGOTTEN_KEY, value))
     }
 
     /// Call this after the buckets' rows are recovered: it also deletes the rows of removals that

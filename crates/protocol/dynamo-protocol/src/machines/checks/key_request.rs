@@ -12,11 +12,10 @@ use dynamo_messages::{
     ATTEMPTS_FROM, Attempt, EntryAnswer, Forwarded, Mutation, OperationId, Options, PeerMessage,
     Precondition, Request, RequestExtras, Update,
 };
+use dynamo_replica::with_salt;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Hlc};
-
-use crate::replica::with_salt;
 
 /// A get, put, delete, renewal or update, in any kind of bucket.
 #[derive(Debug, Clone)]

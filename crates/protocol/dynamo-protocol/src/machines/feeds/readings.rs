@@ -6,6 +6,7 @@ use core::ops::Range;
 
 use dynamo_messages::feed::{KeyFilter, LogEntry, LogPage, LogPosition, LogQuestion, LogStart};
 use dynamo_messages::{OperationId, PeerMessage};
+use dynamo_replica::log_entries_range;
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Instant, NodeId, PartitionId};
 use dynamo_versioning::DotSet;
@@ -14,7 +15,7 @@ use super::Feeds;
 use crate::effect::{Column, Lane};
 use crate::event::ScannedRow;
 use crate::machines::base::{Page, ScanOwner};
-use crate::rows::{self, LogRow};
+use crate::rows::LogRow;
 
 /// Questions under way: the rounds of 32 busy coordinators. Each has at most one read in the shell's queue.
 const READINGS_MAX: usize = 512;
@@ -154,7 +155,7 @@ impl Feeds<'_> {
 
     fn begin_scan(&mut self, scan: Scan) {
         let (bucket, wanted) = (&scan.reading.question.bucket, scan.wanted());
-        let (from, to) = rows::log_entries_range(bucket, scan.numbers.start, scan.numbers.end);
+        let (from, to) = log_entries_range(bucket, scan.numbers.start, scan.numbers.end);
         let (owner, bytes_max) = (ScanOwner::Feeds, wanted * BYTES_PER_ENTRY);
         let id = self.base.start_scan_of(Column::Meta, owner, (from, Some(to)), wanted, bytes_max);
         self.state.scans.insert(id, scan);
@@ -199,7 +200,7 @@ impl Feeds<'_> {
 /// Adds the wanted entries from `first` on. Returns the number of the first one that does not fit, if any.
 fn fill(page: &mut LogPage, question: &LogQuestion, rows: Vec<LogRow>, first: u64) -> Option<u64> {
     let limit = question.limit.clamp(1, LIST_LIMIT_MAX) as usize;
-    for LogRow { first: row_first, time, keys } in rows {
+    for LogRow { first: row_first, time, keys, .. } in rows {
         for (number, key) in (row_first..).zip(keys) {
             if number < first || !question.filter.takes(&key) {
                 continue;

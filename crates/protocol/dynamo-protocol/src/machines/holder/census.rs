@@ -17,6 +17,7 @@ use dynamo_ledger::Version;
 use dynamo_messages::listing::BUCKET_SIZES_MAX;
 use dynamo_messages::{BucketSize, CensusReply, OperationId, PeerMessage};
 use dynamo_register::requests;
+use dynamo_replica::{PAGE_ROWS, index_end, index_key_behind, index_range};
 use dynamo_types::{Bucket, Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{Record, View};
 
@@ -26,7 +27,6 @@ use super::{Asker, Holder};
 use crate::effect::{Column, Lane, LoadId};
 use crate::event::LoadedRow;
 use crate::machines::base::Page;
-use crate::replica::PAGE_ROWS;
 use crate::rows;
 use sample::{OwnRing, STRATA, Sample};
 
@@ -101,13 +101,13 @@ impl CensusWalk {
     }
 
     fn seek(&self) -> Wait {
-        let range = (rows::index_key_behind(self.after.as_ref()), Some(rows::index_end()));
+        let range = (index_key_behind(self.after.as_ref()), Some(index_end()));
         Wait::Page(Column::Meta, range, COUNTED_MAX + 1)
     }
 
     fn sample_stratum(&mut self, bucket: Bucket, stratum: u32) -> Wait {
         let (from, to) = self.ring.stratum(stratum);
-        let range = rows::index_range(&bucket, from, to);
+        let range = index_range(&bucket, from, to);
         self.stage = Stage::Sampling(bucket, stratum);
         Wait::Page(Column::Meta, range, STRATUM_ROWS)
     }

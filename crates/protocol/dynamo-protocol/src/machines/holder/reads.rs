@@ -9,6 +9,7 @@ use dynamo_messages::{
     PiecePlace, ReadOutcome, ReplicaRead, ReplicaReadReply, VersionName,
 };
 use dynamo_register::requests;
+use dynamo_replica::{CheckOrigin, CheckVerdict, Job, LoadOwner, Place, decode_own_row};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
     BucketKind, Bytes, Format, Instant, NodeId, ObjectName, PartitionId, Position, RequestId,
@@ -20,7 +21,6 @@ use super::{Asker, Holder, PEER_READS_MAX};
 use crate::effect::{Column, Effect, Lane, LoadId};
 use crate::event::LoadedRow;
 use crate::machines::base::{Outcomes, ReplyHeader, lane_of};
-use crate::replica::{CheckOrigin, CheckVerdict, Job, LoadOwner, Place, decode_own_row};
 use crate::rows;
 
 /// Records up to this size travel in one message. A larger one travels one sibling at a time, so
@@ -127,7 +127,7 @@ impl Holder<'_> {
             let (now, replica) = (self.base.now.monotonic, &mut self.base.replica);
             // The search for an earlier attempt names no configuration. The get of an update does.
             if question.register.is_some() && question.name.bucket.kind() == BucketKind::Typed {
-                is_cancelled = !replica.witness.admit(now, (request, position), from);
+                is_cancelled = !replica.admit_update(now, (request, position), from);
             }
             if !is_cancelled {
                 replica.withdraw(position, &question.name, request);
@@ -202,11 +202,11 @@ impl Holder<'_> {
             ((question.request, position), Duration::from_millis(question.age_ms.into()));
         // A new or an old disk may hide that an earlier process was asked.
         self.is_complete_for(self.registers.partition_of(position))
-            && self.base.replica.witness.cancel(now, update, question.coordinator, age)
+            && self.base.replica.cancel_update(now, update, question.coordinator, age)
     }
 
     fn load(&mut self, mut read: Box<PendingRead>) {
-        let load = self.base.replica.loads.begin(LoadOwner::Read);
+        let load = self.base.replica.register_load(LoadOwner::Read);
         let (position, name) = (read.position, &read.question.name);
         read.is_cached =
             read.uses_cache() && self.base.replica.load_from_cache(load, position, name);

@@ -3,13 +3,13 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use dynamo_replica::LoadOwner;
 use dynamo_types::{ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
 use crate::effect::{Column, Effect, LoadId};
 use crate::event::{LoadedRow, ScannedRow};
 use crate::machines::base::Base;
-use crate::replica::LoadOwner;
 use crate::rows;
 
 /// Loads under way: enough to keep a disk busy, and a small part of the shell's queue for reads.
@@ -85,7 +85,7 @@ impl RecordLoads {
         while self.loading.len() < room.clamp(1, LOADS_MAX)
             && let Some((position, name)) = self.waiting.pop_front()
         {
-            let load = base.replica.loads.begin(LoadOwner::Walk);
+            let load = base.replica.register_load(LoadOwner::Walk);
             let key = rows::object_key_at(position, &name.bucket, &name.key);
             base.emit(Effect::Load { load, column: Column::Objects, key });
             self.loading.push_back((load, (position, name), None));

@@ -12,6 +12,7 @@ use dynamo_messages::{
     BucketScan, BucketScanReply, PeerMessage, ReplicaScan, ReplicaScanReply, ScannedKey,
 };
 use dynamo_register::requests;
+use dynamo_replica::index_range;
 use dynamo_types::{Instant, Key, NodeId, PartitionId, Position, RegisterTag};
 use dynamo_versioning::View;
 
@@ -165,7 +166,7 @@ impl Holder<'_> {
         let from = next.max(count.first_position(partitions.get(ahead)?.0));
         let to = count.last_position(partitions.last()?.0).0.checked_add(1).map(Position);
         if scan.uses_index {
-            let range = rows::index_range(&scan.question.bucket, from, to);
+            let range = index_range(&scan.question.bucket, from, to);
             let count = if scan.page_end.is_none() { SAMPLE_ROWS } else { PAGE_ROWS };
             return Some(Wait::Page(Column::Meta, range, count));
         }

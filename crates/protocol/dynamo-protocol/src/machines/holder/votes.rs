@@ -6,12 +6,12 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_messages::{PeerMessage, Vote, Voted, WriteOutcome};
+use dynamo_replica::{IncomingWrite, Job, PendingVote, Place, ReplyTo};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, NodeId, Position};
 
 use super::Holder;
 use crate::effect::Lane;
-use crate::replica::{IncomingWrite, Job, PendingVote, Place, ReplyTo};
 
 impl Holder<'_> {
     /// Passes the proposal of a home, which may be this node, to the ledger's slot.

@@ -5,12 +5,12 @@ use dynamo_messages::{
     OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, VersionName, WriteOutcome,
 };
 use dynamo_register::requests;
+use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::{Bucket, Durability, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
 use super::Holder;
 use crate::effect::Lane;
-use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 
 impl Holder<'_> {
     pub(crate) fn replica_write_received(&mut self, from: NodeId, mut write: ReplicaWrite) {

@@ -274,6 +274,6 @@ impl Homes<'_> {
 
     /// A new timestamp, later than `above`.
     pub(super) fn next_timestamp(&mut self, above: Hlc) -> Hlc {
-        self.base.replica.clock.tick(self.base.now.wall, above)
+        self.base.replica.next_timestamp(self.base.now.wall, above)
     }
 }

@@ -5,12 +5,12 @@
 //! does for a slow read.
 
 use alloc::boxed::Box;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::any::Any;
 
 use dynamo_datatypes::{Budget, Command, Interpreter, Outcome, State, Writer};
 use dynamo_messages::{Failure, Invalid, OperationId};
+use dynamo_replica::{Computation, Overflow, Trial};
 use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
 use dynamo_types::{Bucket, Instant, PartitionId};
 use dynamo_versioning::{Content, Dot};
@@ -19,11 +19,10 @@ use super::batches::Queued;
 use super::evaluation::{Change, DELETION, Next, Present};
 use super::reads::Batch;
 use super::{Homes, Task};
-use crate::machines::base::invalid;
 use crate::machines::base::replies::unreadable;
+use crate::machines::base::{Base, invalid};
 use crate::machines::checks::Action;
 use crate::machines::time::lengthened;
-use crate::replica::{self, Computation, Overflow, TaskKind, Trial, Waiter};
 
 /// Bytes of a typed value's state, which are more than its members count. With the rest of an entry
 /// they stay far below a frame.
@@ -135,13 +134,13 @@ impl Homes<'_> {
         (bucket, commands): (&Bucket, &[Command]),
         woken: Option<OperationId>,
     ) -> Result<Computed, Trial> {
-        let (now, replica) = (self.base.now.monotonic, &mut self.base.replica);
-        let trial = replica.schedule.trial(now, woken.map(Waiter::Operation));
-        let interpreter = replica::interpreter_for(replica.interpreter.as_ref(), bucket, commands);
-        let computed = inputs.compute(commands, interpreter.as_deref(), &trial.budget);
-        replica.schedule.spend(now, &trial.budget);
-        self.base.counters.work_steps += trial.budget.spent() as u64;
-        if trial.has_failed() { Err(trial) } else { Ok(computed) }
+        let Base { replica, counters, now, .. } = &mut *self.base;
+        replica.try_computation(
+            (now.monotonic, counters),
+            woken,
+            (bucket, commands),
+            |interpreter, budget| inputs.compute(commands, interpreter, budget),
+        )
     }
 
     /// Lets an update whose trial has failed wait in the schedule, or gives it to the worker.
@@ -155,18 +154,11 @@ impl Homes<'_> {
         let Action::Update { commands, .. } = &request.action else {
             unreachable!("only commands have a trial");
         };
-        let replica = &mut self.base.replica;
-        if replica.schedule.overflow(&trial, Waiter::Operation(id)) == Overflow::Delegates {
-            let task = replica::Task {
-                key: (request.position, request.name.clone()),
-                record: inputs.present.visible.clone(),
-                loan: None,
-                commands: Arc::from(&commands[..]),
-                interpreter: replica.interpreter.clone(),
-                kind: TaskKind::Other(Box::new(LongUpdate { inputs, computed: None })),
-            };
-            replica.schedule.delegate(Waiter::Operation(id), None, task);
-        } else {
+        let key = (request.position, &request.name);
+        let overflow = self.base.replica.postpone_computation(&trial, id, key, commands, || {
+            (inputs.present.visible.clone(), Box::new(LongUpdate { inputs, computed: None }))
+        });
+        if overflow == Overflow::Waits {
             // The whole partition waits too, and a relay that loses patience starts a takeover. The next turn
             // usually comes at once, so a request that is late already still waits for it.
             let patience = self.base.config.timing.hop_timeout / 2;

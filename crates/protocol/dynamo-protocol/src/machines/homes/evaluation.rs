@@ -9,6 +9,7 @@ use dynamo_messages::{
     ATTEMPTS_FROM, Failure, KnownRequest, ObjectReply, OperationId, Receipt, Reply, ReplyExtras,
     SiblingReply, Updated,
 };
+use dynamo_replica::{Trial, recap_in, with_recap};
 use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
 use dynamo_types::{Expiry, ObjectName, PartitionId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot, Hlc, Record, Sibling};
@@ -22,7 +23,6 @@ use crate::machines::base::replies::{
     OVERLOADED, Success, recalled, request_id_reused, sibling_reply,
 };
 use crate::machines::checks::{Action, Identity, KeyRequest};
-use crate::replica::{Trial, recap_in, with_recap};
 
 /// The result of a request.
 #[derive(Debug)]
@@ -206,7 +206,7 @@ impl Homes<'_> {
         current: Option<Dot>,
     ) -> Result<(RequestResult, Option<Change>), Failure> {
         let (mut outcomes, change) = computed?;
-        if !self.base.replica.schedule.hold(&mut outcomes) {
+        if !self.base.replica.hold_outcomes(&mut outcomes) {
             return Err(OVERLOADED);
         }
         let updated = Updated::new(outcomes, None);

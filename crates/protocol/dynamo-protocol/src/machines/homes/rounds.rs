@@ -8,12 +8,12 @@ use alloc::vec::Vec;
 use dynamo_coordination::put::{Copy, Placement};
 use dynamo_ledger::{Quorum, Round, Verdict, Version};
 use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, Vote, Voted, WriteOutcome};
+use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, PartitionId, Position, RegisterTag};
 
 use super::{Homes, HomesState, Task};
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::receipt;
-use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 
 /// How often a question is asked while no request waits for it. After that it is left to maintenance,
 /// so that a node without a majority comes to rest.

@@ -6,13 +6,13 @@ use alloc::vec::Vec;
 
 use dynamo_datatypes::{Command, DecodeError, Kind, Outcome};
 use dynamo_messages::{Explanation, OperationId, Reply, ReplyExtras, TypedVersion};
+use dynamo_replica::Reading;
 use dynamo_types::{Instant, ObjectName, Position, WallTime};
 use dynamo_versioning::{Content, Dot, Record};
 
 use super::{Listings, Operation};
 use crate::event::ClientId;
 use crate::machines::base::Base;
-use crate::replica::Reading;
 
 /// An explanation that lacks only the lengths of its versions.
 #[derive(Debug)]

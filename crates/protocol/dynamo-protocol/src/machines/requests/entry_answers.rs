@@ -34,7 +34,7 @@ impl Requests<'_> {
         let (now, id) = (self.base.now.monotonic, request.id?);
         let read_after = self.time.time_reached_at(home, now)?;
         let record = self.resting_record(request.position, &request.name, id)?.without_value()?;
-        let is_admitted = self.base.replica.witness.admit(now, (id, request.position), home);
+        let is_admitted = self.base.replica.admit_update(now, (id, request.position), home);
         is_admitted.then(|| EntryAnswer::new(register, record, read_after))
     }
 

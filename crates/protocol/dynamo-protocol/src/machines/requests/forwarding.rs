@@ -100,7 +100,7 @@ impl Requests<'_> {
 
     /// Advances the hybrid clock, so that the envelope tells the coordinator when an attempt was sent.
     fn note_sending(&mut self, forward: &mut ForwardOperation) {
-        let now = self.base.replica.clock.tick(self.base.now.wall, Hlc::ZERO);
+        let now = self.base.replica.next_timestamp(self.base.now.wall, Hlc::ZERO);
         if matches!(
             forward.request.attempt,
             None | Some(Attempt::Cancellable(_) | Attempt::Resent { takes_over: None, .. })

@@ -9,6 +9,7 @@ use dynamo_messages::{
     AskCollected, Failure, KnownRequest, ObjectReply, OperationId, Options, PeerMessage,
     ReadOutcome, ReplicaRead, ReplicaReadReply, Reply, SiblingReply,
 };
+use dynamo_replica::{CheckOrigin, CheckVerdict, IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::{
     Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RegisterTag,
     RequestId,
@@ -26,7 +27,6 @@ use crate::machines::base::lane_of;
 use crate::machines::base::replies::{OVERLOADED, Origin, sibling_reply};
 use crate::machines::holder::{OwnAnswer, pieces};
 use crate::machines::homes::{KeyFound, KeyRead};
-use crate::replica::{CheckOrigin, CheckVerdict, IncomingWrite, Job, Place, ReplyTo};
 
 /// What a get is for.
 #[derive(Debug)]

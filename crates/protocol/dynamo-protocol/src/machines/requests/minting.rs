@@ -14,6 +14,7 @@ use dynamo_coordination::put::{Copy, Placement};
 use dynamo_messages::{
     ATTEMPTS_FROM, Attempt, Failure, Invalid, KnownRequest, OperationId, ReplicaRead,
 };
+use dynamo_replica::{IncomingWrite, Job, LocalPut, Place, PutKind, PutRefusal, ReplyTo, recap_in};
 use dynamo_types::{Durability, Expiry, NodeId, ObjectName, QuorumScope, Reconciliation};
 use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
@@ -25,7 +26,6 @@ use super::rivals::Rivals;
 use super::terms::Terms;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::{OVERLOADED, Origin, receipt, request_id_reused, unreadable};
-use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutKind, PutRefusal, ReplyTo, recap_in};
 
 /// How long a retry waits for the remaining replicas after w have answered. A healthy replica
 /// answers in this time, and a client hardly notices it.

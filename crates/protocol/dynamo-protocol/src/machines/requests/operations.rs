@@ -8,6 +8,7 @@ use dynamo_coordination::get::{Get, GetEvent};
 use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_messages::{KnownRequest, OperationId, Options, VersionName};
+use dynamo_replica::Place;
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{
     Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, Replication,
@@ -24,7 +25,6 @@ use super::terms::Terms;
 use crate::machines::base::replies::{Origin, Success};
 use crate::machines::base::take_by_kind;
 use crate::machines::checks::KeyRequest;
-use crate::replica::Place;
 
 /// An operation under way. Most take hundreds of bytes and move with each event, so they are boxed.
 #[derive(Debug)]

@@ -6,6 +6,7 @@ use dynamo_messages::patches::{has_patchable, lone_value};
 use dynamo_messages::{
     OperationId, PeerMessage, ReadOutcome, ReplicaRead, ReplicaReadReply, ReplicaWrite, VersionName,
 };
+use dynamo_replica::Attempt;
 use dynamo_types::{Durability, NodeId};
 use dynamo_versioning::Record;
 
@@ -13,7 +14,6 @@ use super::Requests;
 use super::gets::Query;
 use super::operations::{GetOperation, Operation, PutOperation};
 use crate::machines::base::lane_of;
-use crate::replica::Attempt;
 
 /// A copy that a put has sent as a patch.
 #[derive(Debug)]

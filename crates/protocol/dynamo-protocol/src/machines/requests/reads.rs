@@ -6,16 +6,15 @@ use alloc::vec::Vec;
 use dynamo_datatypes::{Command, DecodeError, Outcome, State};
 use dynamo_messages::patches::has_patchable;
 use dynamo_messages::{OperationId, Reply, Updated};
+use dynamo_replica::{Overflow, Reading, may_merge};
 use dynamo_types::{Instant, ObjectName, Position, QuorumMet, WallTime};
-use dynamo_versioning::{DotSet, Record};
+use dynamo_versioning::Record;
 
 use super::Requests;
 use super::gets::Query;
 use super::operations::Operation;
 use crate::machines::base::Base;
 use crate::machines::base::replies::{OVERLOADED, Origin, unreadable};
-use crate::replica::{Overflow, Reading, may_merge};
-use crate::trace::{CommandRun, TypeTrace};
 
 /// Commands whose get has ended.
 #[derive(Debug)]
@@ -57,7 +56,7 @@ impl Requests<'_> {
         };
         if read.record.siblings().len() > 1
             && read.met != QuorumMet::Degraded
-            && self.base.replica.schedule.is_large(read.record.value_bytes())
+            && self.base.replica.is_slow_to_decode(read.record.value_bytes())
             && has_patchable(&read.name.bucket, &read.record)
             && may_merge(&read.record, State::DELETED_AT, time.latest)
         {
@@ -115,22 +114,11 @@ impl Requests<'_> {
             Ok(outcomes) => outcomes,
             Err(error) => return self.fail(read.origin, unreadable(error)),
         };
-        if !self.base.replica.schedule.hold(&mut outcomes) {
+        if !self.base.replica.hold_outcomes(&mut outcomes) {
             return self.refuse_read(&read);
         }
         let Read { origin, name, commands, record, now, met, .. } = read;
-        if let Some(traces) = &mut self.base.replica.traces {
-            let (base, outcomes) = (record.dots().collect(), outcomes.clone());
-            let run = Some(CommandRun {
-                request: None,
-                commands,
-                now,
-                has_read_quorum: false,
-                outcomes,
-                version: None,
-            });
-            traces.push(TypeTrace { name, base, settled: DotSet::new(), is_complete: false, run });
-        }
+        self.base.replica.trace_read((name, &record), now, commands, &outcomes);
         self.succeed(origin, Reply::Updated(Updated::new(outcomes, None)), met);
     }
 }

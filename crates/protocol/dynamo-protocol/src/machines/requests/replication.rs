@@ -10,6 +10,7 @@ use dynamo_coordination::put::{
 use dynamo_messages::{
     Failure, HintFor, OperationId, Options, ReplicaWrite, ReplicaWriteReply, Reply, WriteOutcome,
 };
+use dynamo_replica::{Attempt, IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
@@ -21,7 +22,6 @@ use super::operations::{Minting, Operation, PutOperation};
 use super::settings::GatedReply;
 use super::terms::Review;
 use crate::machines::base::replies::{OVERLOADED, Success, receipt};
-use crate::replica::{Attempt, IncomingWrite, Job, Place, ReplyTo};
 
 /// How often a put or a get may begin again because a partition's configuration has advanced. Each
 /// time, some node has learned a newer one. No partition is reconfigured this often within one

@@ -4,13 +4,13 @@ use core::time::Duration;
 
 use dynamo_datatypes::Command;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
+use dynamo_replica::salt_at;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, RegisterTag, WallTime};
 use dynamo_versioning::Hlc;
 
 use super::Requests;
 use crate::machines::checks::{Action, KeyRequest};
-use crate::replica::salt_at;
 
 /// The other attempts that a node or a native client makes on its own (protocol rule 15).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,8 +87,9 @@ impl Requests<'_> {
         };
         let overwrites = self.membership.format() >= ATTEMPTS_FROM
             && matches!(&request.action, Action::Update { commands, .. } if Command::only_overwrite(commands));
-        let (clock, wall) = (&mut self.base.replica.clock, self.base.now.wall);
-        let stamp = overwrites.then(|| stamp.unwrap_or_else(|| clock.tick(wall, Hlc::ZERO)));
+        let (replica, wall) = (&mut self.base.replica, self.base.now.wall);
+        let stamp =
+            overwrites.then(|| stamp.unwrap_or_else(|| replica.next_timestamp(wall, Hlc::ZERO)));
         Sending { is_overdue, overdue_from, first, stamp, forwarded_at }
     }
 

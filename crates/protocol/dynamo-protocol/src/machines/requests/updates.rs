@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 
 use dynamo_datatypes::{Command, CommandError, Outcome, Recap};
 use dynamo_messages::{EntryAnswer, Failure, OperationId, Reply, Updated};
+use dynamo_replica::{LocalUpdate, held_by};
 use dynamo_types::{Instant, NodeId, QuorumMet, WallTime};
 use dynamo_versioning::{Record, Sibling};
 
@@ -22,7 +23,6 @@ use crate::machines::base::lane_of;
 use crate::machines::base::replies::{Origin, recalled};
 use crate::machines::checks::{Action, KeyRequest};
 use crate::machines::time::{clock_doubt, lengthened};
-use crate::replica::{LocalUpdate, held_by};
 
 /// What an update adds to a put.
 #[derive(Debug)]
@@ -196,7 +196,7 @@ impl Requests<'_> {
             now: time.likely,
             clock_doubt: clock_doubt(time),
             value_bytes_max: self.base.config.limits.value_bytes_max,
-            collection_bytes_max: self.base.replica.collection_bytes_max,
+            collection_bytes_max: self.base.replica.collection_bytes_max(),
         })
     }
 

@@ -10,12 +10,12 @@ use dynamo_messages::peer::REGISTERS_PER_MESSAGE;
 use dynamo_register::requests::read_set;
 use dynamo_register::{AcceptorEffect, Answer, Memory, Register, Request};
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
+use dynamo_replica::{MetaTag, put_meta};
 use dynamo_types::{NodeId, PartitionId};
 
 use super::Transfers;
-use crate::effect::{Effect, Lane, StoreWrite};
+use crate::effect::{Effect, Lane};
 use crate::machines::membership::removed;
-use crate::replica::MetaTag;
 use crate::rows;
 
 impl Transfers<'_> {
@@ -110,7 +110,7 @@ impl Transfers<'_> {
         while let Some(effect) = self.registers.acceptor(id).poll_effect() {
             match effect {
                 AcceptorEffect::Store { number, state } => {
-                    let row = StoreWrite::meta(rows::register_key(id), state.encode());
+                    let row = put_meta(rows::register_key(id), state.encode());
                     self.base.replica.store_meta(Vec::from([row]), MetaTag::Register(id, number));
                 }
                 AcceptorEffect::Answer { to, answer } if to == self.base.here => {

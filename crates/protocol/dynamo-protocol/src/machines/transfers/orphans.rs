@@ -19,6 +19,7 @@ use bytes::Bytes;
 use dynamo_coordination::put::Placement;
 use dynamo_messages::{LeftOverView, OperationId, WriteOutcome};
 use dynamo_repair::budget::Work;
+use dynamo_replica::record_in;
 use dynamo_types::{Instant, NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
@@ -207,7 +208,7 @@ impl Transfers<'_> {
         offer.reached = rows.last().map(|row| row.key.clone());
         for row in rows {
             let name = rows::parse_object_key(&row.key).map(|(_, name)| name);
-            let (Some(name), Some(stored)) = (name, row.stored()) else {
+            let (Some(name), Some(stored)) = (name, record_in(row)) else {
                 // The row is damaged, so this node can no longer offer it.
                 self.base.counters.rows_damaged += 1;
                 continue;

@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 
 use dynamo_membership::{MemberStatus, Members, WantedLayout};
 use dynamo_messages::{Failure, PeerMessage, Reply};
+use dynamo_replica::{MetaTag, put_meta};
 use dynamo_types::NodeId;
 
 use super::Transfers;
-use crate::effect::{Lane, StoreWrite};
+use crate::effect::Lane;
 use crate::event::ClientId;
-use crate::replica::MetaTag;
 use crate::rows;
 
 /// Commits that may wait for the disk. Operators are few.
@@ -54,7 +54,7 @@ impl Transfers<'_> {
     pub(super) fn save_target_layout(&mut self) {
         let Some(bytes) = self.placement.target_bytes().cloned() else { return };
         self.state.target_is_unsaved = false;
-        let row = StoreWrite::meta(rows::wanted_layout_key(), bytes);
+        let row = put_meta(rows::wanted_layout_key(), bytes);
         self.state.target_stores += 1;
         let tag = MetaTag::TargetLayout(self.state.target_stores);
         self.base.replica.store_meta(Vec::from([row]), tag);

@@ -14,6 +14,7 @@ use dynamo_merkle::{ItemDigest, TreeKey};
 use dynamo_messages::comparison::{COMPARISONS_FROM, FINGERPRINTS_MAX, Fingerprint};
 use dynamo_messages::{OperationId, PeerMessage};
 use dynamo_repair::budget::Work;
+use dynamo_replica::{ComparedPage, PAGE_BYTES, PAGE_ROWS, record_in};
 use dynamo_types::{NodeId, Position};
 use dynamo_versioning::{Content, Dot, Sibling};
 
@@ -21,7 +22,6 @@ use super::Upkeep;
 use crate::effect::{Lane, ScanId};
 use crate::event::ScannedRow;
 use crate::machines::base::{Page, ScanOwner};
-use crate::replica::{ComparedPage, PAGE_BYTES, PAGE_ROWS};
 use crate::rows;
 
 /// The most pages that a node reads for others at a time. On average it is asked for one in each
@@ -58,7 +58,7 @@ impl Comparisons {
         for row in page {
             let is_of_client =
                 rows::parse_object_key(&row.key).is_some_and(|(_, it)| !it.bucket.holds_ledgers());
-            let Some(stored) = row.stored().filter(|_| is_of_client) else { continue };
+            let Some(stored) = record_in(row).filter(|_| is_of_client) else { continue };
             // A slice would keep the values of the page in memory.
             let key = Bytes::copy_from_slice(&row.key);
             for sibling in stored.record.siblings() {

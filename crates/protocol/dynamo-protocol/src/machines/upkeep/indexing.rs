@@ -3,10 +3,10 @@
 use core::time::Duration;
 
 use dynamo_repair::budget::Work;
+use dynamo_replica::{IndexPage, PAGE_BYTES, PAGE_ROWS};
 
 use super::Upkeep;
 use crate::machines::base::{Page, ROWS_PER_UNIT, ScanOwner};
-use crate::replica::{IndexPage, PAGE_BYTES, PAGE_ROWS};
 
 /// The pause after a step that the disk could not read or store. A full disk stays full for a while.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

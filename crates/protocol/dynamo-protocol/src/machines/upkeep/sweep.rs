@@ -10,11 +10,11 @@
 use core::time::Duration;
 
 use bytes::Bytes;
+use dynamo_replica::{Garbage, PAGE_BYTES, PAGE_ROWS};
 use dynamo_types::{Instant, Position};
 
 use super::Upkeep;
 use crate::machines::base::{Page, ScanOwner};
-use crate::replica::{Garbage, PAGE_BYTES, PAGE_ROWS};
 use crate::rows;
 
 /// The longest pause between two pages, in intervals of the scrub. Without garbage, the sweep thus

@@ -1,0 +1,325 @@
+//! The index of names: one empty row for each record, sorted by bucket, so that a listing reads only
+//! its own bucket.
+//!
+//! A complete index names every record. It may also name records that are gone; readers skip those.
+//!
+//! | work | when |
+//! |---|---|
+//! | a row is written or deleted | in the batch in which its record appears or disappears |
+//! | the *build* adds a row for every record | when the format rises, and after damage |
+//! | the *purge* deletes the rows of partitions that left this node | some seconds after the last copy is deleted |
+//! | the *check* looks up some records in the index | with each page of the scrub |
+//!
+//! `machines::upkeep` reads the pages of the build and the purge, one at a time.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Format, ObjectName, PartitionId, Position};
+use dynamo_versioning::{Record, Sibling};
+
+use super::stores::Stores;
+use super::{Job, LoadOwner, MetaTag, Place, Replica, ReplicaEffect};
+use crate::counters::Counters;
+use crate::disk::{Column, LoadId, LoadedRow, Recovered, ScannedRow, StoreWrite, put_meta};
+use crate::rows::{self, IndexBuild};
+
+/// Records of a page of the scrub that are looked up. A lost block of the index holds a hundred
+/// rows, so one pass of the scrub will probably notice it.
+const CHECKS_MAX: usize = 16;
+
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    /// Whether the format in use has the index.
+    is_kept: bool,
+    /// `None` until the start of a build is stored. Stores are applied in order, so the build then
+    /// sees every record that was written without its row.
+    build: Option<IndexBuild>,
+    /// The key at which the purge goes on, if one is under way.
+    purge: Option<Bytes>,
+    /// Whether a copy was deleted since the purge began.
+    purge_again: bool,
+    /// The step that is being read or stored. Starting over drops it.
+    step: Option<Step>,
+    /// Numbers the steps, so that the result of a dropped step is ignored.
+    step_number: u64,
+    /// Lookups under way, with the partition's `revision` at which their records existed.
+    checks: BTreeMap<LoadId, (PartitionId, u64)>,
+    /// Varies the records that are looked up.
+    pages_checked: usize,
+}
+
+/// What holds once the step is stored.
+#[derive(Debug)]
+enum Step {
+    Build(IndexBuild),
+    Purge(Option<Bytes>),
+}
+
+/// Rows that the next step needs.
+#[derive(Debug)]
+pub struct IndexPage {
+    /// The step's number, which the caller repeats with the scanned rows.
+    pub step: u64,
+    /// The objects for a build, or the `meta` column for a purge.
+    pub column: Column,
+    /// The first key, and the first key after the range; `None` for the end of the column.
+    pub range: (Bytes, Option<Bytes>),
+}
+
+impl Index {
+    pub(super) fn recover(format: Format, recovered: &Recovered) -> Self {
+        let row = |key: Bytes| recovered.meta.iter().find(|(found, _)| *found == key);
+        let build = row(rows::index_build_key()).and_then(|(_, value)| value.as_ref());
+        Self {
+            is_kept: format >= rows::INDEX_FROM,
+            // A database that has lost rows may have lost some of the index.
+            build: build.and_then(IndexBuild::decode).filter(|_| !recovered.incomplete),
+            purge: row(rows::index_purge_key()).map(|_| rows::index_key_behind(None)),
+            ..Self::default()
+        }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.build == Some(IndexBuild::Complete)
+    }
+
+    /// While this holds, slots read the disk. The build skips a row that has vanished from there, and
+    /// a put that found it in the cache would take it for indexed.
+    pub(super) fn is_building(&self) -> bool {
+        self.is_kept && !self.is_complete()
+    }
+
+    /// The write that adds or deletes an object's row of the index, if its record appears or
+    /// disappears.
+    pub(super) fn row_for(
+        &self,
+        position: Position,
+        name: &ObjectName,
+        before: &Record,
+        after: &Record,
+    ) -> Option<StoreWrite> {
+        let mut is_gone = after.is_empty();
+        if planted(PlantedBug::TombstonesLeaveIndex) {
+            is_gone |= after.siblings().iter().all(Sibling::is_tombstone);
+        }
+        if !self.is_kept || !(is_gone || before.is_empty()) {
+            return None;
+        }
+        let key = rows::index_key(&name.bucket, position, &name.key);
+        Some(if is_gone { delete(key) } else { mark(key) })
+    }
+
+    /// Until the start of a build is stored, every checkpoint says that the index is unfinished. A
+    /// checkpoint may be what records a loss of rows, and the next start hears of that loss no more.
+    pub(super) fn record_distrust(&self, stores: &mut Stores) {
+        if self.is_kept && self.build.is_none() && stores.batch_is_checkpoint() {
+            stores.add_write(build_row(&IndexBuild::Before(Bytes::new())));
+        }
+    }
+
+    /// The write that schedules a purge, for the batch that deletes a copy.
+    pub(super) fn purge_mark(&self) -> Option<StoreWrite> {
+        self.is_kept.then(|| mark(rows::index_purge_key()))
+    }
+
+    /// Schedules a purge, because a copy is deleted.
+    pub(super) fn schedule_purge(&mut self) {
+        if self.is_kept {
+            self.purge_again = self.purge.is_some();
+            self.purge.get_or_insert_with(|| rows::index_key_behind(None));
+        }
+    }
+}
+
+impl Replica {
+    /// Whether the index names every record.
+    pub fn is_indexed(&self) -> bool {
+        self.index.is_complete()
+    }
+
+    /// The node uses this format from now on.
+    pub fn format_raised(&mut self, format: Format) {
+        self.index.is_kept = format >= rows::INDEX_FROM;
+        self.format = format;
+        self.chains.format_raised(format);
+    }
+
+    /// Removes a row of the index whose record was not found. The key's slot looks again, because a
+    /// put may be creating the record.
+    pub fn found_stale_name(&mut self, name: &ObjectName) {
+        self.submit(name, Place::Own, Job::DropCorrupt);
+    }
+
+    /// Deletes a damaged row of the index. Its key may be what is damaged, so the index is rebuilt.
+    pub fn found_damaged_name(&mut self, key: Bytes, counters: &mut Counters) {
+        counters.rows_damaged += 1;
+        self.rebuild_index(Some(key), counters);
+    }
+
+    fn rebuild_index(&mut self, damaged: Option<Bytes>, counters: &mut Counters) {
+        if self.is_indexed() {
+            counters.index_rebuilds += 1;
+            self.index.build = None;
+            self.begin_build(damaged);
+        }
+    }
+
+    fn begin_build(&mut self, damaged: Option<Bytes>) {
+        let start = IndexBuild::Before(Bytes::new());
+        let writes = damaged.map(delete).into_iter().chain([build_row(&start)]).collect();
+        self.index.step_number += 1;
+        self.store_step(Step::Build(start), writes);
+    }
+
+    /// Whether the build or the purge has a step to begin.
+    pub fn has_index_work(&self) -> bool {
+        let Index { is_kept, step, purge, .. } = &self.index;
+        *is_kept
+            && !self.stores.is_stopped()
+            && step.is_none()
+            && (!self.is_indexed() || purge.is_some())
+    }
+
+    /// Begins the next step, if [`has_index_work`](Self::has_index_work). Returns the rows to read
+    /// for it, if it needs any.
+    pub fn begin_index_step(&mut self) -> Option<IndexPage> {
+        let (unchanged, column, range) = match self.index.build.clone() {
+            None => {
+                self.begin_build(None);
+                return None;
+            }
+            Some(IndexBuild::Before(from)) => {
+                (Step::Build(IndexBuild::Before(from.clone())), Column::Objects, (from, None))
+            }
+            Some(IndexBuild::Complete) => {
+                let from = self.index.purge.clone()?;
+                (Step::Purge(Some(from.clone())), Column::Meta, (from, Some(rows::index_end())))
+            }
+        };
+        self.index.step_number += 1;
+        self.index.step = Some(unchanged);
+        Some(IndexPage { step: self.index.step_number, column, range })
+    }
+
+    /// Stores what follows from the rows of a step.
+    pub fn index_page_read(
+        &mut self,
+        step: u64,
+        page: &[ScannedRow],
+        end: bool,
+        counters: &mut Counters,
+    ) {
+        if step != self.index.step_number {
+            return;
+        }
+        let next = page.last().filter(|_| !end).map(|last| rows::behind(&last.key));
+        match self.index.step.take() {
+            Some(Step::Build(_)) => {
+                let names = page.iter().filter_map(|row| rows::parse_object_key(&row.key));
+                let keys = names.map(|(at, name)| rows::index_key(&name.bucket, at, &name.key));
+                let build = next.map_or(IndexBuild::Complete, IndexBuild::Before);
+                let writes = keys.map(mark).chain([build_row(&build)]).collect();
+                counters.rows_indexed += page.len() as u64;
+                self.store_step(Step::Build(build), writes);
+            }
+            Some(Step::Purge(_)) => self.purge_page(page, next),
+            None => {}
+        }
+    }
+
+    fn purge_page(&mut self, page: &[ScannedRow], mut next: Option<Bytes>) {
+        // Such a partition has no records. If the node takes it again, later batches add its rows.
+        let has_left = |row: &&ScannedRow| {
+            rows::parse_index_key(&row.key).is_some_and(|(position, _)| {
+                let id = self.copies.partition_of(position);
+                !self.copies.own_partitions().contains(&id) && !self.copies.orphaned().contains(&id)
+            })
+        };
+        let mut writes: Vec<_> =
+            page.iter().filter(has_left).map(|row| delete(row.key.clone())).collect();
+        if next.is_none() && core::mem::take(&mut self.index.purge_again) {
+            next = Some(rows::index_key_behind(None));
+        }
+        // A copy that is still orphaned may be in the middle of its deletion, which needs the mark.
+        if next.is_none() && self.copies.orphaned().is_empty() {
+            writes.push(delete(rows::index_purge_key()));
+        }
+        if writes.is_empty() {
+            self.index.purge = next;
+        } else {
+            self.store_step(Step::Purge(next), writes);
+        }
+    }
+
+    fn store_step(&mut self, step: Step, writes: Vec<StoreWrite>) {
+        self.index.step = Some(step);
+        self.store_meta(writes, MetaTag::Index(self.index.step_number));
+    }
+
+    /// Ends a step. One that could not be read or stored is repeated.
+    pub fn end_index_step(&mut self, step: u64, is_stored: bool) {
+        let is_current = step == self.index.step_number;
+        match self.index.step.take_if(|_| is_current) {
+            Some(Step::Build(build)) if is_stored => {
+                self.index.build = Some(build);
+                if self.is_indexed() {
+                    self.uncache_all();
+                }
+            }
+            Some(Step::Purge(next)) if is_stored => {
+                self.index.purge = next;
+                if self.index.purge.is_none() && self.index.purge_again {
+                    self.index.schedule_purge();
+                }
+            }
+            // The step may have been the one that starts the purge over.
+            Some(Step::Purge(_)) => self.index.purge_again = true,
+            Some(Step::Build(_)) | None => {}
+        }
+    }
+
+    /// Looks up some records that the scrub has read, and that no store has touched since.
+    pub(super) fn check_index(&mut self, id: PartitionId, page: &[ScannedRow]) {
+        if !self.is_indexed() || !self.index.checks.is_empty() {
+            return;
+        }
+        let revision = self.copies.partition(id).revision();
+        let stride = page.len().div_ceil(CHECKS_MAX).max(1);
+        self.index.pages_checked = self.index.pages_checked.wrapping_add(1);
+        let first = self.index.pages_checked % stride;
+        let sample = page.iter().skip(first).step_by(stride).filter(|row| row.value.is_some());
+        for (position, name) in sample.filter_map(|row| rows::parse_object_key(&row.key)) {
+            let load = self.loads.begin(LoadOwner::IndexCheck);
+            let key = rows::index_key(&name.bucket, position, &name.key);
+            self.index.checks.insert(load, (id, revision));
+            self.effects.push_back(ReplicaEffect::Load { load, column: Column::Meta, key });
+        }
+    }
+
+    /// Takes the result of a lookup.
+    pub fn index_checked(&mut self, load: LoadId, row: &LoadedRow, counters: &mut Counters) {
+        let (id, revision) = self.index.checks.remove(&load).expect("a lookup owns this load");
+        match row {
+            LoadedRow::Found(_) => {}
+            LoadedRow::Failed => counters.loads_failed += 1,
+            // After a store, the record may be gone too.
+            LoadedRow::Absent if self.copies.partition(id).revision() != revision => {}
+            LoadedRow::Absent | LoadedRow::Damaged => self.rebuild_index(None, counters),
+        }
+    }
+}
+
+fn build_row(build: &IndexBuild) -> StoreWrite {
+    put_meta(rows::index_build_key(), build.encode())
+}
+
+fn mark(key: Bytes) -> StoreWrite {
+    put_meta(key, Bytes::new())
+}
+
+fn delete(key: Bytes) -> StoreWrite {
+    StoreWrite::Delete { column: Column::Meta, key }
+}
