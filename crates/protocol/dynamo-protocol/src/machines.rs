@@ -39,7 +39,7 @@ pub(crate) mod handoff;
 pub(crate) mod reports;
 
 /// Runs anti-entropy.
-pub(crate) mod exchanges;
+pub(crate) mod anti_entropy;
 
 /// Advances the settled points, by which expired versions are collected.
 pub(crate) mod settling;
@@ -54,7 +54,7 @@ pub(crate) mod checks;
 pub(crate) mod health;
 
 /// Orders the requests for the keys of linearizable buckets.
-pub(crate) mod homes;
+pub(crate) mod linearizable;
 
 /// Coordinates the requests for the keys of all other buckets, and changes of settings.
 pub(crate) mod requests;

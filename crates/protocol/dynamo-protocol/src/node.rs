@@ -28,15 +28,15 @@ use crate::counters::Counters;
 use crate::effect::{Effect, StoreId};
 use crate::event::Event;
 use crate::long_work::{FinishedWork, LongWork};
+use crate::machines::anti_entropy::{AntiEntropy, AntiEntropyState};
 use crate::machines::base::{Base, Owner, Page};
 use crate::machines::buckets::{Buckets, BucketsState};
 use crate::machines::checks::Checks;
-use crate::machines::exchanges::{Exchanges, ExchangesState};
 use crate::machines::feeds::{Feeds, FeedsState};
 use crate::machines::handoff::{Handoff, HandoffState};
 use crate::machines::health::{Health, HealthState};
 use crate::machines::holder::{Holder, HolderState};
-use crate::machines::homes::{Homes, HomesState};
+use crate::machines::linearizable::{Linearizable, LinearizableState};
 use crate::machines::listings::{Listings, ListingsState};
 use crate::machines::membership::{Membership, MembershipState, removed};
 use crate::machines::placement::PlacementState;
@@ -93,11 +93,11 @@ pub struct Node {
     holder: HolderState,
     handoff: HandoffState,
     reports: ReportsState,
-    exchanges: ExchangesState,
+    anti_entropy: AntiEntropyState,
     settling: SettlingState,
     sampling: SamplingState,
     health: HealthState,
-    homes: HomesState,
+    linearizable: LinearizableState,
     requests: RequestsState,
     listings: ListingsState,
     transfers: TransfersState,
@@ -158,11 +158,11 @@ impl Node {
             holder: HolderState::default(),
             handoff: HandoffState::new(),
             reports: ReportsState::default(),
-            exchanges: ExchangesState::new(&config, rng.next_u64()),
+            anti_entropy: AntiEntropyState::new(&config, rng.next_u64()),
             settling: SettlingState::new(now.monotonic),
             sampling: SamplingState::default(),
             health: HealthState::new(now.monotonic),
-            homes: HomesState::new(config.layout.partition_count(), actor),
+            linearizable: LinearizableState::new(config.layout.partition_count(), actor),
             requests: RequestsState::new(),
             listings: ListingsState::new(),
             transfers: TransfersState::new(&config, recovered, now.monotonic),
@@ -176,7 +176,7 @@ impl Node {
         for id in node.registers.known_acceptors() {
             node.transfers().drive_acceptor(id);
         }
-        node.exchanges().share_partitions();
+        node.anti_entropy_machine().share_partitions();
         node.pace_handoff();
         for intended in recovered.hints.keys() {
             node.handoff().handoff_event(HandoffEvent::Pending(*intended));
@@ -250,7 +250,7 @@ impl Node {
             self.settle();
         }
         self.handoff().handoff_timeout();
-        self.exchanges().repair_timeout();
+        self.anti_entropy_machine().repair_timeout();
         self.gossip_timeout();
         self.revocations().revocations_timeout();
         self.time().clocks_timeout();
@@ -272,7 +272,7 @@ impl Node {
             self.revocations.poll_timeout(),
             self.start.poll_timeout(),
             self.handoff.poll_timeout(),
-            self.exchanges.poll_timeout(),
+            self.anti_entropy.poll_timeout(),
             self.base.operations.poll_timeout(),
             self.requests.poll_timeout(),
             self.feeds.poll_timeout(),
@@ -302,7 +302,7 @@ impl Node {
                 self.settle();
             }
             // Homes run last, so that all requests of the turn share their rounds.
-            while self.run_homes() || self.requests().begin_gets() {
+            while self.run_linearizable() || self.requests().begin_gets() {
                 self.settle();
             }
             self.feeds().advance();
@@ -397,7 +397,7 @@ impl Node {
         self.notice_pause();
         match self.base.replica.finish_task(task) {
             Some((id, TaskResult::Computed(update))) => {
-                self.homes().long_update_finished(id, update)
+                self.linearizable().long_update_finished(id, update)
             }
             Some((id, TaskResult::Read(outcomes))) => match self.base.operations.owner(id) {
                 Some(Owner::Listings) => self.listings().count_finished(id, &outcomes),
@@ -481,7 +481,7 @@ impl Node {
     fn background_tick(&mut self) {
         if self.base.adjust_budget() {
             self.pace_handoff();
-            self.exchanges().continue_repairs();
+            self.anti_entropy_machine().continue_repairs();
         }
         if let Some(format) = self.membership().format_due() {
             self.raise_format(format);
@@ -495,7 +495,7 @@ impl Node {
         self.settling().tick();
         self.sampling().tick();
         self.holder().begin_held_walks();
-        self.homes().maintain();
+        self.linearizable().maintain();
         self.upkeep().collect_and_scrub();
     }
 
@@ -524,23 +524,23 @@ impl Node {
         holder: Holder { holder; base, membership, registers, buckets }
         handoff: Handoff { handoff; base, membership, registers, placement }
         reports: Reports { reports; base, membership, registers }
-        exchanges: Exchanges { exchanges; base, membership, registers, reports }
-        settling: Settling { settling; base, membership, registers, placement, exchanges }
+        anti_entropy_machine: AntiEntropy { anti_entropy; base, membership, registers, reports }
+        settling: Settling { settling; base, membership, registers, placement, anti_entropy }
         sampling: Sampling { sampling; base, membership, registers, buckets, time, holder }
         health: Health { health; base, membership, registers, placement }
-        homes: Homes {
-            homes; base, membership, registers, placement, buckets, time, holder, exchanges, health
+        linearizable: Linearizable {
+            linearizable; base, membership, registers, placement, buckets, time, holder, anti_entropy, health
         }
         requests: Requests {
-            requests; base, membership, registers, placement, buckets, time, holder, exchanges, sampling,
+            requests; base, membership, registers, placement, buckets, time, holder, anti_entropy, sampling,
             health
         }
-        listings: Listings { listings; base, membership, registers, buckets, time, holder, exchanges }
+        listings: Listings { listings; base, membership, registers, buckets, time, holder, anti_entropy }
         transfers: Transfers {
-            transfers; base, membership, registers, placement, handoff, reports, exchanges
+            transfers; base, membership, registers, placement, handoff, reports, anti_entropy
         }
-        feeds: Feeds { feeds; base, membership, registers, buckets, exchanges, transfers }
-        upkeep: Upkeep { upkeep; base, membership, registers, reports, exchanges }
+        feeds: Feeds { feeds; base, membership, registers, buckets, anti_entropy, transfers }
+        upkeep: Upkeep { upkeep; base, membership, registers, reports, anti_entropy }
     }
 
     fn checks(&self) -> Checks<'_> {

@@ -510,7 +510,7 @@ impl Replica {
     #[inline]
     pub fn loads_for_background(&self, load: LoadId) -> bool {
         match self.loads.owner(load) {
-            Some(LoadOwner::Exchanges | LoadOwner::IndexCheck) => true,
+            Some(LoadOwner::AntiEntropy | LoadOwner::IndexCheck) => true,
             Some(LoadOwner::Slot(key)) => self.slots.waits_for_background(key),
             Some(LoadOwner::Read | LoadOwner::Walk) | None => false,
         }

@@ -74,7 +74,7 @@ pub(crate) enum ScanOwner {
     Holder,
     /// The scan reads the hints for this node.
     Handoff(NodeId),
-    Exchanges,
+    AntiEntropy,
     Transfers,
     Feeds,
     Scrub,

@@ -5,7 +5,7 @@
 //! 2. [`Checks::check_key_request`] checks the body of a request for one key, and makes a [`KeyRequest`] of it.
 //!    A node to which the request is forwarded does that again.
 //!
-//! Every request for one key that comes from a client or a peer reaches `requests` or `homes` in that form.
+//! Every request for one key that comes from a client or a peer reaches `requests` or `linearizable` in that form.
 
 mod key_request;
 mod options;

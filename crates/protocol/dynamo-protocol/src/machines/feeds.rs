@@ -26,9 +26,9 @@ use dynamo_types::{Format, Instant, NodeId};
 
 use crate::config::NodeConfig;
 use crate::effect::ScanId;
+use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::Base;
 use crate::machines::buckets::BucketsState;
-use crate::machines::exchanges::ExchangesState;
 use crate::machines::membership::MembershipState;
 use crate::machines::stragglers::Stragglers;
 use crate::machines::transfers::TransfersState;
@@ -64,7 +64,7 @@ pub(crate) struct Feeds<'a> {
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
     pub(crate) buckets: &'a BucketsState,
-    pub(crate) exchanges: &'a ExchangesState,
+    pub(crate) anti_entropy: &'a AntiEntropyState,
     pub(crate) transfers: &'a TransfersState,
 }
 

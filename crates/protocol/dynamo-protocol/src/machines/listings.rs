@@ -21,9 +21,9 @@ use dynamo_coordination::explain::ExplainEvent;
 use dynamo_messages::{OperationId, Request};
 use dynamo_types::{Instant, NodeId};
 
+use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::{Base, Owner, Table, take_by_kind};
 use crate::machines::buckets::BucketsState;
-use crate::machines::exchanges::ExchangesState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
 use crate::machines::stragglers::Stragglers;
@@ -53,7 +53,7 @@ pub(crate) struct Listings<'a> {
     pub(crate) buckets: &'a BucketsState,
     pub(crate) time: &'a TimeState,
     pub(crate) holder: &'a mut HolderState,
-    pub(crate) exchanges: &'a ExchangesState,
+    pub(crate) anti_entropy: &'a AntiEntropyState,
 }
 
 #[derive(Debug)]

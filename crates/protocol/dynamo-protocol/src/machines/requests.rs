@@ -49,14 +49,14 @@ use dynamo_messages::{Failure, Reply};
 use dynamo_repair::ReadRepair;
 use dynamo_types::Instant;
 
+use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::replies::Origin;
 use crate::machines::base::{Base, Owner, Table};
 use crate::machines::buckets::BucketsState;
 use crate::machines::checks::{Action, KeyRequest};
-use crate::machines::exchanges::ExchangesState;
 use crate::machines::health::HealthState;
 use crate::machines::holder::{Holder, HolderState};
-use crate::machines::homes::KeyFound;
+use crate::machines::linearizable::KeyFound;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::{PlacementState, Preference};
 use crate::machines::sampling::{Sampling, SamplingState};
@@ -78,7 +78,7 @@ pub(crate) struct RequestsState {
     short_gets: ShortGets,
     /// Answers that carry a newer version of a bucket's settings than this node knows.
     gated: VecDeque<Gated>,
-    /// Results that `Node` has yet to pass to `homes`, which bounds its reads.
+    /// Results that `Node` has yet to pass to `linearizable`, which bounds its reads.
     keys_found: VecDeque<KeyFound>,
     merges: Merges,
     read_latency: LatencyTracker,
@@ -95,7 +95,7 @@ pub(crate) struct Requests<'a> {
     pub(crate) buckets: &'a mut BucketsState,
     pub(crate) time: &'a TimeState,
     pub(crate) holder: &'a mut HolderState,
-    pub(crate) exchanges: &'a mut ExchangesState,
+    pub(crate) anti_entropy: &'a mut AntiEntropyState,
     pub(crate) sampling: &'a mut SamplingState,
     pub(crate) health: &'a mut HealthState,
 }

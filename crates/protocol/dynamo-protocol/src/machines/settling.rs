@@ -15,8 +15,8 @@ use dynamo_versioning::DotSet;
 
 use crate::config::SETTLING_PERIOD_DEFAULT;
 use crate::effect::Lane;
+use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::Base;
-use crate::machines::exchanges::ExchangesState;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::registers::Registers;
@@ -55,7 +55,7 @@ pub(crate) struct Settling<'a> {
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
     pub(crate) placement: &'a PlacementState,
-    pub(crate) exchanges: &'a ExchangesState,
+    pub(crate) anti_entropy: &'a AntiEntropyState,
 }
 
 impl SettlingState {
@@ -125,7 +125,7 @@ impl Settling<'_> {
             self.base.replica.copies.own_partitions().iter().copied().collect();
         for id in partitions {
             let (wait, now) = (self.wait_of(id, have_all_stayed), self.base.now.monotonic);
-            let exchanged = |node| self.exchanges.settled_with(node, id);
+            let exchanged = |node| self.anti_entropy.settled_with(node, id);
             self.base.replica.copies.advance_settled_point(id, now, wait, exchanged);
         }
         let has_advanced = before.is_some() && self.base.replica.copies.settled_as_of() > before;

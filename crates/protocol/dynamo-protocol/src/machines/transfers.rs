@@ -43,8 +43,8 @@ use dynamo_types::{Instant, NodeId, PartitionId, RegisterTag};
 
 use crate::config::{NodeConfig, Recovered};
 use crate::event::ClientId;
+use crate::machines::anti_entropy::{AntiEntropy, AntiEntropyState};
 use crate::machines::base::Base;
-use crate::machines::exchanges::{Exchanges, ExchangesState};
 use crate::machines::handoff::HandoffState;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
@@ -129,7 +129,7 @@ pub(crate) struct Transfers<'a> {
     pub(crate) placement: &'a mut PlacementState,
     pub(crate) handoff: &'a mut HandoffState,
     pub(crate) reports: &'a mut ReportsState,
-    pub(crate) exchanges: &'a mut ExchangesState,
+    pub(crate) anti_entropy: &'a mut AntiEntropyState,
 }
 
 /// Like [`Transfers`], for the questions that change nothing.
@@ -176,9 +176,9 @@ impl Transfers<'_> {
         Reports { state, base, membership, registers }
     }
 
-    fn exchanges(&mut self) -> Exchanges<'_> {
-        let Self { exchanges: state, base, membership, registers, reports, .. } = self;
-        Exchanges { state, base, membership, registers, reports }
+    fn anti_entropy_machine(&mut self) -> AntiEntropy<'_> {
+        let Self { anti_entropy: state, base, membership, registers, reports, .. } = self;
+        AntiEntropy { state, base, membership, registers, reports }
     }
 
     /// Advances all reconfigurations, about once a second. Returns whether it did.

@@ -14,8 +14,8 @@ use dynamo_replica::{PAGE_BYTES, PAGE_ROWS};
 use dynamo_types::Instant;
 
 use crate::config::NodeConfig;
+use crate::machines::anti_entropy::{AntiEntropy, AntiEntropyState};
 use crate::machines::base::{Base, Page, ROWS_PER_UNIT, ScanOwner};
-use crate::machines::exchanges::{Exchanges, ExchangesState};
 use crate::machines::membership::MembershipState;
 use crate::machines::reports::ReportsState;
 use crate::registers::Registers;
@@ -42,7 +42,7 @@ pub(crate) struct Upkeep<'a> {
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
     pub(crate) reports: &'a mut ReportsState,
-    pub(crate) exchanges: &'a mut ExchangesState,
+    pub(crate) anti_entropy: &'a mut AntiEntropyState,
 }
 
 impl UpkeepState {
@@ -79,9 +79,9 @@ impl UpkeepState {
 }
 
 impl Upkeep<'_> {
-    fn exchanges(&mut self) -> Exchanges<'_> {
-        let Self { exchanges: state, base, membership, registers, reports, .. } = self;
-        Exchanges { state, base, membership, registers, reports }
+    fn anti_entropy_machine(&mut self) -> AntiEntropy<'_> {
+        let Self { anti_entropy: state, base, membership, registers, reports, .. } = self;
+        AntiEntropy { state, base, membership, registers, reports }
     }
 
     /// Collects some dead records, and reads the pages of the sweep, the scrub and the index that are
@@ -117,7 +117,7 @@ impl Upkeep<'_> {
         let rebuilt = self.base.replica.scrubbed(rows, end, failed, &mut self.base.counters);
         if let Some(partition) = rebuilt {
             // The copy has its hash tree again, so the other members can compare with it now.
-            self.exchanges().repair_event(AntiEntropyEvent::Reset { partition });
+            self.anti_entropy_machine().repair_event(AntiEntropyEvent::Reset { partition });
         }
         if !failed && self.base.replica.copies.scrub_is_urgent() {
             // Regular pages are too rare to delay a client, so only urgent ones are charged to the

@@ -33,7 +33,7 @@ impl Node {
         self.revocations().send_fingerprint(node);
         self.handoff().handoff_event(HandoffEvent::Up(node));
         let shared = self.base.replica.copies.shared_with(node);
-        self.exchanges().repair_event(AntiEntropyEvent::PeerConnected { node, shared });
+        self.anti_entropy_machine().repair_event(AntiEntropyEvent::PeerConnected { node, shared });
         self.settling().link_changed(node);
         self.reports().report_all(node);
         self.bucket_settings().send_all_buckets(node);
@@ -42,8 +42,8 @@ impl Node {
         self.transfers().send_register_groups(node);
         self.transfers().ask_forgotten_registers();
         for id in self.base.operations.timed() {
-            if self.base.operations.owner(id) == Some(Owner::Homes) {
-                self.homes().operation_regained_peer(id, node);
+            if self.base.operations.owner(id) == Some(Owner::Linearizable) {
+                self.linearizable().operation_regained_peer(id, node);
             }
         }
     }
@@ -60,7 +60,7 @@ impl Node {
         self.holder.peer_lost(node);
         self.feeds.peer_lost(self.base.now.monotonic, node);
         self.handoff().handoff_event(HandoffEvent::Down(node));
-        self.exchanges().repair_event(AntiEntropyEvent::PeerLost { node });
+        self.anti_entropy_machine().repair_event(AntiEntropyEvent::PeerLost { node });
         self.settling().link_changed(node);
         self.reports().reports_lost(node);
         self.time.forget_monotonic_clock(node);
@@ -68,7 +68,7 @@ impl Node {
         self.requests().promote_short_gets();
         for id in self.base.operations.timed() {
             match self.base.operations.owner(id) {
-                Some(Owner::Homes) => self.homes().operation_lost_peer(id, node),
+                Some(Owner::Linearizable) => self.linearizable().operation_lost_peer(id, node),
                 Some(Owner::Requests) => self.requests().operation_lost_peer(id, node),
                 Some(Owner::Listings) => self.listings().operation_lost_peer(id, node),
                 Some(Owner::Handoff(_) | Owner::Transfers) | None => {}
@@ -170,7 +170,7 @@ impl Node {
         self.placement.forget_fallbacks(self.membership.members());
         let own_zone = self.membership.own_zone();
         self.base.health.set_own_zone(own_zone.clone());
-        self.exchanges.prefer_sources(own_zone);
+        self.anti_entropy.prefer_sources(own_zone);
         self.time().choose_clocks();
         let current = self.membership.current_members().map(|(node, _)| node).collect();
         self.swim_event(SwimEvent::Members(current));

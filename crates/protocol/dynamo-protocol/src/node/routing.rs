@@ -236,7 +236,7 @@ impl Node {
                 self.requests().begin(origin, request, deadline)
             }
             BucketKind::Linearizable | BucketKind::LinearizableTyped => {
-                self.homes().begin(origin, request, deadline);
+                self.linearizable().begin(origin, request, deadline);
             }
             BucketKind::Ledgers => unreachable!("`checks` refuses every request for a ledger"),
         }
@@ -365,10 +365,12 @@ impl Node {
                 }
             }
             PeerMessage::Vote(vote) => self.holder().vote_received(from, vote),
-            PeerMessage::Voted(answer) => self.homes().voted(from, &answer),
+            PeerMessage::Voted(answer) => self.linearizable().voted(from, &answer),
             PeerMessage::ForwardReply { operation, reply } => {
                 match self.base.operations.owner(operation) {
-                    Some(Owner::Homes) => self.homes().relay_replied(operation, from, reply),
+                    Some(Owner::Linearizable) => {
+                        self.linearizable().relay_replied(operation, from, reply)
+                    }
                     _ => self.requests().forward_replied(operation, from, reply),
                 }
             }
@@ -494,9 +496,9 @@ impl Node {
             PeerMessage::Replaced { operation, name, dots } => {
                 self.holder().replaced_received(from, operation, &name, dots);
             }
-            PeerMessage::Repair(message) => {
-                self.exchanges().repair_event(AntiEntropyEvent::Received { from, message })
-            }
+            PeerMessage::Repair(message) => self
+                .anti_entropy_machine()
+                .repair_event(AntiEntropyEvent::Received { from, message }),
             PeerMessage::CompareValues { operation, first, last, sum } => {
                 self.upkeep().comparison_asked(from, operation, (first, last), sum);
             }
@@ -527,7 +529,9 @@ impl Node {
                 self.handoff().hint_answered(delivery, id, from, outcome)
             }
             Some(Owner::Transfers) => self.transfers().offer_answered(id, from, outcome),
-            Some(Owner::Homes) => self.homes().publication_answered(id, from, outcome),
+            Some(Owner::Linearizable) => {
+                self.linearizable().publication_answered(id, from, outcome)
+            }
             Some(Owner::Requests | Owner::Listings) | None => return false,
         }
         true
@@ -536,8 +540,8 @@ impl Node {
     fn own_read_answered(&mut self, answer: OwnAnswer) {
         let (id, here) = (answer.operation, self.base.here);
         match self.base.operations.owner(id) {
-            Some(Owner::Homes) => {
-                let failed = self.homes().own_read_answered(answer);
+            Some(Owner::Linearizable) => {
+                let failed = self.linearizable().own_read_answered(answer);
                 failed.into_iter().for_each(|read| self.requests().read_for_home(read));
             }
             Some(Owner::Listings) => {
@@ -555,8 +559,8 @@ impl Node {
         match self.base.operations.owner(id) {
             Some(Owner::Requests) => self.requests().operation_timeout(id),
             Some(Owner::Listings) => self.listings().operation_timeout(id),
-            Some(Owner::Homes) => {
-                let late = self.homes().operation_timeout(id);
+            Some(Owner::Linearizable) => {
+                let late = self.linearizable().operation_timeout(id);
                 late.into_iter().for_each(|read| self.requests().read_for_home(read));
             }
             Some(Owner::Handoff(_) | Owner::Transfers) | None => unreachable!("it has no timer"),
@@ -564,14 +568,14 @@ impl Node {
     }
 
     /// Takes the next step of each home that is ready. Returns false if none was.
-    pub(super) fn run_homes(&mut self) -> bool {
+    pub(super) fn run_linearizable(&mut self) -> bool {
         while let Some(found) = self.requests.poll_key_found() {
-            self.homes().key_found(found);
+            self.linearizable().key_found(found);
         }
-        let ready = self.homes.take_ready();
+        let ready = self.linearizable.take_ready();
         for &partition in &ready {
-            for read in self.homes().step(partition) {
-                if let Some(read) = self.homes().begin_own_read(Box::new(read)) {
+            for read in self.linearizable().step(partition) {
+                if let Some(read) = self.linearizable().begin_own_read(Box::new(read)) {
                     self.requests().read_for_home(read);
                 }
             }
@@ -585,7 +589,7 @@ impl Node {
             Some(Waiter::Slot(key)) => self.base.replica.wake_slot(&key),
             Some(Waiter::Operation(id)) => {
                 match self.base.operations.owner(id) {
-                    Some(Owner::Homes) => self.homes().resume_batch(id),
+                    Some(Owner::Linearizable) => self.linearizable().resume_batch(id),
                     Some(Owner::Listings) => self.listings().resume_count(id),
                     _ => self.requests().resume_read(id),
                 }
@@ -631,7 +635,7 @@ impl Node {
                 let reply = self.holder().walk_loaded(load, row);
                 self.own_walk_ended(reply);
             }
-            Some(LoadOwner::Exchanges) => self.exchanges().repair_loaded(load, &row),
+            Some(LoadOwner::AntiEntropy) => self.anti_entropy_machine().repair_loaded(load, &row),
             Some(LoadOwner::Slot(key)) => replica.slot_loaded(*now, key, (&row, value), counters),
             Some(LoadOwner::IndexCheck) => replica.index_checked(load, &row, counters),
             None => counters.messages_refused += 1,
@@ -654,7 +658,7 @@ impl Node {
                 self.own_walk_ended(reply);
             }
             Some(ScanOwner::Handoff(target)) => self.handoff().hints_scanned(target, page),
-            Some(ScanOwner::Exchanges) => self.exchanges().leaf_scanned(page),
+            Some(ScanOwner::AntiEntropy) => self.anti_entropy_machine().leaf_scanned(page),
             Some(ScanOwner::Transfers) => self.transfers().orphans_scanned(page),
             Some(ScanOwner::Feeds) => self.feeds().log_scanned(page),
             Some(ScanOwner::Scrub) => self.upkeep().page_scrubbed(page),
@@ -714,12 +718,13 @@ impl Node {
                         self.holder().send_write_reply(node, operation, &bucket, outcome);
                     }
                     ReplyTo::State { token, collected, needed_by } => {
-                        self.exchanges().state_answered(token, collected, needed_by, outcome);
+                        self.anti_entropy_machine()
+                            .state_answered(token, collected, needed_by, outcome);
                     }
                     ReplyTo::Vote(vote) => {
                         let here = self.base.here;
                         if let Some(answer) = self.holder().answer_vote(*vote, outcome) {
-                            self.homes().voted(here, &answer);
+                            self.linearizable().voted(here, &answer);
                         }
                     }
                     ReplyTo::Nobody => {}
@@ -738,7 +743,7 @@ impl Node {
                 // `upkeep` resets it once more then.
                 ReplicaEffect::BecameIncomplete { partition } => {
                     self.transfers().became_incomplete(partition);
-                    self.exchanges().repair_event(AntiEntropyEvent::Reset { partition });
+                    self.anti_entropy_machine().repair_event(AntiEntropyEvent::Reset { partition });
                 }
                 ReplicaEffect::RolledBack => self.transfers().rolled_back(),
                 ReplicaEffect::MemoryReverted => self.base.emit(Effect::EndProcess),

@@ -295,8 +295,8 @@ impl Node {
     /// Whether a scan may yield the processors to requests. The scrub may not: after a start, reads wait for it.
     #[must_use]
     pub fn scan_may_yield(&self, scan: crate::ScanId) -> bool {
-        use crate::machines::base::ScanOwner::{Exchanges, Index, Transfers};
-        matches!(self.base.scan_owner(scan), Some(Exchanges | Transfers | Index(_)))
+        use crate::machines::base::ScanOwner::{AntiEntropy, Index, Transfers};
+        matches!(self.base.scan_owner(scan), Some(AntiEntropy | Transfers | Index(_)))
     }
 
     /// Whether a store has no writes, and only asks to sync the stores that have ended. Other stores
@@ -357,7 +357,7 @@ impl Node {
     /// Partitions that this node has not compared with a connected replica since their link came up.
     #[must_use]
     pub fn uncompared_partitions(&self) -> usize {
-        self.exchanges.uncompared_partitions()
+        self.anti_entropy.uncompared_partitions()
     }
 
     /// Whether this node has caught up with the replicas that it reaches. It has tried its peers and reaches
@@ -471,28 +471,28 @@ impl Node {
     /// What anti-entropy has done since this process started.
     #[must_use]
     pub fn anti_entropy(&self) -> AntiEntropyCounters {
-        self.exchanges.counters()
+        self.anti_entropy.counters()
     }
 
     /// How long ago this node last verified a partition with all its other members. `None` if it
     /// has not done so since its start, or if the partition is not its own.
     #[must_use]
     pub fn verified_ago(&self, partition: PartitionId) -> Option<Duration> {
-        self.exchanges.verified_ago(partition, self.base.now.monotonic)
+        self.anti_entropy.verified_ago(partition, self.base.now.monotonic)
     }
 
     /// The age of this node's oldest comparison with a member: in the partitions that they have
     /// compared, both hold every write that is older. `None` if they have compared none.
     #[must_use]
     pub fn lag_of(&self, member: NodeId) -> Option<Duration> {
-        Some(self.base.now.monotonic.saturating_since(self.exchanges.verified_with(member)?))
+        Some(self.base.now.monotonic.saturating_since(self.anti_entropy.verified_with(member)?))
     }
 
     /// Asserts what must always hold. The simulator calls this after every event.
     pub fn check_invariants(&self) {
         self.base.replica.check_invariants();
         self.holder.check_invariants(self.base.operations.waiting());
-        self.exchanges.check_invariants();
+        self.anti_entropy.check_invariants();
         let pieces = self.handoff.open_pieces() + self.transfer_facts().open_pieces();
         self.base.operations.check_invariants(pieces);
         self.requests.check_invariants();

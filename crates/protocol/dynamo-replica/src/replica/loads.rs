@@ -13,7 +13,7 @@ pub enum LoadOwner {
     /// `holder` reads a record for a listing or a census.
     Walk,
     /// Anti-entropy reads a record for a peer.
-    Exchanges,
+    AntiEntropy,
     /// A slot needs its record. Pass the row to [`slot_loaded`](crate::Replica::slot_loaded).
     Slot(SlotKey),
     /// The scrub looks a record up in the index of names.

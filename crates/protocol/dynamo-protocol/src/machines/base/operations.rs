@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 pub(crate) enum Owner {
     /// The operation is a piece of this delivery of a hint.
     Handoff(DeliveryId),
-    Homes,
+    Linearizable,
     Requests,
     Listings,
     /// The operation is a piece of orphaned data.

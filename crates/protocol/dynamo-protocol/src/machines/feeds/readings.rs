@@ -141,7 +141,7 @@ impl Feeds<'_> {
         let (copies, now) = (&self.base.replica.copies, self.base.now.monotonic);
         let Some(doubted_at) = self.base.replica.logs.doubted_at(bucket) else { return false };
         copies.own_partitions().iter().all(|id| {
-            let ago = self.exchanges.verified_ago(*id, now);
+            let ago = self.anti_entropy.verified_ago(*id, now);
             copies.is_complete(*id)
                 && ago
                     .map_or_else(|| copies.others_of(*id).is_empty(), |ago| now - ago > doubted_at)

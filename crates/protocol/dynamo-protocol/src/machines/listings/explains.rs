@@ -40,7 +40,7 @@ impl Listings<'_> {
         let others =
             members.filter(|node| !set.contains(*node) && self.base.is_reachable(*node)).collect();
         let verified_ms_ago = self
-            .exchanges
+            .anti_entropy
             .verified_ago(partition, self.base.now.monotonic)
             .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
         let plan = ExplainPlan { partition, replicas, others, verified_ms_ago, deadline };

@@ -26,7 +26,7 @@ use super::settings::GatedReply;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::{OVERLOADED, Origin, sibling_reply};
 use crate::machines::holder::{OwnAnswer, pieces};
-use crate::machines::homes::{KeyFound, KeyRead};
+use crate::machines::linearizable::{KeyFound, KeyRead};
 
 /// What a get is for.
 #[derive(Debug)]

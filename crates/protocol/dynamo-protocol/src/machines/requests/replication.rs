@@ -268,7 +268,7 @@ impl Requests<'_> {
             self.base.note_silent(&core::mem::take(&mut put.sent));
             for member in put.machine.members_without_copy() {
                 let partition = self.registers.partition_of(put.position);
-                self.exchanges.note_missed_write(self.base.now.monotonic, member, partition);
+                self.anti_entropy.note_missed_write(self.base.now.monotonic, member, partition);
             }
         }
         self.keep(id, Operation::Put(put));

@@ -193,8 +193,9 @@ impl Transfers<'_> {
         if read_set(before).first() == here && read_set(&after).first() != here {
             self.placement.note_home_moved(id, self.base.now.monotonic);
         }
-        self.exchanges().repair_event(AntiEntropyEvent::RegisterChanged { partition: id });
-        self.exchanges().share_partition(id);
+        self.anti_entropy_machine()
+            .repair_event(AntiEntropyEvent::RegisterChanged { partition: id });
+        self.anti_entropy_machine().share_partition(id);
         let new = after.everyone();
         // Nodes that are new to the partition send no reports until this node has told them by
         // which checkpoints it knows them.
@@ -236,7 +237,7 @@ impl Transfers<'_> {
         self.reports().clock_durable(id);
         self.exchange_for_transfer(id);
         // An incomplete copy could open no session until now.
-        self.exchanges().share_partition(id);
+        self.anti_entropy_machine().share_partition(id);
     }
 
     /// This node's disk was set back, so the node has forgotten its promises. They may have been about any
@@ -303,7 +304,7 @@ impl Transfers<'_> {
     /// changed.
     pub(crate) fn reshare(&mut self) {
         for node in core::mem::take(&mut self.state.reshare) {
-            self.exchanges().share_with(node);
+            self.anti_entropy_machine().share_with(node);
         }
     }
 

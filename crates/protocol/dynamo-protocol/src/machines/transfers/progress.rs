@@ -130,7 +130,8 @@ impl Transfers<'_> {
         }
         awaited.retain(|node| self.base.is_reachable(*node));
         for node in awaited {
-            self.exchanges().repair_event(AntiEntropyEvent::Exchange { node, partition: id });
+            self.anti_entropy_machine()
+                .repair_event(AntiEntropyEvent::Exchange { node, partition: id });
         }
     }
 

@@ -11,7 +11,7 @@ use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, Vote, Voted, Write
 use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, PartitionId, Position, RegisterTag};
 
-use super::{Homes, HomesState, Task};
+use super::{Linearizable, LinearizableState, Task};
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::receipt;
 
@@ -51,7 +51,7 @@ impl Subject {
     }
 }
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     pub(super) fn begin_vote(&mut self, partition: PartitionId, ledger_round: Round) {
         self.base.counters.ledger_rounds += 1;
         self.home(partition).wait();
@@ -253,7 +253,7 @@ impl Homes<'_> {
     fn replica_missed(&mut self, round: &mut QuorumRound, node: NodeId) {
         round.quorum.refused(node);
         if node != self.base.here && matches!(round.subject, Subject::Publication(_)) {
-            self.exchanges.note_missed_write(self.base.now.monotonic, node, round.partition);
+            self.anti_entropy.note_missed_write(self.base.now.monotonic, node, round.partition);
         }
     }
 
@@ -314,7 +314,7 @@ impl Homes<'_> {
         self.base.counters.ledger_rounds_failed += 1;
         let is_hopeless = self.check_may_lead(partition).is_err();
         let is_spent = round.attempts >= ATTEMPTS_MAX;
-        let HomesState { homes, tasks, .. } = self.state;
+        let LinearizableState { homes, tasks, .. } = self.state;
         let home = homes.get_mut(&partition).expect("a home is never removed");
         home.retain_requests(|request| tasks.get(*request).is_some());
         match &round.subject {

@@ -11,7 +11,7 @@ use dynamo_messages::{ATTEMPTS_FROM, Failure, OperationId, Reply};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Instant, NodeId, PartitionId};
 
-use super::{Homes, Task};
+use super::{Linearizable, Task};
 use crate::effect::Lane;
 use crate::machines::base::lane_of;
 use crate::machines::base::replies::Origin;
@@ -38,7 +38,7 @@ pub(super) struct Relay {
     pub(super) wakes_at: Instant,
 }
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     /// Begins a request for a key of a linearizable bucket.
     pub(crate) fn begin(&mut self, origin: Origin, mut request: KeyRequest, deadline: Instant) {
         if matches!(request.action, Action::Renew(_))

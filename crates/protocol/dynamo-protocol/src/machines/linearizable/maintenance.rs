@@ -6,7 +6,7 @@ use core::time::Duration;
 use dynamo_messages::Options;
 use dynamo_types::PartitionId;
 
-use super::Homes;
+use super::Linearizable;
 use crate::machines::checks::{Action, KeyRequest};
 
 /// A home clears a ledger after this time without a write. That costs a round, which a busy
@@ -22,7 +22,7 @@ const JOBS_PER_TICK: usize = 128;
 /// For how long a node leaves the expired keys of a partition to another home before it looks again.
 const IGNORES_FOR: Duration = Duration::from_secs(10);
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     /// Begins the maintenance that is due. Call it with each tick of background work.
     pub(crate) fn maintain(&mut self) {
         let base = &self.base;

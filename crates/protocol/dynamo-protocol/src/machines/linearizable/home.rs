@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A home sends nothing and sets no timer. Each of its events is a method, which returns what to do next.
-//! It names requests by their operations, and `Homes` skips those that have timed out.
+//! It names requests by their operations, and `Linearizable` skips those that have timed out.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;

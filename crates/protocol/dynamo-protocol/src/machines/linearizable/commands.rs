@@ -18,7 +18,7 @@ use dynamo_versioning::{Content, Dot};
 use super::batches::Queued;
 use super::evaluation::{Change, DELETION, Next, Present};
 use super::reads::Batch;
-use super::{Homes, Task};
+use super::{Linearizable, Task};
 use crate::machines::base::replies::unreadable;
 use crate::machines::base::{Base, invalid};
 use crate::machines::checks::Action;
@@ -126,7 +126,7 @@ impl Inputs {
     }
 }
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     /// Runs the commands within a trial. `woken` names the wait that has just ended.
     pub(super) fn try_commands(
         &mut self,

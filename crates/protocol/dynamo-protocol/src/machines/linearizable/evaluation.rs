@@ -14,7 +14,7 @@ use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
 use dynamo_types::{Expiry, ObjectName, PartitionId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot, Hlc, Record, Sibling};
 
-use super::Homes;
+use super::Linearizable;
 use super::batches::Queued;
 use super::commands::{Computed, Inputs, LongUpdate};
 use super::lifetimes::{End, HomeTime};
@@ -93,7 +93,7 @@ pub(super) enum Ran {
     TooLong(Trial, Inputs),
 }
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     /// Runs a request, and adds its version to the home's entry. Any other end leaves everything as it was.
     /// `woken` names the wait in the schedule that the request has just ended.
     pub(super) fn run(

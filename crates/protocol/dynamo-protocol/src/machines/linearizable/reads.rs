@@ -16,7 +16,7 @@ use dynamo_messages::{Failure, KnownRequest, OperationId, PiecePlace, ReadOutcom
 use dynamo_types::{Instant, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::Record;
 
-use super::{Homes, Task};
+use super::{Linearizable, Task};
 use crate::machines::holder::OwnAnswer;
 
 /// The requests of one batch. So many make the cost of its round negligible.
@@ -82,7 +82,7 @@ impl Batch {
     }
 }
 
-/// One read for a batch. Each ends in [`Homes::key_found`], exactly once.
+/// One read for a batch. Each ends in [`Linearizable::key_found`], exactly once.
 #[derive(Debug)]
 pub(crate) struct KeyRead {
     pub(crate) name: ObjectName,
@@ -104,7 +104,7 @@ pub(crate) struct KeyFound {
     pub(crate) known: Option<KnownRequest>,
 }
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     /// Takes the next requests from a home's queue, and returns the reads of their keys. A batch without requests only
     /// leads to the round that a publication waits for.
     pub(super) fn begin_batch(&mut self, partition: PartitionId) -> Vec<KeyRead> {

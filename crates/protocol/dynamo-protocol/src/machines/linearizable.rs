@@ -15,7 +15,7 @@
 //! `home` is the state of one partition. `lifetimes` says when a value ends, `full_disks` remembers which
 //! replicas have no room for values, and `maintenance` clears quiet ledgers and deletes expired values.
 //!
-//! An event only changes a home's state, and marks the home as ready. `Node` calls [`Homes::step`] for the
+//! An event only changes a home's state, and marks the home as ready. `Node` calls [`Linearizable::step`] for the
 //! ready ones when the shell polls its effects. So a reply never starts a new batch while the home is still
 //! answering the last one.
 
@@ -37,11 +37,11 @@ use dynamo_ledger::{LedgerNames, Proposer};
 use dynamo_messages::{Failure, OperationId, Reply};
 use dynamo_types::{ActorId, Instant, NodeId, PartitionCount, PartitionId};
 
+use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::replies::{Origin, enough};
 use crate::machines::base::{Base, Owner, Table, take_by_kind};
 use crate::machines::buckets::BucketsState;
 use crate::machines::checks::KeyRequest;
-use crate::machines::exchanges::ExchangesState;
 use crate::machines::health::HealthState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
@@ -58,7 +58,7 @@ use rounds::QuorumRound;
 pub(crate) use reads::{KeyFound, KeyRead};
 
 #[derive(Debug)]
-pub(crate) struct HomesState {
+pub(crate) struct LinearizableState {
     /// The actor of this process's ballots, and of its versions of ledgers.
     process: ActorId,
     names: LedgerNames,
@@ -73,8 +73,8 @@ pub(crate) struct HomesState {
     heeds_all_at: Instant,
 }
 
-pub(crate) struct Homes<'a> {
-    pub(crate) state: &'a mut HomesState,
+pub(crate) struct Linearizable<'a> {
+    pub(crate) state: &'a mut LinearizableState,
     pub(crate) base: &'a mut Base,
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
@@ -82,7 +82,7 @@ pub(crate) struct Homes<'a> {
     pub(crate) buckets: &'a BucketsState,
     pub(crate) time: &'a TimeState,
     pub(crate) holder: &'a mut HolderState,
-    pub(crate) exchanges: &'a mut ExchangesState,
+    pub(crate) anti_entropy: &'a mut AntiEntropyState,
     pub(crate) health: &'a mut HealthState,
 }
 
@@ -101,7 +101,7 @@ enum Task {
     },
 }
 
-impl HomesState {
+impl LinearizableState {
     pub(crate) fn new(count: PartitionCount, actor: ActorId) -> Self {
         Self {
             // As random as the actor of the process's puts, and with counters of its own.
@@ -109,7 +109,7 @@ impl HomesState {
             names: LedgerNames::new(count),
             homes: BTreeMap::new(),
             ready: BTreeSet::new(),
-            tasks: Table::new(Owner::Homes),
+            tasks: Table::new(Owner::Linearizable),
             full_disks: FullDisks::default(),
             heeds_all_at: Instant::ZERO,
         }
@@ -120,13 +120,13 @@ impl HomesState {
         core::mem::take(&mut self.ready)
     }
 
-    /// A home that is at work. Unlike [`Homes::home`], this borrows nothing else.
+    /// A home that is at work. Unlike [`Linearizable::home`], this borrows nothing else.
     fn existing(&mut self, partition: PartitionId) -> &mut Home {
         self.homes.get_mut(&partition).expect("a home is never removed")
     }
 }
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     /// Ends the wait of an operation. Returns a read that must now ask a majority.
     pub(crate) fn operation_timeout(&mut self, id: OperationId) -> Option<Box<KeyRead>> {
         match self.end(id)? {
@@ -182,7 +182,7 @@ impl Homes<'_> {
     }
 
     fn home(&mut self, partition: PartitionId) -> &mut Home {
-        let HomesState { homes, process, .. } = self.state;
+        let LinearizableState { homes, process, .. } = self.state;
         let new = || Box::new(Home::new(Proposer::new(self.base.here, *process)));
         homes.entry(partition).or_insert_with(new)
     }

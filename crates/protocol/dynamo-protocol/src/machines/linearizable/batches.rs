@@ -14,7 +14,7 @@ use super::commands::LongUpdate;
 use super::evaluation::{Ran, RequestResult};
 use super::home::{Step, Work};
 use super::reads::{Batch, KeyRead};
-use super::{Homes, Task};
+use super::{Linearizable, Task};
 use crate::machines::base::replies::{OVERLOADED, Origin};
 use crate::machines::checks::{Identity, KeyRequest};
 
@@ -40,7 +40,7 @@ impl Queued {
     }
 }
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     pub(super) fn enqueue(
         &mut self,
         origin: Option<Origin>,

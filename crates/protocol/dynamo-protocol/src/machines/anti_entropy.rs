@@ -10,8 +10,8 @@ use bytes::Bytes;
 use dynamo_merkle::NodePath;
 use dynamo_messages::{PeerMessage, RepairMessage, WriteOutcome};
 use dynamo_repair::anti_entropy::{
-    AntiEntropy, AntiEntropyConfig, AntiEntropyCounters, AntiEntropyEffect, AntiEntropyEvent,
-    LeafItem, ReadId, StateToken,
+    AntiEntropy as Algorithm, AntiEntropyConfig, AntiEntropyCounters, AntiEntropyEffect,
+    AntiEntropyEvent, LeafItem, ReadId, StateToken,
 };
 use dynamo_repair::budget::Work;
 use dynamo_replica::{IncomingWrite, Job, LoadOwner, Place, ReplyTo, record_in};
@@ -43,8 +43,8 @@ const REFILLS_OVERLAP: Duration = Duration::from_secs(2);
 
 /// The state machine of anti-entropy, and the reads and stores that it waits for.
 #[derive(Debug)]
-pub(crate) struct ExchangesState {
-    machine: AntiEntropy,
+pub(crate) struct AntiEntropyState {
+    machine: Algorithm,
     scans: BTreeMap<ScanId, LeafScan>,
     loads: BTreeMap<LoadId, (ReadId, ObjectName, Work)>,
     kept: KeptLeaves,
@@ -59,8 +59,8 @@ pub(crate) struct ExchangesState {
     refused_at: BTreeMap<PartitionId, Instant>,
 }
 
-pub(crate) struct Exchanges<'a> {
-    pub(crate) state: &'a mut ExchangesState,
+pub(crate) struct AntiEntropy<'a> {
+    pub(crate) state: &'a mut AntiEntropyState,
     pub(crate) base: &'a mut Base,
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
@@ -86,7 +86,7 @@ struct Waiting {
     kept: usize,
 }
 
-impl ExchangesState {
+impl AntiEntropyState {
     pub(crate) fn new(config: &NodeConfig, seed: u64) -> Self {
         let config = AntiEntropyConfig {
             interval: config.timing.anti_entropy_interval,
@@ -94,7 +94,7 @@ impl ExchangesState {
             ..AntiEntropyConfig::new(config.node)
         };
         Self {
-            machine: AntiEntropy::new(config, seed),
+            machine: Algorithm::new(config, seed),
             scans: BTreeMap::new(),
             loads: BTreeMap::new(),
             kept: KeptLeaves::default(),
@@ -115,7 +115,7 @@ impl ExchangesState {
         Some(now.saturating_since(self.machine.verified_until(partition)?))
     }
 
-    /// See [`AntiEntropy::verified_with`].
+    /// See [`Algorithm::verified_with`].
     pub(crate) fn verified_with(&self, node: NodeId) -> Option<Instant> {
         self.machine.verified_with(node)
     }
@@ -128,12 +128,12 @@ impl ExchangesState {
         self.machine.verified_at(node, partition).max(offered)
     }
 
-    /// See [`AntiEntropy::prefer_sources`].
+    /// See [`Algorithm::prefer_sources`].
     pub(crate) fn prefer_sources(&mut self, nodes: BTreeSet<NodeId>) {
         self.machine.prefer_sources(nodes);
     }
 
-    /// See [`AntiEntropy::note_missed_write`].
+    /// See [`Algorithm::note_missed_write`].
     pub(crate) fn note_missed_write(&mut self, now: Instant, member: NodeId, id: PartitionId) {
         self.machine.note_missed_write(now, member, id);
     }
@@ -177,7 +177,7 @@ impl ExchangesState {
     }
 }
 
-impl Exchanges<'_> {
+impl AntiEntropy<'_> {
     fn reports(&mut self) -> Reports<'_> {
         let Self { reports: state, base, membership, registers, .. } = self;
         Reports { state, base, membership, registers }
@@ -358,7 +358,7 @@ impl Exchanges<'_> {
             }
             AntiEntropyEffect::ReadRecord { read, name, .. } => {
                 self.base.spend(work, 1);
-                let load = self.base.replica.register_load(LoadOwner::Exchanges);
+                let load = self.base.replica.register_load(LoadOwner::AntiEntropy);
                 let key = rows::object_key(&name);
                 self.state.loads.insert(load, (read, name, work));
                 self.base.emit(Effect::Load { load, column: Column::Objects, key });
@@ -412,7 +412,8 @@ impl Exchanges<'_> {
 
     fn scan_leaf(&mut self, from: Bytes, leaf: LeafScan) {
         let range = (from, leaf.to.clone());
-        let scan = self.base.start_scan(ScanOwner::Exchanges, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
+        let scan =
+            self.base.start_scan(ScanOwner::AntiEntropy, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
         self.state.scans.insert(scan, leaf);
     }
 

@@ -9,7 +9,7 @@ use alloc::collections::BTreeMap;
 use dynamo_messages::WriteOutcome;
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 
-use super::Homes;
+use super::Linearizable;
 use super::maintenance::REST_AFTER;
 
 /// The last refusal of each node, so at most one for each member.
@@ -22,7 +22,7 @@ struct Refusal {
     counts_until: Instant,
 }
 
-impl Homes<'_> {
+impl Linearizable<'_> {
     /// Notes a replica's answer to the publication of a value.
     pub(super) fn note_disk_space(
         &mut self,
