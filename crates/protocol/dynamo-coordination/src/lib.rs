@@ -22,13 +22,15 @@
 extern crate alloc;
 
 pub mod census;
+mod compat;
 pub mod explain;
 pub mod feed;
 pub mod forward;
 pub mod get;
 pub mod hedge_budget;
 pub mod known_request;
-pub mod list;
 pub mod listing;
 mod pieces;
 pub mod put;
+
+pub use compat::list;
