@@ -24,7 +24,7 @@ use dynamo_http::{HttpFacts, HttpServer, HttpState};
 use dynamo_protocol::{Node, NodeConfig};
 use dynamo_redis::{LuaInterpreter, RedisServer};
 use dynamo_runtime::formats::DataFormat;
-use dynamo_runtime::{Disk, Runtime, Threads, bind_quic, database};
+use dynamo_runtime::{Disk, InputQueue, Runtime, Threads, bind_quic, database, node_options};
 use dynamo_service::clock::Clock;
 use dynamo_service::metrics::NodeSources;
 use dynamo_storage::{Durability, StorageEngine};
@@ -118,20 +118,13 @@ async fn serve_until_stopped(
     getrandom::fill(&mut seed).map_err(RunError::Randomness)?;
     let config = node_config(&checked, &settings, format.in_use());
     let limits = config.limits;
-    let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
-    let replication = machine.replication();
-    machine.set_settling_period(settings.settling_period);
-    machine.cache_records(database::record_cache_bytes(&settings));
-    machine.patch_collections(dynamo_runtime::collection_settings(&settings));
-    machine.limit_collections(settings.collection_bytes_max.max(limits.value_bytes_max));
+    let queue = InputQueue::default();
     // Any node may be the home of a script's key, also one without a Redis listener.
-    machine.set_interpreter(Arc::new(LuaInterpreter::new(clock)));
-    if settings.distinct_zones {
-        machine.count_copies_by_zone();
-    }
-    if has_seeds {
-        machine.expect_members_at_seeds();
-    }
+    let interpreter = Arc::new(LuaInterpreter::new(clock));
+    let options = node_options(&settings, &queue, has_seeds, Some(interpreter));
+    let seed = u64::from_le_bytes(seed);
+    let machine = Node::with_options(config, options, &recovered, clock.now(), seed)?;
+    let replication = machine.replication();
     if replication.get() == 1 && machine.forgotten_promises().next().is_some() {
         tracing::error!(
             "this node has lost data of which it had the only copy, and refuses those partitions. If \
@@ -148,8 +141,9 @@ async fn serve_until_stopped(
     let acknowledge_recovery = Box::new(move || database.acknowledge_recovery());
     let engine: Arc<dyn StorageEngine> = engine;
     let disk = Disk { engine: Arc::clone(&engine), acknowledge_recovery, format };
-    let runtime = Runtime::start(node, machine, disk, (&endpoint, events), &settings, clock)
-        .map_err(system("start the storage threads"))?;
+    let runtime =
+        Runtime::start(node, (machine, queue), disk, (&endpoint, events), &settings, clock)
+            .map_err(system("start the storage threads"))?;
 
     runtime.expiries.set(checked.expiries);
     let handle = runtime.handle.clone();

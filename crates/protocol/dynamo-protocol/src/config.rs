@@ -12,7 +12,7 @@ use dynamo_types::{ClusterId, Format, Limits, NodeId};
 
 pub use dynamo_replica::Recovered;
 
-/// The default of [`Node::set_settling_period`](crate::Node::set_settling_period). Fallbacks have
+/// The default of [`NodeOptions::settling_period`](crate::NodeOptions::settling_period). Fallbacks have
 /// this long to hand over their hints.
 pub const SETTLING_PERIOD_DEFAULT: Duration = Duration::from_secs(600);
 

@@ -29,6 +29,7 @@ mod long_work;
 mod machines;
 mod memory_disk;
 pub mod node;
+mod options;
 mod registers;
 
 pub use config::{
@@ -47,6 +48,7 @@ pub use event::{ClientId, Event, LoadedRow, ScannedRow, StoreResult};
 pub use long_work::{FinishedWork, LongWork};
 pub use memory_disk::MemoryDisk;
 pub use node::{FormatWait, Node, StartError, TradeOffs};
+pub use options::NodeOptions;
 
 // What every shell needs of the crates beneath this one.
 pub use dynamo_membership::{

@@ -5,7 +5,9 @@
 //! | `routing` | which machine gets a request, a message, or a result of the disk |
 //! | `news` | which machines hear of a changed link, member, format, setting or target layout |
 //! | `status` | what the shell may ask |
+//! | `compat` | released methods that newer ones have replaced |
 
+mod compat;
 mod news;
 mod routing;
 mod status;
@@ -14,9 +16,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_membership::{DecodeGossipError, SwimEvent};
-use dynamo_messages::{Mutation, Options};
+use dynamo_messages::Options;
 use dynamo_repair::hinted_handoff::HandoffEvent;
-use dynamo_replica::{CollectionSettings, LongWorkSettings, Replica, TaskResult};
+use dynamo_replica::{Replica, TaskResult};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, Instant, NodeId, Now, ObjectName};
 use rand_core::{Rng, SeedableRng};
@@ -49,6 +51,7 @@ use crate::machines::start::{Start, StartState};
 use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
 use crate::machines::upkeep::{Upkeep, UpkeepState};
+use crate::options::NodeOptions;
 use crate::registers::Registers;
 
 pub use dynamo_messages::OperationId;
@@ -105,9 +108,18 @@ pub struct Node {
     upkeep: UpkeepState,
 }
 
+/// Defines a method for each machine, which lends it its own state and the earlier machines that it needs.
+macro_rules! lend {
+    ($($method:ident: $machine:ident { $state:ident; $($part:ident),* })*) => {$(
+        fn $method(&mut self) -> $machine<'_> {
+            $machine { state: &mut self.$state, $($part: &mut self.$part),* }
+        }
+    )*};
+}
+
 impl Node {
     /// Starts a node from what its database held. The seed must differ between any two starts: it
-    /// determines the process's actor (protocol rule 1).
+    /// determines the process's actor (protocol rule 1). The node has the default [`NodeOptions`].
     ///
     /// # Errors
     /// Refuses a node that the members do not list, and an announcement that the members would
@@ -183,6 +195,71 @@ impl Node {
         }
         node.end_start_if_due();
         Ok(node)
+    }
+
+    /// Like [`new`](Self::new), with options such as caches, scripts and zone-aware quorums.
+    ///
+    /// # Errors
+    /// The same as for [`new`](Self::new).
+    pub fn with_options(
+        config: NodeConfig,
+        options: NodeOptions,
+        recovered: &Recovered,
+        now: Now,
+        seed: u64,
+    ) -> Result<Self, StartError> {
+        let mut node = Self::new(config, recovered, now, seed)?;
+        node.apply_options(options);
+        Ok(node)
+    }
+
+    /// Applies the options that are set. `None` and `false` change nothing, so each method in `compat` can
+    /// set one option without resetting the others.
+    fn apply_options(&mut self, options: NodeOptions) {
+        let NodeOptions {
+            count_copies_by_zone,
+            expect_members_at_seeds,
+            settling_period,
+            dial_time,
+            record_cache_bytes,
+            collections,
+            collection_bytes_max,
+            long_work,
+            interpreter,
+            trace_types,
+        } = options;
+        if count_copies_by_zone {
+            self.placement.count_by_zone(self.membership.members());
+        }
+        if expect_members_at_seeds {
+            self.membership.note_seeds();
+            self.transfers.note_seeds();
+        }
+        if let Some(period) = settling_period {
+            self.settling.set_period(period);
+        }
+        if let Some(time) = dial_time {
+            self.membership.set_dial_time(time);
+        }
+        let replica = &mut self.base.replica;
+        if let Some(bytes_max) = record_cache_bytes {
+            replica.cache_rows(bytes_max);
+        }
+        if let Some(settings) = collections {
+            replica.patch_collections(settings);
+        }
+        if let Some(bytes_max) = collection_bytes_max {
+            replica.limit_collections(bytes_max);
+        }
+        if let Some(settings) = long_work {
+            replica.delegate_long_work(settings);
+        }
+        if let Some(interpreter) = interpreter {
+            replica.set_interpreter(interpreter);
+        }
+        if trace_types {
+            replica.trace_types();
+        }
     }
 
     /// Takes in one event. Poll the effects afterwards.
@@ -320,66 +397,6 @@ impl Node {
         self.feeds().client_gone(client);
     }
 
-    /// Makes w count failure zones in the puts that this node coordinates: copies in one zone count
-    /// once, and hints go to zones without a copy. An acknowledged write then survives the loss of
-    /// any w - 1 zones, and a put fails if fewer than w zones can be reached.
-    ///
-    /// Call this before the first event, and on all nodes of the cluster, because it also changes
-    /// where gets look for hints.
-    pub fn count_copies_by_zone(&mut self) {
-        self.placement.count_by_zone(self.membership.members());
-    }
-
-    /// Tells the node that its shell looks for members at addresses beyond the genesis. If the node is a lone
-    /// replica that has lost its disk, it then cannot be forced before a member has answered. If it is
-    /// new, it waits for the [dial time](Self::set_dial_time) before it believes the first members.
-    pub fn expect_members_at_seeds(&mut self) {
-        self.membership.note_seeds();
-        self.transfers.note_seeds();
-    }
-
-    /// Sets for how long all nodes must stay reachable before this one takes it that it has all their
-    /// hints (protocol rule 5). Expired versions stay on disk at least that long. If the period is too
-    /// short, a renewal may come too late for its value. Call this before the first event.
-    pub fn set_settling_period(&mut self, period: Duration) {
-        self.settling.set_period(period);
-    }
-
-    /// Sets how long a running member may take to dial this node, and this node to ask its seeds. A node
-    /// that may have missed a removal waits this long for members that it does not know, before it takes
-    /// settings or other decisions from its peers (protocol rule 14). Without this call it waits half a
-    /// second, and only while a member that it knows is missing. Call this before the first event.
-    pub fn set_dial_time(&mut self, time: Duration) {
-        self.membership.set_dial_time(time);
-    }
-
-    /// Keeps recently used records of up to 4,000 bytes in about this much memory, at most 1 GiB. A
-    /// get or put of such a record then needs no [`Effect::Load`]. Without this call there is no cache.
-    ///
-    /// Call this before the first event, and only if nothing but this node changes its rows.
-    pub fn cache_records(&mut self, bytes_max: usize) {
-        self.base.replica.cache_rows(bytes_max);
-    }
-
-    /// Makes a command on a large set, hash or sorted set cost about as much as on a small one: the node
-    /// keeps those in use decoded, and sends and stores their changes as patches. It needs the
-    /// [cache of records](Self::cache_records) too. Call this before the first event.
-    ///
-    /// Once any node of a cluster has called this, **the shells of all nodes must
-    /// [join tails](crate::rows::join_tails)**, as [`MemoryDisk`](crate::MemoryDisk) does.
-    pub fn patch_collections(&mut self, settings: CollectionSettings) {
-        self.base.replica.patch_collections(settings);
-    }
-
-    /// Gives each turn a budget for the commands of typed values, and leaves longer work to the shell. Without
-    /// this call, all commands run at once. Call it before the first event.
-    ///
-    /// After the effects of each turn, the shell must then [poll](Self::poll_long_work) for such work. It must
-    /// also give each turn its own time, and all events of a turn the same.
-    pub fn delegate_long_work(&mut self, settings: LongWorkSettings) {
-        self.base.replica.delegate_long_work(settings);
-    }
-
     /// Work to [run](LongWork::run) on another thread, and to [return](Self::finish_long_work). There is one at
     /// a time.
     pub fn poll_long_work(&mut self) -> Option<LongWork> {
@@ -408,27 +425,7 @@ impl Node {
         self.settle();
     }
 
-    /// Lets the collections outside linearizable buckets grow to this size, in place of the limit on values.
-    pub fn limit_collections(&mut self, bytes_max: usize) {
-        self.base.replica.limit_collections(bytes_max);
-    }
-
-    /// Lets the node run [scripts](dynamo_datatypes::Command::Script). Give all nodes of a cluster the same
-    /// kind of interpreter, because a script runs at its key's home.
-    pub fn set_interpreter(
-        &mut self,
-        interpreter: alloc::sync::Arc<dyn dynamo_datatypes::Interpreter>,
-    ) {
-        self.base.replica.set_interpreter(interpreter);
-    }
-
-    /// Makes the node keep a trace of what it does with typed values, for a checker. The trace grows
-    /// until the shell takes it with [`take_type_traces`](Self::take_type_traces).
-    pub fn trace_types(&mut self) {
-        self.base.replica.trace_types();
-    }
-
-    /// The traces since the last call, oldest first.
+    /// The [traces](NodeOptions::trace_types) since the last call, oldest first.
     pub fn take_type_traces(&mut self) -> Vec<crate::trace::TypeTrace> {
         self.base.replica.take_type_traces()
     }
@@ -439,20 +436,10 @@ impl Node {
         self.health().note_disk_delay(now.monotonic, node, delay);
     }
 
-    /// Whether a put would wait for half of its timeout or longer until w disks have stored it. The
-    /// shell should refuse such a put as overloaded: once begun, it may end with an unknown outcome.
+    /// Whether a write of this object would wait for half of its timeout or longer until w disks have stored
+    /// it. The shell should refuse such a write as overloaded: once begun, it may end with an unknown outcome.
     ///
-    /// False if the put is invalid or lacks replicas anyway, because it then has its own answer.
-    pub fn are_disks_too_slow_for(&mut self, now: Now, put: &Mutation) -> bool {
-        self.are_disks_too_slow_to_write(now, &put.name, &put.options)
-    }
-
-    /// Like [`are_disks_too_slow_for`](Self::are_disks_too_slow_for), for an update that writes.
-    pub fn are_disks_too_slow_for_update(&mut self, now: Now, update: &crate::Update) -> bool {
-        self.are_disks_too_slow_to_write(now, &update.name, &update.options)
-    }
-
-    /// Like [`are_disks_too_slow_for`](Self::are_disks_too_slow_for), for any write of this object.
+    /// False if the write is invalid or lacks replicas anyway, because it then has its own answer.
     pub fn are_disks_too_slow_to_write(
         &mut self,
         now: Now,
@@ -503,18 +490,7 @@ impl Node {
         let share = self.base.background_share();
         self.handoff().handoff_event(HandoffEvent::Budget(share));
     }
-}
 
-/// Defines a method for each machine, which lends it its own state and the earlier machines that it needs.
-macro_rules! lend {
-    ($($method:ident: $machine:ident { $state:ident; $($part:ident),* })*) => {$(
-        fn $method(&mut self) -> $machine<'_> {
-            $machine { state: &mut self.$state, $($part: &mut self.$part),* }
-        }
-    )*};
-}
-
-impl Node {
     lend! {
         membership: Membership { membership; base }
         revocations: Revocations { revocations; base, membership }

@@ -6,7 +6,7 @@ use core::panic::{RefUnwindSafe, UnwindSafe};
 
 use bytes::Bytes;
 
-/// The settings of `Node::patch_collections`.
+/// The settings of `NodeOptions::collections`.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct CollectionSettings {

@@ -10,7 +10,7 @@ use dynamo_datatypes::Outcome;
 /// What one piece of work may take on the state machine's thread: about 3 ms.
 pub const SHORT_STEPS_MAX: usize = 200_000;
 
-/// The settings of `Node::delegate_long_work`, in the steps of a
+/// The settings of `NodeOptions::long_work`, in the steps of a
 /// [`Budget`](dynamo_datatypes::Budget).
 #[derive(Debug, Clone)]
 #[non_exhaustive]

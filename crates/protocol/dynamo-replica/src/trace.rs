@@ -1,4 +1,4 @@
-//! What a node can tell a checker about typed values. See `Node::trace_types`.
+//! What a node can tell a checker about typed values. See `NodeOptions::trace_types`.
 
 use alloc::vec::Vec;
 

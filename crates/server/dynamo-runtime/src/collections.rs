@@ -11,8 +11,7 @@ use dynamo_storage::{ReadError, ScanItem, Snapshot, StorageEngine};
 use crate::database::{column_of_row, storage_column};
 
 /// How the state machine shall treat large collections.
-#[must_use]
-pub fn collection_settings(settings: &Settings) -> CollectionSettings {
+pub(crate) fn collection_settings(settings: &Settings) -> CollectionSettings {
     let mut collections = CollectionSettings::new(settings.collection_cache_bytes);
     collections.new_buffer = |capacity| Box::new(Buffer(AppendOnlyBytes::with_capacity(capacity)));
     collections

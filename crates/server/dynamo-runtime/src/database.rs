@@ -58,8 +58,7 @@ pub(crate) fn column_of_row(column: Column, key: &[u8]) -> dynamo_storage::Colum
 
 /// The part of `storage.cache_bytes` that the state machine's cache of records gets. The database
 /// keeps most, because its indexes and filters must stay in memory however much data there is.
-#[must_use]
-pub fn record_cache_bytes(settings: &Settings) -> usize {
+pub(crate) fn record_cache_bytes(settings: &Settings) -> usize {
     (settings.cache_bytes / 4).min(1 << 30)
 }
 

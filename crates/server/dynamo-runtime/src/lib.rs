@@ -8,7 +8,7 @@
 //! ```
 //!
 //! [`Threads`] decides whether the listeners and the transport share the event loop's thread. Start
-//! with [`Runtime`], then read:
+//! with [`Runtime`] and [`node_options`], then read:
 //!
 //! - how a node works: `event_loop`, the only caller of the state machine, and `effect_executor`
 //! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`, `collections`
@@ -29,6 +29,7 @@ mod large_rows;
 mod links;
 mod native;
 mod older_clients;
+mod options;
 mod peer_writes;
 mod peers;
 mod read_memory;
@@ -45,6 +46,6 @@ mod wide_requests;
 mod worker;
 mod zones;
 
-pub use collections::collection_settings;
-pub use runtime::{Disk, Runtime, bind_quic};
+pub use options::node_options;
+pub use runtime::{Disk, InputQueue, Runtime, bind_quic};
 pub use threads::Threads;

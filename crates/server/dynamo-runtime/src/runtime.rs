@@ -2,18 +2,18 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 use std::{fmt, io};
 
 use dynamo_config::settings::Settings;
 use dynamo_membership::Genesis;
-use dynamo_protocol::{LongWorkSettings, Node};
+use dynamo_protocol::Node;
 use dynamo_service::clock::Clock;
-use dynamo_service::input::NodeHandle;
+use dynamo_service::input::{Input, NodeHandle};
 use dynamo_service::{MemberNames, SharedExpiries};
 use dynamo_storage::StorageEngine;
 use dynamo_transport::{BindError, Endpoint, EndpointConfig, Events, HelloConfig, Identity, Trust};
 use dynamo_types::{Format, NodeId};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::effect_executor::{AcknowledgeRecovery, EffectExecutor};
@@ -28,6 +28,21 @@ use crate::{copies, seeds};
 /// Bound of the event loop's input queue: more than an iteration takes, and less than a tenth of a
 /// second's work.
 const INPUTS_MAX: usize = 2048;
+
+/// The event loop's input queue. It is created before the state machine, whose
+/// [options](crate::node_options) refer to its memory budget.
+#[derive(Debug)]
+pub struct InputQueue {
+    pub(crate) handle: NodeHandle,
+    inputs: mpsc::Receiver<Input>,
+}
+
+impl Default for InputQueue {
+    fn default() -> Self {
+        let (handle, inputs) = NodeHandle::channel(INPUTS_MAX);
+        Self { handle, inputs }
+    }
+}
 
 /// The open database of a node.
 #[expect(missing_debug_implementations, reason = "neither an engine nor a closure has one")]
@@ -56,13 +71,13 @@ pub struct Runtime {
 
 impl Runtime {
     /// Starts the threads for storage and for long work, and the search at the seeds. Must be called within
-    /// Tokio's runtime.
+    /// Tokio's runtime. The machine needs the [options](crate::node_options) that were made for this queue.
     ///
     /// # Errors
     /// The system refuses to start a thread.
     pub fn start(
         own: NodeId,
-        mut machine: Node,
+        (machine, InputQueue { handle, inputs }): (Node, InputQueue),
         mut disk: Disk,
         (endpoint, events): (&Arc<Endpoint>, Events),
         settings: &Settings,
@@ -72,17 +87,11 @@ impl Runtime {
         let names = MemberNames::default();
         let mut peers = Peers::new(own, Arc::downgrade(endpoint), names.clone());
         peers.refuse(machine.revoked());
-        machine.set_dial_time(dial_time());
         let directory = peers.directory.clone();
-        let (handle, inputs) = NodeHandle::channel(INPUTS_MAX);
         let native = NativeServer::new(&handle, settings, clock);
         let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
         let expiries = survey.expiries.clone();
         let memory = handle.memory(settings.bytes_in_flight_max);
-        let mut long_work = LongWorkSettings::default();
-        long_work.memory = Some(Arc::new(memory.results.clone()));
-        long_work.discard = crate::collections::discard;
-        machine.delegate_long_work(long_work);
         let (worker, finished) = Worker::start()?;
         let (executor, results) =
             EffectExecutor::start(disk, settings, memory, (native, peers, worker))?;
@@ -117,13 +126,6 @@ impl fmt::Debug for Runtime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Runtime").finish_non_exhaustive()
     }
-}
-
-/// How long a running member may take to dial this node: one attempt may have just missed it, and the
-/// member then waits for this node to dial first. The seeds are asked sooner.
-fn dial_time() -> Duration {
-    let limits = dynamo_transport::Limits::default();
-    limits.handshake_timeout + limits.dial_patience
 }
 
 /// Creates the endpoint that the other nodes and the native clients share.

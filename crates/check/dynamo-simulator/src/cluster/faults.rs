@@ -1,18 +1,22 @@
 //! Faults: which ones strike which nodes for how long. Also crashes and restarts.
 
 use core::time::Duration;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
-use dynamo_protocol::{CollectionSettings, Column, Node, Recovered};
+use dynamo_protocol::{CollectionSettings, Column, Node, NodeOptions, Recovered};
 use dynamo_types::{Format, Instant};
 
 use super::admission::Gate;
+use super::shells::{SEEDS_PAUSE, Shell};
 use super::{Cluster, Happening, Host};
 use crate::disk::Crash;
 use crate::markers::Marker;
+use crate::network::RECONNECT_MAX;
 use crate::options::FaultClass;
 use crate::theme::{Theme, damages_rows_at_healing};
+use crate::toy_scripts::ToyInterpreter;
 
 /// The end of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -346,6 +350,35 @@ impl Cluster {
         self.start_with_seed(host, seed);
     }
 
+    /// The counterpart of `node_options` in `dynamo-runtime`.
+    fn node_options(&self, host: HostIndex) -> NodeOptions {
+        let shell = self.shells.get(host.index());
+        let mut options = NodeOptions::default();
+        options.count_copies_by_zone = self.options.zones.is_some();
+        options.expect_members_at_seeds = shell.is_some_and(Shell::has_seeds);
+        options.settling_period = Some(self.options.settling_period);
+        options.dial_time = Some(match shell {
+            // As in the real shell, this time covers the first question to the seeds.
+            Some(_) => SEEDS_PAUSE + RECONNECT_MAX,
+            None if self.options.lockstep => Duration::ZERO,
+            None => 2 * RECONNECT_MAX,
+        });
+        options.record_cache_bytes = Some(self.options.record_cache_bytes);
+        options.collections = self.options.collection_cache_bytes.map(|cache_bytes| {
+            let mut collections = CollectionSettings::new(cache_bytes);
+            collections.patches_above = 0;
+            collections
+        });
+        // As on a real node whose `limits.collection_bytes_max` is not set.
+        options.collection_bytes_max = Some(self.config.limits.value_bytes_max);
+        let is_linearizable = self.options.theme == Some(Theme::Linearizable);
+        options.long_work =
+            self.options.long_work_time.map(|_| super::long_work::settings(is_linearizable));
+        options.interpreter = Some(Arc::new(ToyInterpreter));
+        options.trace_types = true;
+        options
+    }
+
     pub(super) fn start_with_seed(&mut self, host: HostIndex, seed: u64) {
         let now = self.now;
         self.process_counter += 1;
@@ -356,17 +389,8 @@ impl Cluster {
         config.announcement = Some(self.announcement(host));
         config.joins = self.spare_info(host);
         config.formats = self.choose_program(host);
-        let by_zone = self.options.zones.is_some();
-        let settling_period = self.options.settling_period;
-        let record_cache_bytes = self.options.record_cache_bytes;
-        let collections = self.options.collection_cache_bytes.map(CollectionSettings::new);
-        let long_work = self
-            .options
-            .long_work_time
-            .map(|_| super::long_work::settings(self.options.theme == Some(Theme::Linearizable)));
+        let options = self.node_options(host);
         let gate = self.options.admission.map(Gate::new);
-        let dial_time =
-            if self.options.lockstep { Duration::ZERO } else { 2 * crate::network::RECONNECT_MAX };
         let state = self.host(host);
         config.node = state.id;
         (state.process, state.seed) = (process, seed);
@@ -386,23 +410,8 @@ impl Cluster {
         for (key, value) in state.disk.rows(Column::Hints) {
             recovered.count_hint(key, value.map_or(0, Bytes::len));
         }
-        match Node::new(config, &recovered, state.now(now), seed) {
-            Ok(mut machine) => {
-                machine.set_settling_period(settling_period);
-                machine.set_dial_time(dial_time);
-                machine.cache_records(record_cache_bytes);
-                if let Some(mut collections) = collections {
-                    collections.patches_above = 0;
-                    machine.patch_collections(collections);
-                }
-                long_work.into_iter().for_each(|settings| machine.delegate_long_work(settings));
-                machine.trace_types();
-                machine.set_interpreter(std::sync::Arc::new(crate::toy_scripts::ToyInterpreter));
-                if by_zone {
-                    machine.count_copies_by_zone();
-                }
-                (state.machine, state.gate) = (Some(machine), gate);
-            }
+        match Node::with_options(config, options, &recovered, state.now(now), seed) {
+            Ok(machine) => (state.machine, state.gate) = (Some(machine), gate),
             Err(error) => {
                 self.report_anomaly(format!("{host} does not start: {error}"));
                 return;

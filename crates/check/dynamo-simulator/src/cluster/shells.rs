@@ -13,10 +13,9 @@ use dynamo_membership::{Member, MemberStatus};
 use dynamo_types::NodeId;
 
 use super::{Cluster, Happening};
-use crate::network::RECONNECT_MAX;
 
 /// The pause before each question to the seeds, as in `dynamo-runtime`.
-const SEEDS_PAUSE: Duration = Duration::from_secs(2);
+pub(super) const SEEDS_PAUSE: Duration = Duration::from_secs(2);
 
 /// A node's settings for its links, and what the shell of its process knows.
 #[derive(Debug, Default)]
@@ -26,6 +25,13 @@ pub(super) struct Shell {
     dialled: BTreeMap<HostIndex, String>,
     removed: BTreeSet<HostIndex>,
     refused: BTreeSet<HostIndex>,
+}
+
+impl Shell {
+    /// Whether a seed is another node's address.
+    pub(super) fn has_seeds(&self) -> bool {
+        self.seeds.iter().any(|seed| *seed != self.address)
+    }
 }
 
 /// The digest of a node's key, which begins with the node's id.
@@ -42,13 +48,6 @@ impl Cluster {
         shell.dialled.clear();
         shell.removed.clear();
         shell.refused.clear();
-        if let Some(machine) = &mut self.hosts[host.index()].machine {
-            // As in the real shell, this time covers the first question to the seeds.
-            machine.set_dial_time(SEEDS_PAUSE + RECONNECT_MAX);
-            if shell.seeds.iter().any(|seed| *seed != shell.address) {
-                machine.expect_members_at_seeds();
-            }
-        }
         for peer in self.host_indices().filter(|peer| *peer != host) {
             self.update_dialling(host, peer);
         }

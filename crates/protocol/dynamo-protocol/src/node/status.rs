@@ -448,7 +448,7 @@ impl Node {
         now.saturating_since(self.base.replica.copies.settled_as_of().unwrap_or(now))
     }
 
-    /// See [`set_settling_period`](Self::set_settling_period).
+    /// See [`NodeOptions::settling_period`](crate::NodeOptions::settling_period).
     #[must_use]
     pub fn settling_period(&self) -> Duration {
         self.settling.period()

@@ -25,7 +25,7 @@ use dynamo_types::{
 use dynamo_versioning::Content;
 
 use super::*;
-use crate::database;
+use crate::{database, node_options};
 
 struct StallingEngine {
     rows: MemoryEngine,
@@ -133,14 +133,20 @@ async fn serve(settings: Settings, engine: Arc<dyn StorageEngine>, started: Send
     let format = DataFormat::begin(stamp.claim(&settings.data).unwrap(), format).unwrap();
     let config = NodeConfig::new(node, &genesis, secret.0, format.in_use()).unwrap();
     let clock = Clock::start();
-    let machine = Node::new(config, &Recovered::default(), clock.now(), node.0).unwrap();
+    let queue = InputQueue::default();
+    let mut options = node_options(&settings, &queue, false, None);
+    // Without caches, every read reaches the engine.
+    (options.record_cache_bytes, options.collections) = (None, None);
+    let machine =
+        Node::with_options(config, options, &Recovered::default(), clock.now(), node.0).unwrap();
     let own = genesis.members.iter().find(|member| member.node == node).unwrap();
     let (endpoint, events) =
         bind_quic(own.address.parse().unwrap(), identity, trust, &genesis, &settings).unwrap();
     let endpoint = Arc::new(endpoint);
     let disk = Disk { engine, acknowledge_recovery: Box::new(|| Ok(())), format };
     let runtime =
-        Runtime::start(node, machine, disk, (&endpoint, events), &settings, clock).unwrap();
+        Runtime::start(node, (machine, queue), disk, (&endpoint, events), &settings, clock)
+            .unwrap();
     started.send(runtime.handle.clone()).unwrap();
     runtime.run().await;
 }

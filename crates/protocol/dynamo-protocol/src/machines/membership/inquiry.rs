@@ -51,7 +51,7 @@ pub(crate) const UNCONFIRMED: Failure = Failure::NotEnoughReplicas { reached: 0,
 #[derive(Debug)]
 pub(super) struct Inquiries {
     open: Option<Inquiry>,
-    /// See [`Node::set_dial_time`](crate::Node::set_dial_time).
+    /// See [`NodeOptions::dial_time`](crate::NodeOptions::dial_time).
     dial_time: Duration,
     /// Whether no inquiry of this process has ended with a peer's answer yet.
     is_first: bool,

@@ -16,7 +16,7 @@ use crate::machines::base::Owner;
 use crate::machines::base::replies::{OVERLOADED, Origin};
 
 impl Requests<'_> {
-    /// See [`Node::are_disks_too_slow_for`](crate::Node::are_disks_too_slow_for).
+    /// See [`Node::are_disks_too_slow_to_write`](crate::Node::are_disks_too_slow_to_write).
     pub(crate) fn are_disks_too_slow_for(
         &mut self,
         now: Now,
