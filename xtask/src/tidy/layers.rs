@@ -54,6 +54,8 @@ const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http", "dynamo
 /// What the runtime and the listeners share.
 const SEAM: &[&str] = &["dynamo-membership", "dynamo-config", "dynamo-overview", "dynamo-service"];
 const BENCH: &[&str] = &["dynamo-bench"];
+/// The libraries behind the bulk commands of `dynamo-cli`.
+const BULK: &[&str] = &["dynamo-bulk"];
 /// Checks may use everything.
 const ALL: &[&[&str]] = &[
     MODEL,
@@ -71,6 +73,7 @@ const ALL: &[&[&str]] = &[
     SEAM,
     WIRED,
     BENCH,
+    BULK,
     &["dynamo-advice", "dynamo-page", "dynamo-node", "dynamo-cli", "dynamo-testbed"],
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments", "dynamo-perf"],
 ];
@@ -119,10 +122,11 @@ const TABLE: [Row; 39] = [
     // The testbed starts nodes as processes, so it can also run those of another release.
     row("app", "dynamo-testbed", &[MODEL, CLIENT, BENCH]),
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
+    row("app", "dynamo-bulk", &[TYPES, CLIENT, JSON]),
     row(
         "app",
         "dynamo-cli",
-        &[MODEL, TEXT, TRANSPORT, TLS, CLIENT, JSON, BENCH, &["dynamo-advice"]],
+        &[MODEL, TEXT, TRANSPORT, TLS, CLIENT, JSON, BENCH, BULK, &["dynamo-advice"]],
     ),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),

@@ -6,7 +6,6 @@ mod bucket;
 mod change;
 mod changes;
 mod cluster;
-mod comparing;
 mod explain;
 mod export;
 mod health;
@@ -15,11 +14,9 @@ mod job;
 mod key_lines;
 mod linearizable;
 mod list;
-mod metadata;
 mod names;
 mod object;
 mod prune_backups;
-mod reading;
 mod resizing;
 mod restore;
 mod revocations;
@@ -27,7 +24,6 @@ mod transfers;
 mod typed;
 mod verify;
 mod versions;
-mod writing;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -39,7 +35,7 @@ use dynamo_client::{Client, ClientConfig, ConnectError, SeedError};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 
 use crate::arguments::{Arguments, Command};
-use crate::{client_file, clock, help, output};
+use crate::{client_file, clock, help, output, reporter};
 
 /// How long the client may take to close its connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(20);
@@ -54,6 +50,7 @@ const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_millis(TIMEOUT_MS_MAX as u6
 /// # Errors
 /// The command failed. The message is written for people.
 pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
+    reporter::install();
     match &arguments.command {
         Command::Completions { shell } => {
             help::completions(*shell)?;

@@ -12,11 +12,11 @@ mod text;
 use std::io::Read;
 
 use anyhow::bail;
+use dynamo_bulk::ndjson::{self, LineError, Value};
+use dynamo_bulk::saved_settings::SavedSettings;
+use dynamo_bulk::typed_value::TypedValue;
 use dynamo_client::Key;
 
-use crate::ndjson::{self, LineError, Value};
-use crate::saved_settings::SavedSettings;
-use crate::typed_value::TypedValue;
 use records::{RECORD_BYTES_MAX, Records};
 use siblings::Siblings;
 pub(crate) use text::GZIP_SIGNATURE;

@@ -3,12 +3,11 @@
 //! - [`arguments`] defines the command line.
 //! - [`client_file`] finds and reads the file that says how to reach a cluster.
 //! - [`commands`] has a module for each kind of command.
-//! - [`ndjson`] is the format of `import`, `export` and `verify`. [`import_file`] reads such a
-//!   file, and `export_file` replaces one safely.
+//! - [`ndjson`] is the format of `import`, `export` and `verify`. [`import_file`] reads such a file.
 //! - [`import_source`] opens what `import` and `verify` read, and checks the files of other stores.
 //!   [`redis_source`] reads a Redis server instead, as [`typed_value`]s.
 //! - `backup` is the format of `backup` and `restore`. Both formats hold [`saved_settings`].
-//! - `s3` reaches the server that holds a backup, and `trust` checks its certificate, or that of Redis.
+//! - `s3` reaches the server that holds a backup.
 //! - [`help`] writes shell completions and man pages.
 //! - [`output`] prints results and messages. [`progress`] shows the progress of long commands.
 //!
@@ -17,21 +16,17 @@
 pub mod arguments;
 mod backup;
 pub mod client_file;
-pub mod clock;
 pub mod commands;
-mod export_file;
 pub mod help;
 pub mod import_file;
 pub mod import_source;
-pub mod ndjson;
 pub mod output;
 pub mod progress;
 pub mod redis_source;
-mod retries;
+mod reexports;
+mod reporter;
 mod s3;
-pub mod saved_settings;
 mod signals;
-pub mod typed_value;
 
 use std::process::ExitCode;
 
@@ -39,6 +34,9 @@ use clap::Parser;
 use tracing_subscriber::EnvFilter;
 
 use crate::arguments::Arguments;
+
+pub use dynamo_bulk::clock;
+pub use reexports::{ndjson, saved_settings, typed_value};
 
 /// Runs the command line; the process ends with what this returns.
 #[must_use]

@@ -1,10 +1,11 @@
 //! Prints results to stdout, and everything else to stderr.
 
-use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use unicode_width::UnicodeWidthStr as _;
+
+pub(crate) use dynamo_bulk::text::{counted, counted_as, harmless, steers};
 
 /// The exit code of a command that failed.
 pub const FAILED: u8 = 1;
@@ -38,23 +39,6 @@ pub fn note(text: &str) {
     drop(writeln!(io::stderr(), "{}", lines.join("\n")));
 }
 
-/// A number with a noun whose plural ends in s: `1 key`, `2 keys`.
-pub(crate) fn counted(count: impl Display, noun: &str) -> String {
-    counted_as(count, noun, &format!("{noun}s"))
-}
-
-/// A number with the words that follow it: `1 key is`, `2 keys are`.
-pub(crate) fn counted_as(count: impl Display, one: &str, several: &str) -> String {
-    let count = count.to_string();
-    format!("{count} {}", if count == "1" { one } else { several })
-}
-
-/// Whether a character could steer a terminal: a control character, or one that breaks the line or
-/// reverses the text behind it.
-pub(crate) fn steers(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
 /// Escapes the characters that steer a terminal and that JSON allows in a string. The result is
 /// equal as JSON.
 pub(crate) fn harmless_json(text: &str) -> String {
@@ -63,22 +47,6 @@ pub(crate) fn harmless_json(text: &str) -> String {
         _ => c.to_string(),
     };
     text.chars().map(escaped).collect()
-}
-
-/// Escapes the characters that steer a terminal, and bytes that are not UTF-8.
-pub(crate) fn harmless(text: impl AsRef<[u8]>) -> String {
-    let mut shown = String::new();
-    for chunk in text.as_ref().utf8_chunks() {
-        for c in chunk.valid().chars() {
-            if steers(c) {
-                shown.extend(c.escape_debug());
-            } else {
-                shown.push(c);
-            }
-        }
-        shown.extend(chunk.invalid().escape_ascii().map(char::from));
-    }
-    shown
 }
 
 /// Prints a line of a result, to stdout.

@@ -9,8 +9,6 @@ use crate::{clock, output};
 
 /// How often a line is printed where no bar can be drawn.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
-/// Problems that are printed: as many as fit on a screen. Commands count the others.
-const PROBLEMS_SHOWN_MAX: u64 = 20;
 
 /// Counts finished items, and shows the progress.
 #[derive(Debug)]
@@ -18,7 +16,6 @@ pub struct Progress {
     bar: Option<ProgressBar>,
     what: &'static str,
     done: u64,
-    problems: u64,
     began: Instant,
     next_line: Instant,
 }
@@ -39,7 +36,7 @@ impl Progress {
             bar.with_message(what)
         });
         let began = clock::now();
-        Self { bar, what, done: 0, problems: 0, began, next_line: began + LINE_INTERVAL }
+        Self { bar, what, done: 0, began, next_line: began + LINE_INTERVAL }
     }
 
     /// Counts one more item.
@@ -69,14 +66,6 @@ impl Progress {
         match &self.bar {
             Some(bar) => bar.suspend(|| output::note(text)),
             None => output::note(text),
-        }
-    }
-
-    /// Prints a problem with one item, unless too many were printed already.
-    pub(crate) fn problem(&mut self, text: &str) {
-        self.problems += 1;
-        if self.problems <= PROBLEMS_SHOWN_MAX {
-            self.note(&output::harmless(text));
         }
     }
 

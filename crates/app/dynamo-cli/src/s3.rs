@@ -22,12 +22,12 @@ use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use dynamo_bulk::retries::{RequestError as _, repeat};
 use hyper::StatusCode;
 use md5::{Digest as _, Md5};
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 
 use crate::output;
-use crate::retries::{RequestError as _, repeat};
 use account::Account;
 use action::Action;
 use connection::{Connection, Failure, Request};

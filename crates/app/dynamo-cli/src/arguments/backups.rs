@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PathBufValueParser, TypedValueParser};
+use dynamo_bulk::retries::LONG_PATIENCE;
 use dynamo_client::Bucket;
 
 use super::{Period, bucket, path};
 use crate::backup::folder::Location;
-use crate::retries::LONG_PATIENCE;
 
 /// Options of the requests that read a whole bucket.
 #[derive(Debug, Args, Clone, Copy)]

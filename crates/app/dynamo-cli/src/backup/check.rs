@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, io};
 
 use anyhow::{anyhow, bail};
+use dynamo_bulk::saved_revocation::SavedRevocation;
+use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_client::{Bucket, Replication};
 use indicatif::HumanBytes;
 
 use super::folder::Folder;
-use super::manifest::{self, Entry, Heading, Link, Reader, SavedRevocation};
+use super::manifest::{self, Entry, Heading, Link, Reader};
 use super::part::{self, Damage, Part};
 use super::salvage::{self, Orphan};
 use crate::output::counted;
-use crate::saved_settings::SavedSettings;
 
 /// What the selected buckets of a backup hold in intact parts, and what they lack. It is smaller than
 /// the manifest.

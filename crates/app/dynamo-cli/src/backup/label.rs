@@ -3,11 +3,11 @@
 //! It is a skippable frame, so LZ4 and release 0.1.2 pass over it.
 
 use bytes::BufMut as _;
+use dynamo_bulk::saved_settings::SavedSettings;
 use serde::{Deserialize, Serialize};
 
 use super::manifest::Link;
 use super::part::Summary;
-use crate::saved_settings::SavedSettings;
 
 /// The first of the numbers that LZ4 reserves for skippable frames.
 const SKIPPABLE_FRAME: u32 = 0x184D_2A50;

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
-use dynamo_client::{Bucket, Revocation};
+use dynamo_bulk::saved_revocation::SavedRevocation;
+use dynamo_bulk::saved_settings::SavedSettings;
+use dynamo_client::Bucket;
 use dynamo_types::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::part::Part;
-use crate::saved_settings::SavedSettings;
 
 pub(super) const FILE_NAME: &str = "manifest.ndjson";
 /// The format of a backup without a parent. It rises only when the files of such a backup change, so
@@ -104,20 +105,6 @@ pub(crate) struct Start {
     /// `None` without `--incremental`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) chain: Option<Link>,
-}
-
-/// A certificate that the cluster refused.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct SavedRevocation {
-    /// The digest of the public key, in hexadecimal.
-    pub(crate) key: String,
-    pub(crate) holder: String,
-}
-
-impl From<Revocation> for SavedRevocation {
-    fn from(Revocation { key, holder, .. }: Revocation) -> Self {
-        Self { key: blake3::Hash::from(key).to_string(), holder }
-    }
 }
 
 #[derive(Serialize, Deserialize)]

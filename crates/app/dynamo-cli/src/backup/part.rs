@@ -7,12 +7,12 @@ use anyhow::{Context as _, anyhow, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf as _, BufMut as _, Bytes};
+use dynamo_bulk::ndjson::Value;
 use dynamo_client::{Key, WallTime};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::folder::Folder;
-use crate::ndjson::Value;
 
 /// A part is closed at this size before compression. An interruption costs two parts at most, and
 /// both commands hold only a few in memory.

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use dynamo_bulk::ndjson::Value;
 use dynamo_client::{Bucket, ClusterId, Key, WallTime};
 use proptest::prelude::*;
 use tempfile::{TempDir, tempdir};
@@ -15,7 +16,6 @@ use super::folder::{Folder, Location};
 use super::manifest::{self, Entry, Heading, Place, Start};
 use super::part::{self, Draft, SavedObject};
 use super::writer::Writer;
-use crate::ndjson::Value;
 
 fn bucket(name: &str) -> Bucket {
     Bucket::parse(name.to_owned()).unwrap()

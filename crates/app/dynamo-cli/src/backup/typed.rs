@@ -1,10 +1,10 @@
 //! A typed value in a part: one version, whose content type is the name of the value's kind.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use dynamo_bulk::ndjson::Value;
 use dynamo_client::{Contents, Key, Kind, Score, Snapshot};
 
 use super::part::{SavedObject, put_field, take_field};
-use crate::ndjson::Value;
 
 impl SavedObject {
     pub(crate) fn of_typed(key: Key, Snapshot { contents, expires_at }: Snapshot) -> Self {

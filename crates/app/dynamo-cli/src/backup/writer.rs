@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use dynamo_bulk::saved_revocation::SavedRevocation;
 use dynamo_client::{Bucket, ClusterId, Key, Replication, WallTime};
 
 use super::folder::{Folder, ManifestFile};
 use super::label::Label;
-use super::manifest::{self, Entry, Heading, Link, Place, Reader, SavedRevocation, Start};
+use super::manifest::{self, Entry, Heading, Link, Place, Reader, Start};
 use super::part::{self, Draft, Part};
 use super::status;
 use crate::{clock, output};

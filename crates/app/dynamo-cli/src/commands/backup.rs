@@ -10,24 +10,25 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::reading::{listing, next_page};
+use dynamo_bulk::retries::repeat;
+use dynamo_bulk::saved_revocation::SavedRevocation;
 use dynamo_client::{Bucket, Client};
 use indicatif::HumanBytes;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use super::metadata::Metadata;
-use super::reading::{listing, next_page};
 use crate::arguments::{BackupArguments, ReadArguments};
 use crate::backup::folder::Folder;
-use crate::backup::manifest::{Heading, SavedRevocation};
+use crate::backup::manifest::Heading;
 use crate::backup::part::Draft;
 use crate::backup::plan::Plan;
 use crate::backup::status;
 use crate::backup::writer::{Saved, Writer};
 use crate::clock;
 use crate::output::{self, counted};
-use crate::progress::Progress;
-use crate::retries::repeat;
 use buckets::Backup;
 use incremental::Series;
 

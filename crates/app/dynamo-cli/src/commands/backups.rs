@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
+use dynamo_bulk::retries::LONG_PATIENCE;
 use indicatif::HumanBytes;
 
 use crate::arguments::BackupsArguments;
@@ -11,7 +12,6 @@ use crate::backup::folder::Folder;
 use crate::backup::series;
 use crate::backup::survey::{Summary, Survey};
 use crate::output;
-use crate::retries::LONG_PATIENCE;
 
 pub(super) async fn list(arguments: &BackupsArguments) -> anyhow::Result<ExitCode> {
     let (location, patience) =

@@ -8,17 +8,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{
-    BucketDetails, BucketPolicy, BucketSettings, Client, Retention, SettingsError, Sla,
-};
+use dynamo_bulk::bucket_settings::confirmed;
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::retries::SHORT_PATIENCE;
+use dynamo_client::{BucketDetails, BucketPolicy, BucketSettings, Client, Retention, Sla};
 use dynamo_json::{BucketBody, profile_name};
 
-use super::metadata::Metadata;
 use crate::arguments::{BucketCommand, BucketSetArguments};
 use crate::output;
-use crate::progress::Progress;
-use crate::retries::SHORT_PATIENCE;
-use crate::saved_settings::Fitted;
 
 pub(super) async fn run(
     client: &Client,
@@ -116,44 +113,6 @@ fn changed_sla(
         (Some(_), None) | (None, Some(_)) => {
             bail!("the bucket has no SLA yet; give both --sla-percentile and --sla-within-ms")
         }
-    }
-}
-
-/// Gives a bucket the settings of an export or a backup, and says what changes.
-pub(super) async fn restore(
-    client: &Client,
-    before: &BucketDetails,
-    fitted: &Fitted,
-    progress: &Progress,
-) -> anyhow::Result<()> {
-    let bucket = &before.bucket;
-    if let Some(warning) = &fitted.warning {
-        progress.note(&format!("warning: {bucket}: {warning}"));
-    }
-    if !fitted.is_in_force(before) {
-        let Fitted { settings, policy, n, .. } = *fitted;
-        confirmed(client.set_bucket_for(bucket, settings, policy, Some(n)).await)?;
-        progress.note(&format!("{bucket} now has the settings of the file"));
-    }
-    Ok(())
-}
-
-/// Explains a change of settings that no majority of the members has confirmed.
-pub(super) fn confirmed<T>(result: Result<T, SettingsError>) -> anyhow::Result<T> {
-    match result {
-        Err(SettingsError::OutcomeUnknown { reached, needed, .. }) => {
-            let count = if needed == 0 {
-                String::new()
-            } else {
-                format!(" (only {reached} of the {needed} needed)")
-            };
-            bail!(
-                "outcome unknown: no majority of the members confirmed the settings{count}, but they \
-                 may still spread; start the nodes that `dynamo cluster` shows as down, or free \
-                 full disks, then try again"
-            )
-        }
-        stored => Ok(stored?),
     }
 }
 

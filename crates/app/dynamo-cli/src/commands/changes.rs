@@ -7,14 +7,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::reading::{listing, next_page};
+use dynamo_bulk::retries::{LONG_PATIENCE, RequestError as _, Retries, SHORT_PATIENCE};
 use dynamo_client::{Changes, ChangesError, Client, FeedPage};
 use dynamo_text::shell_word;
 
-use super::metadata::Metadata;
-use super::reading::{listing, next_page};
 use crate::arguments::ChangesArguments;
 use crate::output::{self, counted_as};
-use crate::retries::{LONG_PATIENCE, RequestError as _, Retries, SHORT_PATIENCE};
 use crate::signals::Signals;
 use consumer::{Consumer, closed_stdout};
 use cursor_file::CursorFile;

@@ -4,19 +4,20 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
+use dynamo_bulk::atomic_file;
+use dynamo_bulk::comparing::follows_expiry;
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::ndjson::{Line, Value, typed, write_line};
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::reading::{Found, NextPage, ReadOptions, Reading, listing};
+use dynamo_bulk::retries::SHORT_PATIENCE;
+use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_client::{BucketDetails, Client, Key, SiblingReply};
 
-use super::comparing::follows_expiry;
-use super::metadata::Metadata;
-use super::reading::{Found, NextPage, ReadOptions, Reading, listing};
 use crate::arguments::ExportArguments;
-use crate::ndjson::{Line, Value, typed, write_line};
+use crate::output;
 use crate::output::{counted, counted_as};
-use crate::progress::Progress;
-use crate::retries::SHORT_PATIENCE;
-use crate::saved_settings::SavedSettings;
 use crate::signals::Signals;
-use crate::{export_file, output};
 
 pub(super) async fn export(
     client: &Client,
@@ -27,7 +28,7 @@ pub(super) async fn export(
     };
     let name = path.display();
     let cannot_write = || format!("cannot write {name}");
-    let (file, replacement) = export_file::create(path).with_context(cannot_write)?;
+    let (file, replacement) = atomic_file::create(path).with_context(cannot_write)?;
     let Some(replacement) = replacement else {
         return Ok(write_all(client, &arguments, file).await?.exit_code());
     };

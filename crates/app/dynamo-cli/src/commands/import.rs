@@ -6,20 +6,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use dynamo_bulk::bucket_settings;
+use dynamo_bulk::comparing::{is_fresh, same_values};
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::retries::{ObjectError, SHORT_PATIENCE};
+use dynamo_bulk::saved_settings::SavedSettings;
+use dynamo_bulk::writing::{Destination, Outcome, named_w};
 use dynamo_client::{BucketSettings, Client, Reconciliation, Replication, SiblingReply};
 
-use super::bucket;
-use super::comparing::{is_fresh, same_values};
 use super::job::{self, Item, Jobs};
-use super::metadata::Metadata;
-use super::writing::{Destination, Outcome, named_w};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
 use crate::import_source::Source;
 use crate::output::{counted, counted_as};
-use crate::progress::Progress;
-use crate::retries::{ObjectError, SHORT_PATIENCE};
-use crate::saved_settings::SavedSettings;
 use crate::{clock, output};
 
 /// Keys that are remembered to warn of repetitions, at about 16 bytes each.
@@ -129,7 +129,7 @@ impl Jobs for Import<'_> {
         let n = self.metadata.cluster.replication;
         let fitted = saved.fit_for(bucket, n);
         let before = self.metadata.settings(bucket).await?;
-        let restored = bucket::restore(client, &before, &fitted, &self.progress).await;
+        let restored = bucket_settings::restore(client, &before, &fitted, &self.progress).await;
         let BucketSettings { r, w, expiry, .. } = fitted.settings;
         self.destination.r = read_quorum(r, n, self.blind);
         (self.destination.w, self.expiry) = (named_w(w, n), expiry);

@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use anyhow::ensure;
+use dynamo_bulk::saved_settings::SavedSettings;
+use dynamo_bulk::typed_value::memory_of;
 use dynamo_client::{Bucket, Key};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::import_file::{Entry, Object, TypedObject};
 use crate::import_source::Source;
-use crate::saved_settings::SavedSettings;
-use crate::typed_value::memory_of;
 
 /// Bound on the objects that are read ahead: enough to keep all workers busy.
 const READ_AHEAD_MAX: usize = 256;

@@ -3,12 +3,12 @@
 use std::io;
 use std::process::ExitCode;
 
+use dynamo_bulk::retries::ObjectError;
 use dynamo_client::{Bucket, DeleteError, GetError, PutError, RenewError, UpdateError, Version};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::output;
-use crate::retries::ObjectError;
 
 #[derive(Serialize)]
 struct Versioned<T> {

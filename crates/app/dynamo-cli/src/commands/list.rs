@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
+use dynamo_bulk::reading::listing;
 use dynamo_client::{Client, Key};
 
 use super::key_lines::KeyLines;
-use super::reading::listing;
 use crate::arguments::ListArguments;
 use crate::output;
 

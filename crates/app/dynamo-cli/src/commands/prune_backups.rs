@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use dynamo_bulk::retries::LONG_PATIENCE;
 
 use crate::arguments::PruneBackupsArguments;
 use crate::backup::{prune, series, status};
-use crate::retries::LONG_PATIENCE;
 use crate::{clock, output};
 
 pub(super) async fn run(arguments: &PruneBackupsArguments) -> anyhow::Result<ExitCode> {

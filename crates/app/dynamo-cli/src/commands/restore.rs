@@ -9,11 +9,13 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_client::{Bucket, Client};
 use dynamo_types::Retention;
 use tokio::sync::mpsc;
 
-use super::metadata::Metadata;
 use crate::arguments::RestoreArguments;
 use crate::backup::chain::{self, Chain, ChainedBucket, Scope};
 use crate::backup::check::Depth;
@@ -22,8 +24,6 @@ use crate::backup::part::{Damage, Objects};
 use crate::backup::series;
 use crate::backup::survey::Survey;
 use crate::output::{self, counted};
-use crate::progress::Progress;
-use crate::saved_settings::SavedSettings;
 use objects::{Counts, Restore};
 
 /// Steps that are read ahead. One is enough to read and to write at the same time.

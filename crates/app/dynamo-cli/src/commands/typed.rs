@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use dynamo_bulk::ndjson::BINARY;
 use dynamo_client::datatypes::{Comparison, Range};
 use dynamo_client::{
     Answer, Bucket, Bytes, Client, Command, Contents, Expiry, Kind, Outcome, QuorumMet, Updated,
@@ -19,7 +20,6 @@ use crate::arguments::{
     ConditionArguments, DeleteArguments, GetArguments, HashCommand, MembersArguments, PutArguments,
     RenewArguments, SetCommand, SortedSetCommand, TypedChange, TypedCommand, TypedTarget, score,
 };
-use crate::ndjson::BINARY;
 use crate::output;
 
 pub(super) async fn run(client: &Client, command: TypedCommand) -> anyhow::Result<ExitCode> {

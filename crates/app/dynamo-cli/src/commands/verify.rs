@@ -5,22 +5,22 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use dynamo_bulk::comparing::{follows_expiry, same_values};
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::reading::{listing, next_page, read_object, read_typed};
+use dynamo_bulk::retries::{ObjectError, SHORT_PATIENCE, repeat};
+use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_client::{Bucket, BucketSettings, Client, Key, NodeId};
 
-use super::comparing::{follows_expiry, same_values};
 use super::job::{self, Item, Jobs};
-use super::metadata::Metadata;
-use super::reading::{listing, next_page, read_object, read_typed};
 use crate::arguments::VerifyArguments;
 use crate::clock;
 use crate::import_file::{Object, TypedObject};
 use crate::import_source::Source;
 use crate::output;
 use crate::output::{counted, counted_as};
-use crate::progress::Progress;
 use crate::redis_source::RedisSource;
-use crate::retries::{ObjectError, SHORT_PATIENCE, repeat};
-use crate::saved_settings::SavedSettings;
 
 /// Bound on the differences held until the file ends: enough for several hundred thousand keys.
 const PENDING_BYTES_MAX: usize = 128 << 20;

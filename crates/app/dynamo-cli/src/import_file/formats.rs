@@ -12,12 +12,12 @@ use std::io::{BufRead, Read};
 
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum;
+use dynamo_bulk::ndjson::Value;
 use dynamo_client::Key;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 
 use super::records::Records;
 use super::{Entry, Object, text};
-use crate::ndjson::Value;
 
 /// Stands between the fields of a compound key.
 const KEY_SEPARATOR: &str = ":";

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use dynamo_bulk::ndjson::Line;
 use dynamo_client::Key;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 
 use super::{Entry, Object};
-use crate::ndjson::Line;
 
 /// Bytes of held lines. Few keys of a bucket have siblings, so this suffices for large exports.
 /// Beyond it the held objects are released, and only objects that have their line 0 are accepted.
@@ -109,7 +109,7 @@ impl Siblings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ndjson::Value;
+    use dynamo_bulk::ndjson::Value;
 
     /// Gathers lines such as `a1`, sibling 1 of the key `a`. A refused object is `!`.
     fn gathered(held_bytes_max: usize, lines: &str) -> String {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use anyhow::{Context as _, bail};
+use dynamo_bulk::retries::{LONG_PATIENCE, RequestError, Retries};
 use redis::{Cmd, Value, cmd};
 use thiserror::Error;
 use tokio::runtime::Handle;
@@ -10,7 +11,6 @@ use tokio::runtime::Handle;
 use super::address::Address;
 use super::connection::{Connection, parse};
 use crate::output;
-use crate::retries::{LONG_PATIENCE, RequestError, Retries};
 
 pub(super) struct Server {
     address: Address,

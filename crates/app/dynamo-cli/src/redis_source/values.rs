@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use dynamo_bulk::typed_value::{Deadline, TypedValue};
 use dynamo_client::{Bytes, Contents, Key, Kind, Score};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use redis::{Cmd, Value, cmd};
@@ -16,7 +17,6 @@ use super::server::Server;
 use super::{Take, on_key, shown};
 use crate::clock;
 use crate::import_file::{Entry, TypedObject};
-use crate::typed_value::{Deadline, TypedValue};
 
 /// Bytes to ask for in one round trip, unless one string or member is larger.
 const ROUND_BYTES_MAX: usize = 4 << 20;

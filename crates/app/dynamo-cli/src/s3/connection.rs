@@ -6,6 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_bulk::retries::RequestError;
 use dynamo_tls::outside::{self, Fault};
 use http_body_util::{BodyExt as _, Full};
 use hyper::StatusCode;
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 use super::Variables;
 use super::route::Route;
 use crate::output;
-use crate::retries::RequestError;
 
 /// How long the server may be silent. S3 itself gives up on a client after 20 seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(20);

@@ -3,6 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::ndjson::Value;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::reading::{Found, NextPage, ReadOptions, Reading, listing};
+use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_client::{Bucket, BucketDetails, Client, Key, Replication, SiblingReply};
 use tokio::sync::mpsc;
 
@@ -14,12 +19,7 @@ use crate::backup::plan::Plan;
 use crate::backup::status;
 use crate::backup::writer::Saved;
 use crate::clock;
-use crate::commands::metadata::Metadata;
-use crate::commands::reading::{Found, NextPage, ReadOptions, Reading, listing};
-use crate::ndjson::Value;
 use crate::output::counted;
-use crate::progress::Progress;
-use crate::saved_settings::SavedSettings;
 
 /// How often a part records a cursor, for a run that resumes after an interruption. A cursor in every
 /// part would fill the manifest of a large cluster.

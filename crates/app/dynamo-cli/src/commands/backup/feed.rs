@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use dynamo_bulk::retries::{Retries, SHORT_PATIENCE};
 use dynamo_client::{Bucket, Bytes, Changes, ChangesError, Client, FeedPage, Key, Replication};
 use dynamo_types::Position;
-
-use crate::retries::{Retries, SHORT_PATIENCE};
 
 /// The keys are sorted in memory, with about 100 bytes beside each.
 const KEYS_MAX: usize = 2_000_000;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use dynamo_bulk::metadata::Metadata;
 use dynamo_client::Client;
 use tokio::task::spawn_blocking;
 
@@ -14,7 +15,6 @@ use crate::backup::check::Depth;
 use crate::backup::folder::{Folder, Location};
 use crate::backup::writer::Saved;
 use crate::backup::{plan, prune, series, status};
-use crate::commands::metadata::Metadata;
 use crate::{clock, output};
 
 pub(super) struct Series<'a> {

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use dynamo_bulk::atomic_file;
 use dynamo_client::WallTime;
 
 use crate::backup::folder::Location;
-use crate::export_file;
 
 const METRIC: &str = "dynamo_backup_last_success_timestamp_seconds";
 
@@ -33,7 +33,7 @@ pub(super) fn write(path: &Path, destination: &Location, began: WallTime) -> any
 }
 
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let (mut file, replacement) = export_file::create(path)?;
+    let (mut file, replacement) = atomic_file::create(path)?;
     file.write_all(text.as_bytes())?;
-    replacement.map_or(Ok(()), export_file::Replacement::commit)
+    replacement.map_or(Ok(()), atomic_file::Replacement::commit)
 }

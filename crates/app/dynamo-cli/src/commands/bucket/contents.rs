@@ -1,17 +1,17 @@
 //! `bucket list --all` and `bucket delete`.
 
 use anyhow::Context as _;
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::retries::SHORT_PATIENCE;
 use dynamo_client::{BucketUsage, Client, DeleteBucketError, PutError};
 use dynamo_json::{BucketBody, DeletionBody, SizeBody};
 use serde::Serialize;
 
 use super::super::change::confirm;
 use crate::arguments::{BucketDeleteArguments, BucketListArguments};
-use crate::commands::metadata::Metadata;
 use crate::output;
 use crate::output::counted;
 use crate::progress::Progress;
-use crate::retries::SHORT_PATIENCE;
 
 #[derive(Serialize)]
 struct SizedBucketBody<'a> {

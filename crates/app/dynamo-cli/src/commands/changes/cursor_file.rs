@@ -4,8 +4,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-
-use crate::export_file;
+use dynamo_bulk::atomic_file;
 
 pub(super) struct CursorFile {
     path: PathBuf,
@@ -22,7 +21,7 @@ impl CursorFile {
             _ => Some(read(path).with_context(|| format!("cannot read the cursor in {name}"))?),
         };
         // Fail before any key is printed, since the next run would print it again.
-        export_file::create(path).with_context(|| format!("cannot write {name}"))?;
+        atomic_file::create(path).with_context(|| format!("cannot write {name}"))?;
         Ok(Self { path: path.to_owned(), cursor })
     }
 
@@ -50,7 +49,7 @@ fn read(path: &Path) -> anyhow::Result<String> {
 }
 
 fn write(path: &Path, cursor: &str) -> io::Result<()> {
-    let (mut file, replacement) = export_file::create(path)?;
+    let (mut file, replacement) = atomic_file::create(path)?;
     file.write_all(format!("{cursor}\n").as_bytes())?;
-    replacement.map_or(Ok(()), export_file::Replacement::commit)
+    replacement.map_or(Ok(()), atomic_file::Replacement::commit)
 }

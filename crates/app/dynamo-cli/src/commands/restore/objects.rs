@@ -3,6 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
+use dynamo_bulk::comparing::same_versions;
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::ndjson::Value;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::retries::{ObjectError, RequestError as _};
+use dynamo_bulk::typed_value::{TypedValue, memory_of};
+use dynamo_bulk::writing::{Destination, Outcome};
 use dynamo_client::{
     Bucket, Client, Expiry, Invalid, Key, PutError, SettingsError, SiblingReply, WallTime,
 };
@@ -13,13 +20,6 @@ use super::target::Target;
 use super::{Setup, Step};
 use crate::arguments::RestoreArguments;
 use crate::backup::part::SavedObject;
-use crate::commands::comparing::same_versions;
-use crate::commands::metadata::Metadata;
-use crate::commands::writing::{Destination, Outcome};
-use crate::ndjson::Value;
-use crate::progress::Progress;
-use crate::retries::{ObjectError, RequestError as _};
-use crate::typed_value::{TypedValue, memory_of};
 use crate::{clock, output};
 
 /// Bytes of the objects that are written at once, unless one alone is larger. A link of 20 Mbit/s

@@ -4,11 +4,10 @@
 //! answers for all keys of the backup up to the page's last key, and the end of the listing answers
 //! for all the others. An empty bucket costs a single request.
 
+use dynamo_bulk::reading::{listing, next_page};
+use dynamo_bulk::writing::Destination;
 use dynamo_client::{Key, ListError};
 use dynamo_types::Position;
-
-use crate::commands::reading::{listing, next_page};
-use crate::commands::writing::Destination;
 
 /// Keys of the backup between two pages, at least. If the bucket has many more keys than the
 /// backup, reading these objects is cheaper than listing all keys between them.

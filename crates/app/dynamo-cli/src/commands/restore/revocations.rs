@@ -2,12 +2,12 @@
 //! those certificates until then.
 
 use anyhow::Context as _;
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::saved_revocation::SavedRevocation;
 use dynamo_client::Client;
 
 use crate::arguments::RestoreArguments;
 use crate::backup::check::Report;
-use crate::backup::manifest::SavedRevocation;
-use crate::commands::metadata::Metadata;
 use crate::output;
 
 /// Applies the revocations that the cluster lacks, or only names them unless the restore is whole.

@@ -3,6 +3,12 @@
 
 use std::sync::Arc;
 
+use dynamo_bulk::bucket_settings::{self, confirmed};
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::reading::{listing, next_page};
+use dynamo_bulk::saved_settings::Fitted;
+use dynamo_bulk::writing::{Destination, named_w};
 use dynamo_client::{
     Bucket, BucketPolicy, BucketSettings, Client, Expiry, FeedSetting, Profile, Reconciliation,
     SettingsError,
@@ -12,12 +18,6 @@ use dynamo_types::Retention;
 use super::Setup;
 use super::present_keys::PresentKeys;
 use crate::arguments::RestoreArguments;
-use crate::commands::bucket;
-use crate::commands::metadata::Metadata;
-use crate::commands::reading::{listing, next_page};
-use crate::commands::writing::{Destination, named_w};
-use crate::progress::Progress;
-use crate::saved_settings::Fitted;
 
 pub(super) struct Target {
     pub(super) destination: Arc<Destination>,
@@ -77,7 +77,7 @@ impl Target {
                 settings = fitted.map_or(defaults, |fitted| fitted.settings);
             }
         } else if let Some(fitted) = fitted {
-            bucket::restore(client, &before, &fitted, progress).await?;
+            bucket_settings::restore(client, &before, &fitted, progress).await?;
             if let Some(retention) = retention {
                 lacks_feed = !set_feed(client, bucket, &fitted, retention, progress).await?;
             }
@@ -86,11 +86,9 @@ impl Target {
             // A removal of the settings would also end the feed.
             if before.retention.is_some() {
                 let n = Some(replication);
-                bucket::confirmed(
-                    client.set_bucket_for(bucket, defaults, default_policy, n).await,
-                )?;
+                confirmed(client.set_bucket_for(bucket, defaults, default_policy, n).await)?;
             } else {
-                bucket::confirmed(client.remove_bucket_settings(bucket).await)?;
+                confirmed(client.remove_bucket_settings(bucket).await)?;
             }
             progress.note(&format!("{bucket} now has the default settings, as was saved"));
             settings = defaults;
@@ -152,7 +150,7 @@ async fn set_feed(
             Ok(false)
         }
         stored => {
-            bucket::confirmed(stored)?;
+            confirmed(stored)?;
             let time = humantime::format_duration(retention.duration());
             progress.note(&format!("{bucket} now keeps its changes for {time}, as was saved"));
             Ok(true)

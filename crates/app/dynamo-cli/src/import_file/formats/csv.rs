@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Cursor, Read as _};
 
 use anyhow::{bail, ensure};
+use dynamo_bulk::ndjson::JSON;
 
 use super::csv_doubts::Doubts;
 use super::csv_rows::{Cell, Row, Rows, width};
 use super::{Dialect, KEY_SEPARATOR, Record, Take, listed};
-use crate::ndjson::JSON;
 
 pub(super) const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The header is among this many rows and bytes at the start. No title is as long.

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use dynamo_bulk::ndjson::JSON;
 use serde::de::{self, Deserializer as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::{KEY_SEPARATOR, Record, ensure_fits, listed};
 use crate::import_file::records::RECORD_BYTES_MAX;
 use crate::import_file::shortened;
-use crate::ndjson::JSON;
 
 /// Levels of nesting, which bound the recursion. MongoDB allows 100, and DynamoDB 32.
 const DEPTH_MAX: usize = 128;

@@ -5,11 +5,11 @@ use std::io::BufRead;
 use anyhow::{Context as _, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dynamo_bulk::ndjson::{BINARY, TEXT};
 
 use super::document::{self, Fields, field, string};
 use super::{Record, Take, each};
 use crate::import_file::records::{Part, Records};
-use crate::ndjson::{BINARY, TEXT};
 use crate::output::counted;
 
 /// Reads `{"header":{…},"kvs":[{"key":…,"value":…},…]}`. etcd omits empty lists and values.

@@ -1,4 +1,4 @@
-//! The one place of this crate that reads clocks.
+//! The only module of the `dynamo` command and its bulk libraries that reads clocks.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

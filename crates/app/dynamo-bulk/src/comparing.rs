@@ -12,7 +12,7 @@ const CLOCKS_APART: Duration = Duration::from_secs(1);
 const LIFETIME_PARTS: u32 = 100;
 
 /// Whether an object has exactly these values, in any order.
-pub(super) fn same_values(expected: &[Value], found: &[SiblingReply]) -> bool {
+pub fn same_values(expected: &[Value], found: &[SiblingReply]) -> bool {
     is_permutation(
         expected.iter().map(|value| (&value.bytes, &value.content_type)),
         found.iter().map(|sibling| (&sibling.value, &sibling.content_type)),
@@ -20,10 +20,7 @@ pub(super) fn same_values(expected: &[Value], found: &[SiblingReply]) -> bool {
 }
 
 /// Whether an object has exactly these values with these expiry times, in any order.
-pub(super) fn same_versions(
-    expected: &[(Value, Option<WallTime>)],
-    found: &[SiblingReply],
-) -> bool {
+pub fn same_versions(expected: &[(Value, Option<WallTime>)], found: &[SiblingReply]) -> bool {
     is_permutation(
         expected.iter().map(|(value, expires_at)| (&value.bytes, &value.content_type, *expires_at)),
         found.iter().map(|sibling| (&sibling.value, &sibling.content_type, sibling.expires_at)),
@@ -31,7 +28,7 @@ pub(super) fn same_versions(
 }
 
 /// Whether a version has the lifetime that a bucket with this expiry gives it.
-pub(super) fn follows_expiry(sibling: &SiblingReply, expiry: Option<Duration>) -> bool {
+pub fn follows_expiry(sibling: &SiblingReply, expiry: Option<Duration>) -> bool {
     match (time_left(sibling, sibling.written_at), expiry) {
         (Some(lifetime), Some(expiry)) => {
             lifetime.abs_diff(expiry) <= CLOCKS_APART + expiry / LIFETIME_PARTS
@@ -41,7 +38,7 @@ pub(super) fn follows_expiry(sibling: &SiblingReply, expiry: Option<Duration>) -
 }
 
 /// Whether a version expires about when it would if it were written `now`.
-pub(super) fn is_fresh(sibling: &SiblingReply, expiry: Option<Duration>, now: WallTime) -> bool {
+pub fn is_fresh(sibling: &SiblingReply, expiry: Option<Duration>, now: WallTime) -> bool {
     let least = expiry.map(|expiry| expiry - expiry / LIFETIME_PARTS);
     follows_expiry(sibling, expiry) && time_left(sibling, now) >= least
 }

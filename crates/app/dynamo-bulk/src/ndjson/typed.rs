@@ -37,7 +37,7 @@ struct WrittenJson {
 }
 
 /// Reads a line. Returns `None` unless it has the field `type`.
-pub(crate) fn read_line(line: &[u8]) -> Option<anyhow::Result<(Key, Snapshot)>> {
+pub fn read_line(line: &[u8]) -> Option<anyhow::Result<(Key, Snapshot)>> {
     let is_typed = line.starts_with(b"{") && serde_json::from_slice::<Probe>(line).is_ok();
     is_typed.then(|| parse(line))
 }
@@ -54,7 +54,7 @@ fn parse(line: &[u8]) -> anyhow::Result<(Key, Snapshot)> {
 }
 
 /// Formats a line, without the line break at its end.
-pub(crate) fn write_line(key: &Key, snapshot: &Snapshot) -> String {
+pub fn write_line(key: &Key, snapshot: &Snapshot) -> String {
     let (key, key_base64) = key_fields(key);
     let json = WrittenJson { key, key_base64, snapshot: SnapshotBody::new(snapshot) };
     serde_json::to_string(&json).expect("strings and finite numbers can be written")

@@ -10,30 +10,37 @@ use dynamo_client::{
     RequestId, SiblingReply, Snapshot, UpdateError,
 };
 
-use super::reading::{read_object, read_typed};
 use crate::ndjson::Value;
+use crate::reading::{read_object, read_typed};
 use crate::retries::{ObjectError, Retries, repeat};
 use crate::typed_value::TypedValue;
 use swapping::Wanted;
 
 /// A bucket, and how to write to it.
-#[derive(Clone)]
-pub(super) struct Destination {
-    pub(super) client: Client,
-    pub(super) bucket: Bucket,
+#[derive(Debug, Clone)]
+pub struct Destination {
+    /// The connection to the target cluster.
+    pub client: Client,
+    /// The target bucket, which may be typed or linearizable.
+    pub bucket: Bucket,
     /// Requests name r and w, so that no policy of the bucket lets them end with fewer replicas. In a
     /// linearizable bucket, only listings do.
-    pub(super) r: u8,
+    pub r: u8,
     /// See [`named_w`].
-    pub(super) w: Option<u8>,
-    pub(super) patience: Duration,
+    pub w: Option<u8>,
+    /// How long a failing request is retried.
+    pub patience: Duration,
 }
 
 /// A value with its own expiry, or `None` for that of the bucket.
-pub(super) type Version = (Value, Option<Expiry>);
+pub type Version = (Value, Option<Expiry>);
 
-pub(super) enum Outcome {
+/// What a successful write did to its key.
+#[derive(Debug)]
+pub enum Outcome {
+    /// The key now holds the value.
     Written,
+    /// The key already held the value, or held another value that had to be kept.
     Unchanged,
     /// The value's deadline has passed, so the key stays as it is.
     Expired,
@@ -41,13 +48,13 @@ pub(super) enum Outcome {
 
 /// The w for writes to name. If N is 1 they are strict instead: a named 1 would also hold for the replica
 /// sets that have grown already.
-pub(super) fn named_w(w: u8, n: Replication) -> Option<u8> {
+pub fn named_w(w: u8, n: Replication) -> Option<u8> {
     (n.get() > 1).then_some(w)
 }
 
 impl Destination {
     /// Gives an object exactly these versions, unless `is_equal` says that it has them already.
-    pub(super) async fn replace(
+    pub async fn replace(
         &self,
         key: &Key,
         versions: Vec<Version>,
@@ -63,7 +70,7 @@ impl Destination {
 
     /// Gives a key of a typed bucket this value. With `compares`, it reads the key first, and leaves
     /// an equal value alone.
-    pub(super) async fn replace_typed(
+    pub async fn replace_typed(
         &self,
         key: &Key,
         value: &TypedValue,
@@ -77,7 +84,7 @@ impl Destination {
 
     /// Counts only the key's own replicas, as a linearizable bucket always does. A fallback would
     /// report a key as absent, or return an old hint.
-    pub(super) async fn read(&self, key: &Key) -> Result<Object, GetError> {
+    pub async fn read(&self, key: &Key) -> Result<Object, GetError> {
         let get = || {
             let get = read_object(&self.client, &self.bucket, key, self.r);
             if self.bucket.is_linearizable() { get } else { get.strict() }
@@ -86,7 +93,7 @@ impl Destination {
     }
 
     /// Like [`Self::read`], for a typed value.
-    pub(super) async fn read_typed(&self, key: &Key) -> Result<Option<Snapshot>, UpdateError> {
+    pub async fn read_typed(&self, key: &Key) -> Result<Option<Snapshot>, UpdateError> {
         let read = || {
             let read = read_typed(&self.client, &self.bucket, key, self.r);
             if self.bucket.is_linearizable() { read } else { read.strict() }
@@ -96,7 +103,7 @@ impl Destination {
 
     /// Replaces what `context` has seen. Without one, the versions stand beside those of the object.
     /// A linearizable bucket takes one version, which replaces any value.
-    pub(super) async fn write(
+    pub async fn write(
         &self,
         key: &Key,
         versions: Vec<Version>,
@@ -113,7 +120,7 @@ impl Destination {
     }
 
     /// Writes an object of a linearizable bucket; with `keeps_value`, only if the key is absent.
-    pub(super) async fn write_linearizable(
+    pub async fn write_linearizable(
         &self,
         key: &Key,
         versions: &[Version],
@@ -124,7 +131,7 @@ impl Destination {
     }
 
     /// The key's home checks `keeps_value` and writes in one step.
-    pub(super) async fn write_typed(
+    pub async fn write_typed(
         &self,
         key: &Key,
         value: &TypedValue,

@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use dynamo_client::{Bucket, Client, Get, Key, List, ListError, SiblingReply, Snapshot, Update};
 use tokio::task::JoinHandle;
 
-use crate::output;
 use crate::retries::{ObjectError, RequestError as _, Retries, repeat};
+use crate::text::harmless;
 use crate::typed_value::memory_of;
 
 /// Bytes of the objects that are read at once: half of what a node lets wait for one client.
@@ -18,16 +18,19 @@ const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 const FIRST_GUESS_BYTES: usize = 1 << 20;
 
 /// How to read.
-#[derive(Clone, Copy)]
-pub(super) struct ReadOptions {
+#[derive(Debug, Clone, Copy)]
+pub struct ReadOptions {
     /// Always named, because a get without it may follow the bucket's policy and ask one replica.
-    pub(super) r: u8,
-    pub(super) concurrency: u16,
-    pub(super) patience: Duration,
+    pub r: u8,
+    /// The maximum number of concurrent gets.
+    pub concurrency: u16,
+    /// How long a failing request is retried.
+    pub patience: Duration,
 }
 
 /// What a bucket holds under a key.
-pub(super) enum Found {
+#[derive(Debug)]
+pub enum Found {
     /// At least one sibling.
     Object(Vec<SiblingReply>),
     /// The value of a key in a typed bucket.
@@ -37,7 +40,8 @@ pub(super) enum Found {
 }
 
 /// The objects of a bucket in the order of its listing, so that equal buckets give equal files.
-pub(super) struct Reading {
+#[derive(Debug)]
+pub struct Reading {
     client: Client,
     bucket: Bucket,
     options: ReadOptions,
@@ -52,36 +56,28 @@ pub(super) struct Reading {
 }
 
 /// A page of a listing that is fetched in the background.
-pub(super) struct NextPage(JoinHandle<PageResult>);
+#[derive(Debug)]
+pub struct NextPage(JoinHandle<PageResult>);
 
 /// `None` if the key was deleted or has expired since the listing.
 type ReadResult = Result<Option<Found>, ObjectError>;
 type PageResult = Result<Option<(Vec<Key>, List)>, ListError>;
 
 impl NextPage {
-    pub(super) fn of(list: List, patience: Duration) -> Self {
+    /// Starts to fetch the next page of `list`, and retries for as long as `patience`.
+    pub fn of(list: List, patience: Duration) -> Self {
         Self(tokio::spawn(next_page(list, patience)))
     }
 }
 
 impl Reading {
     /// Reads the objects of a bucket's listing, from this page on.
-    pub(super) fn new(
-        client: &Client,
-        bucket: &Bucket,
-        page: NextPage,
-        options: ReadOptions,
-    ) -> Self {
+    pub fn new(client: &Client, bucket: &Bucket, page: NextPage, options: ReadOptions) -> Self {
         Self { page: Some(page), ..Self::of_keys(client, bucket, Vec::new(), options) }
     }
 
     /// Reads these keys, in their order.
-    pub(super) fn of_keys(
-        client: &Client,
-        bucket: &Bucket,
-        keys: Vec<Key>,
-        options: ReadOptions,
-    ) -> Self {
+    pub fn of_keys(client: &Client, bucket: &Bucket, keys: Vec<Key>, options: ReadOptions) -> Self {
         Self {
             client: client.clone(),
             bucket: bucket.clone(),
@@ -95,12 +91,12 @@ impl Reading {
     }
 
     /// Counts only a key's own replicas, as a linearizable bucket always does.
-    pub(super) fn strict(self) -> Self {
+    pub fn strict(self) -> Self {
         Self { is_strict: !self.bucket.is_linearizable(), ..self }
     }
 
     /// Passes over the keys that have no value.
-    pub(super) async fn next(&mut self) -> anyhow::Result<Option<(Key, Found)>> {
+    pub async fn next(&mut self) -> anyhow::Result<Option<(Key, Found)>> {
         while let Some((key, found)) = self.next_key().await? {
             if let Some(found) = found {
                 return Ok(Some((key, found)));
@@ -110,7 +106,7 @@ impl Reading {
     }
 
     /// The next key, with `None` if it has no value.
-    pub(super) async fn next_key(&mut self) -> anyhow::Result<Option<(Key, Option<Found>)>> {
+    pub async fn next_key(&mut self) -> anyhow::Result<Option<(Key, Option<Found>)>> {
         self.begin_reads().await?;
         let Some((key, read)) = self.reads.pop_front() else { return Ok(None) };
         let mut object = read.await?;
@@ -119,7 +115,7 @@ impl Reading {
         if object.as_ref().is_err_and(|error| !error.is_refusal()) {
             object = repeat(self.options.patience, || self.get(&key)).await;
         }
-        let name = || format!("{}/{}", self.bucket, output::harmless(key.as_bytes()));
+        let name = || format!("{}/{}", self.bucket, harmless(key.as_bytes()));
         let found = match object.map_err(|error| error.in_bucket(&self.bucket)) {
             Ok(found) => {
                 let bytes = found.as_ref().map_or(0, Found::bytes);
@@ -184,23 +180,19 @@ impl Found {
 }
 
 /// A get that waits for `r` replicas. A linearizable bucket takes no r: it always needs a majority.
-pub(super) fn read_object(client: &Client, bucket: &Bucket, key: &Key, r: u8) -> Get {
+pub fn read_object(client: &Client, bucket: &Bucket, key: &Key, r: u8) -> Get {
     let get = client.get(bucket, key);
     if bucket.is_linearizable() { get } else { get.r(r) }
 }
 
 /// Like [`read_object`], for a typed value.
-pub(super) fn read_typed(
-    client: &Client,
-    bucket: &Bucket,
-    key: &Key,
-    r: u8,
-) -> Update<Option<Snapshot>> {
+pub fn read_typed(client: &Client, bucket: &Bucket, key: &Key, r: u8) -> Update<Option<Snapshot>> {
     let read = client.typed(bucket, key).read();
     if bucket.is_linearizable() { read } else { read.r(r) }
 }
 
-pub(super) fn listing(client: &Client, bucket: &Bucket, after: Option<Key>, r: Option<u8>) -> List {
+/// A listing that starts behind the key `after`. Without `r`, the bucket's default applies.
+pub fn listing(client: &Client, bucket: &Bucket, after: Option<Key>, r: Option<u8>) -> List {
     let mut list = client.list(bucket);
     if let Some(key) = after {
         list = list.after(key);
@@ -212,7 +204,7 @@ pub(super) fn listing(client: &Client, bucket: &Bucket, after: Option<Key>, r: O
 }
 
 /// Returns the next keys and the rest of the listing, or `None` at its end.
-pub(super) async fn next_page(mut list: List, patience: Duration) -> PageResult {
+pub async fn next_page(mut list: List, patience: Duration) -> PageResult {
     let mut retries = Retries::new(patience);
     loop {
         match list.next_page().await {

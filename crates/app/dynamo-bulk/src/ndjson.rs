@@ -14,7 +14,7 @@
 //!
 //! [`read_line`] gives back exactly what [`write_line`] was given, byte for byte.
 
-pub(crate) mod typed;
+pub mod typed;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

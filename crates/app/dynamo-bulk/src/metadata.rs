@@ -3,7 +3,7 @@
 //! Each node answers these requests from its own state, which is stale during a network partition.
 //! A settings change is acknowledged once a majority has stored it, so a value on which a majority
 //! agrees is at least that new. Taking the highest version would be wrong, because nodes report
-//! removed settings as version 0. [`voters`] extends this rule to joining nodes.
+//! removed settings as version 0. `voters` extends this rule to joining nodes.
 
 mod voters;
 
@@ -17,32 +17,36 @@ use dynamo_client::{
 };
 use tokio::task::JoinSet;
 
-use crate::backup::manifest::SavedRevocation;
 use crate::retries::{RequestError, Retries, SHORT_PATIENCE, repeat};
-use crate::{clock, output};
+use crate::saved_revocation::SavedRevocation;
+use crate::{clock, report};
 use voters::{Replies, View, Voters};
 
 /// A revocation is acknowledged without a majority, so slower members get this long to report theirs.
 const REVOCATIONS_GRACE: Duration = Duration::from_secs(1);
 
-pub(super) struct Metadata {
+/// Reads cluster metadata on which a majority of the members agrees.
+#[derive(Debug)]
+pub struct Metadata {
     /// The cluster as a majority saw it when the command began.
-    pub(super) cluster: ClusterView,
+    pub cluster: ClusterView,
     voters: Mutex<Voters>,
     poller: Poller,
 }
 
-pub(super) struct Revocations {
+/// The revoked certificates, by how many members know them.
+#[derive(Debug)]
+pub struct Revocations {
     /// Those that any member has reported.
-    pub(super) known: Vec<SavedRevocation>,
+    pub known: Vec<SavedRevocation>,
     /// Those that a majority has reported.
-    pub(super) in_force: Vec<SavedRevocation>,
+    pub in_force: Vec<SavedRevocation>,
 }
 
 impl Metadata {
     /// If the operator has lowered `quorum` to 1 or below a majority of N, the members that reply
     /// are enough, with a warning, once a few seconds have passed without a majority.
-    pub(super) async fn discover(
+    pub async fn discover(
         client: &Client,
         quorum: Option<u8>,
         patience: Duration,
@@ -69,7 +73,7 @@ impl Metadata {
     }
 
     /// Fails unless N is still that of [`Self::cluster`], from which the command derived its r and w.
-    pub(super) async fn ensure_same_replication(&self) -> anyhow::Result<()> {
+    pub async fn ensure_same_replication(&self) -> anyhow::Result<()> {
         let before = self.cluster.replication;
         let ask = |client: Client, node| async move {
             client.cluster_at(node).await.map(|view| view.replication)
@@ -89,7 +93,7 @@ impl Metadata {
     }
 
     /// A bucket's settings, with r and w for the N of [`Self::cluster`].
-    pub(super) async fn settings(&self, bucket: &Bucket) -> anyhow::Result<BucketDetails> {
+    pub async fn settings(&self, bucket: &Bucket) -> anyhow::Result<BucketDetails> {
         let n = Some(self.cluster.replication);
         let ask = |client: Client, node| {
             let bucket = bucket.clone();
@@ -100,7 +104,7 @@ impl Metadata {
     }
 
     /// The buckets that have their own settings.
-    pub(super) async fn configured_buckets(&self) -> anyhow::Result<Vec<Bucket>> {
+    pub async fn configured_buckets(&self) -> anyhow::Result<Vec<Bucket>> {
         let ask = |client: Client, node| async move {
             let all = client.all_bucket_details_at(node, None).await?;
             Ok(BTreeSet::from_iter(all.into_iter().map(|details| details.bucket)))
@@ -121,7 +125,8 @@ impl Metadata {
         Ok(buckets)
     }
 
-    pub(super) async fn revocations(&self) -> anyhow::Result<Revocations> {
+    /// Collects the revocations of a majority, and of any other members that reply soon afterwards.
+    pub async fn revocations(&self) -> anyhow::Result<Revocations> {
         let ask = |client: Client, node| async move {
             match client.revocations_at(node).await {
                 // A node of an earlier format is a member, so nothing can have been revoked.
@@ -194,6 +199,7 @@ impl Metadata {
     }
 }
 
+#[derive(Debug)]
 struct Poller {
     client: Client,
     patience: Duration,
@@ -269,7 +275,7 @@ impl Poller {
                 retries.after(error).await?;
             } else if self.warning.is_completed() || before_minority.after(error).await.is_err() {
                 self.warning.call_once(|| {
-                    output::note(
+                    report::note(
                         "warning: no majority of the members gave the same answer, so bucket \
                          settings and revocations may be stale",
                     );

@@ -11,16 +11,16 @@ use thiserror::Error;
 use crate::clock;
 
 /// How long `import` and `export` repeat a request: enough to notice that a node is down.
-pub(crate) const SHORT_PATIENCE: Duration = Duration::from_secs(5);
+pub const SHORT_PATIENCE: Duration = Duration::from_secs(5);
 /// How long `backup` and `restore` repeat a request: enough for the restart of a node.
-pub(crate) const LONG_PATIENCE: Duration = Duration::from_secs(60);
+pub const LONG_PATIENCE: Duration = Duration::from_secs(60);
 
 const FIRST_PAUSE: Duration = Duration::from_millis(300);
 /// A longer pause would only delay the command after the cluster has recovered.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The error of a request.
-pub(crate) trait RequestError {
+pub trait RequestError {
     /// Whether the request is invalid, so that no further attempt would end differently.
     fn is_refusal(&self) -> bool;
 }
@@ -63,27 +63,38 @@ impl RequestError for UpdateError {
 
 /// Why a key of a plain or a typed bucket could not be read or written.
 #[derive(Debug, Error)]
-pub(crate) enum ObjectError {
+pub enum ObjectError {
+    /// A get failed.
     #[error(transparent)]
     Get(#[from] GetError),
+    /// A put failed.
     #[error(transparent)]
     Put(#[from] PutError),
+    /// A request for a typed value failed.
     #[error(transparent)]
     Update(#[from] UpdateError),
+    /// Too few replicas of a key in a linearizable bucket answered.
     #[error(
         "a linearizable bucket needs a majority of the key's replicas, and {reached} of the {needed} \
          needed answered; `dynamo cluster health` shows which nodes are missing"
     )]
-    NoMajority { reached: u8, needed: u8 },
+    NoMajority {
+        /// The replicas that answered.
+        reached: u8,
+        /// The size of a majority.
+        needed: u8,
+    },
+    /// The saved object has this many siblings, but its bucket is linearizable.
     #[error("it has {0} siblings, but a linearizable bucket holds one value; merge them first")]
     Siblings(usize),
+    /// Conditional writes kept losing to other clients until the retries ran out.
     #[error("other clients keep changing the key; stop them, and repeat the command")]
     Contended,
 }
 
 impl ObjectError {
     /// The error of a put, or of commands that change a typed value.
-    pub(crate) fn of_write(&self) -> Option<&PutError> {
+    pub fn of_write(&self) -> Option<&PutError> {
         match self {
             Self::Put(error) | Self::Update(UpdateError::Write(error)) => Some(error),
             _ => None,
@@ -91,7 +102,7 @@ impl ObjectError {
     }
 
     /// Names the reason if a linearizable bucket lacks replicas, since no lower r or w would help.
-    pub(crate) fn in_bucket(self, bucket: &Bucket) -> Self {
+    pub fn in_bucket(self, bucket: &Bucket) -> Self {
         match self {
             Self::Get(GetError::NotEnoughReplicas { reached, needed })
             | Self::Put(PutError::NotEnoughReplicas { reached, needed })
@@ -117,7 +128,8 @@ impl RequestError for ObjectError {
 }
 
 /// The repetitions of one request.
-pub(crate) struct Retries {
+#[derive(Debug)]
+pub struct Retries {
     patience: Duration,
     first_failure: Option<Instant>,
     pause: Duration,
@@ -125,12 +137,12 @@ pub(crate) struct Retries {
 
 impl Retries {
     /// No attempt begins later than `patience` after the first failure.
-    pub(crate) fn new(patience: Duration) -> Self {
+    pub fn new(patience: Duration) -> Self {
         Self { patience, first_failure: None, pause: FIRST_PAUSE }
     }
 
     /// Waits until the next attempt is due. Returns `error` if there shall be none.
-    pub(crate) async fn after<E: RequestError>(&mut self, error: E) -> Result<(), E> {
+    pub async fn after<E: RequestError>(&mut self, error: E) -> Result<(), E> {
         let now = clock::now();
         let failing_for = now - *self.first_failure.get_or_insert(now);
         if error.is_refusal() || failing_for + self.pause > self.patience {
@@ -143,7 +155,7 @@ impl Retries {
 }
 
 /// Repeats a request that changes nothing.
-pub(crate) async fn repeat<T, E: RequestError, F: IntoFuture<Output = Result<T, E>>>(
+pub async fn repeat<T, E: RequestError, F: IntoFuture<Output = Result<T, E>>>(
     patience: Duration,
     mut request: impl FnMut() -> F,
 ) -> Result<T, E> {

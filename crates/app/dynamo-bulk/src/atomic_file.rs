@@ -7,13 +7,14 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use crate::saved_settings::SavedSettings;
-use crate::{clock, output};
+use crate::{clock, report};
 
 /// No line of settings is longer.
 const SETTINGS_BYTES_MAX: u64 = 1024;
 
 /// A file that will replace another. Dropping it removes it.
-pub(crate) struct Replacement {
+#[derive(Debug)]
+pub struct Replacement {
     file: File,
     partial: Option<PathBuf>,
     target: PathBuf,
@@ -21,7 +22,7 @@ pub(crate) struct Replacement {
 
 /// Opens the destination of an export. Pipes, devices and open descriptors cannot be replaced, and
 /// are written directly.
-pub(crate) fn create(path: &Path) -> io::Result<(File, Option<Replacement>)> {
+pub fn create(path: &Path) -> io::Result<(File, Option<Replacement>)> {
     let is_descriptor = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"]
         .iter()
         .any(|name| path.starts_with(name));
@@ -47,7 +48,7 @@ pub(crate) fn create(path: &Path) -> io::Result<(File, Option<Replacement>)> {
         (Ok(replacement), Some(earlier)) => {
             if let Err(error) = fchown(&replacement.file, Some(earlier.uid()), Some(earlier.gid()))
             {
-                output::note(&format!("warning: cannot keep the file's owner and group: {error}"));
+                report::note(&format!("warning: cannot keep the file's owner and group: {error}"));
             }
             replacement.file.set_permissions(earlier.permissions())?;
             replacement
@@ -68,7 +69,7 @@ pub(crate) fn create(path: &Path) -> io::Result<(File, Option<Replacement>)> {
 
 impl Replacement {
     /// Whether the file to be replaced holds anything but a line of settings.
-    pub(crate) fn would_lose_objects(&self) -> bool {
+    pub fn would_lose_objects(&self) -> bool {
         let Ok(found) = fs::metadata(&self.target) else { return false };
         let is_settings = |text: Vec<u8>| SavedSettings::read(&text).is_some();
         match found.len() {
@@ -79,7 +80,7 @@ impl Replacement {
     }
 
     /// Replaces the file durably.
-    pub(crate) fn commit(mut self) -> io::Result<()> {
+    pub fn commit(mut self) -> io::Result<()> {
         self.file.sync_all()?;
         // From here on the export is complete, and no failure may remove it.
         if let Some(partial) = self.partial.take()
@@ -87,7 +88,7 @@ impl Replacement {
         {
             // Some files can be written but not replaced, such as one mounted into a container.
             overwrite(&partial, &self.target).inspect_err(|_| {
-                output::note(&format!("the new content is in {}", partial.display()));
+                report::note(&format!("the new content is in {}", partial.display()));
             })?;
             return fs::remove_file(partial);
         }
@@ -95,7 +96,7 @@ impl Replacement {
     }
 
     /// Keeps both files, and returns the path of the new one.
-    pub(crate) fn keep_beside(mut self) -> io::Result<PathBuf> {
+    pub fn keep_beside(mut self) -> io::Result<PathBuf> {
         self.target.add_extension("incomplete");
         let path = self.target.clone();
         self.commit().map(|()| path)
@@ -107,7 +108,7 @@ impl Drop for Replacement {
         if let Some(partial) = &self.partial
             && let Err(error) = fs::remove_file(partial)
         {
-            output::note(&format!("warning: cannot remove {}: {error}", partial.display()));
+            report::note(&format!("warning: cannot remove {}: {error}", partial.display()));
         }
     }
 }

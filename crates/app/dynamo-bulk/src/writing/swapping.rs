@@ -6,7 +6,7 @@
 use dynamo_client::{Condition, Expiry, Key, PutError, Version};
 
 use super::{Destination, Outcome};
-use crate::commands::comparing::same_values;
+use crate::comparing::same_values;
 use crate::ndjson::Value;
 use crate::retries::{ObjectError, Retries, repeat};
 use crate::typed_value::TypedValue;

@@ -24,8 +24,10 @@ pub struct TypedValue {
 
 /// When a value expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Deadline {
+pub enum Deadline {
+    /// The value does not expire.
     Never,
+    /// An absolute time, as exports and backups store it.
     At(WallTime),
     /// The end of a time to live. It is written as the time that is left, so that no difference
     /// between the clocks of the source, this machine and the cluster can move it.
@@ -40,7 +42,7 @@ impl From<Snapshot> for TypedValue {
 
 impl TypedValue {
     /// Of members or fields with one name, the last counts.
-    pub(crate) fn new(mut contents: Contents, deadline: Deadline) -> Self {
+    pub fn new(mut contents: Contents, deadline: Deadline) -> Self {
         fn distinct<K: Ord, V>(pairs: &mut Vec<(K, V)>) {
             let mut last = BTreeMap::new();
             last.extend(pairs.drain(..));
@@ -61,12 +63,13 @@ impl TypedValue {
         Self { contents, deadline }
     }
 
-    pub(crate) fn contents(&self) -> &Contents {
+    /// The contents, sorted as a cluster returns them and without duplicates.
+    pub fn contents(&self) -> &Contents {
         &self.contents
     }
 
     /// The expiry to write now; `None` if the deadline has passed.
-    pub(crate) fn expiry(&self) -> Option<Expiry> {
+    pub fn expiry(&self) -> Option<Expiry> {
         match self.deadline {
             Deadline::Never => Some(Expiry::Never),
             Deadline::At(moment) => (moment > clock::wall()).then_some(Expiry::At(moment)),
@@ -78,7 +81,7 @@ impl TypedValue {
     }
 
     /// Whether a key that expires at this moment, or never, has the value's deadline.
-    pub(crate) fn has_deadline(&self, expires_at: Option<WallTime>) -> bool {
+    pub fn has_deadline(&self, expires_at: Option<WallTime>) -> bool {
         let apart = |one: WallTime, other: WallTime| Duration::from_micros(one.0.abs_diff(other.0));
         match (self.deadline, expires_at) {
             (Deadline::Never, found) => found.is_none(),
@@ -93,13 +96,13 @@ impl TypedValue {
     }
 
     /// Whether a key holds this value already.
-    pub(crate) fn is_held_by(&self, found: &Snapshot) -> bool {
+    pub fn is_held_by(&self, found: &Snapshot) -> bool {
         self.contents == found.contents && self.has_deadline(found.expires_at)
     }
 }
 
 /// About how much memory contents take.
-pub(crate) fn memory_of(contents: &Contents) -> usize {
+pub fn memory_of(contents: &Contents) -> usize {
     fn sum<T>(entries: &[T], bytes: impl Fn(&T) -> usize) -> usize {
         entries.iter().map(|entry| ENTRY_OVERHEAD_BYTES + bytes(entry)).sum()
     }

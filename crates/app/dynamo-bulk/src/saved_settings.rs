@@ -17,13 +17,15 @@ pub struct SavedSettings {
 
 /// Saved settings, adapted to a cluster.
 #[derive(Debug)]
-pub(crate) struct Fitted {
-    pub(crate) settings: BucketSettings,
-    pub(crate) policy: BucketPolicy,
+pub struct Fitted {
+    /// The settings, with r and w translated to the cluster's N.
+    pub settings: BucketSettings,
+    /// The saved policy, as far as the bucket accepts it.
+    pub policy: BucketPolicy,
     /// The N to which r and w now refer.
-    pub(crate) n: Replication,
+    pub n: Replication,
     /// Tells the operator that settings have changed, or that r and w may have another meaning.
-    pub(crate) warning: Option<String>,
+    pub warning: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -34,23 +36,26 @@ struct Line<T> {
 }
 
 impl SavedSettings {
-    pub(crate) fn new(settings: BucketSettings, policy: BucketPolicy, n: Replication) -> Self {
+    /// `n` is the replication factor of the cluster that the settings come from.
+    pub fn new(settings: BucketSettings, policy: BucketPolicy, n: Replication) -> Self {
         Self { settings, policy, replication: Some(n) }
     }
 
-    pub(crate) fn replication(self) -> Option<Replication> {
+    /// The N of the source cluster. Files of releases up to 0.1.1 do not record it.
+    pub fn replication(self) -> Option<Replication> {
         self.replication
     }
 
     /// Reads a line of an export. Returns `None` if it is not a line of settings.
-    pub(crate) fn read(line: &[u8]) -> Option<serde_json::Result<Self>> {
+    pub fn read(line: &[u8]) -> Option<serde_json::Result<Self>> {
         let is_settings =
             line.starts_with(b"{") && serde_json::from_slice::<Line<IgnoredAny>>(line).is_ok();
         is_settings.then(|| serde_json::from_slice(line))
     }
 
-    /// Like [`fit`](Self::fit), but a linearizable bucket takes only the expiry and the SLA.
-    pub(crate) fn fit_for(self, bucket: &Bucket, n: Replication) -> Fitted {
+    /// The settings that have the same meaning with `n` replicas. A linearizable bucket takes only
+    /// the expiry and the SLA.
+    pub fn fit_for(self, bucket: &Bucket, n: Replication) -> Fitted {
         let fitted = self.fit(n);
         if !bucket.is_linearizable() {
             return fitted;
@@ -93,7 +98,8 @@ impl SavedSettings {
 }
 
 impl Fitted {
-    pub(crate) fn is_in_force(&self, bucket: &BucketDetails) -> bool {
+    /// Whether the bucket already has these settings and this policy.
+    pub fn is_in_force(&self, bucket: &BucketDetails) -> bool {
         (self.settings, self.policy) == (bucket.settings, bucket.policy)
     }
 }

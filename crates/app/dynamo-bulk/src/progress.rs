@@ -1,0 +1,78 @@
+//! Counts the finished items of a bulk operation, and limits how many problems it reports.
+
+use std::time::{Duration, Instant};
+
+use crate::clock;
+use crate::report::{self, ProgressDisplay};
+use crate::text::harmless;
+
+/// Problems that are reported: as many as fit on a screen. Commands count the others.
+const PROBLEMS_SHOWN_MAX: u64 = 20;
+
+/// Counts finished items, and passes each step to the display of the [reporter](crate::report).
+#[derive(Debug)]
+pub struct Progress {
+    display: Option<Box<dyn ProgressDisplay>>,
+    done: u64,
+    problems: u64,
+    began: Instant,
+}
+
+impl Progress {
+    /// Starts at zero. `total` is the number of items, if it is known.
+    #[must_use]
+    pub fn new(what: &'static str, total: Option<u64>) -> Self {
+        let display = report::start_progress(what, total);
+        Self { display, done: 0, problems: 0, began: clock::now() }
+    }
+
+    /// Counts one more item.
+    pub fn step(&mut self) {
+        self.done += 1;
+        if let Some(display) = &mut self.display {
+            display.step();
+        }
+    }
+
+    /// Reports a message without disturbing the display.
+    pub fn note(&self, text: &str) {
+        if let Some(display) = &self.display {
+            display.note(text);
+        }
+    }
+
+    /// Reports a problem with one item, unless too many were reported already.
+    pub fn problem(&mut self, text: &str) {
+        self.problems += 1;
+        if self.problems <= PROBLEMS_SHOWN_MAX {
+            self.note(&harmless(text));
+        }
+    }
+
+    /// The number of finished items.
+    #[must_use]
+    pub fn done(&self) -> u64 {
+        self.done
+    }
+
+    /// Finished items per second, since the start.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
+    pub fn rate(&self) -> f64 {
+        let seconds = self.elapsed().as_secs_f64();
+        if seconds > 0.0 { self.done as f64 / seconds } else { 0.0 }
+    }
+
+    /// The time since the start.
+    #[must_use]
+    pub fn elapsed(&self) -> Duration {
+        clock::now() - self.began
+    }
+
+    /// Removes the display.
+    pub fn finish(&self) {
+        if let Some(display) = &self.display {
+            display.finish();
+        }
+    }
+}
