@@ -55,7 +55,7 @@ const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http", "dynamo
 const SEAM: &[&str] = &["dynamo-membership", "dynamo-config", "dynamo-overview", "dynamo-service"];
 const BENCH: &[&str] = &["dynamo-bench"];
 /// The libraries behind the bulk commands of `dynamo-cli`.
-const BULK: &[&str] = &["dynamo-bulk"];
+const BULK: &[&str] = &["dynamo-bulk", "dynamo-backup"];
 /// Checks may use everything.
 const ALL: &[&[&str]] = &[
     MODEL,
@@ -78,7 +78,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments", "dynamo-perf"],
 ];
 
-const TABLE: [Row; 39] = [
+const TABLE: [Row; 40] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -123,6 +123,7 @@ const TABLE: [Row; 39] = [
     row("app", "dynamo-testbed", &[MODEL, CLIENT, BENCH]),
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
     row("app", "dynamo-bulk", &[TYPES, CLIENT, JSON]),
+    row("app", "dynamo-backup", &[TYPES, TEXT, TLS, CLIENT, JSON, &["dynamo-bulk"]]),
     row(
         "app",
         "dynamo-cli",

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use crate::saved_settings::SavedSettings;
-use crate::{clock, report};
+use crate::{clock, reporter};
 
 /// No line of settings is longer.
 const SETTINGS_BYTES_MAX: u64 = 1024;
@@ -48,7 +48,9 @@ pub fn create(path: &Path) -> io::Result<(File, Option<Replacement>)> {
         (Ok(replacement), Some(earlier)) => {
             if let Err(error) = fchown(&replacement.file, Some(earlier.uid()), Some(earlier.gid()))
             {
-                report::note(&format!("warning: cannot keep the file's owner and group: {error}"));
+                reporter::note(&format!(
+                    "warning: cannot keep the file's owner and group: {error}"
+                ));
             }
             replacement.file.set_permissions(earlier.permissions())?;
             replacement
@@ -88,7 +90,7 @@ impl Replacement {
         {
             // Some files can be written but not replaced, such as one mounted into a container.
             overwrite(&partial, &self.target).inspect_err(|_| {
-                report::note(&format!("the new content is in {}", partial.display()));
+                reporter::note(&format!("the new content is in {}", partial.display()));
             })?;
             return fs::remove_file(partial);
         }
@@ -108,7 +110,7 @@ impl Drop for Replacement {
         if let Some(partial) = &self.partial
             && let Err(error) = fs::remove_file(partial)
         {
-            report::note(&format!("warning: cannot remove {}: {error}", partial.display()));
+            reporter::note(&format!("warning: cannot remove {}: {error}", partial.display()));
         }
     }
 }

@@ -7,8 +7,8 @@
 //! - **Saved data.** [`ndjson`] is the export format. [`typed_value`], [`saved_settings`] and
 //!   [`saved_revocation`] are the other things that files hold. [`comparing`] checks saved values
 //!   against the cluster's, and [`atomic_file`] replaces a file safely.
-//! - **Messages.** Nothing here prints. [`report`] and [`progress`] pass messages to the program's
-//!   [`Reporter`](report::Reporter), and [`text`] helps to format them.
+//! - **Messages.** Nothing here prints. [`reporter`] and [`progress`] pass messages to the program's
+//!   [`Reporter`](reporter::Reporter), and [`text`] helps to format them.
 
 pub mod atomic_file;
 pub mod bucket_settings;
@@ -18,7 +18,7 @@ pub mod metadata;
 pub mod ndjson;
 pub mod progress;
 pub mod reading;
-pub mod report;
+pub mod reporter;
 pub mod retries;
 pub mod saved_revocation;
 pub mod saved_settings;

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::retries::{RequestError, Retries, SHORT_PATIENCE, repeat};
 use crate::saved_revocation::SavedRevocation;
-use crate::{clock, report};
+use crate::{clock, reporter};
 use voters::{Replies, View, Voters};
 
 /// A revocation is acknowledged without a majority, so slower members get this long to report theirs.
@@ -275,7 +275,7 @@ impl Poller {
                 retries.after(error).await?;
             } else if self.warning.is_completed() || before_minority.after(error).await.is_err() {
                 self.warning.call_once(|| {
-                    report::note(
+                    reporter::note(
                         "warning: no majority of the members gave the same answer, so bucket \
                          settings and revocations may be stale",
                     );

@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use crate::clock;
-use crate::report::{self, ProgressDisplay};
+use crate::reporter::{self, ProgressDisplay};
 use crate::text::harmless;
 
 /// Problems that are reported: as many as fit on a screen. Commands count the others.
 const PROBLEMS_SHOWN_MAX: u64 = 20;
 
-/// Counts finished items, and passes each step to the display of the [reporter](crate::report).
+/// Counts finished items, and passes each step to the display of the [reporter](crate::reporter).
 #[derive(Debug)]
 pub struct Progress {
     display: Option<Box<dyn ProgressDisplay>>,
@@ -22,7 +22,7 @@ impl Progress {
     /// Starts at zero. `total` is the number of items, if it is known.
     #[must_use]
     pub fn new(what: &'static str, total: Option<u64>) -> Self {
-        let display = report::start_progress(what, total);
+        let display = reporter::start_progress(what, total);
         Self { display, done: 0, problems: 0, began: clock::now() }
     }
 

@@ -20,12 +20,11 @@ use dynamo_client::{
     Replication,
 };
 
-pub use crate::backup::folder::Location;
-pub use crate::s3::S3Url;
 pub use backups::{
     BackupArguments, BackupsArguments, PruneBackupsArguments, ReadArguments, RestoreArguments,
 };
 pub use conditions::ConditionArguments;
+pub use dynamo_backup::{Location, S3Url};
 pub use imports::{
     ExportArguments, ImportArguments, Origin, SourceArguments, TableArguments, VerifyArguments,
 };

@@ -1,6 +1,5 @@
 //! The commands, one module for each kind.
 
-mod backup;
 mod backups;
 mod bucket;
 mod change;
@@ -16,9 +15,7 @@ mod linearizable;
 mod list;
 mod names;
 mod object;
-mod prune_backups;
 mod resizing;
-mod restore;
 mod revocations;
 mod transfers;
 mod typed;
@@ -61,9 +58,9 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
         Command::Backups(arguments) => return backups::list(arguments).await,
-        Command::PruneBackups(arguments) => return prune_backups::run(arguments).await,
-        Command::Backup(arguments) => backup::prepare(arguments)?,
-        Command::Restore(arguments) if arguments.check => return restore::check(arguments).await,
+        Command::PruneBackups(arguments) => return backups::prune(arguments).await,
+        Command::Backup(arguments) => backups::prepare(arguments)?,
+        Command::Restore(arguments) if arguments.check => return backups::check(arguments).await,
         _ => {}
     }
     let home = std::env::var_os("HOME").map(PathBuf::from);
@@ -130,8 +127,8 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Import(arguments) => import::import(&client, arguments).await,
         Command::Export(arguments) => export::export(&client, arguments).await,
         Command::Verify(arguments) => verify::verify(&client, arguments).await,
-        Command::Backup(arguments) => backup::backup(&client, arguments).await,
-        Command::Restore(arguments) => restore::restore(&client, &arguments).await,
+        Command::Backup(arguments) => backups::backup(&client, &arguments).await,
+        Command::Restore(arguments) => backups::restore(&client, &arguments).await,
         Command::Backups(_)
         | Command::PruneBackups(_)
         | Command::Bench(_)

@@ -6,15 +6,12 @@
 //! - [`ndjson`] is the format of `import`, `export` and `verify`. [`import_file`] reads such a file.
 //! - [`import_source`] opens what `import` and `verify` read, and checks the files of other stores.
 //!   [`redis_source`] reads a Redis server instead, as [`typed_value`]s.
-//! - `backup` is the format of `backup` and `restore`. Both formats hold [`saved_settings`].
-//! - `s3` reaches the server that holds a backup.
 //! - [`help`] writes shell completions and man pages.
 //! - [`output`] prints results and messages. [`progress`] shows the progress of long commands.
 //!
 //! Everything about the cluster itself is asked through `dynamo-client`.
 
 pub mod arguments;
-mod backup;
 pub mod client_file;
 pub mod commands;
 pub mod help;
@@ -25,7 +22,6 @@ pub mod progress;
 pub mod redis_source;
 mod reexports;
 mod reporter;
-mod s3;
 mod signals;
 
 use std::process::ExitCode;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use dynamo_bulk::report::{self, ProgressDisplay, Reporter};
+use dynamo_bulk::reporter::{self, ProgressDisplay, Reporter};
 
 use crate::output;
 use crate::progress::Progress;
@@ -11,7 +11,7 @@ struct Console;
 
 /// Must run before any library call that reports something. Repeated calls do nothing.
 pub(crate) fn install() {
-    report::set_reporter(&Console);
+    reporter::set_reporter(&Console);
 }
 
 impl Reporter for Console {

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PathBufValueParser, TypedValueParser};
-use dynamo_bulk::retries::LONG_PATIENCE;
+use dynamo_backup::Location;
 use dynamo_client::Bucket;
 
 use super::{Period, bucket, path};
-use crate::backup::folder::Location;
 
 /// Options of the requests that read a whole bucket.
 #[derive(Debug, Args, Clone, Copy)]
@@ -66,13 +65,6 @@ pub struct BackupArguments {
     /// Options of the requests.
     #[command(flatten)]
     pub read: ReadArguments,
-}
-
-impl BackupArguments {
-    /// How long a failing request is repeated.
-    pub(crate) fn patience(&self) -> Duration {
-        self.read.timeout.unwrap_or(LONG_PATIENCE)
-    }
 }
 
 /// `dynamo backups`.
@@ -157,23 +149,6 @@ pub struct RestoreArguments {
     /// How long to try each request, such as 500ms or 3s.
     #[arg(long, value_parser = humantime::parse_duration)]
     pub timeout: Option<Duration>,
-}
-
-impl RestoreArguments {
-    /// How long a failing request is repeated.
-    pub(crate) fn patience(&self) -> Duration {
-        self.timeout.unwrap_or(LONG_PATIENCE)
-    }
-
-    /// Whether the restore leaves some saved keys of a bucket alone.
-    pub(crate) fn selects_keys(&self) -> bool {
-        self.prefix.is_some() || self.missing
-    }
-
-    /// Whether the restore writes all that the backup holds.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.buckets.is_empty() && !self.selects_keys() && !self.dry_run
-    }
 }
 
 fn location() -> impl TypedValueParser<Value = Location> {

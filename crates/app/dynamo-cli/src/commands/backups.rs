@@ -1,25 +1,95 @@
-//! `backups`: lists the backups of a directory, and checks the sizes of their files.
+//! `backup`, `restore`, `backups` and `prune-backups`, which `dynamo-backup` carries out.
 
 use std::process::ExitCode;
 
-use anyhow::{Context as _, ensure};
-use dynamo_bulk::retries::LONG_PATIENCE;
+use dynamo_backup::{BackupOptions, PruneOptions, RestoreOptions, Summary};
+use dynamo_client::Client;
 use indicatif::HumanBytes;
 
-use crate::arguments::BackupsArguments;
-use crate::backup::check::Depth;
-use crate::backup::folder::Folder;
-use crate::backup::series;
-use crate::backup::survey::{Summary, Survey};
+use crate::arguments::{
+    BackupArguments, BackupsArguments, PruneBackupsArguments, RestoreArguments,
+};
 use crate::output;
 
+/// The steps of `backup` that must run even if the cluster is unreachable.
+pub(super) fn prepare(arguments: &BackupArguments) -> anyhow::Result<()> {
+    arguments.full_every.warn_if_ambiguous("--full-every");
+    if let Some(keep) = arguments.keep {
+        keep.warn_if_ambiguous("--keep");
+    }
+    dynamo_backup::prepare_backup(&backup_options(arguments))
+}
+
+pub(super) async fn backup(
+    client: &Client,
+    arguments: &BackupArguments,
+) -> anyhow::Result<ExitCode> {
+    dynamo_backup::backup(client, backup_options(arguments)).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn backup_options(arguments: &BackupArguments) -> BackupOptions {
+    BackupOptions {
+        location: arguments.location.clone(),
+        buckets: arguments.buckets.clone(),
+        incremental: arguments.incremental,
+        full_every: arguments.full_every.duration,
+        keep: arguments.keep.map(|keep| keep.duration),
+        quiet: arguments.quiet,
+        metrics_file: arguments.metrics_file.clone(),
+        concurrency: arguments.concurrency,
+        r: arguments.read.r,
+        timeout: arguments.read.timeout,
+    }
+}
+
+pub(super) async fn restore(
+    client: &Client,
+    arguments: &RestoreArguments,
+) -> anyhow::Result<ExitCode> {
+    let refused = dynamo_backup::restore(client, &restore_options(arguments)).await?;
+    Ok(ExitCode::from(if refused == 0 { 0 } else { output::FAILED }))
+}
+
+/// `restore --check`.
+pub(super) async fn check(arguments: &RestoreArguments) -> anyhow::Result<ExitCode> {
+    dynamo_backup::check(&restore_options(arguments)).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn restore_options(arguments: &RestoreArguments) -> RestoreOptions {
+    RestoreOptions {
+        location: arguments.location.clone(),
+        buckets: arguments.buckets.clone(),
+        prefix: arguments.prefix.clone(),
+        missing: arguments.missing,
+        into: arguments.into.clone(),
+        dry_run: arguments.dry_run,
+        check: arguments.check,
+        check_first: arguments.check_first,
+        salvage: arguments.salvage,
+        keep_settings: arguments.keep_settings,
+        w: arguments.w,
+        concurrency: arguments.concurrency,
+        timeout: arguments.timeout,
+    }
+}
+
+pub(super) async fn prune(arguments: &PruneBackupsArguments) -> anyhow::Result<ExitCode> {
+    arguments.keep.warn_if_ambiguous("--keep");
+    let options = PruneOptions {
+        location: arguments.location.clone(),
+        keep: arguments.keep.duration,
+        dry_run: arguments.dry_run,
+        quiet: arguments.quiet,
+        timeout: arguments.timeout,
+    };
+    dynamo_backup::prune(&options).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
 pub(super) async fn list(arguments: &BackupsArguments) -> anyhow::Result<ExitCode> {
-    let (location, patience) =
-        (arguments.location.clone(), arguments.timeout.unwrap_or(LONG_PATIENCE));
-    let rows = tokio::task::spawn_blocking(move || rows(&*location.folder(patience)?)).await?;
-    let rows =
-        rows.with_context(|| format!("cannot list the backups in {}", arguments.location))?;
-    ensure!(!rows.is_empty(), "{} holds no backup", arguments.location);
+    let rows = dynamo_backup::list(&arguments.location, arguments.timeout).await?;
     let damaged = rows.iter().filter(|row| row.damage.is_some()).count();
     if arguments.json {
         rows.iter().try_for_each(output::json)?;
@@ -34,14 +104,6 @@ pub(super) async fn list(arguments: &BackupsArguments) -> anyhow::Result<ExitCod
         ));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn rows(root: &dyn Folder) -> anyhow::Result<Vec<Summary>> {
-    let survey = Survey::new(&[], Depth::Sizes, drop);
-    match series::read(root)? {
-        Some(report) => Ok(vec![survey.single(root, report)?]),
-        None => survey.series(root, u64::MAX),
-    }
 }
 
 fn cells(row: Summary) -> Vec<String> {

@@ -1,0 +1,279 @@
+//! `restore`: checks a backup, applies its revocations, and then writes bucket after bucket.
+
+mod objects;
+mod present_keys;
+mod revocations;
+mod target;
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::reporter;
+use dynamo_bulk::saved_settings::SavedSettings;
+use dynamo_bulk::text::{counted, harmless};
+use dynamo_client::{Bucket, Client};
+use dynamo_types::Retention;
+use tokio::sync::mpsc;
+
+use crate::files::chain::{self, Chain, ChainedBucket, Scope};
+use crate::files::check::Depth;
+use crate::files::merge::Merge;
+use crate::files::part::{Damage, Objects};
+use crate::files::series;
+use crate::files::survey::Survey;
+use crate::options::RestoreOptions;
+use objects::{Counts, Restore};
+
+/// Steps that are read ahead. One is enough to read and to write at the same time.
+const WAITING_STEPS_MAX: usize = 1;
+
+/// What the thread that reads the backup hands over.
+enum Step {
+    Bucket(Bucket, Setup),
+    Objects(Objects),
+    /// A part that has passed the check cannot be used.
+    Damage(Damage),
+}
+
+/// How a saved bucket was set up.
+#[derive(Clone, Copy)]
+struct Setup {
+    /// `None` if the bucket had none of its own.
+    settings: Option<SavedSettings>,
+    /// `None` if the bucket had no feed, or if an earlier release made the backup.
+    retention: Option<Retention>,
+}
+
+/// `restore --check`: verifies a backup and its chain, or all backups of a series, and reports what
+/// they hold. It needs no cluster.
+///
+/// # Errors
+/// A backup is unreadable, unfinished or damaged.
+pub async fn check(options: &RestoreOptions) -> anyhow::Result<()> {
+    let chain = open(options).await?;
+    reporter::result(&chain.to_string())?;
+    chain.fallbacks.iter().try_for_each(|fallback| reporter::result(&harmless(fallback)))?;
+    let (name, first) = (&options.location, chain.newest.link.as_ref().map(|link| link.first));
+    let damaged = check_earlier_chains(options, first.unwrap_or(u64::MAX)).await?;
+    if let Some(defect) = chain.defect() {
+        bail!("{name} is not whole: {defect}");
+    }
+    ensure!(
+        damaged == 0,
+        "the newest backup in {name} is intact, but damage affects {}",
+        counted(damaged, "earlier backup")
+    );
+    Ok(())
+}
+
+/// If the location is a series, checks its backups before the number `end`. Returns how many are damaged.
+async fn check_earlier_chains(options: &RestoreOptions, end: u64) -> anyhow::Result<usize> {
+    let (location, only) = (options.location.clone(), options.buckets.clone());
+    let patience = options.patience();
+    let checking = tokio::task::spawn_blocking(move || {
+        let root = location.folder(patience)?;
+        if series::has_manifest(&*root)? {
+            return Ok(Vec::new());
+        }
+        with_progress(|checked| Survey::new(&only, Depth::Checksums, checked).series(&*root, end))
+    });
+    let earlier = checking.await?.with_context(|| format!("cannot check {}", options.location))?;
+    if !earlier.is_empty() {
+        reporter::note(&format!(
+            "also checked {} of earlier chains",
+            counted(earlier.len(), "backup")
+        ));
+    }
+    let mut damaged = 0;
+    for summary in &earlier {
+        if let Some(damage) = &summary.damage {
+            reporter::note(&format!("{} is damaged: {damage}", summary.backup));
+            damaged += 1;
+        }
+    }
+    Ok(damaged)
+}
+
+/// Writes a backup into the cluster. Returns the number of objects that the cluster has refused.
+///
+/// # Errors
+/// The backup is unusable, the restore was interrupted, or it has left out more than single objects.
+pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Result<u64> {
+    check_target(options)?;
+    let metadata = Metadata::discover(client, options.w, options.patience()).await?;
+    let (name, cluster) = (&options.location, &metadata.cluster);
+    let n = cluster.replication.get();
+    if let Some(w) = options.w.filter(|w| *w > n) {
+        bail!("-w is {w}, but the cluster has only {n} replicas of a key");
+    }
+    let mut chain = open(options).await?;
+    let objects = chain.objects();
+    if let Some(defect) = chain.defect().filter(|_| !options.salvage) {
+        bail!("nothing was restored from {name}: {defect}; --salvage restores what is intact");
+    }
+    reporter::note(&format!("{} {chain}", if options.dry_run { "comparing" } else { "restoring" }));
+    if options.salvage && chain.is_increment() {
+        reporter::note(
+            "warning: where an increment is damaged, older values and deleted keys may return",
+        );
+    }
+    if let Some(saved) = chain.newest.replication.filter(|saved| *saved > n) {
+        reporter::note(&format!(
+            "warning: the backup was taken with N={saved}, but this cluster has N={n}, so it keeps \
+             fewer copies of each key; if that is not intended, join any missing nodes, run \
+             `dynamo cluster commit --replication {saved}` and `dynamo cluster wait`, and restore again"
+        ));
+    }
+    let failed_revocations =
+        revocations::restore(client, &metadata, &chain.newest, options).await?;
+
+    let (steps, waiting) = mpsc::channel(WAITING_STEPS_MAX);
+    let buckets = std::mem::take(&mut chain.buckets);
+    let reading = tokio::task::spawn_blocking(move || read(buckets, &steps));
+    let mut restore = Restore::new(client, options, &metadata, objects);
+    let mut restored = restore.run(waiting).await;
+    if restored.is_ok() {
+        restored = metadata.ensure_same_replication().await;
+    }
+    let Restore { progress, counts, .. } = restore;
+    progress.finish();
+    restored
+        .and(reading.await?)
+        .map_err(|error| anyhow!("{error:#}; the restore is unfinished, and can be repeated"))?;
+    summarise(&counts, &progress, options.dry_run)?;
+
+    chain.newest.add_damaged_parts(counts.damaged_parts);
+    if let Some(defect) = chain.defect() {
+        let verb = if options.dry_run { "would be" } else { "was" };
+        bail!("only a part of {name} {verb} restored: {defect}");
+    }
+    if let Some(prefix) = options.prefix.as_ref().filter(|_| counts.selected == 0) {
+        bail!("no saved key begins with `{}`; check --prefix", harmless(prefix));
+    }
+    ensure!(
+        counts.refused_buckets == 0,
+        "left out {} whose settings were refused; --keep-settings restores the objects",
+        counted(counts.refused_buckets, "bucket")
+    );
+    ensure!(
+        counts.refused_feeds == 0,
+        "restored {} without the saved feed",
+        counted(counts.refused_feeds, "bucket")
+    );
+    ensure!(
+        failed_revocations == 0,
+        "the cluster still accepts {}",
+        counted(failed_revocations, "revoked certificate")
+    );
+    Ok(counts.refused)
+}
+
+fn check_target(options: &RestoreOptions) -> anyhow::Result<()> {
+    let Some(into) = &options.into else { return Ok(()) };
+    let [from] = &options.buckets[..] else { bail!("--into needs exactly one --bucket") };
+    ensure!(
+        from.is_typed() == into.is_typed(),
+        "{from} cannot go into {into}; both names must begin with @, or neither"
+    );
+    if let Some(warning) = unseen_by_redis(into) {
+        reporter::note(&warning);
+    }
+    Ok(())
+}
+
+/// A warning if a name looks like that of a Redis database, but is none.
+fn unseen_by_redis(bucket: &Bucket) -> Option<String> {
+    let number = bucket.as_str().trim_start_matches(['@', ':']).strip_prefix("redis-")?;
+    let number: u32 = number.parse().ok()?;
+    let mut databases = (0..=u32::from(u8::MAX)).filter_map(Bucket::of_redis_database);
+    let advice = Bucket::of_redis_database(number)
+        .map_or(String::new(), |meant| format!("; database {number} is the bucket {meant}"));
+    (!databases.any(|it| it == *bucket))
+        .then(|| format!("warning: no Redis database shows the bucket {bucket}{advice}"))
+}
+
+async fn open(options: &RestoreOptions) -> anyhow::Result<Chain> {
+    let (location, only) = (options.location.clone(), options.buckets.clone());
+    let patience = options.patience();
+    let is_thorough = options.check || options.check_first;
+    let depth = if is_thorough { Depth::Checksums } else { location.default_depth() };
+    let scope = if options.check { Scope::Whole } else { Scope::Needed };
+    let checking = tokio::task::spawn_blocking(move || {
+        let folder = series::newest(location.folder(patience)?)?;
+        with_progress(|checked| chain::check(folder, &only, depth, scope, checked))
+    });
+    checking.await?.with_context(|| format!("cannot use {} as a backup", options.location))
+}
+
+/// Runs a check with a callback that counts the files and prints their damage.
+fn with_progress<T>(check: impl FnOnce(&mut dyn FnMut(Option<Damage>)) -> T) -> T {
+    let mut progress = Progress::new("files checked", None);
+    let result = check(&mut |damage| {
+        if let Some(error) = damage {
+            progress.problem(&format!("{error:#}"));
+        }
+        progress.step();
+    });
+    progress.finish();
+    result
+}
+
+/// Reads the parts that have passed the check, until their end or until the restore stops.
+fn read(
+    buckets: BTreeMap<Bucket, ChainedBucket>,
+    steps: &mpsc::Sender<Step>,
+) -> anyhow::Result<()> {
+    // A cluster without a majority, or of an older format, can still take all other buckets.
+    let mut buckets = Vec::from_iter(buckets);
+    buckets.sort_by_key(|(bucket, _)| bucket.is_linearizable());
+    for (bucket, saved) in buckets {
+        let retention = saved.heading.changes_ms.map(Retention::of_milliseconds).transpose()?;
+        let setup = Setup { settings: saved.heading.settings, retention };
+        let mut merge = Merge::new(&bucket, &saved);
+        let objects = std::iter::from_fn(|| merge.next().transpose())
+            .map(|objects| anyhow::Ok(objects?.map_or_else(Step::Damage, Step::Objects)));
+        for step in [Ok(Step::Bucket(bucket.clone(), setup))].into_iter().chain(objects) {
+            if steps.blocking_send(step?).is_err() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+fn summarise(counts: &Counts, progress: &Progress, is_dry_run: bool) -> std::io::Result<()> {
+    let Counts { created, replaced, unchanged, expired, refused, .. } = counts;
+    if counts.lacking_siblings > 0 {
+        let objects = counted(counts.lacking_siblings, "object");
+        reporter::note(&format!("warning: saved siblings are missing in {objects}"));
+    }
+    let rest = format!("{unchanged} unchanged, {expired} expired");
+    if is_dry_run {
+        reporter::note("a dry run does not show whether the cluster refuses objects or settings");
+        return reporter::result(&format!(
+            "{} would be created, {replaced} replaced, {rest}",
+            counted(*created, "object")
+        ));
+    }
+    let (seconds, rate) = (progress.elapsed().as_secs_f64(), progress.rate());
+    let written = counted(created + replaced, "object");
+    reporter::note(&format!(
+        "{written} written, {rest}, {refused} refused, in {seconds:.1} s: {rate:.0} objects/s"
+    ));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_only_looks_like_a_redis_database_gets_a_warning() {
+        let warning = |name: &'static str| unseen_by_redis(&Bucket::parse(name).unwrap());
+        assert_eq!(["@redis-1", "@:redis-15", "@redis-scripts"].map(warning), [None, None, None]);
+        assert!(warning("@redis-101").unwrap().ends_with("database 101 is the bucket @:redis-1"));
+        assert!(warning("@redis-16").unwrap().ends_with("shows the bucket @redis-16"));
+    }
+}

@@ -1,0 +1,328 @@
+//! Writes the objects of a backup, many at once, and counts what becomes of them.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use dynamo_bulk::clock;
+use dynamo_bulk::comparing::same_versions;
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::ndjson::Value;
+use dynamo_bulk::progress::Progress;
+use dynamo_bulk::retries::{ObjectError, RequestError as _};
+use dynamo_bulk::text::harmless;
+use dynamo_bulk::typed_value::{TypedValue, memory_of};
+use dynamo_bulk::writing::{Destination, Outcome};
+use dynamo_client::{
+    Bucket, Client, Expiry, Invalid, Key, PutError, SettingsError, SiblingReply, WallTime,
+};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::target::Target;
+use super::{Setup, Step};
+use crate::files::part::SavedObject;
+use crate::options::RestoreOptions;
+
+/// Bytes of the objects that are written at once, unless one alone is larger. A link of 20 Mbit/s
+/// carries them within the timeout of an attempt.
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+
+pub(super) struct Restore<'a> {
+    client: &'a Client,
+    options: &'a RestoreOptions,
+    metadata: &'a Metadata,
+    jobs: JoinSet<(Job, Result<Change, ObjectError>)>,
+    in_flight_bytes: usize,
+    pub(super) progress: Progress,
+    pub(super) counts: Counts,
+}
+
+#[derive(Default)]
+pub(super) struct Counts {
+    /// The objects that `--prefix` has not excluded.
+    pub(super) selected: u64,
+    pub(super) created: u64,
+    pub(super) replaced: u64,
+    pub(super) unchanged: u64,
+    pub(super) expired: u64,
+    pub(super) refused: u64,
+    pub(super) refused_buckets: u64,
+    pub(super) refused_feeds: u64,
+    /// The parts that `--salvage` has passed over after the check.
+    pub(super) damaged_parts: u64,
+    /// The objects that have fewer siblings afterwards than were saved.
+    pub(super) lacking_siblings: u64,
+}
+
+/// How far the current bucket is.
+enum Current {
+    /// No object has matched `--prefix` yet, so nothing has touched the bucket.
+    Untouched(Bucket, Setup),
+    Prepared(Target),
+    /// The cluster refuses its settings.
+    Refused,
+}
+
+/// The restore of one object.
+struct Job {
+    destination: Arc<Destination>,
+    key: Key,
+    bytes: usize,
+    /// Whether the key must be read, because it may have a value.
+    reads: bool,
+    keeps_values: bool,
+    is_dry_run: bool,
+}
+
+enum Change {
+    Created,
+    Replaced,
+    Unchanged,
+    /// Unchanged, although the key may be left over from an unfinished restore.
+    LacksSiblings,
+    Expired,
+}
+
+impl Change {
+    fn if_written(self, outcome: &Outcome) -> Self {
+        match outcome {
+            Outcome::Written => self,
+            Outcome::Unchanged => Self::Unchanged,
+            Outcome::Expired => Self::Expired,
+        }
+    }
+}
+
+impl<'a> Restore<'a> {
+    pub(super) fn new(
+        client: &'a Client,
+        options: &'a RestoreOptions,
+        metadata: &'a Metadata,
+        objects: u64,
+    ) -> Self {
+        Self {
+            client,
+            options,
+            metadata,
+            jobs: JoinSet::new(),
+            in_flight_bytes: 0,
+            progress: Progress::new("objects", Some(objects)),
+            counts: Counts::default(),
+        }
+    }
+
+    pub(super) async fn run(&mut self, mut steps: mpsc::Receiver<Step>) -> anyhow::Result<()> {
+        let mut current = Current::Refused;
+        while let Some(step) = steps.recv().await {
+            match step {
+                Step::Bucket(bucket, saved) if self.options.prefix.is_some() => {
+                    current = Current::Untouched(bucket, saved);
+                }
+                Step::Bucket(bucket, saved) => current = self.prepare(&bucket, saved).await?,
+                Step::Objects(mut objects) => {
+                    while let Some(object) = objects.next()? {
+                        self.take(&mut current, object).await?;
+                    }
+                }
+                Step::Damage(damage) if self.options.salvage => {
+                    self.counts.damaged_parts += 1;
+                    self.progress.problem(&format!("{damage:#}"));
+                }
+                Step::Damage(damage) => {
+                    self.finish_jobs().await?;
+                    bail!("{damage:#}; --salvage restores the other parts");
+                }
+            }
+        }
+        self.finish_jobs().await
+    }
+
+    async fn finish_jobs(&mut self) -> anyhow::Result<()> {
+        while let Some(ended) = self.jobs.join_next().await {
+            self.count(ended?)?;
+        }
+        Ok(())
+    }
+
+    async fn prepare(&mut self, bucket: &Bucket, saved: Setup) -> anyhow::Result<Current> {
+        // If the cluster cannot serve this bucket, the earlier buckets are complete all the same.
+        if bucket.is_linearizable() {
+            self.finish_jobs().await?;
+        }
+        let Self { client, options, metadata, progress, .. } = self;
+        let error =
+            match Target::prepare(client, options, metadata, (bucket, saved), progress).await {
+                Ok(target) => {
+                    self.counts.refused_feeds += u64::from(target.lacks_feed);
+                    return Ok(Current::Prepared(target));
+                }
+                Err(error) => error.context(format!("cannot restore the settings of {bucket}")),
+            };
+        // Under other settings, its objects could lose their siblings. The other buckets can go on.
+        let Some(SettingsError::Invalid { .. }) = error.downcast_ref() else { return Err(error) };
+        progress.note(&format!("{error:#}"));
+        self.counts.refused_buckets += 1;
+        Ok(Current::Refused)
+    }
+
+    async fn take(&mut self, current: &mut Current, object: SavedObject) -> anyhow::Result<()> {
+        let prefix = self.options.prefix.as_deref().unwrap_or_default();
+        if !object.key.as_bytes().starts_with(prefix.as_bytes()) {
+            self.progress.step();
+            return Ok(());
+        }
+        self.counts.selected += 1;
+        if let Current::Untouched(bucket, saved) = current {
+            *current = self.prepare(bucket, *saved).await?;
+        }
+        if let Current::Prepared(target) = current {
+            return self.begin(target, object).await;
+        }
+        self.counts.refused += 1;
+        self.progress.step();
+        Ok(())
+    }
+
+    async fn begin(&mut self, target: &mut Target, object: SavedObject) -> anyhow::Result<()> {
+        let typed = target.destination.bucket.is_typed().then(|| {
+            object.typed().map(TypedValue::from).context("a part holds a malformed typed value")
+        });
+        let typed = typed.transpose()?;
+        let SavedObject { key, versions: mut saved } = object;
+        saved.retain(|(_, expires_at)| expires_at.is_none_or(|moment| moment > clock::wall()));
+        if saved.is_empty() {
+            self.counts.expired += 1;
+            self.progress.step();
+            return Ok(());
+        }
+        if target.keeps_one_version && saved.len() > 1 {
+            self.counts.lacking_siblings += 1;
+            let name = name(&target.destination.bucket, &key);
+            self.progress.problem(&format!("warning: {name} keeps only one of its siblings"));
+            saved.drain(..saved.len() - 1);
+        }
+        let bytes = match &typed {
+            Some(value) => memory_of(value.contents()),
+            None => saved.iter().map(|(value, _)| value.bytes.len()).sum(),
+        };
+        while !self.has_room(bytes)
+            && let Some(ended) = self.jobs.join_next().await
+        {
+            self.count(ended?)?;
+        }
+        let RestoreOptions { missing: keeps_values, dry_run: is_dry_run, .. } = *self.options;
+        let (destination, never) = (Arc::clone(&target.destination), target.never);
+        // A listing is soon out of date, and `--missing` must keep a value that a client writes later.
+        let reads = keeps_values || {
+            let may_hold = target.present.may_hold(&destination, &key).await;
+            may_hold.with_context(|| format!("cannot list the keys of {}", destination.bucket))?
+        };
+        let job = Job { destination, key, bytes, reads, keeps_values, is_dry_run };
+        self.in_flight_bytes += bytes;
+        self.jobs.spawn(async move {
+            let change = match typed {
+                Some(value) => job.typed(&value).await,
+                None => job.plain(&saved, never).await,
+            };
+            (job, change)
+        });
+        Ok(())
+    }
+
+    fn has_room(&self, bytes: usize) -> bool {
+        self.jobs.len() < usize::from(self.options.concurrency)
+            && self.in_flight_bytes + bytes <= IN_FLIGHT_BYTES_MAX
+    }
+
+    fn count(&mut self, (job, change): (Job, Result<Change, ObjectError>)) -> anyhow::Result<()> {
+        self.in_flight_bytes -= job.bytes;
+        let name = || name(&job.destination.bucket, &job.key);
+        match change.map_err(|error| error.in_bucket(&job.destination.bucket)) {
+            Ok(Change::Created) => self.counts.created += 1,
+            Ok(Change::Replaced) => self.counts.replaced += 1,
+            Ok(Change::Unchanged) => self.counts.unchanged += 1,
+            Ok(Change::LacksSiblings) => {
+                self.counts.unchanged += 1;
+                self.counts.lacking_siblings += 1;
+                self.progress.problem(&format!("warning: {} has only some saved siblings", name()));
+            }
+            Ok(Change::Expired) => self.counts.expired += 1,
+            // The cluster's limits exclude this object, but the others can be restored.
+            Err(error) if error.is_refusal() => {
+                self.counts.refused += 1;
+                self.progress.problem(&format!("{}: {error}", name()));
+            }
+            Err(error) => return Err(error).context(format!("cannot write {}", name())),
+        }
+        self.progress.step();
+        Ok(())
+    }
+}
+
+fn name(bucket: &Bucket, key: &Key) -> String {
+    format!("{bucket}/{}", harmless(key.as_bytes()))
+}
+
+impl Job {
+    async fn plain(
+        &self,
+        saved: &[(Value, Option<WallTime>)],
+        never: Option<Expiry>,
+    ) -> Result<Change, ObjectError> {
+        let Self { destination, key, .. } = self;
+        let versions = || -> Vec<_> {
+            saved.iter().map(|(value, at)| (value.clone(), at.map(Expiry::At).or(never))).collect()
+        };
+        let is_linearizable = destination.bucket.is_linearizable();
+        // Checked here, so that a dry run names these objects too.
+        if is_linearizable && saved.len() > 1 {
+            return Err(ObjectError::Siblings(saved.len()));
+        }
+        if is_linearizable && self.keeps_values && !self.is_dry_run {
+            let outcome = destination.write_linearizable(key, &versions(), true).await?;
+            return Ok(Change::Created.if_written(&outcome));
+        }
+        if !self.reads {
+            if self.is_dry_run {
+                return Ok(Change::Created);
+            }
+            match destination.write(key, versions(), None).await {
+                // A listing omits a deleted key, whose delete counts as a sibling until a put
+                // with a context replaces it.
+                Err(ObjectError::Put(PutError::Invalid {
+                    reason: Invalid::TooManySiblings,
+                    ..
+                })) => {}
+                written => return written.map(|()| Change::Created),
+            }
+        }
+        let found = destination.read(key).await?;
+        let has_value = !found.siblings.is_empty();
+        if has_value && self.keeps_values {
+            let is_saved =
+                |it: &SiblingReply| saved.iter().any(|(value, _)| value.bytes == it.value);
+            let is_part = found.siblings.len() < saved.len() && found.siblings.iter().all(is_saved);
+            return Ok(if is_part { Change::LacksSiblings } else { Change::Unchanged });
+        }
+        if same_versions(saved, &found.siblings) {
+            return Ok(Change::Unchanged);
+        }
+        if !self.is_dry_run {
+            destination.write(key, versions(), Some(found.context)).await?;
+        }
+        Ok(if has_value { Change::Replaced } else { Change::Created })
+    }
+
+    async fn typed(&self, value: &TypedValue) -> Result<Change, ObjectError> {
+        let Self { destination, key, .. } = self;
+        let found = if self.reads { destination.read_typed(key).await? } else { None };
+        if found.as_ref().is_some_and(|found| self.keeps_values || value.is_held_by(found)) {
+            return Ok(Change::Unchanged);
+        }
+        let written = if found.is_some() { Change::Replaced } else { Change::Created };
+        if self.is_dry_run {
+            return Ok(written);
+        }
+        Ok(written.if_written(&destination.write_typed(key, value, self.keeps_values).await?))
+    }
+}
