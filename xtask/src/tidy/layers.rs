@@ -55,7 +55,7 @@ const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http", "dynamo
 const SEAM: &[&str] = &["dynamo-membership", "dynamo-config", "dynamo-overview", "dynamo-service"];
 const BENCH: &[&str] = &["dynamo-bench"];
 /// The libraries behind the bulk commands of `dynamo-cli`.
-const BULK: &[&str] = &["dynamo-bulk", "dynamo-backup"];
+const BULK: &[&str] = &["dynamo-bulk", "dynamo-backup", "dynamo-import"];
 /// Checks may use everything.
 const ALL: &[&[&str]] = &[
     MODEL,
@@ -78,7 +78,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments", "dynamo-perf"],
 ];
 
-const TABLE: [Row; 40] = [
+const TABLE: [Row; 43] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -124,10 +124,11 @@ const TABLE: [Row; 40] = [
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
     row("app", "dynamo-bulk", &[TYPES, CLIENT, JSON]),
     row("app", "dynamo-backup", &[TYPES, TEXT, TLS, CLIENT, JSON, &["dynamo-bulk"]]),
+    row("app", "dynamo-import", &[TYPES, TEXT, TLS, CLIENT, &["dynamo-bulk"]]),
     row(
         "app",
         "dynamo-cli",
-        &[MODEL, TEXT, TRANSPORT, TLS, CLIENT, JSON, BENCH, BULK, &["dynamo-advice"]],
+        &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH, BULK, &["dynamo-advice"]],
     ),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),

@@ -25,8 +25,9 @@ pub use backups::{
 };
 pub use conditions::ConditionArguments;
 pub use dynamo_backup::{Location, S3Url};
+pub use dynamo_import::Origin;
 pub use imports::{
-    ExportArguments, ImportArguments, Origin, SourceArguments, TableArguments, VerifyArguments,
+    ExportArguments, ImportArguments, SourceArguments, TableArguments, VerifyArguments,
 };
 pub use keys::{ChangesArguments, KeyFormatArguments};
 pub use period::Period;

@@ -8,8 +8,7 @@ mod cluster;
 mod explain;
 mod export;
 mod health;
-mod import;
-mod job;
+mod imports;
 mod key_lines;
 mod linearizable;
 mod list;
@@ -19,7 +18,6 @@ mod resizing;
 mod revocations;
 mod transfers;
 mod typed;
-mod verify;
 mod versions;
 
 use std::path::{Path, PathBuf};
@@ -124,9 +122,9 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Transfers(arguments) => transfers::transfers(&client, &arguments).await,
         Command::Ring(arguments) => cluster::ring(&client, &arguments).await,
         Command::Explain(arguments) => explain::explain(&client, arguments).await,
-        Command::Import(arguments) => import::import(&client, arguments).await,
+        Command::Import(arguments) => imports::import(&client, arguments).await,
         Command::Export(arguments) => export::export(&client, arguments).await,
-        Command::Verify(arguments) => verify::verify(&client, arguments).await,
+        Command::Verify(arguments) => imports::verify(&client, arguments).await,
         Command::Backup(arguments) => backups::backup(&client, &arguments).await,
         Command::Restore(arguments) => backups::restore(&client, &arguments).await,
         Command::Backups(_)

@@ -3,24 +3,20 @@
 //! - [`arguments`] defines the command line.
 //! - [`client_file`] finds and reads the file that says how to reach a cluster.
 //! - [`commands`] has a module for each kind of command.
-//! - [`ndjson`] is the format of `import`, `export` and `verify`. [`import_file`] reads such a file.
-//! - [`import_source`] opens what `import` and `verify` read, and checks the files of other stores.
-//!   [`redis_source`] reads a Redis server instead, as [`typed_value`]s.
 //! - [`help`] writes shell completions and man pages.
 //! - [`output`] prints results and messages. [`progress`] shows the progress of long commands.
 //!
-//! Everything about the cluster itself is asked through `dynamo-client`.
+//! Everything about the cluster itself is asked through `dynamo-client`. `dynamo-backup` and
+//! `dynamo-import` implement the bulk commands on top of `dynamo-bulk`, and `reporter` prints their
+//! messages. The other public modules only keep released paths to items of those crates.
 
 pub mod arguments;
 pub mod client_file;
 pub mod commands;
+mod compat;
 pub mod help;
-pub mod import_file;
-pub mod import_source;
 pub mod output;
 pub mod progress;
-pub mod redis_source;
-mod reexports;
 mod reporter;
 mod signals;
 
@@ -31,8 +27,9 @@ use tracing_subscriber::EnvFilter;
 
 use crate::arguments::Arguments;
 
+pub use compat::{import_source, ndjson, redis_source, saved_settings, typed_value};
 pub use dynamo_bulk::clock;
-pub use reexports::{ndjson, saved_settings, typed_value};
+pub use dynamo_import::import_file;
 
 /// Runs the command line; the process ends with what this returns.
 #[must_use]
@@ -62,7 +59,7 @@ pub fn run() -> ExitCode {
 /// Prints help or the parser's error, which quotes a misplaced URL with its password.
 fn exit_with(error: &clap::Error) -> ! {
     let message = error.to_string();
-    let harmless = redis_source::without_passwords(message.clone(), std::env::args_os());
+    let harmless = dynamo_import::without_passwords(message.clone(), std::env::args_os());
     if harmless == message {
         error.exit()
     }

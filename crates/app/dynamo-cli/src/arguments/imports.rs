@@ -3,13 +3,13 @@
 use std::ffi::OsStr;
 use std::path::PathBuf;
 
-use clap::Args;
 use clap::builder::{EnumValueParser, PathBufValueParser, PossibleValue, TypedValueParser};
+use clap::{Args, ValueEnum};
 use dynamo_client::Bucket;
+use dynamo_import::import_file::formats::{Dialect, Format};
+use dynamo_import::{Origin, RedisUrl, SourceOptions};
 
 use super::{ReadArguments, bucket};
-use crate::import_file::formats::{Dialect, Format};
-use crate::redis_source::RedisUrl;
 
 /// `dynamo import`.
 #[derive(Debug, Args)]
@@ -51,6 +51,13 @@ pub struct SourceArguments {
     pub table: TableArguments,
 }
 
+impl SourceArguments {
+    pub(crate) fn into_options(self) -> SourceOptions {
+        let Self { bucket, file, from, key, table } = self;
+        SourceOptions { bucket, file, from, key, dialect: table.dialect() }
+    }
+}
+
 /// The options of `--from csv`.
 #[derive(Debug, Args)]
 pub struct TableArguments {
@@ -76,7 +83,7 @@ pub struct TableArguments {
 }
 
 impl TableArguments {
-    pub(crate) fn dialect(&self) -> Dialect {
+    fn dialect(&self) -> Dialect {
         Dialect {
             has_header: (self.header || self.no_header).then_some(self.header),
             has_quotes: (self.quotes || self.no_quotes).then_some(self.quotes),
@@ -92,15 +99,6 @@ fn separator(text: &str) -> Result<u8, &'static str> {
         [one] if one.is_ascii_punctuation() && !b"\"\\".contains(one) => Ok(*one),
         _ => Err("expected `tab`, or one punctuation character other than a quote or a backslash"),
     }
-}
-
-/// The value of `--from`.
-#[derive(Debug, Clone)]
-pub enum Origin {
-    /// A file of this format.
-    File(Format),
-    /// A running server.
-    Redis(RedisUrl),
 }
 
 /// `dynamo export`.
@@ -140,6 +138,36 @@ pub struct VerifyArguments {
     pub reachable: bool,
 }
 
+/// The name and the help text of each [`Format`].
+#[derive(Clone, Copy, ValueEnum)]
+enum FormatName {
+    /// CSV, separated by commas, semicolons, tabs or `|`.
+    Csv,
+    /// JSON objects, one after another or in an array.
+    Json,
+    /// The output of `mongoexport`.
+    Mongodb,
+    /// A full export to S3 in DynamoDB JSON, or the output of `aws dynamodb scan`.
+    Dynamodb,
+    /// The output of `etcdctl get -w json`.
+    Etcd,
+    /// The output of `consul kv export`.
+    Consul,
+}
+
+impl FormatName {
+    fn format(self) -> Format {
+        match self {
+            Self::Csv => Format::Csv,
+            Self::Json => Format::Json,
+            Self::Mongodb => Format::Mongodb,
+            Self::Dynamodb => Format::Dynamodb,
+            Self::Etcd => Format::Etcd,
+            Self::Consul => Format::Consul,
+        }
+    }
+}
+
 /// Accepts a URL, or one of the formats, which help and completions show.
 #[derive(Clone)]
 struct OriginParser;
@@ -155,12 +183,17 @@ impl TypedValueParser for OriginParser {
     ) -> Result<Origin, clap::Error> {
         match RedisUrl::recognise(&value.to_string_lossy()) {
             Some(url) => Ok(Origin::Redis(url)),
-            None => EnumValueParser::new().parse_ref(command, argument, value).map(Origin::File),
+            None => {
+                let name =
+                    EnumValueParser::<FormatName>::new().parse_ref(command, argument, value)?;
+                Ok(Origin::File(name.format()))
+            }
         }
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        use clap::ValueEnum as _;
-        Some(Box::new(Format::value_variants().iter().filter_map(Format::to_possible_value)))
+        Some(Box::new(
+            FormatName::value_variants().iter().filter_map(FormatName::to_possible_value),
+        ))
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::import_file::{Entry, Object, TypedObject};
-use crate::import_source::Source;
+use crate::source::Source;
 
 /// Bound on the objects that are read ahead: enough to keep all workers busy.
 const READ_AHEAD_MAX: usize = 256;
@@ -23,13 +23,13 @@ const BYTES_MAX: usize = 8 << 20;
 
 /// An object for a plain or a typed bucket.
 #[derive(Clone)]
-pub(super) enum Item {
+pub(crate) enum Item {
     Plain(Object),
     Typed(Arc<TypedObject>),
 }
 
 impl Item {
-    pub(super) fn key(&self) -> &Key {
+    pub(crate) fn key(&self) -> &Key {
         match self {
             Self::Plain(object) => &object.key,
             Self::Typed(object) => &object.key,
@@ -37,7 +37,7 @@ impl Item {
     }
 
     /// The number of its first line, unless it comes from a server.
-    pub(super) fn line(&self) -> Option<u64> {
+    pub(crate) fn line(&self) -> Option<u64> {
         match self {
             Self::Plain(object) => Some(object.line),
             Self::Typed(object) => object.line,
@@ -46,7 +46,7 @@ impl Item {
 }
 
 /// What a command does with the entries of a file.
-pub(super) trait Jobs {
+pub(crate) trait Jobs {
     type Outcome: Send + 'static;
 
     /// Runs before the job of any later object begins.
@@ -58,7 +58,7 @@ pub(super) trait Jobs {
 }
 
 /// Reads a source and runs its jobs. Jobs of one key run in the order of the source.
-pub(super) async fn run(
+pub(crate) async fn run(
     mut source: Source,
     bucket: &Bucket,
     concurrency: u16,

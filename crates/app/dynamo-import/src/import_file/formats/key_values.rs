@@ -6,11 +6,11 @@ use anyhow::{Context as _, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_bulk::ndjson::{BINARY, TEXT};
+use dynamo_bulk::text::counted;
 
 use super::document::{self, Fields, field, string};
 use super::{Record, Take, each};
 use crate::import_file::records::{Part, Records};
-use crate::output::counted;
 
 /// Reads `{"header":{…},"kvs":[{"key":…,"value":…},…]}`. etcd omits empty lists and values.
 pub(super) fn read_etcd(text: impl BufRead, take: Take<'_>) -> anyhow::Result<Vec<String>> {

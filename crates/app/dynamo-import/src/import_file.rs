@@ -14,6 +14,7 @@ use std::io::Read;
 use anyhow::bail;
 use dynamo_bulk::ndjson::{self, LineError, Value};
 use dynamo_bulk::saved_settings::SavedSettings;
+use dynamo_bulk::text::harmless;
 use dynamo_bulk::typed_value::TypedValue;
 use dynamo_client::Key;
 
@@ -166,5 +167,5 @@ fn shortened(error: &impl ToString) -> String {
     let message: String = error.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
     // The parser counts lines from the start of the record.
     let message = message.replace(" at line 1 column", " at column");
-    crate::output::harmless(message.replace(" at line ", " at its line "))
+    harmless(message.replace(" at line ", " at its line "))
 }

@@ -15,18 +15,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context as _, ensure};
+use dynamo_bulk::reporter;
+use dynamo_bulk::text::{counted, harmless};
 use dynamo_client::{Bytes, Key, Kind};
 use redis::{Value, cmd};
 
 use crate::import_file::Entry;
-use crate::output;
-use crate::output::counted;
 use connection::parse;
 use field_expiry::FieldExpiry;
 use server::{Restarted, Server};
 
-pub use address::RedisUrl;
-pub(crate) use address::without_passwords;
+pub use address::{RedisUrl, without_passwords};
 
 /// Keys that one `SCAN` asks for. They share their round trips, and take the server a few
 /// milliseconds.
@@ -69,7 +68,7 @@ impl RedisSource {
     pub(crate) fn open(url: &RedisUrl) -> anyhow::Result<Self> {
         let mut server = Server::connect(url.parse()?)?;
         let keys = count_keys(&mut server)?;
-        survey::warnings(&mut server)?.iter().for_each(|line| output::note(line));
+        survey::warnings(&mut server)?.iter().for_each(|line| reporter::note(line));
         Ok(Self { server, keys })
     }
 
@@ -91,7 +90,7 @@ impl RedisSource {
                         "{Restarted}, and has only {left} of its {before} keys; repeat the command \
                          if that is right"
                     );
-                    output::note(&format!("warning: {Restarted}; reading all keys again"));
+                    reporter::note(&format!("warning: {Restarted}; reading all keys again"));
                 }
                 read => return read,
             }
@@ -159,7 +158,7 @@ impl RedisSource {
 impl LeftOut {
     fn skip(&mut self, name: &str, key: &Key) {
         let has_room = self.skipped.len() < OTHER_TYPES_MAX || self.skipped.contains_key(name);
-        let name = if has_room { output::harmless(name) } else { "(other)".to_owned() };
+        let name = if has_room { harmless(name) } else { "(other)".to_owned() };
         self.skipped.entry(name).or_default().add(key);
     }
 
@@ -237,5 +236,5 @@ fn on_key(command: &str, key: &Key) -> redis::Cmd {
 
 fn shown(key: &[u8]) -> String {
     let start = &key[..key.len().min(SHOWN_BYTES_MAX)];
-    output::harmless(start) + if start.len() < key.len() { "…" } else { "" }
+    harmless(start) + if start.len() < key.len() { "…" } else { "" }
 }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use dynamo_bulk::clock;
 use dynamo_bulk::typed_value::{Deadline, TypedValue};
 use dynamo_client::{Bytes, Contents, Key, Kind, Score};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
@@ -15,7 +16,6 @@ use super::connection::parse;
 use super::field_expiry::FieldExpiry;
 use super::server::Server;
 use super::{Take, on_key, shown};
-use crate::clock;
 use crate::import_file::{Entry, TypedObject};
 
 /// Bytes to ask for in one round trip, unless one string or member is larger.

@@ -1,7 +1,6 @@
-//! `verify`.
+//! Compares the objects of a source with what each node returns for them.
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -11,16 +10,15 @@ use dynamo_bulk::progress::Progress;
 use dynamo_bulk::reading::{listing, next_page, read_object, read_typed};
 use dynamo_bulk::retries::{ObjectError, SHORT_PATIENCE, repeat};
 use dynamo_bulk::saved_settings::SavedSettings;
+use dynamo_bulk::text::{counted, counted_as, harmless};
+use dynamo_bulk::{clock, reporter};
 use dynamo_client::{Bucket, BucketSettings, Client, Key, NodeId};
 
-use super::job::{self, Item, Jobs};
-use crate::arguments::VerifyArguments;
-use crate::clock;
 use crate::import_file::{Object, TypedObject};
-use crate::import_source::Source;
-use crate::output;
-use crate::output::{counted, counted_as};
+use crate::job::{self, Item, Jobs};
+use crate::options::VerifyOptions;
 use crate::redis_source::RedisSource;
+use crate::source::Source;
 
 /// Bound on the differences held until the file ends: enough for several hundred thousand keys.
 const PENDING_BYTES_MAX: usize = 128 << 20;
@@ -61,11 +59,13 @@ struct Verification {
     bad_lines: u64,
 }
 
-pub(super) async fn verify(
-    client: &Client,
-    arguments: VerifyArguments,
-) -> anyhow::Result<ExitCode> {
-    let VerifyArguments { source, concurrency, reachable } = arguments;
+/// Compares a source with its bucket, and reports the differences. Returns whether there were
+/// neither differences nor unusable records.
+///
+/// # Errors
+/// The source or the cluster's metadata cannot be read, or a required node is unreachable.
+pub async fn verify(client: &Client, options: VerifyOptions) -> anyhow::Result<bool> {
+    let VerifyOptions { source, concurrency, reachable } = options;
     let (bucket, source) = Source::open(source).await?;
     let unit = source.unit();
     let metadata = Metadata::discover(client, reachable.then_some(1), SHORT_PATIENCE).await?;
@@ -104,7 +104,7 @@ pub(super) async fn verify(
     let source = job::run(source, &bucket, concurrency, &mut verification).await?;
     verification.count_pending();
     if verification.progress.done() + verification.bad_lines == 0 {
-        output::note(&format!("warning: {} holds no objects to compare", source.name()));
+        reporter::note(&format!("warning: {} holds no objects to compare", source.name()));
     }
     // A file may be one of many for its bucket, but the bucket of a server should mirror it.
     if let Some(server) = source.into_server() {
@@ -228,7 +228,7 @@ impl Verification {
                 let left = found.expires_at.map(|at| at.0.saturating_sub(clock::wall().0));
                 if left.is_none_or(|micros| Duration::from_micros(micros) > LATE_EXPIRY_MAX) {
                     self.surplus += 1;
-                    let key = output::harmless(key.as_bytes());
+                    let key = harmless(key.as_bytes());
                     self.progress.problem(&format!("{key} is only in {}", self.bucket));
                 }
             }
@@ -240,7 +240,7 @@ impl Verification {
     fn count_pending(&mut self) {
         self.pending_bytes = 0;
         for (key, (line, differences)) in std::mem::take(&mut self.pending) {
-            let key = output::harmless(key.as_bytes());
+            let key = harmless(key.as_bytes());
             let line = line.map_or_else(String::new, |line| format!("line {line}: "));
             for (node, difference) in differences {
                 *self.differences.entry(node).or_default() += 1;
@@ -256,12 +256,12 @@ impl Verification {
         }
     }
 
-    fn report(&self, unit: &str) -> anyhow::Result<ExitCode> {
+    fn report(&self, unit: &str) -> anyhow::Result<bool> {
         self.progress.finish();
         let nodes = counted(self.names.len(), "node");
         let different =
             self.differences.values().sum::<u64>() + self.surplus + u64::from(self.settings_differ);
-        output::line(&format!(
+        reporter::result(&format!(
             "{} compared at {nodes}: {}, {}",
             counted(self.progress.done(), "object"),
             counted(different, "difference"),
@@ -269,24 +269,23 @@ impl Verification {
         ))?;
         for (node, count) in &self.differences {
             let name = self.names.get(node).cloned().unwrap_or_default();
-            output::line(&format!("{name}: {}", counted(count, "difference")))?;
+            reporter::result(&format!("{name}: {}", counted(count, "difference")))?;
         }
         if self.surplus > 0 {
             let Self { surplus, bucket, .. } = self;
-            output::line(&format!(
+            reporter::result(&format!(
                 "{} only in {bucket}; an import deletes no key",
                 counted_as(surplus, "key is", "keys are")
             ))?;
         }
         if self.settings_differ {
-            output::line("the bucket's settings differ from those of the file")?;
+            reporter::result("the bucket's settings differ from those of the file")?;
         }
         if self.has_overflowed {
-            output::note(
+            reporter::note(
                 "warning: with this many differences, lines that a later line replaces may count too",
             );
         }
-        let sound = different == 0 && self.bad_lines == 0;
-        Ok(ExitCode::from(if sound { 0 } else { output::FAILED }))
+        Ok(different == 0 && self.bad_lines == 0)
     }
 }

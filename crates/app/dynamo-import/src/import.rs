@@ -1,26 +1,24 @@
-//! `import`.
+//! Writes the objects of a source into a bucket, and skips those that the bucket already holds.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dynamo_bulk::bucket_settings;
 use dynamo_bulk::comparing::{is_fresh, same_values};
 use dynamo_bulk::metadata::Metadata;
 use dynamo_bulk::progress::Progress;
 use dynamo_bulk::retries::{ObjectError, SHORT_PATIENCE};
 use dynamo_bulk::saved_settings::SavedSettings;
+use dynamo_bulk::text::{counted, counted_as, harmless};
 use dynamo_bulk::writing::{Destination, Outcome, named_w};
+use dynamo_bulk::{bucket_settings, clock, reporter};
 use dynamo_client::{BucketSettings, Client, Reconciliation, Replication, SiblingReply};
 
-use super::job::{self, Item, Jobs};
-use crate::arguments::ImportArguments;
 use crate::import_file::Object;
-use crate::import_source::Source;
-use crate::output::{counted, counted_as};
-use crate::{clock, output};
+use crate::job::{self, Item, Jobs};
+use crate::options::ImportOptions;
+use crate::source::Source;
 
 /// Keys that are remembered to warn of repetitions, at about 16 bytes each.
 const KEYS_REMEMBERED_MAX: usize = 1_000_000;
@@ -42,11 +40,13 @@ struct Import<'a> {
     failed: u64,
 }
 
-pub(super) async fn import(
-    client: &Client,
-    arguments: ImportArguments,
-) -> anyhow::Result<ExitCode> {
-    let ImportArguments { source, blind, concurrency } = arguments;
+/// Imports a source, and reports a summary. Returns the number of records that were unusable or
+/// could not be written; the import continues after each of them.
+///
+/// # Errors
+/// The source or the cluster's metadata cannot be read, or the saved settings cannot be applied.
+pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u64> {
+    let ImportOptions { source, blind, concurrency } = options;
     let (bucket, source) = Source::open(source).await?;
     let (name, unit) = (source.name().to_owned(), source.unit());
     // A blind import compares nothing, so it can do without a majority.
@@ -82,12 +82,12 @@ pub(super) async fn import(
     read.with_context(|| format!("the import stopped after writing {written}"))?;
     metadata.ensure_same_replication().await?;
     if progress.done() + skipped + failed == 0 {
-        output::note(&format!("warning: {name} holds no objects"));
+        reporter::note(&format!("warning: {name} holds no objects"));
     }
     if repeated > 0 {
         let all_stay = blind && !bucket.is_typed() && !bucket.is_linearizable();
         let effect = if all_stay { "with --blind all values stay" } else { "the last one counts" };
-        output::note(&format!(
+        reporter::note(&format!(
             "warning: {} an earlier key; {effect}",
             counted_as(repeated, "object repeats", "objects repeat")
         ));
@@ -95,7 +95,7 @@ pub(super) async fn import(
     if with_siblings > 0
         && metadata.settings(&bucket).await?.settings.reconciliation != Reconciliation::Siblings
     {
-        output::note(&format!(
+        reporter::note(&format!(
             "warning: {} siblings, but a get in {bucket} returns only one; \
              see `dynamo bucket set --reconciliation siblings`",
             counted_as(with_siblings, "object has", "objects have")
@@ -105,7 +105,7 @@ pub(super) async fn import(
         0 => String::new(),
         _ => format!("{count} {what}, "),
     });
-    output::note(&format!(
+    reporter::note(&format!(
         "{written} written, {unchanged} unchanged, {}{} failed, in {:.1} s: \
          {:.0} objects/s",
         left_out.concat(),
@@ -113,7 +113,7 @@ pub(super) async fn import(
         progress.elapsed().as_secs_f64(),
         progress.rate(),
     ));
-    Ok(ExitCode::from(if failed == 0 { 0 } else { output::FAILED }))
+    Ok(failed)
 }
 
 /// A single stale replica could make a key look imported already. A blind import compares nothing.
@@ -174,7 +174,7 @@ impl Jobs for Import<'_> {
             Ok(Outcome::Unchanged) => self.unchanged += 1,
             Ok(Outcome::Expired) => self.expired += 1,
             Err(error) => {
-                let key = || format!("`{}`", output::harmless(item.key().as_bytes()));
+                let key = || format!("`{}`", harmless(item.key().as_bytes()));
                 let place = item.line().map_or_else(key, |line| format!("line {line}"));
                 return self.bad_line(&format!("{place}: {error:#}"));
             }

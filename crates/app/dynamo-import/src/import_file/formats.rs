@@ -11,7 +11,6 @@ mod mongodb;
 use std::io::{BufRead, Read};
 
 use anyhow::{Context as _, ensure};
-use clap::ValueEnum;
 use dynamo_bulk::ndjson::Value;
 use dynamo_client::Key;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
@@ -28,7 +27,7 @@ const NAMES_SHOWN_MAX: usize = 20;
 const NAME_CHARS_MAX: usize = 40;
 
 /// A format other than that of `dynamo export`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Format {
     /// CSV, separated by commas, semicolons, tabs or `|`.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use anyhow::{Context as _, bail};
+use dynamo_bulk::reporter;
 use dynamo_bulk::retries::{LONG_PATIENCE, RequestError, Retries};
 use redis::{Cmd, Value, cmd};
 use thiserror::Error;
@@ -10,7 +11,6 @@ use tokio::runtime::Handle;
 
 use super::address::Address;
 use super::connection::{Connection, parse};
-use crate::output;
 
 pub(super) struct Server {
     address: Address,
@@ -61,7 +61,7 @@ impl Server {
                 Ok(replies) => return Ok(replies),
                 Err(error) => error,
             };
-            output::note(&format!("warning: {error:#}; connecting again"));
+            reporter::note(&format!("warning: {error:#}; connecting again"));
             let identity;
             (self.connection, identity) = loop {
                 let pause = Handle::current().block_on(retries.after(Disconnected(error)));

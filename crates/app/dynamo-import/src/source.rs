@@ -10,14 +10,14 @@ use std::io::{self, Read, Seek as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use dynamo_bulk::reporter;
+use dynamo_bulk::text::{counted, harmless};
 use dynamo_client::Bucket;
 use dynamo_types::limits::REDIS_DATABASES;
 
-use crate::arguments::{Origin, SourceArguments};
 use crate::import_file::formats::{Dialect, Format, Reader};
 use crate::import_file::{self, Entry, Object};
-use crate::output;
-use crate::output::counted;
+use crate::options::{Origin, SourceOptions};
 use crate::redis_source::{RedisSource, RedisUrl};
 
 /// Keys that the check remembers to find repetitions, at about 50 bytes each.
@@ -44,14 +44,13 @@ enum Kind {
 }
 
 impl Source {
-    /// Opens a file, stdin for `-`, or a server. Reads all of a file of another format, and prints its
+    /// Opens a file, stdin for `-`, or a server. Reads all of a file of another format, and reports its
     /// warnings. Also returns the bucket.
     ///
     /// # Errors
     /// The source cannot be read, the options do not fit it, or the check finds a problem.
-    pub async fn open(arguments: SourceArguments) -> anyhow::Result<(Bucket, Self)> {
-        let SourceArguments { bucket, file, from, key, table } = arguments;
-        let dialect = table.dialect();
+    pub async fn open(options: SourceOptions) -> anyhow::Result<(Bucket, Self)> {
+        let SourceOptions { bucket, file, from, key, dialect } = options;
         let is_table = matches!(from, Some(Origin::File(Format::Csv)));
         ensure!(
             is_table || dialect == Dialect::default(),
@@ -81,7 +80,7 @@ impl Source {
         let (name, is_named) = (url.name()?, bucket.is_some());
         let bucket = bucket.map_or_else(|| url.bucket(), Ok)?;
         if !is_named && !(0..REDIS_DATABASES).any(|number| Bucket::redis(number) == bucket) {
-            output::note(&format!(
+            reporter::note(&format!(
                 "warning: Redis clients cannot select {bucket}, because Dynamo has {REDIS_DATABASES} \
                  databases; name a bucket such as @redis-1"
             ));
@@ -89,7 +88,10 @@ impl Source {
         ensure!(bucket.is_typed(), "the values of Redis need a typed bucket, such as @{bucket}");
         let source = tokio::task::spawn_blocking(move || RedisSource::open(&url)).await?;
         let source = source.with_context(|| format!("cannot use {name}"))?;
-        output::note(&format!("reading {} of {name} for {bucket}", counted(source.count(), "key")));
+        reporter::note(&format!(
+            "reading {} of {name} for {bucket}",
+            counted(source.count(), "key")
+        ));
         Ok((bucket, Self { name, kind: Kind::Redis(Box::new(source)) }))
     }
 
@@ -192,7 +194,7 @@ fn check(reader: &Reader, file: &File) -> anyhow::Result<u64> {
     });
     match read {
         Ok(warnings) if problems.is_empty() => {
-            warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
+            warnings.iter().for_each(|warning| reporter::note(&format!("warning: {warning}")));
             return Ok(objects);
         }
         Ok(_) => {}
@@ -202,7 +204,7 @@ fn check(reader: &Reader, file: &File) -> anyhow::Result<u64> {
         // The format or the key is wrong, so every record has the same problem.
         problems.truncate(1);
     }
-    bail!("{}", problems.iter().map(output::harmless).collect::<Vec<_>>().join("\n"))
+    bail!("{}", problems.iter().map(harmless).collect::<Vec<_>>().join("\n"))
 }
 
 /// The first line and the hash of the value, by the hash of each key.

@@ -36,7 +36,7 @@ impl fmt::Debug for RedisUrl {
 
 impl RedisUrl {
     /// Takes any text that may be meant as a URL, even a mistyped one.
-    pub(crate) fn recognise(text: &str) -> Option<Self> {
+    pub fn recognise(text: &str) -> Option<Self> {
         text.contains([':', '@']).then(|| Self(text.to_owned()))
     }
 
@@ -85,10 +85,7 @@ impl RedisUrl {
 }
 
 /// A message that may quote arguments, without the credentials of any URL among them.
-pub(crate) fn without_passwords(
-    message: String,
-    arguments: impl IntoIterator<Item = OsString>,
-) -> String {
+pub fn without_passwords(message: String, arguments: impl IntoIterator<Item = OsString>) -> String {
     arguments.into_iter().fold(message, |message, argument| {
         let argument = argument.to_string_lossy();
         let rest = argument.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
