@@ -138,36 +138,6 @@ pub struct VerifyArguments {
     pub reachable: bool,
 }
 
-/// The name and the help text of each [`Format`].
-#[derive(Clone, Copy, ValueEnum)]
-enum FormatName {
-    /// CSV, separated by commas, semicolons, tabs or `|`.
-    Csv,
-    /// JSON objects, one after another or in an array.
-    Json,
-    /// The output of `mongoexport`.
-    Mongodb,
-    /// A full export to S3 in DynamoDB JSON, or the output of `aws dynamodb scan`.
-    Dynamodb,
-    /// The output of `etcdctl get -w json`.
-    Etcd,
-    /// The output of `consul kv export`.
-    Consul,
-}
-
-impl FormatName {
-    fn format(self) -> Format {
-        match self {
-            Self::Csv => Format::Csv,
-            Self::Json => Format::Json,
-            Self::Mongodb => Format::Mongodb,
-            Self::Dynamodb => Format::Dynamodb,
-            Self::Etcd => Format::Etcd,
-            Self::Consul => Format::Consul,
-        }
-    }
-}
-
 /// Accepts a URL, or one of the formats, which help and completions show.
 #[derive(Clone)]
 struct OriginParser;
@@ -183,17 +153,11 @@ impl TypedValueParser for OriginParser {
     ) -> Result<Origin, clap::Error> {
         match RedisUrl::recognise(&value.to_string_lossy()) {
             Some(url) => Ok(Origin::Redis(url)),
-            None => {
-                let name =
-                    EnumValueParser::<FormatName>::new().parse_ref(command, argument, value)?;
-                Ok(Origin::File(name.format()))
-            }
+            None => EnumValueParser::new().parse_ref(command, argument, value).map(Origin::File),
         }
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        Some(Box::new(
-            FormatName::value_variants().iter().filter_map(FormatName::to_possible_value),
-        ))
+        Some(Box::new(Format::value_variants().iter().filter_map(Format::to_possible_value)))
     }
 }

@@ -27,7 +27,7 @@ const NAMES_SHOWN_MAX: usize = 20;
 const NAME_CHARS_MAX: usize = 40;
 
 /// A format other than that of `dynamo export`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 #[non_exhaustive]
 pub enum Format {
     /// CSV, separated by commas, semicolons, tabs or `|`.
