@@ -175,9 +175,16 @@ impl Writer {
     /// it moves before the bucket, because the list of its changed keys is gone.
     fn keep_intact_parts(&mut self, text: &[u8]) -> anyhow::Result<()> {
         let mut reader = Reader::new(text);
-        let mut before_changes = None;
+        let (mut before_changes, mut has_reads_after_cursor) = (None, false);
         while let Some(entry) = reader.next()?.transpose()? {
             if let Entry::Bucket(heading) | Entry::LinearizableBucket(heading) = &entry {
+                // The previous bucket is complete, but the interrupted run recorded no cursor after its
+                // last reads. An earlier cursor could hide a revert, so the next backup saves it in full.
+                if has_reads_after_cursor
+                    && let Some(cursor) = self.saved.final_cursors.get_mut(&self.saved.heading.name)
+                {
+                    *cursor = None;
+                }
                 let before = || (self.place.clone(), Saved { bucket: None, ..self.saved.clone() });
                 before_changes = heading.is_of_changes(self.link.as_ref()).then(before);
             }
@@ -187,6 +194,7 @@ impl Writer {
                 reporter::note(&format!("warning: {damage}; saving again from there on"));
                 break;
             }
+            has_reads_after_cursor = matches!(&entry, Entry::Part(part) if part.cursor.is_none());
             self.saved.count(&entry)?;
             self.place = reader.place().clone();
         }

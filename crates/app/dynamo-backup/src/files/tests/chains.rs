@@ -352,3 +352,20 @@ fn a_resumed_backup_keeps_the_final_cursors_of_its_parts() {
     assert_eq!(cursors["a"].as_deref(), Some("after the reads"));
     assert_eq!(cursors["b"].as_deref(), Some("b x=1"));
 }
+
+#[test]
+fn a_resumed_backup_has_no_final_cursor_for_a_bucket_that_ended_without_one() {
+    let directory = tempdir().unwrap();
+    let root = &*folder(directory.path());
+    let mut interrupted = begin(root, DAY).1;
+    add_bucket(&mut interrupted, "a x=1");
+    interrupted.set_final_cursor(None);
+    add_bucket(&mut interrupted, "b");
+    add_bucket(&mut interrupted, "c x=1");
+    drop(interrupted);
+
+    begin(root, DAY).1.finish(Vec::new()).unwrap();
+    let cursors = plan_of(root).final_cursors;
+    assert_eq!(cursors["a"], None);
+    assert_eq!(cursors["b"].as_deref(), Some("b"), "an empty bucket has no reads to lose");
+}
