@@ -230,6 +230,14 @@ async fn buffered_puts_go_on_while_the_syncs_of_all_replicas_hang() {
     let set = Request::PutBucket { bucket: Bucket::new("b").unwrap(), settings };
     let reply = nodes[0].handle.ask(set).await.unwrap();
     assert!(!matches!(reply, Reply::Failed(_)), "{reply:?}");
+    // A coordinator that still has the default settings asks both other replicas to sync.
+    for node in &nodes {
+        until("the settings arrive", async || {
+            let get = Request::GetBucket { bucket: Bucket::new("b").unwrap() };
+            matches!(node.handle.ask(get).await.unwrap(), Reply::Bucket { version: 1.., .. })
+        })
+        .await;
+    }
     let copies = |reply| match reply {
         Reply::Stored { receipt, .. } => (receipt.copies, receipt.synced),
         other => panic!("a put is answered with {other:?}"),
