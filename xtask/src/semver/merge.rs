@@ -10,23 +10,19 @@ use serde_json::{Map, Value};
 
 /// Adds the items of `part` to `library`, and points the library's re-exports at them.
 pub(super) fn merge(library: &mut Value, mut part: Value) -> Result<()> {
-    // Each file numbers its items and its external crates independently.
-    let offsets = Offsets {
-        items: next_id(library, "index")?.max(next_id(library, "paths")?),
-        crates: next_id(library, "external_crates")?,
-    };
+    let numbering = Numbering::new(library, &mut part)?;
     // The ids of the part's own items, by the path of their definition and their kind.
     let mut defined = BTreeMap::new();
-    for (name, offset) in
-        [("index", offsets.items), ("paths", offsets.items), ("external_crates", offsets.crates)]
-    {
+    for name in ["index", "paths", "external_crates"] {
         for (id, mut entry) in std::mem::take(table(&mut part, name)?) {
-            let id = id.parse::<u64>()? + offset;
+            let id: u64 = id.parse()?;
+            let id =
+                if name == "external_crates" { id + numbering.crates } else { numbering.item(id) };
             if name == "paths" && entry["crate_id"] == 0 {
                 defined.insert(definition(&entry), id);
             }
-            offsets.apply(&mut entry);
-            table(library, name)?.insert(id.to_string(), entry);
+            numbering.apply(&mut entry);
+            table(library, name)?.entry(id.to_string()).or_insert(entry);
         }
     }
 
@@ -44,17 +40,41 @@ pub(super) fn merge(library: &mut Value, mut part: Value) -> Result<()> {
     Ok(())
 }
 
-/// What is added to the ids of the merged crate.
-struct Offsets {
+/// The new ids of the merged crate. Each file numbers its items and its external crates independently.
+struct Numbering {
+    /// Added to the id of an item that is not shared.
     items: u64,
+    /// Added to the id of an external crate.
     crates: u64,
+    /// The library's id for each item of a third crate that both files mention. cargo-semver-checks panics
+    /// if a trait such as `Debug` has two ids.
+    shared: BTreeMap<u64, u64>,
 }
 
-impl Offsets {
+impl Numbering {
+    fn new(library: &mut Value, part: &mut Value) -> Result<Self> {
+        let mut known = BTreeMap::new();
+        for (id, entry) in table(library, "paths")?.iter() {
+            known.insert(definition(entry), id.parse::<u64>()?);
+        }
+        let mut shared = BTreeMap::new();
+        for (id, entry) in table(part, "paths")?.iter().filter(|(_, it)| it["crate_id"] != 0) {
+            if let Some(known) = known.get(&definition(entry)) {
+                shared.insert(id.parse()?, *known);
+            }
+        }
+        let items = next_id(library, "index")?.max(next_id(library, "paths")?);
+        Ok(Self { items, crates: next_id(library, "external_crates")?, shared })
+    }
+
+    fn item(&self, id: u64) -> u64 {
+        self.shared.get(&id).copied().unwrap_or(id + self.items)
+    }
+
     /// Renumbers an entry. Outside spans and attributes, every number is the id of an item or a crate.
     fn apply(&self, value: &mut Value) {
         if let Some(id) = value.as_u64() {
-            *value = Value::from(id + self.items);
+            *value = Value::from(self.item(id));
         } else if let Some(elements) = value.as_array_mut() {
             elements.iter_mut().for_each(|element| self.apply(element));
         } else if let Some(fields) = value.as_object_mut() {
@@ -107,7 +127,7 @@ mod tests {
         };
         let part = json!({
             "index": { "1": item(1, 0) },
-            "paths": { "1": row(0), "2": bytes },
+            "paths": { "1": row(0), "2": bytes, "3": { "crate_id": 1, "kind": "trait", "path": ["bytes", "Buf"] } },
             "external_crates": { "1": { "name": "bytes" } },
         });
         merge(&mut library, part).unwrap();
@@ -119,7 +139,8 @@ mod tests {
             library["index"]["1"]["inner"]["use"]["id"], 9,
             "a third crate's item stays external"
         );
-        assert_eq!(library["paths"]["12"]["crate_id"], 4);
+        assert!(library["paths"].get("12").is_none(), "an item that both mention keeps one id");
+        assert_eq!(library["paths"]["13"]["crate_id"], 4);
         assert_eq!(library["external_crates"]["4"]["name"], "bytes");
     }
 }
