@@ -37,7 +37,7 @@ pub use config::{
 };
 pub use counters::Counters;
 pub use dynamo_repair::anti_entropy::AntiEntropyCounters;
-pub use dynamo_repair::budget::BudgetConfig;
+pub use dynamo_repair::budget::{BudgetConfig, RepairRates};
 pub use dynamo_replica::{
     CollectionSettings, GrowingBytes, HintCount, LongWorkSettings, ResultMemory,
 };

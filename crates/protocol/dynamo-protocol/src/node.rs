@@ -227,7 +227,12 @@ impl Node {
             long_work,
             interpreter,
             trace_types,
+            repair_rates,
+            recent_writes_bytes,
         } = options;
+        if let Some(rates) = repair_rates {
+            self.base.set_repair_rates(rates);
+        }
         if count_copies_by_zone {
             self.placement.count_by_zone(self.membership.members());
         }
@@ -259,6 +264,9 @@ impl Node {
         }
         if trace_types {
             replica.trace_types();
+        }
+        if let Some(bytes_max) = recent_writes_bytes {
+            replica.copies.remember_recent_writes(bytes_max);
         }
     }
 
@@ -434,6 +442,14 @@ impl Node {
     /// that the disk keeps up. Any other delay expires after a second, so repeat it while it lasts.
     pub fn note_disk_delay(&mut self, now: Now, node: NodeId, delay: Duration) {
         self.health().note_disk_delay(now.monotonic, node, delay);
+    }
+
+    /// Replaces the [limits on the rate of repair](NodeOptions::repair_rates). Poll the effects afterwards.
+    pub fn set_repair_rates(&mut self, now: Now, rates: crate::RepairRates) {
+        self.time().set_time(now);
+        self.base.set_repair_rates(rates);
+        self.anti_entropy_machine().continue_repairs();
+        self.settle();
     }
 
     /// Whether a write of this object would wait for half of its timeout or longer until w disks have stored

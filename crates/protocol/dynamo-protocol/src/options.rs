@@ -4,6 +4,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use dynamo_datatypes::Interpreter;
+use dynamo_repair::budget::RepairRates;
 use dynamo_replica::{CollectionSettings, LongWorkSettings};
 
 /// The options of [`Node::with_options`](crate::Node::with_options). By default, each is `None` or `false`.
@@ -61,4 +62,11 @@ pub struct NodeOptions {
     /// Makes the node keep a trace of what it does with typed values, for a checker. The trace grows
     /// until the shell [takes it](crate::Node::take_type_traces).
     pub trace_types: bool,
+    /// Limits the rate of repair. [`Node::set_repair_rates`](crate::Node::set_repair_rates) changes the limits
+    /// while the node runs.
+    pub repair_rates: Option<RepairRates>,
+    /// The memory for the names of recently written keys. With these names, a replica that has missed writes
+    /// catches up without a scan. A write takes 27 bytes plus its bucket and key, until all replicas have it.
+    /// With `None`, the node remembers no names.
+    pub recent_writes_bytes: Option<usize>,
 }

@@ -82,10 +82,11 @@ mod session;
 pub use config::AntiEntropyConfig;
 pub use counters::AntiEntropyCounters;
 pub use event::{
-    AntiEntropyEffect, AntiEntropyEvent, LeafItem, PartitionState, Partitions, ReadId, StateToken,
+    AntiEntropyEffect, AntiEntropyEvent, LeafItem, PartitionState, Partitions, ReadId, RecentKeys,
+    StateToken,
 };
 pub use finding::{
-    Differing, Effect, Event, FindingConfig, HeldBy, Outcome, Sides, Snapshot, Traffic,
+    Differing, Effect, Event, FindingConfig, HeldBy, NameKey, Outcome, Sides, Snapshot, Traffic,
 };
 pub use initiator::Initiator;
 pub use machine::AntiEntropy;

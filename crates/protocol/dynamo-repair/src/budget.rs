@@ -18,6 +18,8 @@
 //! - **Floor for transfers.** Operators add nodes because requests are slow, so transfers never get
 //!   less than [`TRANSFER_SHARE_MIN`]. So does work without which requests fail: see
 //!   [`Budget::hurry`].
+//! - **Configured rates.** An operator can raise that floor, and cap the bytes that anti-entropy reads
+//!   and stores: see [`RepairRates`].
 
 use core::time::Duration;
 
@@ -53,6 +55,19 @@ impl Default for BudgetConfig {
     }
 }
 
+/// An operator's limits on the rate of repair. By default there are none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct RepairRates {
+    /// The rate that transfers and refills keep even if requests slow down. Each record counts as its
+    /// size plus [`BYTES_PER_UNIT`], because small records cost processor time rather than bandwidth.
+    /// `None` means [`TRANSFER_SHARE_MIN`] percent of [`BudgetConfig::units_per_second`].
+    pub bytes_per_second_min: Option<u64>,
+    /// The most bytes of records per second that anti-entropy reads from this node's disk or stores on
+    /// it, including transfers and refills. It also applies on an idle node, and overrides the minimum.
+    pub bytes_per_second_max: Option<u64>,
+}
+
 /// What a request waited for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Waited {
@@ -65,7 +80,7 @@ pub enum Waited {
 /// Kinds of background work. Each kind may use the whole rate, so none can starve another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
-    /// Changes of replica sets, and the exchanges of their partitions.
+    /// Changes of replica sets, and the exchanges that transfer or refill a partition.
     Transfer,
     /// Other exchanges of anti-entropy.
     Exchange,
@@ -75,6 +90,9 @@ pub enum Work {
 
 /// The least share of [`Work::Transfer`], in percent (decision 13).
 pub const TRANSFER_SHARE_MIN: u8 = 50;
+
+/// Bytes of a record that cost one more unit.
+pub const BYTES_PER_UNIT: usize = 4096;
 
 /// Returns `share` percent of `most`, rounded up: at least one unless the share is 0.
 #[must_use]
@@ -95,6 +113,9 @@ const STEP: u8 = 1;
 const BURST: Duration = Duration::from_millis(2);
 /// At least this many units accumulate: otherwise no work could begin at a low share.
 const BURST_UNITS_MIN: i64 = 16;
+/// How long the unused allowance of a configured maximum accumulates. It covers the gaps in which a
+/// session waits for its peer, so that the average reaches the configured rate.
+const CAP_BURST: Duration = Duration::from_millis(250);
 /// Parts in a unit. At a rate of one unit a second, each nanosecond earns one part.
 const UNIT: i64 = 1_000_000_000;
 
@@ -174,6 +195,9 @@ pub struct Budget {
     transferred_at: Option<Instant>,
     /// One for each kind of [`Work`].
     allowances: [Allowance; 3],
+    rates: RepairRates,
+    /// When the bytes counted so far are paid for at [`RepairRates::bytes_per_second_max`].
+    paid_at: Instant,
 }
 
 /// The work that may begin now, in parts of a unit. Negative after a large piece of work.
@@ -218,7 +242,39 @@ impl Budget {
             worked_at: None,
             transferred_at: None,
             allowances: [Allowance { parts: BURST_UNITS_MIN * UNIT, filled_at: now }; 3],
+            rates: RepairRates::default(),
+            paid_at: now,
         }
+    }
+
+    /// Replaces the configured rates. Bytes counted under an earlier maximum no longer delay work.
+    pub fn set_rates(&mut self, now: Instant, rates: RepairRates) {
+        self.fill(now);
+        if rates.bytes_per_second_max != self.rates.bytes_per_second_max {
+            self.paid_at = now;
+        }
+        self.rates = rates;
+    }
+
+    /// The configured rates.
+    #[must_use]
+    pub fn rates(&self) -> RepairRates {
+        self.rates
+    }
+
+    /// Counts bytes of records that anti-entropy reads or stores.
+    pub fn count_bytes(&mut self, now: Instant, bytes: u64) {
+        let Some(rate) = self.rates.bytes_per_second_max else { return };
+        let nanoseconds = u128::from(bytes) * 1_000_000_000 / u128::from(rate.max(1));
+        let cost = Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(u64::MAX));
+        let unused = now.saturating_since(self.paid_at).saturating_sub(CAP_BURST);
+        self.paid_at = self.paid_at + unused + cost;
+    }
+
+    /// Until when the configured maximum delays the reads and stores of anti-entropy, if it does.
+    #[must_use]
+    pub fn capped_until(&self, now: Instant) -> Option<Instant> {
+        (self.paid_at > now).then_some(self.paid_at)
     }
 
     /// The share, from 1 to 100 percent.
@@ -326,11 +382,13 @@ impl Budget {
 
     /// The rate, in parts of a unit a nanosecond.
     fn rate(&self, work: Work) -> u64 {
-        let share = match work {
-            Work::Transfer => self.share.max(TRANSFER_SHARE_MIN),
-            Work::Exchange | Work::Upkeep => self.share,
+        let at = |share: u8| u64::from(self.config.units_per_second) * u64::from(share) / 100;
+        let floor = match (work, self.rates.bytes_per_second_min) {
+            (Work::Transfer, Some(bytes)) => bytes / BYTES_PER_UNIT as u64,
+            (Work::Transfer, None) => at(TRANSFER_SHARE_MIN),
+            (Work::Exchange | Work::Upkeep, _) => 0,
         };
-        (u64::from(self.config.units_per_second) * u64::from(share) / 100).max(1)
+        at(self.share).max(floor).max(1)
     }
 
     fn fill(&mut self, now: Instant) {

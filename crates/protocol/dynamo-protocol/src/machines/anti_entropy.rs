@@ -300,10 +300,9 @@ impl AntiEntropy<'_> {
                     self.hurry_double_refill(partition, with, incomplete);
                     self.reports().exchange_began(partition, with, incomplete, &known);
                 }
-                // The hashes differ although the records agree. The scrub checks this node's hash
-                // against the records while none of them changes.
-                AntiEntropyEffect::LeafAgrees { partition, .. } => {
-                    self.base.replica.copies.scrub_soon(partition);
+                // The hashes differed although the records agree. Usually a write has arrived in between.
+                AntiEntropyEffect::LeafAgrees { partition, leaf, scanned } => {
+                    self.base.replica.copies.check_scanned_leaf(partition, leaf, scanned);
                 }
             }
         }

@@ -8,6 +8,8 @@ use dynamo_messages::{KnownBy, RepairMessage};
 use dynamo_types::{CheckpointName, NodeId, ObjectName, PartitionId, Position, RegisterTag};
 use dynamo_versioning::{Dot, DotClock, Record};
 
+use super::finding::NameKey;
+
 /// This node's copy of a partition.
 #[derive(Debug, Clone, Copy)]
 pub struct PartitionState<'a> {
@@ -55,6 +57,39 @@ pub trait Partitions {
     /// Whether this node's disk accounts for all of these checkpoints, by which another member knows
     /// its copy of the partition. False means that they reveal a rollback.
     fn has_taken(&self, partition: PartitionId, checkpoints: &[CheckpointName]) -> bool;
+
+    /// How often a leaf of any partition has changed so far.
+    fn change_count(&self) -> u64 {
+        0
+    }
+
+    /// Sums that leaves of the partition had when the [change count](Self::change_count) was at least
+    /// `change_count`, oldest first. Any of them may be left out, but an older sum must never be included.
+    fn earlier_sums(&self, _partition: PartitionId, _change_count: u64) -> Vec<(NodePath, Sum)> {
+        Vec::new()
+    }
+
+    /// The keys of the partition's recent versions for which `is_wanted` returns true, at most `count_max`.
+    /// The first cursor is 0. Any version may be left out, at the cost of a scan.
+    fn recent_keys(
+        &self,
+        _partition: PartitionId,
+        _cursor: u64,
+        _count_max: usize,
+        _is_wanted: &mut dyn FnMut(Dot, NameKey) -> bool,
+    ) -> RecentKeys {
+        RecentKeys::default()
+    }
+}
+
+/// One page of [`Partitions::recent_keys`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecentKeys {
+    /// In the order in which the versions were stored.
+    pub names: Vec<ObjectName>,
+    /// The cursor of the next page; `None` on the last page.
+    pub next: Option<u64>,
 }
 
 /// Identifies a read. The event with its result repeats it.

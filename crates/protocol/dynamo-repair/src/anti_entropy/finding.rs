@@ -199,10 +199,12 @@ impl Traffic {
 /// A short form of a record's name within a partition: the low half of its position. If two names
 /// share it, one of them is exchanged needlessly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct NameKey(u64);
+pub struct NameKey(pub u64);
 
 impl NameKey {
-    pub(super) fn at(position: Position) -> Self {
+    /// The short form of the name at this position.
+    #[must_use]
+    pub fn at(position: Position) -> Self {
         let [_, _, _, _, _, _, _, _, low @ ..] = position.0.to_be_bytes();
         Self(u64::from_be_bytes(low))
     }

@@ -9,6 +9,7 @@
 //! | [`dead`], [`settled_point`], [`sweep`] | what may be collected |
 //! | [`maintenance`] | what the homes of linearizable buckets have left to do |
 //! | [`checkpoints`], [`recovery`] | how this state survives a restart |
+//! | [`recent_writes`], [`recent_sums`] | what lets another replica catch up without a scan |
 //! | [`scrub`] | whether this state matches the rows |
 //!
 //! Machines call the public methods of [`Copies`] directly. A change that the cache, the slots
@@ -23,6 +24,8 @@ mod introductions;
 mod lost_votes;
 mod maintenance;
 mod partition;
+mod recent_sums;
+mod recent_writes;
 mod recovery;
 mod reports;
 mod reverted;
@@ -92,6 +95,8 @@ pub struct Copies {
     /// No update that begins now takes the time for later than this.
     latest_time: WallTime,
     scrub: Scrub,
+    recent_writes: recent_writes::RecentWrites,
+    recent_sums: recent_sums::RecentSums,
     /// The background work that the leaders of linearizable buckets have left to do.
     pub maintenance: Maintenance,
 }
@@ -129,6 +134,8 @@ impl Copies {
             expired_by: WallTime(0),
             latest_time: WallTime(0),
             scrub: Scrub::default(),
+            recent_writes: recent_writes::RecentWrites::default(),
+            recent_sums: recent_sums::RecentSums::default(),
             maintenance: Maintenance::default(),
         }
     }
@@ -251,7 +258,12 @@ impl Copies {
         }
         for change in &journal.changes {
             let id = self.partition_of(change.position);
-            self.partitions.get_mut(id).record_changed(change);
+            let partition = self.partitions.get_mut(id);
+            let leaf = partition.tree.leaf_of(change.position);
+            if let Some(before) = partition.tree.sum(leaf) {
+                self.recent_sums.add(id, leaf, before);
+            }
+            partition.record_changed(change);
         }
         for (id, dots) in &journal.collected {
             self.partitions.get_mut(*id).collected(dots);

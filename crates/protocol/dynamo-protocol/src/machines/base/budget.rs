@@ -7,7 +7,9 @@
 
 use alloc::collections::BTreeMap;
 
-use dynamo_repair::budget::{Budget, BudgetConfig, Waited, Work, part_of};
+use dynamo_repair::budget::{
+    BYTES_PER_UNIT, Budget, BudgetConfig, RepairRates, Waited, Work, part_of,
+};
 use dynamo_types::Instant;
 
 use super::Base;
@@ -21,8 +23,6 @@ pub(crate) const SESSION_UNITS: u32 = 8;
 pub(crate) const RECONFIGURATION_UNITS: u32 = 64;
 /// Scanned rows that cost one unit, as much as reading, decoding and sending one record.
 pub(crate) const ROWS_PER_UNIT: u64 = 16;
-/// Bytes of a record that cost one more unit.
-const BYTES_PER_UNIT: usize = 4096;
 
 /// What reading or storing a record of this size costs, in units.
 pub(crate) fn units_of_record(bytes: usize) -> u32 {
@@ -81,6 +81,11 @@ impl Base {
     /// Charges the budget for work that begins, or that turns out to be larger than expected.
     pub(crate) fn spend(&mut self, work: Work, units: u32) {
         self.budget.machine.spend(self.now.monotonic, work, units);
+    }
+
+    /// See [`Budget::set_rates`].
+    pub(crate) fn set_repair_rates(&mut self, rates: RepairRates) {
+        self.budget.machine.set_rates(self.now.monotonic, rates);
     }
 
     /// See [`Budget::hurry`].

@@ -113,6 +113,7 @@ impl Replica {
         if self.stores.is_stopped() {
             return;
         }
+        self.copies.prune_recent_writes();
         self.copies.checkpoint_changed(&mut self.stores);
         self.stores.trim_journal(self.retries.expired_by());
         counters.checkpoints += u64::from(self.stores.batch_is_checkpoint());

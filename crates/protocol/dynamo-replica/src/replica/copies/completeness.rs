@@ -10,11 +10,12 @@
 
 use alloc::vec::Vec;
 
+use dynamo_merkle::{NodePath, Sum};
 use dynamo_messages::KnownBy;
-use dynamo_repair::anti_entropy::{PartitionState, Partitions};
+use dynamo_repair::anti_entropy::{NameKey, PartitionState, Partitions, RecentKeys};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, NodeId, ObjectName, PartitionId, Position};
-use dynamo_versioning::DotSet;
+use dynamo_versioning::{Dot, DotSet};
 
 use super::partition::{Doubt, Partition};
 use super::{Copies, Role};
@@ -177,5 +178,23 @@ impl Partitions for Copies {
 
     fn has_taken(&self, partition: PartitionId, checkpoints: &[CheckpointName]) -> bool {
         !self.shows_new_loss(partition, checkpoints)
+    }
+
+    fn change_count(&self) -> u64 {
+        self.recent_sums.count()
+    }
+
+    fn earlier_sums(&self, partition: PartitionId, change_count: u64) -> Vec<(NodePath, Sum)> {
+        self.recent_sums.since(partition, change_count)
+    }
+
+    fn recent_keys(
+        &self,
+        partition: PartitionId,
+        cursor: u64,
+        count_max: usize,
+        is_wanted: &mut dyn FnMut(Dot, NameKey) -> bool,
+    ) -> RecentKeys {
+        self.recent_writes.find(partition, cursor, count_max, is_wanted)
     }
 }

@@ -280,6 +280,9 @@ impl Replica {
         let awaited = awaiting
             .iter()
             .any(|to| matches!(to, ReplyTo::Local(_) | ReplyTo::Peer { .. } | ReplyTo::Vote(_)));
+        for entry in entries.iter().filter(|entry| !entry.hint) {
+            self.copies.note_recent_write(key, entry.dot);
+        }
         let slot = key.clone();
         self.stores.add_record(RecordStore {
             slot,
