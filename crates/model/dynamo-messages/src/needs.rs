@@ -18,7 +18,7 @@ use crate::patches::{PATCHES_FROM, has_patchable};
 use crate::peer::{
     FORWARDED_SETTINGS_FROM, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply,
 };
-use crate::repair::{RepairMessage, StateMessage};
+use crate::repair::{CATCH_UP_FROM, RepairMessage, StateMessage};
 use crate::revocation::REVOCATIONS_FROM;
 
 /// The nodes that must know a format before a node may send a message of that format.
@@ -129,6 +129,7 @@ impl PeerMessage {
             Self::CompareValues { .. } | Self::ValuesCompared { .. } => {
                 Needs::Link(COMPARISONS_FROM)
             }
+            Self::CatchUp { .. } => Needs::Link(CATCH_UP_FROM),
             Self::Health(_) => Needs::Link(HEALTH_FROM),
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }

@@ -20,7 +20,7 @@ use crate::health::HealthReport;
 use crate::linearizable::{Vote, Voted};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::patches::VersionName;
-use crate::repair::RepairMessage;
+use crate::repair::{CatchUpStep, RepairMessage, SessionId};
 use crate::revocation::Revocation;
 use crate::samples::RecentPut;
 
@@ -437,6 +437,15 @@ pub enum PeerMessage {
     },
     /// A message of anti-entropy, by which two members find and exchange the records that differ.
     Repair(RepairMessage),
+    /// A message of the catch-up phase of an anti-entropy session.
+    CatchUp {
+        /// The session's name.
+        session: SessionId,
+        /// Whether the initiator sent it.
+        by_initiator: bool,
+        /// The message itself.
+        step: CatchUpStep,
+    },
     /// Tells which format the sender uses. The receiver uses it too from now on.
     FormatInUse {
         /// The sender's format.

@@ -23,13 +23,18 @@
 //!   Sent                           <--------->  Sent          nothing more to come
 //! ```
 //!
+//! From format 6, the [catch-up phase](CatchUpStep) comes between `Sums` and `Symbols`, and takes over the
+//! pause. It usually leaves no leaf to compare by symbols.
+//!
 //! `dynamo-repair` decides who sends which message when. [`Question::cost`], [`Answer::cost`] and
 //! [`StateMessage::cost`] tell how many bytes a message takes on the wire.
 
+mod catch_up;
 mod roots;
 mod session;
 mod state;
 
+pub use catch_up::{CATCH_UP_FROM, CatchUpStep};
 pub use roots::{ClockDigest, PartitionRoot, RootsAnswer, RootsQuestion};
 pub use session::{Answer, LeafTotals, Opening, Question, Refusal, ShortId, Unable};
 pub use state::{StateMessage, StateRecord};

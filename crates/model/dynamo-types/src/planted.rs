@@ -103,6 +103,8 @@ planted_bugs! {
     DamageLeavesComplete = "damage_leaves_complete" by Simulator,
     /// Two members join their clocks after an exchange that left something out.
     PartialExchangeJoinsClocks = "partial_exchange_joins_clocks" by RepairTests,
+    /// A leaf counts as verified by a sum that one side had before the session began.
+    SumFromBeforeOpeningCounts = "sum_from_before_opening_counts" by RepairTests,
     /// A merge drops tombstones if the record also has living versions.
     TombstonesDroppedInMerge = "tombstones_dropped_in_merge" by Model,
     /// A merge keeps the versions of both records, but forgets what those had replaced.

@@ -99,8 +99,9 @@ impl DotSet {
 
     /// Adds all dots of the other set.
     pub fn union_with(&mut self, other: &Self) {
-        // To add a few intervals to many, searching for each is faster than copying the many.
-        if other.intervals.len() <= 2 || other.intervals.len() * 8 <= self.intervals.len() {
+        // To add a few intervals to many, searching for each is faster than copying the many. But each
+        // insertion may move all later intervals, so more than a few are merged in one pass.
+        if other.intervals.len() <= (self.intervals.len() / 8).clamp(2, 16) {
             for i in &other.intervals {
                 self.insert_interval(i.actor, i.lo, i.hi);
             }

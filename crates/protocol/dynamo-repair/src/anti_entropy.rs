@@ -5,12 +5,17 @@
 //! of each peer, in one message for all partitions that they share. Where a root or a dot clock
 //! differs, the node opens a session:
 //!
-//! 1. Both nodes walk down their trees to the leaves that differ, and find the records that differ
-//!    in them.
+//! 1. Both nodes walk down their trees to the leaves that differ.
 //! 2. They pause, so that writes on their way can arrive. The first comparison after a link has
 //!    returned makes no pause.
-//! 3. They *settle* each leaf: they read it again, and exchange the records that still differ.
-//! 4. They join their clocks.
+//! 3. They *catch up*: each side gets the records of the dots that it lacks, and an almost empty copy
+//!    gets whole leaves. Then they compare the sums of the leaves again.
+//! 4. They scan each leaf that still differs, to find the records that differ. They *settle* it: they
+//!    read it again, and exchange the records that still differ.
+//! 5. They join their clocks.
+//!
+//! A session has no step 3 if the peer's release lacks it, if a side is a former member, or if the
+//! responder is incomplete. Its pause then comes between the scan of a leaf and its settling.
 //!
 //! [`dynamo_messages::repair`] draws the messages of a session.
 //!
@@ -28,7 +33,8 @@
 //! key one of these holds:
 //!
 //! - The key lies under a tree node with equal sums, or its item is in both sets. Both sides then
-//!   hold the same versions, and equal versions mean equal history.
+//!   hold the same versions, and equal versions mean equal history. The two sums may be of different
+//!   moments, as long as neither is older than its side's opening.
 //! - Its item is only in the other side's set. When the leaf is settled, either that very item has
 //!   arrived here, or the other side sends its record. A record that has *changed* since the leaf
 //!   was compared is sent too: each side remembers the names of its own differing items, 8 bytes
@@ -65,8 +71,11 @@
 //! | leaves under way | 130 KiB each (at most 1 MiB): [`leaves_max`](AntiEntropyConfig::leaves_max) as the initiator, divided among sessions that begin at the same time; 256 as the responder |
 //! | names of settled records | 4,096 a session, or those of one leaf |
 //! | versions that a member lists for a former member | 1 KiB a settled record, mostly 100 bytes |
+//! | keys sent in the catch-up phase | 8 bytes for each recent write of the partition that the peer lacks |
+//! | a page of a refill | 256 KiB and one record a session, besides the records under way |
 //! | records under way | 256 KiB and one piece a session, in each direction; as much read ahead, at most 16 records |
 
+mod catch_up;
 mod config;
 mod counters;
 mod event;
@@ -76,14 +85,15 @@ mod initiator;
 mod leaf_solver;
 mod machine;
 mod peers;
+mod push;
 mod responder;
 mod session;
 
 pub use config::AntiEntropyConfig;
 pub use counters::AntiEntropyCounters;
 pub use event::{
-    AntiEntropyEffect, AntiEntropyEvent, LeafItem, PartitionState, Partitions, ReadId, RecentKeys,
-    StateToken,
+    AntiEntropyEffect, AntiEntropyEvent, CatchUpEffect, LeafItem, PartitionState, Partitions,
+    ReadId, RecentKeys, StateToken,
 };
 pub use finding::{
     Differing, Effect, Event, FindingConfig, HeldBy, NameKey, Outcome, Sides, Snapshot, Traffic,

@@ -15,9 +15,8 @@
 //!   starts with background work, such as a joining node, learns it during that work. Until it is
 //!   known, the share grows only in windows without requests.
 //! - **Least share.** The share never falls below 1: repair continues under any load.
-//! - **Floor for transfers.** Operators add nodes because requests are slow, so transfers never get
-//!   less than [`TRANSFER_SHARE_MIN`]. So does work without which requests fail: see
-//!   [`Budget::hurry`].
+//! - **Floor for transfers.** Operators add nodes because requests are slow, and a partition that is being
+//!   refilled has one copy too few. So transfers and refills never get less than [`TRANSFER_SHARE_MIN`].
 //! - **Configured rates.** An operator can raise that floor, and cap the bytes that anti-entropy reads
 //!   and stores: see [`RepairRates`].
 

@@ -40,7 +40,7 @@ impl Traffic {
             PeerMessage::PatchRefused { .. } => Self::Refusals,
             _ if message.forwarded().is_some() => Self::Forwards,
             PeerMessage::ForwardReply { .. } => Self::Replies,
-            PeerMessage::Repair(_) => Self::Exchanges,
+            PeerMessage::Repair(_) | PeerMessage::CatchUp { .. } => Self::Exchanges,
             PeerMessage::RegisterRequest { .. } => Self::Reconfigurations,
             PeerMessage::WantedLayout { .. }
             | PeerMessage::Registers { .. }

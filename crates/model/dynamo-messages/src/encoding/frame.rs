@@ -62,6 +62,7 @@ pub fn decode_peer(frame: Bytes) -> Result<Envelope, DecodeError> {
             PeerMessage::ForwardReply { operation, reply: decode_reply(kind, body, &frame)? }
         }
         batch::KIND => PeerMessage::Batch(batch::decode(body, &frame)?),
+        repair::catch_up::KIND => repair::catch_up::decode(body, &frame)?,
         _ if repair::is_repair(kind) => PeerMessage::Repair(repair::decode(kind, body, &frame)?),
         _ => PeerMessage::decode(kind, body, &frame)?,
     };

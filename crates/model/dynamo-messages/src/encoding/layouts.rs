@@ -53,8 +53,8 @@ pub(super) const FORWARD_REPLY: u8 = 6;
 /// The lowest kind of a reply to a client.
 pub(super) const FIRST_REPLY: u8 = 128;
 
-// Between nodes: the kinds below 64, and those from 192. Anti-entropy has the kinds 24 to 29,
-// and a batch 206.
+// Between nodes: the kinds below 64, and those from 192. Anti-entropy has the kinds 24 to 29
+// and 214, and a batch 206.
 messages! {
     PeerMessage {
         1 "write" => Write(write: ReplicaWrite),
@@ -214,6 +214,9 @@ messages! {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),
+        Self::CatchUp { session, by_initiator, step } => {
+            repair::catch_up::encode(head, *session, *by_initiator, step)
+        },
     }
 }
 

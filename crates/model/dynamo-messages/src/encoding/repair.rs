@@ -3,6 +3,7 @@
 //! The archive holds the session and one byte string in a compact encoding. Most of these messages
 //! are a few dozen bytes long, and a session sends thousands of them.
 
+pub(super) mod catch_up;
 mod sessions;
 mod states;
 

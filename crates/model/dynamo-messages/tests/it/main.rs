@@ -6,6 +6,7 @@
 mod any_message;
 mod attempt_messages;
 mod batch_messages;
+mod catch_up_messages;
 mod change_messages;
 mod clock_messages;
 mod comparison_messages;

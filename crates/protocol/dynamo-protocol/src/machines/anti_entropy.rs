@@ -1,60 +1,62 @@
 //! Anti-entropy with the other members (Paper §4.7): carries out what its state machine asks for.
 
+mod delayed;
 mod kept_leaves;
+mod pages;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_merkle::NodePath;
+use dynamo_messages::repair::CATCH_UP_FROM;
 use dynamo_messages::{PeerMessage, RepairMessage, WriteOutcome};
 use dynamo_repair::anti_entropy::{
     AntiEntropy as Algorithm, AntiEntropyConfig, AntiEntropyCounters, AntiEntropyEffect,
-    AntiEntropyEvent, LeafItem, ReadId, StateToken,
+    AntiEntropyEvent, CatchUpEffect, LeafItem, ReadId, StateToken,
 };
 use dynamo_repair::budget::Work;
 use dynamo_replica::{IncomingWrite, Job, LoadOwner, Place, ReplyTo, record_in};
-use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
+use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::{Dot, Record, StoredRecord};
 
 use crate::config::NodeConfig;
 use crate::effect::{Column, Effect, Lane, LoadId, ScanId};
-use crate::event::LoadedRow;
-use crate::machines::base::{Base, Page, ROWS_PER_UNIT, SESSION_UNITS, ScanOwner, units_of_record};
+use crate::event::{LoadedRow, ScannedRow};
+use crate::machines::base::{Base, Page, SESSION_UNITS, ScanOwner};
 use crate::machines::membership::MembershipState;
 use crate::machines::reports::{Reports, ReportsState};
 use crate::registers::Registers;
 use crate::rows;
+use delayed::{Delayed, Task};
 use kept_leaves::{KeptLeaves, LeafRecords, Revision};
+use pages::PageRead;
 
 /// Rows that one scan of a leaf may read. A large leaf takes several scans.
 const SCAN_ROWS_MAX: u32 = 4096;
 /// Bytes that one scan of a leaf may read.
 const SCAN_BYTES_MAX: u32 = 8 << 20;
-/// Reads and stores that the budget may hold back. At most 192 sessions run at once. Each of them
-/// reads 16 records and a few leaves at a time, and stores up to 256 KiB of received records, which
-/// are 3,000 at most.
-const WAITING_MAX: usize = 600_000;
-/// The queue is searched for effects of ended sessions only from this length on.
-const WAITING_MANY: usize = 4_096;
-/// Two members count as being refilled at once if their exchanges begin within this time.
-const REFILLS_OVERLAP: Duration = Duration::from_secs(2);
+/// How often sessions that wait for the budget give a sign of life. Their peers wait for ten seconds.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The state machine of anti-entropy, and the reads and stores that it waits for.
 #[derive(Debug)]
 pub(crate) struct AntiEntropyState {
     machine: Algorithm,
-    scans: BTreeMap<ScanId, LeafScan>,
+    scans: BTreeMap<ScanId, Scan>,
     loads: BTreeMap<LoadId, (ReadId, ObjectName, Work)>,
     kept: KeptLeaves,
-    waiting: BTreeMap<Work, Waiting>,
+    delayed: Delayed,
+    /// The order in which the queues of `delayed` are tried next.
+    order: [Work; 2],
     /// The share of the budget that anti-entropy was last told.
     share: u8,
     /// When the budget has room again for the reads and stores that wait.
     wake_at: Option<Instant>,
-    /// The last member that began an exchange with an incomplete copy, outside a transfer.
-    last_refilled: Option<(NodeId, Instant)>,
+    /// When the sessions of these reads and stores next give a sign of life.
+    keep_alive_at: Option<Instant>,
     /// When this node last refused state that a partition's settled point needs.
     refused_at: BTreeMap<PartitionId, Instant>,
 }
@@ -67,6 +69,12 @@ pub(crate) struct AntiEntropy<'a> {
     pub(crate) reports: &'a mut ReportsState,
 }
 
+#[derive(Debug)]
+enum Scan {
+    Leaf(LeafScan),
+    Page(ReadId),
+}
+
 /// A leaf that is being read.
 #[derive(Debug)]
 struct LeafScan {
@@ -75,15 +83,6 @@ struct LeafScan {
     items: Vec<LeafItem>,
     /// Only for a transfer, and while the leaf fits one scan.
     records: Option<LeafRecords>,
-}
-
-/// Reads and stores of one kind of work that the background budget holds back.
-#[derive(Debug, Default)]
-struct Waiting {
-    /// In order. At most `WAITING_MAX`.
-    effects: VecDeque<AntiEntropyEffect>,
-    /// How many effects were left when unwanted ones were last dropped.
-    kept: usize,
 }
 
 impl AntiEntropyState {
@@ -98,10 +97,11 @@ impl AntiEntropyState {
             scans: BTreeMap::new(),
             loads: BTreeMap::new(),
             kept: KeptLeaves::default(),
-            waiting: BTreeMap::new(),
+            delayed: Delayed::default(),
+            order: [Work::Transfer, Work::Exchange],
             share: 100,
             wake_at: None,
-            last_refilled: None,
+            keep_alive_at: None,
             refused_at: BTreeMap::new(),
         }
     }
@@ -143,37 +143,11 @@ impl AntiEntropyState {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        [self.machine.poll_timeout(), self.wake_at].into_iter().flatten().min()
-    }
-
-    /// The kinds of work of which the budget holds back reads or stores.
-    fn held_back(&self) -> impl Iterator<Item = Work> {
-        self.waiting
-            .iter()
-            .filter(|(_, waiting)| !waiting.effects.is_empty())
-            .map(|(work, _)| *work)
-    }
-
-    /// Queues a read or store. Once many wait, drops those that no session needs any more.
-    fn hold_back(&mut self, work: Work, effect: AntiEntropyEffect) {
-        let Waiting { effects, kept } = self.waiting.entry(work).or_default();
-        effects.push_back(effect);
-        if effects.len() >= (*kept * 2).max(WAITING_MANY) {
-            effects.retain(|effect| self.machine.is_awaited(effect));
-            *kept = effects.len();
-        }
-    }
-
-    /// The oldest read or store that a session still needs.
-    fn next_needed(&mut self, work: Work) -> Option<AntiEntropyEffect> {
-        let effects = &mut self.waiting.get_mut(&work)?.effects;
-        core::iter::from_fn(|| effects.pop_front()).find(|effect| self.machine.is_awaited(effect))
+        [self.machine.poll_timeout(), self.wake_at, self.keep_alive_at].into_iter().flatten().min()
     }
 
     pub(crate) fn check_invariants(&self) {
-        for waiting in self.waiting.values() {
-            assert!(waiting.effects.len() <= WAITING_MAX, "what the budget holds back is bounded");
-        }
+        self.delayed.check_invariants();
     }
 }
 
@@ -199,9 +173,20 @@ impl AntiEntropy<'_> {
             self.state.machine.handle_timeout(now, &self.base.replica.copies);
             self.continue_repairs();
         }
+        if self.state.keep_alive_at.take_if(|at| *at <= now).is_some() {
+            let AntiEntropyState { machine, delayed, .. } = self.state;
+            machine.keep_alive(now, delayed.effects(), delayed.pages(), &self.base.replica.copies);
+            self.continue_repairs();
+        }
         if self.state.wake_at.is_some_and(|at| at <= now) {
             self.continue_repairs();
         }
+    }
+
+    pub(crate) fn peer_connected(&mut self, node: NodeId) {
+        self.state.machine.allow_catch_up(node, self.membership.may_ask(node, CATCH_UP_FROM));
+        let shared = self.base.replica.copies.shared_with(node);
+        self.repair_event(AntiEntropyEvent::PeerConnected { node, shared });
     }
 
     /// Tells anti-entropy at the start which partitions this node shares with each member.
@@ -234,25 +219,37 @@ impl AntiEntropy<'_> {
             self.tell_repairs(AntiEntropyEvent::Budget(share));
         }
         self.drive_repairs();
-        self.state.wake_at =
-            self.state.held_back().map(|work| self.base.next_background_room(work)).min();
+        let state = &mut *self.state;
+        state.wake_at = state.delayed.kinds().map(|work| self.base.next_repair_room(work)).min();
+        let due = state.keep_alive_at.unwrap_or(self.base.now.monotonic + KEEP_ALIVE_INTERVAL);
+        state.keep_alive_at = state.wake_at.and(Some(due));
     }
 
     /// Carries out the effects of anti-entropy. Reads and stores wait until the budget has room.
     fn drive_repairs(&mut self) {
         self.take_effects();
-        for work in [Work::Transfer, Work::Exchange] {
-            while self.base.has_background_room(work)
-                && let Some(effect) = self.state.next_needed(work)
-            {
-                if let Some(event) = self.kept_result(work, &effect) {
+        while let Some((work, task)) = self.next_task() {
+            match task {
+                Task::Page(page) => self.read_page(&page),
+                Task::Effect(effect) if let Some(event) = self.kept_result(work, &effect) => {
                     self.tell_repairs(event);
                     self.take_effects();
-                } else {
-                    self.read_or_store(work, effect);
                 }
+                Task::Effect(effect) => self.read_or_store(work, effect),
             }
         }
+    }
+
+    /// The kinds of work alternate, so that neither takes all of a configured maximum rate.
+    fn next_task(&mut self) -> Option<(Work, Task)> {
+        let AntiEntropyState { machine, delayed, order, .. } = self.state;
+        let mut with_room = order.iter().filter(|work| self.base.has_repair_room(**work));
+        let (work, task) =
+            with_room.find_map(|work| Some((*work, delayed.pop(*work, machine)?)))?;
+        if order[0] == work {
+            order.reverse();
+        }
+        Some((work, task))
     }
 
     fn take_effects(&mut self) {
@@ -278,7 +275,9 @@ impl AntiEntropy<'_> {
                 | AntiEntropyEffect::ReadRecord { partition, .. }
                 | AntiEntropyEffect::StoreState { partition, .. }
                 | AntiEntropyEffect::DropVersions { partition, .. } => {
-                    self.state.hold_back(self.work_for(partition), effect);
+                    let AntiEntropyState { machine, delayed, .. } = self.state;
+                    let work = work_for(self.registers, partition, machine.is_for_refill(&effect));
+                    delayed.push(work, Task::Effect(effect), machine);
                 }
                 AntiEntropyEffect::Exchanged {
                     partition,
@@ -291,19 +290,37 @@ impl AntiEntropy<'_> {
                     self.base.replica.exchanged(partition, with, &clock, from_incomplete, losses);
                 }
                 AntiEntropyEffect::Met { partition, with, incomplete, known } => {
-                    // Only the openings of transfers wait for the budget. The debt for a thousand others would
+                    // Only the openings of transfers and refills wait for the budget. The debt for a thousand others would
                     // hold back the reads of the last sessions until those time out.
-                    let work = self.work_for(partition);
+                    let is_refill = incomplete || !self.base.replica.copies.is_complete(partition);
+                    let work = work_for(self.registers, partition, is_refill);
                     if work == Work::Transfer || self.base.has_background_room(work) {
                         self.base.spend(work, SESSION_UNITS);
                     }
-                    self.hurry_double_refill(partition, with, incomplete);
                     self.reports().exchange_began(partition, with, incomplete, &known);
                 }
                 // The hashes differed although the records agree. Usually a write has arrived in between.
                 AntiEntropyEffect::LeafAgrees { partition, leaf, scanned } => {
                     self.base.replica.copies.check_scanned_leaf(partition, leaf, scanned);
                 }
+            }
+        }
+        while let Some(effect) = self.state.machine.poll_catch_up_effect() {
+            match effect {
+                // A link to an older release has replaced the session's link. The session times out.
+                CatchUpEffect::Send { to, .. } if !self.membership.may_ask(to, CATCH_UP_FROM) => {}
+                CatchUpEffect::Send { to, session, by_initiator, step } => {
+                    let message = PeerMessage::CatchUp { session, by_initiator, step };
+                    self.base.send(to, Lane::Bulk, message);
+                }
+                CatchUpEffect::ReadPage { read, partition, leaves, from } => {
+                    let [first, last] = [leaves.start(), leaves.end()]
+                        .map(|leaf| leaf.positions(self.registers.count(), partition));
+                    let positions = from.unwrap_or(*first.start())..=*last.end();
+                    let task = Task::Page(PageRead { read, positions });
+                    self.state.delayed.push(Work::Transfer, task, &self.state.machine);
+                }
+                other => unreachable!("this release has no effect {other:?}"),
             }
         }
     }
@@ -321,38 +338,20 @@ impl AntiEntropy<'_> {
         }
         let AntiEntropyEffect::ReadRecord { read, partition, name } = effect else { return None };
         let record = self.state.kept.take_record(self.revision_of(*partition), name)?;
-        self.base.spend(work, units_of_record(record.encoded_len()));
+        self.base.spend(work, 1);
         self.base.replica.copies.note_if_collectable(name, &record);
         Some(AntiEntropyEvent::RecordRead { read: *read, record: Some(record) })
-    }
-
-    /// Skips the slow start while two members are being refilled. Their common partitions may be
-    /// unreadable, and the requests that fail must not hold back the work that ends this.
-    fn hurry_double_refill(&mut self, partition: PartitionId, with: NodeId, is_incomplete: bool) {
-        if self.registers.is_in_transfer(partition) {
-            return;
-        }
-        let now = self.base.now.monotonic;
-        let own = (!self.base.replica.copies.is_complete(partition)).then_some(self.base.here);
-        for node in own.into_iter().chain(is_incomplete.then_some(with)) {
-            let last = self.state.last_refilled.replace((node, now));
-            if last.is_some_and(|(other, at)| other != node && now < at + REFILLS_OVERLAP) {
-                self.base.hurry_background();
-            }
-        }
-    }
-
-    /// The allowance that pays for a partition's exchanges. It changes only with the partition's
-    /// configuration, which ends all sessions, so the effects of a session stay in order.
-    fn work_for(&self, partition: PartitionId) -> Work {
-        if self.registers.is_in_transfer(partition) { Work::Transfer } else { Work::Exchange }
     }
 
     /// Carries out a read or a store that the budget has room for.
     fn read_or_store(&mut self, work: Work, effect: AntiEntropyEffect) {
         match effect {
             AntiEntropyEffect::ReadLeaf { read, partition, leaf } => {
-                self.base.spend(work, self.units_of_leaf(partition, leaf));
+                // Records are spread evenly, so the size of the partition gives that of the leaf.
+                let (records, bytes) = self.base.replica.copies.counted(partition);
+                let shift = 4 * leaf.depth();
+                self.base.spend(work, 1);
+                self.base.spend_on_scan(work, records >> shift, bytes >> shift);
                 self.read_leaf(read, partition, leaf, work);
             }
             AntiEntropyEffect::ReadRecord { read, name, .. } => {
@@ -363,8 +362,9 @@ impl AntiEntropy<'_> {
                 self.base.emit(Effect::Load { load, column: Column::Objects, key });
             }
             AntiEntropyEffect::StoreState { token, name, pieces, sender, .. } => {
-                let bytes = pieces.iter().map(Record::encoded_len).sum();
-                self.base.spend(work, units_of_record(bytes));
+                let bytes: usize = pieces.iter().map(Record::encoded_len).sum();
+                self.base.spend(work, 1);
+                self.base.spend_on_bytes(work, (name.key.as_bytes().len() + bytes) as u64);
                 // Only renewals and typed values depend on versions that a replica may collect.
                 let is_needed = name.bucket.is_typed() || pieces.iter().any(Record::has_renewals);
                 let needed_by = is_needed.then(|| self.registers.partition_of_object(&name));
@@ -391,19 +391,8 @@ impl AntiEntropy<'_> {
         }
     }
 
-    /// What reading a leaf costs, in units, estimated from the number of records in its partition.
-    fn units_of_leaf(&self, partition: PartitionId, leaf: NodePath) -> u32 {
-        let records = self.base.replica.copies.records_of(partition).unwrap_or(0);
-        let share = records >> (4 * u32::from(leaf.depth())).min(63);
-        u32::try_from(1 + share / ROWS_PER_UNIT).unwrap_or(u32::MAX)
-    }
-
     fn read_leaf(&mut self, read: ReadId, partition: PartitionId, leaf: NodePath, work: Work) {
-        let count = self.registers.count();
-        let positions = leaf.positions(count, partition);
-        let from = Bytes::copy_from_slice(&positions.start().0.to_be_bytes());
-        let end = positions.end().0.checked_add(1);
-        let to = end.map(|position| Bytes::copy_from_slice(&position.to_be_bytes()));
+        let (from, to) = range_of(&leaf.positions(self.registers.count(), partition));
         let records =
             (work == Work::Transfer).then(|| LeafRecords::new(self.revision_of(partition), leaf));
         self.scan_leaf(from, LeafScan { read, to, items: Vec::new(), records });
@@ -413,12 +402,33 @@ impl AntiEntropy<'_> {
         let range = (from, leaf.to.clone());
         let scan =
             self.base.start_scan(ScanOwner::AntiEntropy, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
-        self.state.scans.insert(scan, leaf);
+        self.state.scans.insert(scan, Scan::Leaf(leaf));
     }
 
-    /// Takes in rows of a leaf.
-    pub(crate) fn leaf_scanned(&mut self, Page { scan, rows, end, failed }: Page<'_>) {
-        let Some(mut leaf) = self.state.scans.remove(&scan) else { return };
+    /// Takes in rows of a leaf or a page.
+    pub(crate) fn repair_scanned(&mut self, page: Page<'_>) {
+        match self.state.scans.remove(&page.scan) {
+            Some(Scan::Leaf(leaf)) => self.leaf_scanned(leaf, page),
+            Some(Scan::Page(read)) => self.page_scanned(read, page),
+            None => {}
+        }
+    }
+
+    /// `None` for a damaged row. Its record is missing for every reader, so the copy is incomplete until
+    /// other members have restored it.
+    fn decode_row(&mut self, row: &ScannedRow) -> Option<(Position, ObjectName, Record)> {
+        let Some((position, name)) = rows::parse_object_key(&row.key) else {
+            self.base.counters.rows_damaged += 1;
+            return None;
+        };
+        let Some(stored) = record_in(row) else {
+            self.base.replica.found_corrupt_row(&name, &mut self.base.counters);
+            return None;
+        };
+        Some((position, name, stored.record))
+    }
+
+    fn leaf_scanned(&mut self, mut leaf: LeafScan, Page { rows, end, failed, .. }: Page<'_>) {
         let read = leaf.read;
         if failed || (rows.is_empty() && !end) {
             self.base.counters.loads_failed += 1;
@@ -427,25 +437,13 @@ impl AntiEntropy<'_> {
         let mut records =
             leaf.records.take().filter(|it| end && it.revision == self.revision_of(it.revision.0));
         for row in rows {
-            let Some((position, name)) = rows::parse_object_key(&row.key) else {
-                self.base.counters.rows_damaged += 1;
-                continue;
-            };
-            match record_in(row) {
-                Some(stored) => {
-                    if let Some(digest) =
-                        self.base.replica.copies.digest_of(&row.key, &stored.record)
-                    {
-                        if let Some(records) = &mut records {
-                            let bytes = row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
-                            records.add(name.clone(), stored.record, bytes);
-                        }
-                        leaf.items.push(LeafItem { position, name, digest });
-                    }
+            let Some((position, name, record)) = self.decode_row(row) else { continue };
+            if let Some(digest) = self.base.replica.copies.digest_of(&row.key, &record) {
+                if let Some(records) = &mut records {
+                    let bytes = row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
+                    records.add(name.clone(), record, bytes);
                 }
-                // A damaged record is missing for every reader. The copy is incomplete until other
-                // members have restored it.
-                None => self.base.replica.found_corrupt_row(&name, &mut self.base.counters),
+                leaf.items.push(LeafItem { position, name, digest });
             }
         }
         if end {
@@ -464,8 +462,7 @@ impl AntiEntropy<'_> {
         let (read, name, work) =
             self.state.loads.remove(&load).expect("an exchange owns this load");
         if let LoadedRow::Found(bytes) = row {
-            // The first unit was spent when the read began.
-            self.base.spend(work, units_of_record(bytes.len()) - 1);
+            self.base.spend_on_bytes(work, bytes.len() as u64);
         }
         let event = match row {
             LoadedRow::Absent => AntiEntropyEvent::RecordRead { read, record: None },
@@ -515,4 +512,16 @@ impl AntiEntropy<'_> {
         };
         self.repair_event(event);
     }
+}
+
+/// The allowance that pays for a session. A change of the partition's configuration ends all sessions, so
+/// the reads and stores of one session wait in one queue and stay in order.
+fn work_for(registers: &Registers, partition: PartitionId, is_refill: bool) -> Work {
+    if is_refill || registers.is_in_transfer(partition) { Work::Transfer } else { Work::Exchange }
+}
+
+/// The first row key of these positions, and the first one after them.
+fn range_of(positions: &RangeInclusive<Position>) -> (Bytes, Option<Bytes>) {
+    let key = |position: u128| Bytes::copy_from_slice(&position.to_be_bytes());
+    (key(positions.start().0), positions.end().0.checked_add(1).map(key))
 }

@@ -32,8 +32,7 @@ impl Node {
         self.time().ask_clock(node);
         self.revocations().send_fingerprint(node);
         self.handoff().handoff_event(HandoffEvent::Up(node));
-        let shared = self.base.replica.copies.shared_with(node);
-        self.anti_entropy_machine().repair_event(AntiEntropyEvent::PeerConnected { node, shared });
+        self.anti_entropy_machine().peer_connected(node);
         self.settling().link_changed(node);
         self.reports().report_all(node);
         self.bucket_settings().send_all_buckets(node);

@@ -499,6 +499,10 @@ impl Node {
             PeerMessage::Repair(message) => self
                 .anti_entropy_machine()
                 .repair_event(AntiEntropyEvent::Received { from, message }),
+            PeerMessage::CatchUp { session, by_initiator, step } => {
+                let event = AntiEntropyEvent::CatchUpReceived { from, session, by_initiator, step };
+                self.anti_entropy_machine().repair_event(event);
+            }
             PeerMessage::CompareValues { operation, first, last, sum } => {
                 self.upkeep().comparison_asked(from, operation, (first, last), sum);
             }
@@ -658,7 +662,7 @@ impl Node {
                 self.own_walk_ended(reply);
             }
             Some(ScanOwner::Handoff(target)) => self.handoff().hints_scanned(target, page),
-            Some(ScanOwner::AntiEntropy) => self.anti_entropy_machine().leaf_scanned(page),
+            Some(ScanOwner::AntiEntropy) => self.anti_entropy_machine().repair_scanned(page),
             Some(ScanOwner::Transfers) => self.transfers().orphans_scanned(page),
             Some(ScanOwner::Feeds) => self.feeds().log_scanned(page),
             Some(ScanOwner::Scrub) => self.upkeep().page_scrubbed(page),

@@ -21,6 +21,8 @@ dynamo_types::counters! {
     sessions_failed,
     /// Leaves compared record by record.
     leaves,
+    /// Leaves that differed when this node opened a session, and that were verified without a scan.
+    leaves_caught_up,
     /// Compared leaves whose records were the same on both sides.
     leaves_agreed,
     /// Leaves that could not be compared.

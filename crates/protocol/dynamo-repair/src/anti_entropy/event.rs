@@ -2,8 +2,10 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use dynamo_merkle::{ItemDigest, NodePath, Sum, SumTree};
+use dynamo_messages::repair::{CatchUpStep, SessionId};
 use dynamo_messages::{KnownBy, RepairMessage};
 use dynamo_types::{CheckpointName, NodeId, ObjectName, PartitionId, Position, RegisterTag};
 use dynamo_versioning::{Dot, DotClock, Record};
@@ -148,6 +150,26 @@ pub enum AntiEntropyEvent {
         from: NodeId,
         /// What the sender's machine emitted in [`AntiEntropyEffect::Send`].
         message: RepairMessage,
+    },
+    /// A message of the catch-up phase arrived.
+    CatchUpReceived {
+        /// The sender.
+        from: NodeId,
+        /// The session.
+        session: SessionId,
+        /// Whether the sender is the session's initiator.
+        by_initiator: bool,
+        /// What the sender's machine emitted in [`CatchUpEffect::Send`].
+        step: CatchUpStep,
+    },
+    /// The result of [`CatchUpEffect::ReadPage`]. Records that cannot be read may be left out.
+    PageRead {
+        /// The id from the effect.
+        read: ReadId,
+        /// The records as they are now, in the order of their positions.
+        records: Vec<(ObjectName, Record)>,
+        /// Where the next page begins; `None` to end the reading of these leaves.
+        next: Option<Position>,
     },
     /// The result of [`AntiEntropyEffect::ReadLeaf`].
     LeafRead {
@@ -325,5 +347,33 @@ pub enum AntiEntropyEffect {
         leaf: NodePath,
         /// The sum of its records when they were read.
         scanned: Sum,
+    },
+}
+
+/// What the owner of the machine must do for the catch-up phase.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CatchUpEffect {
+    /// Send a message to a peer, in order with those of [`AntiEntropyEffect::Send`].
+    Send {
+        /// The receiver.
+        to: NodeId,
+        /// The session.
+        session: SessionId,
+        /// Whether this node is the session's initiator.
+        by_initiator: bool,
+        /// What the receiver's machine gets in [`AntiEntropyEvent::CatchUpReceived`].
+        step: CatchUpStep,
+    },
+    /// Read about 256 KiB of records, and answer with [`AntiEntropyEvent::PageRead`].
+    ReadPage {
+        /// Repeat it in the result.
+        read: ReadId,
+        /// The partition that is being sent.
+        partition: PartitionId,
+        /// A run of adjacent leaves.
+        leaves: RangeInclusive<NodePath>,
+        /// The first position to read; `None` for the beginning of the first leaf.
+        from: Option<Position>,
     },
 }

@@ -80,6 +80,8 @@ pub(super) struct Exchange {
     is_held_back: bool,
     /// Records that the other side owes.
     expected: BTreeSet<NameKey>,
+    /// Whether this side has asked for records whose names it does not know, and stores any that arrive.
+    accepts_pushes: bool,
     next_received: u32,
     /// The other side's messages that are being stored here; as many as fit the window.
     storing: BTreeMap<u32, Storing>,
@@ -187,6 +189,40 @@ impl Exchange {
         self.there_incomplete
     }
 
+    /// Whether this side was incomplete when the session began.
+    pub(super) fn is_incomplete_here(&self) -> bool {
+        self.here_incomplete
+    }
+
+    /// Whether one of the disks has refused a record.
+    pub(super) fn was_refused(&self) -> bool {
+        self.faults.refused
+    }
+
+    /// Stores all records that arrive from now on, expected or not.
+    pub(super) fn accept_pushes(&mut self) {
+        self.accepts_pushes = true;
+    }
+
+    /// Sends these records, which the other side has asked for without knowing their names.
+    pub(super) fn push_names(&mut self, names: Vec<ObjectName>) {
+        self.to_read.extend(names);
+        self.advance();
+    }
+
+    /// Like [`push_names`](Self::push_names), for records that were just read.
+    pub(super) fn push_records(&mut self, records: Vec<(ObjectName, Record)>) {
+        for (name, record) in records {
+            self.queue(name, Some(&record));
+        }
+        self.advance();
+    }
+
+    /// Whether so little waits to be sent that the next page of records should be read.
+    pub(super) fn has_room_for_page(&self) -> bool {
+        self.outgoing_bytes < WINDOW_BYTES / 2
+    }
+
     /// Whether this side is a member and the other a former one, whose copy is complete.
     pub(super) fn takes_over_complete_copy(&self) -> bool {
         self.sides.there_left && !self.sides.here_left && !self.there_incomplete
@@ -232,8 +268,14 @@ impl Exchange {
         if let Some(mut theirs) = self.listed.remove(&name) {
             record = record.filter(|record| theirs.merge(record));
         }
+        self.queue(name, record);
+        self.advance();
+    }
+
+    /// Queues a record to be sent, in pieces of one sibling each.
+    fn queue(&mut self, name: ObjectName, record: Option<&Record>) {
         let pieces: Vec<Record> = record.into_iter().flat_map(Record::pieces).collect();
-        if pieces.is_empty() {
+        if pieces.len() <= 1 {
             self.push(StateRecord { name, pieces, last: true });
         } else {
             let count = pieces.len();
@@ -242,7 +284,6 @@ impl Exchange {
                 self.push(StateRecord { name: name.clone(), pieces: alloc::vec![piece], last });
             }
         }
-        self.advance();
     }
 
     /// Skips a record that cannot be read. If this side owes it, the exchange is not complete.
@@ -454,13 +495,13 @@ impl Exchange {
         let mut storing =
             Storing { left: 0, bytes, refused: false, collected: Vec::new(), whole: Vec::new() };
         for (place, StateRecord { name, pieces, last }) in (0..).zip(records) {
-            let key = NameKey::of(&name);
-            if !self.expected.contains(&key) {
-                continue; // not expected from the other side
+            // Hashing the name is needless while only pushed records arrive.
+            let key = (!self.expected.is_empty()).then(|| NameKey::of(&name));
+            let expected = key.filter(|key| self.expected.contains(key));
+            if expected.is_none() && !self.accepts_pushes {
+                continue;
             }
-            if last {
-                storing.whole.push(key);
-            }
+            storing.whole.extend(expected.filter(|_| last));
             if !pieces.is_empty() {
                 storing.left += 1;
                 self.effects.push_back(ExchangeEffect::Store { number, place, name, pieces });

@@ -47,6 +47,8 @@ pub struct Initiator {
     pause: Duration,
     /// Tree nodes whose sums were asked for, not answered yet.
     asked: BTreeSet<NodePath>,
+    /// Whether the differing leaves are left to the catch-up phase for now.
+    deferral: Deferral,
     /// How many of the leaves that `descent` found were begun.
     begun: usize,
     /// Leaves to compare again, because too many differences waited at once.
@@ -66,6 +68,15 @@ pub struct Initiator {
     outcome: Outcome,
     is_done: bool,
     effects: VecDeque<Effect<Question>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Deferral {
+    None,
+    /// No leaf is scanned until the walk down the tree has ended, and the session has taken the leaves.
+    Wanted,
+    /// The session has taken the leaves, and has not returned them.
+    Taken,
 }
 
 /// The state of a leaf that is under way.
@@ -124,6 +135,7 @@ impl Initiator {
             descent: None,
             pause: config.pause,
             asked: BTreeSet::new(),
+            deferral: Deferral::None,
             begun: 0,
             again: VecDeque::new(),
             leaves: BTreeMap::new(),
@@ -154,6 +166,31 @@ impl Initiator {
             Event::LeafUnreadable { leaf } => self.give_up(leaf),
         }
         self.advance(now);
+    }
+
+    /// Leaves the differing leaves to the catch-up phase, unless the responder turns out to be incomplete.
+    pub(super) fn defer_leaves(&mut self) {
+        self.deferral = Deferral::Wanted;
+    }
+
+    /// The deferred leaves and the session's pause, once the walk down the tree has ended.
+    pub(super) fn take_deferred(&mut self) -> Option<(Vec<NodePath>, Duration)> {
+        let is_due = self.deferral == Deferral::Wanted && self.asked.is_empty();
+        let leaves = self.descent.as_ref().filter(|_| is_due)?.leaves().to_vec();
+        (self.deferral, self.begun) = (Deferral::Taken, leaves.len());
+        Some((leaves, self.pause))
+    }
+
+    /// Compares the deferred leaves that still differ. The catch-up phase has already paused.
+    pub(super) fn resume(&mut self, now: Instant, leaves: Vec<NodePath>) {
+        (self.deferral, self.pause) = (Deferral::None, Duration::ZERO);
+        self.again.extend(leaves);
+        self.advance(now);
+    }
+
+    /// How many leaves differed at the opening.
+    pub(super) fn differing_leaves(&self) -> usize {
+        self.descent.as_ref().map_or(0, |descent| descent.leaves().len())
     }
 
     /// Tells the machine how many settled records are not exchanged yet. While there are many, it
@@ -210,6 +247,9 @@ impl Initiator {
             Answer::Opened { depth, clock, sums, .. } if self.descent.is_none() => {
                 if clock.is_none() || self.mine.clock.is_none() {
                     self.pause = Duration::ZERO;
+                }
+                if clock.is_none() {
+                    self.deferral = Deferral::None;
                 }
                 // `Descent` needs a root that differs from ours. The other side's does, or it would
                 // have agreed.
@@ -412,6 +452,9 @@ impl Initiator {
         self.asked.extend(nodes.iter().copied());
         for nodes in nodes.chunks(SUMS_AT_ONCE) {
             self.ask(Question::Sums { nodes: nodes.to_vec() });
+        }
+        if self.deferral != Deferral::None {
+            return;
         }
         while self.leaves.len() < self.config.leaves_at_once {
             // Prefer leaves whose pause is over, since their differences hold memory.

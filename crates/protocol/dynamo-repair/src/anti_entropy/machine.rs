@@ -19,10 +19,12 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::config::AntiEntropyConfig;
 use super::counters::AntiEntropyCounters;
-use super::event::{AntiEntropyEffect, AntiEntropyEvent, Partitions, ReadId, StateToken};
+use super::event::{
+    AntiEntropyEffect, AntiEntropyEvent, CatchUpEffect, Partitions, ReadId, StateToken,
+};
 use super::finding::{Sides, Snapshot};
 use super::peers::{Cause, Peers};
-use super::session::{Session, SessionEvent, SessionKey};
+use super::session::{Opened, Session, SessionEvent, SessionKey};
 
 /// Leaves that all sessions together read or encode as responders, at some 130 KiB each. The
 /// initiators of four peers have as many under way at most. Beyond this bound, a leaf is refused,
@@ -34,7 +36,8 @@ const LEAVES_ANSWERED_MAX: usize = 256;
 /// - Tell it of the peers, and pass in all events with [`handle`](Self::handle).
 /// - Call [`handle_timeout`](Self::handle_timeout) when [`poll_timeout`](Self::poll_timeout) says
 ///   so.
-/// - After each call, carry out every effect from [`poll_effect`](Self::poll_effect).
+/// - After each call, carry out every effect from [`poll_effect`](Self::poll_effect), and then every
+///   effect from [`poll_catch_up_effect`](Self::poll_catch_up_effect).
 #[derive(Debug)]
 pub struct AntiEntropy {
     config: AntiEntropyConfig,
@@ -42,7 +45,10 @@ pub struct AntiEntropy {
     peers: Peers,
     /// The peers that fill an incomplete copy if they can.
     preferred_sources: BTreeSet<NodeId>,
-    /// For each cause, at most `sessions_max` as the initiator, and twice as many as the responder.
+    /// The peers that know the catch-up phase.
+    catch_up_peers: BTreeSet<NodeId>,
+    /// For repairs, and again for transfers and refills, at most `sessions_max` as the initiator, and twice
+    /// as many as the responder.
     sessions: BTreeMap<SessionKey, Session>,
     /// Reads under way: one for each leaf and record that the sessions read.
     reads: BTreeMap<ReadId, (SessionKey, ReadPurpose)>,
@@ -58,6 +64,8 @@ pub struct AntiEntropy {
     next_timeout: Option<Instant>,
     /// Drained after each call, so it holds no more than one event causes.
     effects: VecDeque<AntiEntropyEffect>,
+    /// Drained like the effects.
+    catch_up_effects: VecDeque<CatchUpEffect>,
     /// Taken after each call, like the effects.
     handover_differences: Vec<ObjectName>,
 }
@@ -76,6 +84,7 @@ enum StorePurpose {
 enum ReadPurpose {
     Leaf(NodePath),
     Record(ObjectName),
+    Page,
 }
 
 impl AntiEntropy {
@@ -88,6 +97,7 @@ impl AntiEntropy {
             rng: Xoshiro256PlusPlus::seed_from_u64(seed ^ config.node.0.rotate_left(32)),
             peers: Peers::default(),
             preferred_sources: BTreeSet::new(),
+            catch_up_peers: BTreeSet::new(),
             sessions: BTreeMap::new(),
             reads: BTreeMap::new(),
             stores: BTreeMap::new(),
@@ -98,6 +108,7 @@ impl AntiEntropy {
             counters: AntiEntropyCounters::default(),
             next_timeout: None,
             effects: VecDeque::new(),
+            catch_up_effects: VecDeque::new(),
             handover_differences: Vec::new(),
         }
     }
@@ -113,6 +124,15 @@ impl AntiEntropy {
             AntiEntropyEvent::PeerConnected { node, shared } => self.connected(local, node, shared),
             AntiEntropyEvent::PeerLost { node } => self.lost(local, node),
             AntiEntropyEvent::Received { from, message } => self.received(local, from, message),
+            AntiEntropyEvent::CatchUpReceived { from, session, by_initiator, step } => {
+                let key = SessionKey { peer: from, session, is_initiator: !by_initiator };
+                self.pass_to_session(local, key, SessionEvent::Step(step));
+            }
+            AntiEntropyEvent::PageRead { read, records, next } => {
+                if let Some((key, ReadPurpose::Page)) = self.reads.remove(&read) {
+                    self.pass_to_session(local, key, SessionEvent::Page { records, next });
+                }
+            }
             AntiEntropyEvent::LeafRead { read, items } => {
                 if let Some((key, ReadPurpose::Leaf(leaf))) = self.reads.remove(&read) {
                     self.pass_to_session(local, key, SessionEvent::Leaf { leaf, items });
@@ -188,6 +208,73 @@ impl AntiEntropy {
     /// The next effect to carry out.
     pub fn poll_effect(&mut self) -> Option<AntiEntropyEffect> {
         self.effects.pop_front()
+    }
+
+    /// The next effect of a catch-up phase. There are none unless this node or a peer has
+    /// [allowed](Self::allow_catch_up) the phase.
+    pub fn poll_catch_up_effect(&mut self) -> Option<CatchUpEffect> {
+        self.catch_up_effects.pop_front()
+    }
+
+    /// Sets whether the sessions that this node opens with a peer catch up, which the peer's release must
+    /// know. Losing the peer resets this to false.
+    pub fn allow_catch_up(&mut self, node: NodeId, is_allowed: bool) {
+        if is_allowed {
+            self.catch_up_peers.insert(node);
+        } else {
+            self.catch_up_peers.remove(&node);
+        }
+    }
+
+    /// Whether this read or store belongs to a session with an incomplete copy. The answer is the same for
+    /// all reads and stores of a session.
+    #[must_use]
+    pub fn is_for_refill(&self, effect: &AntiEntropyEffect) -> bool {
+        let session = self.session_of(effect).and_then(|key| self.sessions.get(&key));
+        session
+            .is_some_and(|it| it.exchange.is_incomplete_here() || it.exchange.is_other_incomplete())
+    }
+
+    /// Whether a session still waits for the result of this read.
+    #[must_use]
+    pub fn is_read_awaited(&self, read: ReadId) -> bool {
+        self.reads.contains_key(&read)
+    }
+
+    /// Reports the reads and stores that the owner delays on purpose, so that their sessions do not time
+    /// out on either side. Call it several times within [`patience`](AntiEntropyConfig::patience).
+    pub fn keep_alive<'a>(
+        &mut self,
+        now: Instant,
+        delayed: impl Iterator<Item = &'a AntiEntropyEffect>,
+        delayed_pages: impl Iterator<Item = ReadId>,
+        partitions: &dyn Partitions,
+    ) {
+        let local = Local { node: self.config.node, now, partitions };
+        let of_pages = delayed_pages.filter_map(|read| Some(self.reads.get(&read)?.0));
+        let keys: BTreeSet<SessionKey> =
+            delayed.filter_map(|effect| self.session_of(effect)).chain(of_pages).collect();
+        for key in keys {
+            if let Some(session) = self.sessions.get_mut(&key) {
+                session.keep_alive(now);
+                self.carry_out(local, key);
+            }
+        }
+        self.advance(local);
+    }
+
+    /// The session that waits for this read or store.
+    fn session_of(&self, effect: &AntiEntropyEffect) -> Option<SessionKey> {
+        match effect {
+            AntiEntropyEffect::ReadLeaf { read, .. }
+            | AntiEntropyEffect::ReadRecord { read, .. } => Some(self.reads.get(read)?.0),
+            AntiEntropyEffect::StoreState { token, .. }
+            | AntiEntropyEffect::DropVersions { token, .. } => Some(self.stores.get(token)?.0),
+            AntiEntropyEffect::Send { .. }
+            | AntiEntropyEffect::Exchanged { .. }
+            | AntiEntropyEffect::Met { .. }
+            | AntiEntropyEffect::LeafAgrees { .. } => None,
+        }
     }
 
     /// The time up to which this node's copy of a partition is verified, give or take the travel
@@ -286,6 +373,7 @@ impl AntiEntropy {
         self.abort(local, unshared);
         for node in nodes {
             if local.recovers_from(partition, *node) {
+                self.peers.set_refilling(*node, partition);
                 self.peers.set_due(*node, partition, local.now);
             }
         }
@@ -322,11 +410,13 @@ impl AntiEntropy {
             .filter(|partition| local.recovers_from(*partition, node))
             .collect();
         for partition in incomplete {
+            self.peers.set_refilling(node, partition);
             self.peers.set_due(node, partition, local.now);
         }
     }
 
     fn lost(&mut self, local: Local<'_>, node: NodeId) {
+        self.catch_up_peers.remove(&node);
         self.peers.clear_all_due(node);
         if let Some(peer) = self.peers.get_mut(node) {
             peer.is_connected = false;
@@ -352,6 +442,9 @@ impl AntiEntropy {
         self.abort(local, keys);
         for node in self.peers.sharing(partition) {
             self.peers.set_verified(node, partition, None);
+            if local.recovers_from(partition, node) {
+                self.peers.set_refilling(node, partition);
+            }
             if let Some(asked) = self.peers.get_mut(node).and_then(|peer| peer.asked.as_mut()) {
                 asked.partitions.retain(|asked| *asked != partition);
             }
@@ -454,9 +547,9 @@ impl Local<'_> {
     }
 
     /// `None` if this node is not a member of the partition, or has not built its tree yet.
-    fn snapshot(self, partition: PartitionId, peer: NodeId) -> Option<Snapshot> {
+    fn snapshot(self, partition: PartitionId, peer: NodeId) -> Option<Opened> {
         let state = self.partitions.state(partition)?;
-        Some(Snapshot {
+        let snapshot = Snapshot {
             partition,
             register: state.register,
             tree: state.tree.clone(),
@@ -464,6 +557,7 @@ impl Local<'_> {
             losses: state.losses,
             known: self.partitions.known(partition),
             sides: self.sides(partition, peer),
-        })
+        };
+        Some(Opened { snapshot, change_count: self.partitions.change_count() })
     }
 }

@@ -17,18 +17,25 @@ pub(super) struct Peers {
     due: BTreeSet<(Cause, Instant, NodeId, PartitionId)>,
 }
 
-/// Why a session runs. Each cause has its own queue and its own limit of sessions.
+/// Why a session runs. Each cause has its own queue. Refills and transfers share one limit of sessions,
+/// and repairs have another.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     /// A change of the replica set waits for the session.
     Transfer,
-    /// The copies differ, or one of them is incomplete.
+    /// A copy is incomplete, and its partition has one replica too few until the session ends.
+    Refill,
+    /// The copies differ.
     #[default]
     Repair,
 }
 
 impl Cause {
-    pub(super) const ALL: [Self; 2] = [Self::Transfer, Self::Repair];
+    pub(super) const ALL: [Self; 3] = [Self::Refill, Self::Transfer, Self::Repair];
+
+    pub(super) fn shares_limit_with(self, other: Self) -> bool {
+        (self == Self::Repair) == (other == Self::Repair)
+    }
 }
 
 /// One peer.
@@ -160,6 +167,11 @@ impl Peers {
     /// Notes that a transfer waits for this pair, until the next call of `set_verified`.
     pub(super) fn set_awaited(&mut self, node: NodeId, partition: PartitionId) {
         self.change(node, partition, |link| link.cause = Cause::Transfer);
+    }
+
+    /// Notes that this node's incomplete copy waits for this pair, until the next call of `set_verified`.
+    pub(super) fn set_refilling(&mut self, node: NodeId, partition: PartitionId) {
+        self.change(node, partition, |link| link.cause = link.cause.min(Cause::Refill));
     }
 
     pub(super) fn set_offered(&mut self, node: NodeId, partition: PartitionId, as_of: Instant) {

@@ -7,17 +7,21 @@ use core::time::Duration;
 
 use dynamo_merkle::{NodePath, Sum};
 use dynamo_messages::RepairMessage;
-use dynamo_messages::repair::{Answer, Opening, Question, Refusal, SessionId, StateMessage};
+use dynamo_messages::repair::{
+    Answer, CatchUpStep, Opening, Question, Refusal, SessionId, StateMessage,
+};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
+use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::{Dot, DotClock, DotSet, Record};
 
+use super::catch_up::{CatchUp, CatchUpAction, Context};
 use super::config::AntiEntropyConfig;
-use super::event::LeafItem;
+use super::event::{LeafItem, Partitions};
 use super::exchange::{Exchange, ExchangeEffect};
 use super::finding::{Effect, Event, FindingConfig, Outcome, Snapshot};
 use super::initiator::Initiator;
 use super::peers::Cause;
+use super::push::Page;
 use super::responder::Responder;
 
 /// Identifies a session of this node: the peer, the session's id, and which of the two nodes opened
@@ -45,12 +49,23 @@ pub(super) struct Session {
     /// The other side's clock, empty if its copy is incomplete. `None` until it takes part.
     theirs: Option<Arc<DotClock>>,
     role: Role,
+    catch_up: CatchUp,
+    /// A message that [`Session::catch_up`] has yet to handle.
+    received_step: Option<CatchUpStep>,
     pub(super) exchange: Exchange,
     /// When the other side or the disk last gave a sign of life.
     heard: Instant,
     config: AntiEntropyConfig,
     is_over: bool,
     effects: VecDeque<SessionEffect>,
+}
+
+/// This node's copy when a session begins.
+#[derive(Debug)]
+pub(super) struct Opened {
+    pub(super) snapshot: Snapshot,
+    /// See [`Partitions::change_count`].
+    pub(super) change_count: u64,
 }
 
 /// This node's side of the search for differing records.
@@ -64,6 +79,10 @@ enum Role {
 #[derive(Debug)]
 pub(super) enum SessionEffect {
     Send(RepairMessage),
+    SendStep(CatchUpStep),
+    ReadPage(Page),
+    /// The catch-up phase has verified so many leaves.
+    CaughtUp(usize),
     ReadLeaf(NodePath),
     ReadRecord(ObjectName),
     Store {
@@ -107,6 +126,8 @@ pub(super) enum SessionEvent {
     Question(Question),
     Answer(Answer),
     State(StateMessage),
+    Step(CatchUpStep),
+    Page { records: Vec<(ObjectName, Record)>, next: Option<Position> },
     Leaf { leaf: NodePath, items: Vec<LeafItem> },
     LeafUnreadable { leaf: NodePath },
     Record { name: ObjectName, record: Option<Record> },
@@ -122,12 +143,21 @@ impl Session {
         config: AntiEntropyConfig,
         leaves_at_once: usize,
         key: SessionKey,
-        mine: Snapshot,
+        mine: Opened,
+        may_catch_up: bool,
     ) -> Self {
-        // No write is on its way to a former member, so there is nothing to pause for.
-        let pause = if mine.sides.any_left() { Duration::ZERO } else { config.pause };
-        let finding = FindingConfig { pause, leaves_at_once };
-        let role = |mine| Role::Initiator(Initiator::new(finding, key.session, mine));
+        // No write is on its way to a former member, so there is nothing to pause for. Its session also
+        // has to name every differing key, for the change feeds.
+        let any_left = mine.snapshot.sides.any_left();
+        let pause = if any_left { Duration::ZERO } else { config.pause };
+        let role = |mine| {
+            let finding = FindingConfig { pause, leaves_at_once };
+            let mut initiator = Initiator::new(finding, key.session, mine);
+            if may_catch_up && !any_left {
+                initiator.defer_leaves();
+            }
+            Role::Initiator(initiator)
+        };
         Self::new(now, config, key, mine, role)
     }
 
@@ -136,7 +166,7 @@ impl Session {
         now: Instant,
         config: AntiEntropyConfig,
         key: SessionKey,
-        mine: Snapshot,
+        mine: Opened,
         opening: Opening,
     ) -> Self {
         let finding = FindingConfig { pause: config.pause, leaves_at_once: config.leaves_max };
@@ -148,7 +178,7 @@ impl Session {
         now: Instant,
         config: AntiEntropyConfig,
         key: SessionKey,
-        mine: Snapshot,
+        Opened { snapshot: mine, change_count }: Opened,
         role: impl FnOnce(Snapshot) -> Role,
     ) -> Self {
         let mut session = Self {
@@ -160,6 +190,8 @@ impl Session {
             exchange: Exchange::new(mine.clock.is_none(), mine.sides),
             ours: mine.clock.clone(),
             theirs: None,
+            catch_up: CatchUp::new(mine.partition, key.is_initiator, change_count),
+            received_step: None,
             role: role(mine),
             heard: now,
             config,
@@ -205,6 +237,10 @@ impl Session {
                     return self.abort();
                 }
             }
+            (SessionEvent::Step(step), _) => self.received_step = Some(step),
+            (SessionEvent::Page { records, next }, _) => {
+                self.catch_up.page_read(&mut self.exchange, records, next);
+            }
             (SessionEvent::Record { name, record }, _) => {
                 self.exchange.read(name, record.as_ref());
             }
@@ -217,6 +253,54 @@ impl Session {
         self.advance(now);
     }
 
+    /// Advances the catch-up phase, which reads the copy as it is now. Call it after each event and timeout.
+    pub(super) fn catch_up(&mut self, now: Instant, partitions: &dyn Partitions) {
+        if let Role::Initiator(initiator) = &mut self.role
+            && let Some((leaves, pause)) = initiator.take_deferred()
+        {
+            self.catch_up.begin(now, leaves, pause);
+        }
+        let step = self.received_step.take();
+        if self.is_over || step.is_none() && !self.catch_up.is_running() {
+            return;
+        }
+        let (Some(copy), Some(theirs)) = (partitions.state(self.partition), &self.theirs) else {
+            return self.abort();
+        };
+        let mut context = Context { now, partitions, copy, theirs, exchange: &mut self.exchange };
+        if let Some(step) = step {
+            self.catch_up.receive(&mut context, step);
+        }
+        self.catch_up.advance(&mut context);
+        while let Some(action) = self.catch_up.poll_action() {
+            match (action, &mut self.role) {
+                (CatchUpAction::Send(step), _) => {
+                    self.effects.push_back(SessionEffect::SendStep(step))
+                }
+                (CatchUpAction::Read(page), _) => {
+                    self.effects.push_back(SessionEffect::ReadPage(page))
+                }
+                (CatchUpAction::Scan { leaves }, Role::Initiator(initiator)) => {
+                    let verified = initiator.differing_leaves() - leaves.len();
+                    self.effects.push_back(SessionEffect::CaughtUp(verified));
+                    initiator.resume(now, leaves);
+                }
+                // Only an initiator compares.
+                (CatchUpAction::Scan { .. }, Role::Responder(_)) => {}
+            }
+        }
+        self.advance(now);
+    }
+
+    /// Keeps both sides from timing out while this node's budget delays the session's reads or stores.
+    pub(super) fn keep_alive(&mut self, now: Instant) {
+        if !self.is_over {
+            self.heard = now;
+            // An empty list changes nothing, and every release accepts it as a sign of life.
+            self.send_state(StateMessage::Held { records: Vec::new() });
+        }
+    }
+
     /// Aborts the session if the other side or the disk was silent for too long. Otherwise
     /// continues with the leaves whose pause is over.
     pub(super) fn handle_timeout(&mut self, now: Instant) {
@@ -227,7 +311,8 @@ impl Session {
             return self.abort();
         }
         if let Role::Initiator(initiator) = &mut self.role {
-            if !initiator.is_waiting() && !self.exchange.is_waiting() {
+            if !initiator.is_waiting() && !self.exchange.is_waiting() && !self.catch_up.is_waiting()
+            {
                 // During the pause, no answer was outstanding: the silence does not count.
                 self.heard = now;
             }
@@ -242,7 +327,8 @@ impl Session {
             Role::Initiator(initiator) => initiator.poll_timeout(),
             Role::Responder(_) => None,
         };
-        self.deadline().into_iter().chain(pause).min().filter(|_| !self.is_over)
+        let timeouts = [self.deadline(), pause, self.catch_up.poll_timeout()];
+        timeouts.into_iter().flatten().min().filter(|_| !self.is_over)
     }
 
     pub(super) fn poll_effect(&mut self) -> Option<SessionEffect> {
@@ -320,7 +406,9 @@ impl Session {
     fn deadline(&self) -> Option<Instant> {
         match &self.role {
             Role::Initiator(initiator) => {
-                let is_waiting = initiator.is_waiting() || self.exchange.is_waiting();
+                let is_waiting = self.catch_up.is_waiting()
+                    || initiator.is_waiting()
+                    || self.exchange.is_waiting();
                 is_waiting.then_some(self.heard + self.config.patience)
             }
             // The initiator is silent during its pause, and may wait for its own disk before and

@@ -242,3 +242,36 @@ fn transfers_keep_their_floor_and_pay_no_debts_of_repairs() {
     assert!(budget.has_room(now + Duration::from_secs(1), Work::Transfer));
     assert!(!budget.has_room(now + Duration::from_secs(1), Work::Exchange));
 }
+
+#[test]
+fn a_configured_maximum_holds_on_an_idle_node_and_a_new_one_applies_immediately() {
+    let mut world = World::new();
+    let rates = |max| RepairRates { bytes_per_second_max: max, ..RepairRates::default() };
+    world.budget.set_rates(world.now, rates(Some(1_000_000)));
+    let mut bytes = 0;
+    while world.now < Instant::ZERO + Duration::from_secs(10) {
+        world.budget.count_bytes(world.now, 50_000);
+        bytes += 50_000;
+        world.now = world.budget.capped_until(world.now).unwrap();
+    }
+    assert_eq!(bytes, 10_000_000);
+    world.now = world.now + Duration::from_secs(3600);
+    world.budget.count_bytes(world.now, 1_250_000);
+    let paid_at = world.now + Duration::from_secs(1);
+    assert_eq!(world.budget.capped_until(world.now), Some(paid_at), "a rest earns little");
+    world.budget.set_rates(world.now, rates(None));
+    assert_eq!(world.budget.capped_until(world.now), None);
+}
+
+#[test]
+fn a_configured_minimum_replaces_the_floor_of_transfers_only() {
+    let mut budget = World::new().budget;
+    let usual = [Work::Exchange, Work::Upkeep].map(|work| budget.rate(work));
+    for units in [1_000, 25_000] {
+        let min = Some(units * BYTES_PER_UNIT as u64);
+        budget
+            .set_rates(Instant::ZERO, RepairRates { bytes_per_second_min: min, ..budget.rates() });
+        assert_eq!(budget.rate(Work::Transfer), units);
+        assert_eq!([Work::Exchange, Work::Upkeep].map(|work| budget.rate(work)), usual);
+    }
+}

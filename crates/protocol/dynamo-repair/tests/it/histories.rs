@@ -10,6 +10,10 @@ use crate::pair::{Faults, Pair};
 pub(crate) fn play(seed: u64) -> Result<Pair, String> {
     let keys = 3 + usize::try_from(seed / 9 % 8).unwrap();
     let mut pair = Pair::new(seed, 1 + u16::try_from(seed / 3 % 3).unwrap(), keys);
+    if seed % 7 >= 2 {
+        pair.allow_catch_up();
+        pair.members[0].forgets_writes = seed % 7 == 2;
+    }
     let (lost, doubled, refused, breaks) = match seed % 5 {
         0 => (0, 0, 0, false),
         1 => (0, 0, 100, false),
@@ -58,7 +62,8 @@ pub(crate) fn play(seed: u64) -> Result<Pair, String> {
 #[test]
 fn members_come_to_hold_the_same_and_no_clock_ever_claims_too_much() {
     let seeds = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    let events: [fn(AntiEntropyCounters) -> u64; 9] = [
+    let events: [fn(AntiEntropyCounters) -> u64; 10] = [
+        |counters| counters.leaves_caught_up,
         |counters| counters.exchanges,
         |counters| counters.sessions_failed,
         |counters| counters.sessions_refused,
@@ -69,8 +74,8 @@ fn members_come_to_hold_the_same_and_no_clock_ever_claims_too_much() {
         |counters| counters.messages_ignored,
         |counters| counters.roots_equal,
     ];
-    let mut totals = [0; 9];
-    for seed in 0..seeds.unwrap_or(0).max(300) {
+    let mut totals = [0; 10];
+    for seed in 0..seeds.unwrap_or(0).max(700) {
         let pair = play(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         totals.iter_mut().zip(events).for_each(|(total, event)| *total += pair.total(event));
     }

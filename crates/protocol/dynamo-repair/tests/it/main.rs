@@ -5,6 +5,8 @@
 #![cfg_attr(planted_bugs, expect(dead_code, reason = "only random histories are played there"))]
 
 #[cfg(not(planted_bugs))]
+mod catch_up;
+#[cfg(not(planted_bugs))]
 mod finding;
 mod histories;
 #[cfg(not(planted_bugs))]

@@ -9,11 +9,11 @@ mod network;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use dynamo_merkle::NodePath;
+use dynamo_merkle::{NodePath, Sum};
 use dynamo_messages::{KnownBy, RepairMessage};
 use dynamo_repair::anti_entropy::{
-    AntiEntropy, AntiEntropyConfig, AntiEntropyCounters, AntiEntropyEvent, PartitionState,
-    Partitions,
+    AntiEntropy, AntiEntropyConfig, AntiEntropyCounters, AntiEntropyEvent, NameKey, PartitionState,
+    Partitions, RecentKeys,
 };
 use dynamo_types::{
     ActorId, CheckpointName, Instant, NodeId, ObjectName, PartitionCount, PartitionId, Position,
@@ -44,6 +44,8 @@ pub(crate) struct Member {
     pub(crate) copies: Vec<Copy>,
     /// Whether the hash trees are still being built.
     pub(crate) lacks_trees: bool,
+    /// Whether the member has lost its list of recent writes, as it does in a restart.
+    pub(crate) forgets_writes: bool,
     pub(crate) former_member: Option<NodeId>,
     pub(crate) unreadable_leaf: Option<NodePath>,
 }
@@ -59,7 +61,7 @@ impl Partitions for Member {
             incomplete: copy.incomplete,
             losses: 0,
             is_moving: false,
-            records: 0,
+            records: copy.len(),
             bytes: 0,
         })
     }
@@ -76,6 +78,39 @@ impl Partitions for Member {
     fn has_taken(&self, _: PartitionId, _: &[CheckpointName]) -> bool {
         true
     }
+
+    fn change_count(&self) -> u64 {
+        copy::change_count()
+    }
+
+    fn earlier_sums(&self, partition: PartitionId, change_count: u64) -> Vec<(NodePath, Sum)> {
+        let changes = self.copies[usize::from(partition.0)].changes.iter();
+        changes
+            .filter(|change| change.0 >= change_count)
+            .map(|(_, leaf, sum)| (*leaf, *sum))
+            .collect()
+    }
+
+    fn recent_keys(
+        &self,
+        partition: PartitionId,
+        cursor: u64,
+        count_max: usize,
+        is_wanted: &mut dyn FnMut(Dot, NameKey) -> bool,
+    ) -> RecentKeys {
+        let mut found = RecentKeys::default();
+        let versions = &self.copies[usize::from(partition.0)].versions;
+        for (index, (dot, name)) in (0..).zip(versions).skip(usize::try_from(cursor).unwrap()) {
+            if found.names.len() == count_max {
+                found.next = Some(index);
+                break;
+            }
+            if !self.forgets_writes && is_wanted(*dot, NameKey::at(Position::of_object(name))) {
+                found.names.push(name.clone());
+            }
+        }
+        found
+    }
 }
 
 /// Members 0 and 1. Tests name a key by its index in `names`.
@@ -90,6 +125,10 @@ pub(crate) struct Pair {
     pub(crate) mute: Option<usize>,
     /// All messages with their receivers, including lost ones.
     pub(crate) sent: Vec<(usize, RepairMessage)>,
+    /// How many leaves were scanned, and how many pages were read.
+    pub(crate) scans: usize,
+    pub(crate) pages: usize,
+    catches_up: bool,
     is_connected: bool,
     rng: Xoshiro256PlusPlus,
     queue: BTreeMap<(Instant, u64), (usize, Pending)>,
@@ -139,6 +178,9 @@ impl Pair {
             faults: Faults::default(),
             mute: None,
             sent: Vec::new(),
+            scans: 0,
+            pages: 0,
+            catches_up: false,
             is_connected: false,
             rng,
             queue: BTreeMap::new(),
@@ -155,6 +197,12 @@ impl Pair {
         pair
     }
 
+    /// Lets all later sessions have a catch-up phase.
+    pub(crate) fn allow_catch_up(&mut self) {
+        self.catches_up = true;
+        (0..2).for_each(|side| self.machines[side].allow_catch_up(NodeId(1 - side as u64), true));
+    }
+
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.rng.next_u64() % bound as u64).expect("below a usize")
     }
@@ -166,6 +214,9 @@ impl Pair {
 
     pub(crate) fn connect(&mut self) {
         if !std::mem::replace(&mut self.is_connected, true) {
+            if self.catches_up {
+                self.allow_catch_up();
+            }
             for side in [0, 1] {
                 let (node, shared) = (NodeId(1 - side as u64), self.partitions.clone());
                 self.tell(side, AntiEntropyEvent::PeerConnected { node, shared });

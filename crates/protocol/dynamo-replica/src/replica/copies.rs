@@ -251,9 +251,12 @@ impl Copies {
 
     /// Advances clocks, hash trees and horizons by the journal row of a store that was applied.
     pub(super) fn journal_applied(&mut self, journal: &JournalRow) {
-        for entry in journal.entries.iter().filter(|entry| !entry.hint) {
-            let partition = self.partitions.get_mut(entry.partition);
-            partition.clock.incorporate_version(entry.dot);
+        let versions = journal.entries.iter().filter(|entry| !entry.hint);
+        for (id, dots) in
+            runs_of(versions.map(|entry| (entry.partition, entry.dot)), DotSet::insert)
+        {
+            let partition = self.partitions.get_mut(id);
+            partition.clock.dots.union_with(&dots);
             partition.changed = true;
         }
         for change in &journal.changes {
@@ -265,8 +268,9 @@ impl Copies {
             }
             partition.record_changed(change);
         }
-        for (id, dots) in &journal.collected {
-            self.partitions.get_mut(*id).collected(dots);
+        let collected = journal.collected.iter().map(|(id, dots)| (*id, dots));
+        for (id, dots) in runs_of(collected, DotSet::union_with) {
+            self.partitions.get_mut(id).collected(&dots);
         }
     }
 
@@ -278,4 +282,22 @@ impl Copies {
             self.raise_floor(entry.partition);
         }
     }
+}
+
+/// Joins the consecutive items of each partition into one set.
+///
+/// A refill or a collection adds dots in hash order, to a set that may have a million intervals. One union
+/// for a whole run avoids moving those intervals for each dot.
+fn runs_of<T>(
+    items: impl Iterator<Item = (PartitionId, T)>,
+    add: fn(&mut DotSet, T),
+) -> impl Iterator<Item = (PartitionId, DotSet)> {
+    let mut items = items.peekable();
+    core::iter::from_fn(move || {
+        let (id, mut dots) = (items.peek()?.0, DotSet::new());
+        while let Some((_, item)) = items.next_if(|(of, _)| *of == id) {
+            add(&mut dots, item);
+        }
+        Some((id, dots))
+    })
 }

@@ -8,6 +8,9 @@
 //! The monotonic clock measures the window. The wall clock may jump ahead for a moment, and every
 //! put would be forgotten at once (history 33).
 //!
+//! A refill stores far more versions than this memory holds. Those older than the window may take only half
+//! of it, so that they do not evict the puts that clients may still retry.
+//!
 //! No put ages while a member is away. That member may hold a twin of its version, which only this
 //! memory can recognise (protocol rule 15).
 
@@ -17,7 +20,7 @@ use core::time::Duration;
 
 use dynamo_datatypes::Recap;
 use dynamo_messages::KnownRequest;
-use dynamo_types::{Bucket, Instant, Position, RequestId};
+use dynamo_types::{Bucket, Instant, Position, RequestId, WallTime};
 use dynamo_versioning::BodyDigest;
 
 use super::keyed_queue::{HashKey, KeyedQueue};
@@ -35,6 +38,9 @@ const DEPARTURES_MAX: usize = 16;
 const LISTED_PER_KEY_MAX: u8 = 64;
 /// It counts them for this many keys, at about 40 bytes each, and lists no version of further keys.
 const LISTED_KEYS_MAX: usize = 1 << 16;
+
+/// The request and digest in the journal entry of a version whose put is not remembered.
+pub(super) const NO_REQUEST: (RequestId, BodyDigest) = (RequestId(0), BodyDigest(0));
 
 /// The puts of the retry window, at most `count_max`.
 #[derive(Debug)]
@@ -128,13 +134,21 @@ impl Retries {
         }
     }
 
+    /// Whether to remember a version that a refill brings, and that was written at this time.
+    pub(super) fn admits_refilled(&self, now: WallTime, written: WallTime) -> bool {
+        let age = Duration::from_micros(now.0.saturating_sub(written.0));
+        age <= self.window || self.known.len() < self.count_max / 2
+    }
+
+    /// Remembers the put of a journal entry that has reached the disk, unless the entry has none.
+    pub(super) fn remember_entry(&mut self, until: Instant, entry: &JournalEntry) {
+        if (entry.request, entry.digest) != NO_REQUEST {
+            self.remember_stored(until, entry.position, known_request(entry));
+        }
+    }
+
     /// Remembers a put that has reached the disk, whatever becomes of its other copies (history 41).
-    pub(super) fn remember_stored(
-        &mut self,
-        until: Instant,
-        position: Position,
-        put: KnownRequest,
-    ) {
+    fn remember_stored(&mut self, until: Instant, position: Position, put: KnownRequest) {
         let key = (put.request, position);
         if let Some(known) = self.known.get_mut(&key) {
             known.is_stored = true;
@@ -236,6 +250,24 @@ mod tests {
     fn remember(retries: &mut Retries, at: u64, position: u128, number: u64) {
         retries.advance(Instant(at) + NOTICED_WITHIN);
         retries.remember(Instant(at), Position(position), put(number));
+    }
+
+    #[test]
+    fn old_versions_of_a_refill_take_only_half_of_the_memory() {
+        let mut retries = Retries::new(4, Duration::from_micros(WINDOW), HashKey::derive(&[1]));
+        let (now, old) = (WallTime(1000), WallTime(1000 - WINDOW - 1));
+        for number in 1..=2 {
+            assert!(retries.admits_refilled(now, old));
+            remember(&mut retries, 0, 9, number);
+        }
+        assert!(
+            !retries.admits_refilled(now, old) && retries.admits_refilled(now, WallTime(old.0 + 1))
+        );
+        let ((request, digest), partition) = (NO_REQUEST, dynamo_types::PartitionId(0));
+        let (dot, position) = (put(3).dot, Position(9));
+        let entry = JournalEntry { hint: false, partition, dot, position, request, digest };
+        retries.remember_entry(Instant(0), &entry);
+        assert_eq!(retries.len(), 2);
     }
 
     #[test]

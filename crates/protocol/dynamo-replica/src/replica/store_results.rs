@@ -44,8 +44,7 @@ impl Replica {
     fn applied(&mut self, now: Now, ended: Dependents, synced: bool, counters: &mut Counters) {
         let until = now.monotonic + self.retries.window();
         for entry in &ended.journal.entries {
-            let put = known_request(entry);
-            self.retries.remember_stored(until, entry.position, put);
+            self.retries.remember_entry(until, entry);
         }
         self.logs.stored(ended.logs, true, counters);
         self.copies.journal_applied(&ended.journal);

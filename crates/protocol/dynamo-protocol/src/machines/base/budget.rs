@@ -88,9 +88,28 @@ impl Base {
         self.budget.machine.set_rates(self.now.monotonic, rates);
     }
 
-    /// See [`Budget::hurry`].
-    pub(crate) fn hurry_background(&mut self) {
-        self.budget.machine.hurry(self.now.monotonic);
+    /// Charges anti-entropy for bytes of records that it reads or stores.
+    pub(crate) fn spend_on_bytes(&mut self, work: Work, bytes: u64) {
+        self.spend(work, u32::try_from(bytes / BYTES_PER_UNIT as u64).unwrap_or(u32::MAX));
+        self.budget.machine.count_bytes(self.now.monotonic, bytes);
+    }
+
+    /// Charges anti-entropy for scanned rows.
+    pub(crate) fn spend_on_scan(&mut self, work: Work, rows: u64, bytes: u64) {
+        self.spend(work, u32::try_from(rows / ROWS_PER_UNIT).unwrap_or(u32::MAX));
+        self.spend_on_bytes(work, bytes);
+    }
+
+    /// Whether both the budget and the configured maximum rate allow another read or store of anti-entropy.
+    pub(crate) fn has_repair_room(&mut self, work: Work) -> bool {
+        self.budget.machine.capped_until(self.now.monotonic).is_none()
+            && self.has_background_room(work)
+    }
+
+    /// When [`has_repair_room`](Self::has_repair_room) is worth asking again.
+    pub(crate) fn next_repair_room(&self, work: Work) -> Instant {
+        let capped = self.budget.machine.capped_until(self.now.monotonic);
+        capped.unwrap_or_else(|| self.next_background_room(work))
     }
 
     /// The part of a maximum that the current share allows: at least 1.

@@ -15,7 +15,7 @@ use crate::anti_entropy::peers::Cause;
 use crate::anti_entropy::session::{Session, SessionKey};
 use crate::budget::part_of;
 
-/// Sessions that transfers may open at any budget: enough to hide round trips and syncs.
+/// Sessions that transfers and refills may open at any budget: enough to hide round trips and syncs.
 const TRANSFER_SESSIONS_MIN: usize = 8;
 /// Records in an average leaf of a folded tree. Requests wait while the node hashes a leaf.
 const FOLDED_RECORDS_MAX: u64 = 256;
@@ -38,7 +38,7 @@ impl AntiEntropy {
             })
             .collect();
         // Transfers keep their order of arrival, so that each ends soon after it has begun.
-        if cause == Cause::Repair {
+        if cause != Cause::Transfer {
             due.sort_unstable();
         }
         let mut begun = 0;
@@ -94,7 +94,8 @@ impl AntiEntropy {
         if self.peers.link(node, partition).is_some_and(|link| link.is_uncompared) {
             config.pause = Duration::ZERO;
         }
-        self.add(key, cause, Session::open(local.now, config, leaves, key, mine));
+        let may_catch_up = self.catch_up_peers.contains(&node);
+        self.add(key, cause, Session::open(local.now, config, leaves, key, mine, may_catch_up));
         self.carry_out(local, key);
     }
 
@@ -135,7 +136,13 @@ impl AntiEntropy {
         if self.is_held_up(local, partition) {
             return self.refuse(key, Refusal::Busy);
         }
-        let cause = if state.is_moving { Cause::Transfer } else { Cause::Repair };
+        let cause = if state.is_moving {
+            Cause::Transfer
+        } else if state.incomplete || opening.clock.is_none() {
+            Cause::Refill
+        } else {
+            Cause::Repair
+        };
         let answered = self.sessions_for(cause).filter(|key| !key.is_initiator).count();
         if answered >= self.initiators_max(cause).max(1) * 2 {
             return self.refuse(key, Refusal::Busy);
@@ -144,7 +151,7 @@ impl AntiEntropy {
         // four scans and five messages.
         let knows_size = !state.incomplete && state.records > 0;
         if opening.root == Sum::EMPTY && knows_size {
-            mine.tree = mine.tree.fold(folded_depth(&state));
+            mine.snapshot.tree = mine.snapshot.tree.fold(folded_depth(&state));
         }
         self.counters.sessions_answered += 1;
         self.add(key, cause, Session::answer(local.now, self.config, key, mine, opening));
@@ -200,7 +207,8 @@ impl AntiEntropy {
     }
 
     fn sessions_for(&self, cause: Cause) -> impl Iterator<Item = &SessionKey> {
-        self.sessions.iter().filter(move |(_, session)| session.cause == cause).map(|(key, _)| key)
+        let sessions = self.sessions.iter();
+        sessions.filter(move |(_, it)| it.cause.shares_limit_with(cause)).map(|(key, _)| key)
     }
 
     pub(super) fn room_to_open(&self, cause: Cause) -> usize {
@@ -215,7 +223,9 @@ impl AntiEntropy {
     fn initiators_max(&self, cause: Cause) -> usize {
         let allowed = part_of(self.config.sessions_max, self.budget);
         match cause {
-            Cause::Transfer => allowed.max(TRANSFER_SESSIONS_MIN).min(self.config.sessions_max),
+            Cause::Transfer | Cause::Refill => {
+                allowed.max(TRANSFER_SESSIONS_MIN).min(self.config.sessions_max)
+            }
             Cause::Repair => allowed,
         }
     }

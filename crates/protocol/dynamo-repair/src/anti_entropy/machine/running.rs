@@ -10,7 +10,7 @@ use dynamo_versioning::Dot;
 
 use super::sources::{SETBACKS_MAX, setbacks_of};
 use super::{AntiEntropy, Local, ReadPurpose, StorePurpose};
-use crate::anti_entropy::event::{AntiEntropyEffect, ReadId, StateToken};
+use crate::anti_entropy::event::{AntiEntropyEffect, CatchUpEffect, ReadId, StateToken};
 use crate::anti_entropy::peers::{Cause, Link};
 use crate::anti_entropy::session::{Ending, SessionEffect, SessionEvent, SessionKey};
 
@@ -89,6 +89,9 @@ impl AntiEntropy {
 
     /// Turns a session's effects into the machine's, and removes the session if it has ended.
     pub(super) fn carry_out(&mut self, local: Local<'_>, key: SessionKey) {
+        if let Some(session) = self.sessions.get_mut(&key) {
+            session.catch_up(local.now, local.partitions);
+        }
         while let Some(session) = self.sessions.get_mut(&key)
             && let Some(effect) = session.poll_effect()
         {
@@ -100,6 +103,18 @@ impl AntiEntropy {
                     }
                     self.send(key.peer, message);
                 }
+                SessionEffect::SendStep(step) => {
+                    let SessionKey { peer: to, session, is_initiator: by_initiator } = key;
+                    let effect = CatchUpEffect::Send { to, session, by_initiator, step };
+                    self.catch_up_effects.push_back(effect);
+                }
+                SessionEffect::ReadPage((leaves, from)) => {
+                    let read = ReadId(self.next_id());
+                    self.reads.insert(read, (key, ReadPurpose::Page));
+                    let effect = CatchUpEffect::ReadPage { read, partition, leaves, from };
+                    self.catch_up_effects.push_back(effect);
+                }
+                SessionEffect::CaughtUp(leaves) => self.counters.leaves_caught_up += leaves as u64,
                 SessionEffect::ReadLeaf(leaf) => {
                     let read = ReadId(self.next_id());
                     self.reads.insert(read, (key, ReadPurpose::Leaf(leaf)));
@@ -201,9 +216,7 @@ impl AntiEntropy {
             Ending::Refused(why) if is_transfer => {
                 self.retry_transfer(local.now, key.peer, partition, why);
             }
-            Ending::Refused(Refusal::NoMember | Refusal::OtherRegister)
-                if recovers && session.cause == Cause::Repair =>
-            {
+            Ending::Refused(Refusal::NoMember | Refusal::OtherRegister) if recovers => {
                 self.retry_refill(local.now, key.peer, partition);
             }
             // By then, the node with the older partition configuration will have learned the newer

@@ -52,8 +52,7 @@ pub(super) fn setbacks_of(ending: &Ending, cause: Cause) -> u8 {
         (Ending::Refused(Refusal::OtherRegister), _)
         | (Ending::Refused(Refusal::NoMember), Cause::Transfer) => 1,
         // The peer's tree may take minutes to build, or its disk may hang.
-        (Ending::Refused(Refusal::NoMember), Cause::Repair) | (Ending::Incomplete, _) => {
-            SETBACKS_MAX
-        }
+        (Ending::Refused(Refusal::NoMember), Cause::Refill | Cause::Repair)
+        | (Ending::Incomplete, _) => SETBACKS_MAX,
     }
 }

@@ -1,7 +1,9 @@
 //! A member's copy of a partition: the rows, the hash tree and the dot clock on which the effects of
 //! anti-entropy work.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use dynamo_merkle::{ItemDigest, NodePath, Sum, SumTree};
 use dynamo_repair::anti_entropy::LeafItem;
@@ -16,6 +18,15 @@ use crate::two_replicas::KEY;
 
 const WALL: WallTime = WallTime(1_000_000);
 
+thread_local! {
+    /// Numbers the changes of all copies of a test.
+    static CHANGES: Cell<u64> = const { Cell::new(0) };
+}
+
+pub(super) fn change_count() -> u64 {
+    CHANGES.get()
+}
+
 type Rows = BTreeMap<Position, (ObjectName, StoredRecord)>;
 
 pub(crate) struct Copy {
@@ -29,6 +40,10 @@ pub(crate) struct Copy {
     backup: (Rows, DotSet),
     /// How many wrong leaves of the tree were corrected.
     pub(crate) corrected: u32,
+    /// The number of each change, with the leaf and its sum before the change.
+    pub(super) changes: Vec<(u64, NodePath, Sum)>,
+    /// Every version that was ever stored.
+    pub(super) versions: Vec<(Dot, ObjectName)>,
 }
 
 impl Copy {
@@ -42,7 +57,26 @@ impl Copy {
             mint: DotMint::new(actor),
             backup: Default::default(),
             corrected: 0,
+            changes: Vec::new(),
+            versions: Vec::new(),
         }
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.rows.len() as u64
+    }
+
+    /// The next records of some leaves, and where the page after them begins. A page has three records.
+    pub(super) fn page(
+        &self,
+        leaves: &RangeInclusive<NodePath>,
+        from: Option<Position>,
+    ) -> (Vec<(ObjectName, Record)>, Option<Position>) {
+        let [first, last] =
+            [leaves.start(), leaves.end()].map(|it| it.positions(q(), self.partition));
+        let mut rows = self.rows.range(from.unwrap_or(*first.start())..=*last.end());
+        let page = rows.by_ref().take(3).map(|(_, (name, row))| (name.clone(), row.record.clone()));
+        (page.collect(), rows.next().map(|(position, _)| *position))
     }
 
     pub(super) fn record(&self, name: &ObjectName) -> Option<&Record> {
@@ -58,7 +92,16 @@ impl Copy {
         let position = Position::of_object(name);
         let mut row = self.rows.remove(&position).map(|(_, row)| row).unwrap_or_default();
         let before = digest_of(position, &row.record);
+        let old: Vec<Dot> = row.record.dots().collect();
         let result = change(&mut row, self);
+        let new = row.record.dots().filter(|dot| !old.contains(dot));
+        self.versions.extend(new.map(|dot| (dot, name.clone())));
+        let leaf = self.tree.leaf_of(position);
+        self.changes.push((
+            CHANGES.replace(change_count() + 1),
+            leaf,
+            self.tree.sum(leaf).unwrap(),
+        ));
         self.tree.replace(position, before, digest_of(position, &row.record));
         if !row.record.is_empty() {
             self.rows.insert(position, (name.clone(), row));

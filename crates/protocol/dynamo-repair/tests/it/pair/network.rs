@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dynamo_messages::repair::StateMessage;
 use dynamo_messages::{Envelope, PeerMessage, RepairMessage, decode_peer, encode_peer};
-use dynamo_repair::anti_entropy::{AntiEntropyEffect, AntiEntropyEvent};
+use dynamo_repair::anti_entropy::{AntiEntropyEffect, AntiEntropyEvent, CatchUpEffect};
 use dynamo_types::{Instant, NodeId};
 use dynamo_versioning::Hlc;
 
@@ -13,7 +13,7 @@ use super::Pair;
 
 /// Something that is on its way to a member.
 pub(super) enum Pending {
-    Message(RepairMessage),
+    Message(PeerMessage),
     Read(AntiEntropyEvent),
     /// A store takes effect when it ends.
     Store(AntiEntropyEffect),
@@ -68,7 +68,8 @@ impl Pair {
             let pending = match effect {
                 AntiEntropyEffect::Send { to, message } => {
                     assert_eq!(to, NodeId(1 - side as u64));
-                    self.send(side, message);
+                    self.sent.push((1 - side, message.clone()));
+                    self.send(side, PeerMessage::Repair(message));
                     continue;
                 }
                 AntiEntropyEffect::Exchanged { partition, clock, .. } => {
@@ -86,6 +87,7 @@ impl Pair {
                     Pending::Read(AntiEntropyEvent::LeafUnreadable { read })
                 }
                 AntiEntropyEffect::ReadLeaf { read, partition, leaf } => {
+                    self.scans += 1;
                     let items = self.copy(side, partition).items(leaf);
                     Pending::Read(AntiEntropyEvent::LeafRead { read, items })
                 }
@@ -109,13 +111,37 @@ impl Pair {
             let at = self.now + self.millis(20);
             self.schedule(at, side, pending);
         }
+        while let Some(effect) = self.machines[side].poll_catch_up_effect() {
+            match effect {
+                CatchUpEffect::Send { session, by_initiator, step, .. } => {
+                    self.send(side, PeerMessage::CatchUp { session, by_initiator, step });
+                }
+                CatchUpEffect::ReadPage { read, partition, leaves, from } => {
+                    self.pages += 1;
+                    let page = self.copy(side, partition).page(&leaves, from);
+                    let fails = self.happens(self.faults.refused);
+                    let (records, next) = if fails { Default::default() } else { page };
+                    let at = self.now + self.millis(20);
+                    let event = AntiEntropyEvent::PageRead { read, records, next };
+                    self.schedule(at, side, Pending::Read(event));
+                }
+                other => unreachable!("{other:?} is unknown"),
+            }
+        }
     }
 
     fn arrive(&mut self, side: usize, pending: Pending) {
         match pending {
             Pending::Message(message) => {
                 let from = NodeId(1 - side as u64);
-                self.tell(side, AntiEntropyEvent::Received { from, message });
+                let event = match message {
+                    PeerMessage::Repair(message) => AntiEntropyEvent::Received { from, message },
+                    PeerMessage::CatchUp { session, by_initiator, step } => {
+                        AntiEntropyEvent::CatchUpReceived { from, session, by_initiator, step }
+                    }
+                    other => unreachable!("{other:?} is not about anti-entropy"),
+                };
+                self.tell(side, event);
             }
             Pending::Read(event) => self.tell(side, event),
             Pending::Store(AntiEntropyEffect::DropVersions { token, partition, name, dots }) => {
@@ -147,22 +173,21 @@ impl Pair {
         }
     }
 
-    fn send(&mut self, from: usize, message: RepairMessage) {
-        self.sent.push((1 - from, message.clone()));
+    fn send(&mut self, from: usize, message: PeerMessage) {
         if self.happens(self.faults.lost) || self.mute == Some(from) {
             return;
         }
         let stream = match &message {
-            RepairMessage::Roots(_) | RepairMessage::RootsAnswer(_) => 0,
-            RepairMessage::Question { session, .. }
-            | RepairMessage::Answer { session, .. }
-            | RepairMessage::State { session, .. } => session.0,
+            PeerMessage::Repair(
+                RepairMessage::Question { session, .. }
+                | RepairMessage::Answer { session, .. }
+                | RepairMessage::State { session, .. },
+            )
+            | PeerMessage::CatchUp { session, .. } => session.0,
+            _ => 0,
         };
-        let frame =
-            encode_peer(&Envelope { hlc: Hlc::ZERO, message: PeerMessage::Repair(message) });
-        let PeerMessage::Repair(message) = decode_peer(frame).unwrap().message else {
-            panic!("another message arrived than was sent")
-        };
+        let message =
+            decode_peer(encode_peer(&Envelope { hlc: Hlc::ZERO, message })).unwrap().message;
         for _ in 0..=u8::from(self.happens(self.faults.doubled)) {
             let due = self.now + self.millis(40);
             let last = self.streams.entry((from, stream)).or_insert(due);

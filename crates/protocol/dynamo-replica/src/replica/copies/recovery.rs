@@ -12,7 +12,6 @@ use super::{Copies, Role};
 use crate::counters::Counters;
 use crate::disk::Recovered;
 use crate::replica::Replica;
-use crate::replica::retries::known_request;
 use crate::replica::stores::RowSummary;
 use crate::rows::{self, Checkpoint, CheckpointNames, JournalRow, Report};
 
@@ -183,8 +182,7 @@ impl Replica {
                 partition.clock.incorporate_version(entry.dot);
                 partition.changed = true;
             }
-            let put = known_request(entry);
-            self.retries.remember_stored(until, entry.position, put);
+            self.retries.remember_entry(until, entry);
         }
         for change in &journal.changes {
             let id = self.copies.partitions.count.partition_of(change.position);

@@ -16,6 +16,7 @@ use dynamo_versioning::{
 use super::Turn;
 use super::updates::Ran;
 use crate::replica::copies::collected_of;
+use crate::replica::retries::NO_REQUEST;
 use crate::replica::slots::{Place, RowContent, SlotKey};
 use crate::replica::{
     IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplicaEffect, ReplyTo, recap_in,
@@ -263,14 +264,21 @@ impl Turn<'_> {
             refused.extend(collected.into_iter().filter(|dot| !is_here(dot)));
             self.counters.versions_obsolete += received.obsolete.len() as u64;
             self.counters.versions_lost += received.lost.len() as u64;
+            let is_refill = is_state && !own.is_complete();
             for sibling in piece.siblings() {
-                let (request, digest, dot) = (sibling.request, sibling.digest, sibling.dot);
+                let is_remembered =
+                    !is_refill || self.retries.admits_refilled(now.wall, sibling.hlc.wall());
+                let (request, digest) =
+                    if is_remembered { (sibling.request, sibling.digest) } else { NO_REQUEST };
+                let dot = sibling.dot;
                 if hint || !live.dots.contains(dot) {
                     let entry = JournalEntry { hint, partition, dot, position, request, digest };
                     self.result.entries.push(entry);
                 }
-                let known = KnownRequest { request, digest, dot };
-                self.retries.remember(now.monotonic, position, known);
+                if is_remembered {
+                    let known = KnownRequest { request, digest, dot };
+                    self.retries.remember(now.monotonic, position, known);
+                }
             }
             if received.changed {
                 self.connect_twins(&mut held.stored.record, piece);

@@ -1,0 +1,112 @@
+//! Feeds a session's exchange with records that the other side has asked for by dot or by leaf.
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use dynamo_merkle::NodePath;
+use dynamo_types::{ObjectName, PartitionId, Position};
+use dynamo_versioning::{DotSet, Record};
+
+use super::event::Partitions;
+use super::exchange::Exchange;
+use super::finding::NameKey;
+
+/// Names looked up at a time. The next lookup waits until fewer than this many records are pending.
+const NAMES_AT_ONCE: usize = 2048;
+
+/// The records that this side has yet to pass to the exchange.
+#[derive(Debug)]
+pub(super) enum Push {
+    /// The records of recent writes.
+    Writes {
+        dots: DotSet,
+        cursor: u64,
+        /// A key is sent once, however often it was written. The list of recent writes bounds this set.
+        sent: BTreeSet<NameKey>,
+    },
+    /// All records in some runs of adjacent leaves, page by page.
+    Leaves {
+        runs: VecDeque<RangeInclusive<NodePath>>,
+        /// Where the first run continues, unless it is at its beginning.
+        from: Option<Position>,
+        is_reading: bool,
+    },
+    Nothing,
+}
+
+/// A page of records to read: the leaves, and the position in them at which to begin.
+pub(super) type Page = (RangeInclusive<NodePath>, Option<Position>);
+
+impl Push {
+    pub(super) fn writes(dots: DotSet) -> Self {
+        if dots.is_empty() {
+            return Self::Nothing;
+        }
+        Self::Writes { dots, cursor: 0, sent: BTreeSet::new() }
+    }
+
+    pub(super) fn leaves(mut leaves: Vec<NodePath>) -> Self {
+        leaves.sort_unstable_by_key(|leaf| leaf.index());
+        let are_adjacent =
+            |a: &NodePath, b: &NodePath| a.depth() == b.depth() && a.index() + 1 == b.index();
+        let runs =
+            leaves.chunk_by(are_adjacent).filter_map(|run| Some(*run.first()?..=*run.last()?));
+        Self::Leaves { runs: runs.collect(), from: None, is_reading: false }
+    }
+
+    /// Passes on as many records as the exchange has room for. Returns a page that must be read.
+    pub(super) fn advance(
+        &mut self,
+        exchange: &mut Exchange,
+        partition: PartitionId,
+        partitions: &dyn Partitions,
+    ) -> Option<Page> {
+        // The scan that follows offers the rest, so a full disk need not be sent everything twice.
+        if exchange.was_refused() && !matches!(self, Self::Leaves { is_reading: true, .. }) {
+            *self = Self::Nothing;
+        }
+        match self {
+            Self::Writes { dots, cursor, sent } if exchange.backlog() < NAMES_AT_ONCE => {
+                let mut is_wanted = |dot, name| dots.contains(dot) && sent.insert(name);
+                let found =
+                    partitions.recent_keys(partition, *cursor, NAMES_AT_ONCE, &mut is_wanted);
+                exchange.push_names(found.names);
+                match found.next {
+                    Some(next) => *cursor = next,
+                    None => *self = Self::Nothing,
+                }
+            }
+            Self::Leaves { runs, from, is_reading: is_reading @ false } => match runs.front() {
+                Some(run) if exchange.has_room_for_page() => {
+                    *is_reading = true;
+                    return Some((run.clone(), *from));
+                }
+                Some(_) => {}
+                None => *self = Self::Nothing,
+            },
+            Self::Writes { .. } | Self::Leaves { .. } | Self::Nothing => {}
+        }
+        None
+    }
+
+    /// Takes in a page. `next` is where its leaves continue, unless they are finished.
+    pub(super) fn page_read(
+        &mut self,
+        exchange: &mut Exchange,
+        records: Vec<(ObjectName, Record)>,
+        next: Option<Position>,
+    ) {
+        let Self::Leaves { runs, from, is_reading } = self else { return };
+        exchange.push_records(records);
+        (*from, *is_reading) = (next, false);
+        if next.is_none() {
+            runs.pop_front();
+        }
+    }
+
+    /// Whether all records were sent, and the other side has answered for them.
+    pub(super) fn is_done(&self, exchange: &Exchange) -> bool {
+        matches!(self, Self::Nothing) && exchange.backlog() == 0
+    }
+}
