@@ -13,7 +13,7 @@ pub(crate) const LANES: usize = FOREGROUND_LANES as usize + 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Requests that a client waits for. The number selects one of the [`FOREGROUND_LANES`], modulo
-    /// their count, so that the hash of a key can serve as the number.
+    /// their count. Send large frames on lane 1 and all others on lane 0.
     Foreground(u8),
     /// Repair and other work that no client waits for.
     Background,
@@ -40,7 +40,9 @@ impl Lane {
         Self::ALL.get(usize::from(byte)).copied()
     }
 
-    /// The priority of the lane's stream: higher goes first.
+    /// The priority of the lane's stream: higher goes first. Streams of equal priority take turns,
+    /// packet by packet. A short frame on one foreground lane therefore overtakes a long frame on the
+    /// other, and a flood of short frames still leaves the long one half of the packets.
     pub(crate) fn priority(self) -> i32 {
         match self {
             Self::Foreground(_) => 2,

@@ -14,7 +14,8 @@ pub struct Limits {
     pub frame_bytes_max: usize,
     /// Maximum size of the frames on a lane that are not yet written. An empty lane accepts a
     /// single longer frame. 35 MiB: while one of the longest frames is written, another one and some
-    /// short ones can wait.
+    /// short ones can wait. Between nodes, foreground lane 1 carries all long frames and holds twice
+    /// as much.
     pub lane_queue_bytes_max: usize,
     /// Maximum size of all events, over all links, that the consumer has not yet taken. Beyond it,
     /// the readers stop, and flow control slows the peers down. 64 MiB: a few frames of the largest

@@ -14,7 +14,7 @@ use crate::link::SendError;
 #[derive(Debug)]
 pub(crate) struct Outbox {
     lanes: [Queue; LANES],
-    queue_bytes_max: usize,
+    queue_bytes_max: [usize; LANES],
     frame_bytes_max: usize,
 }
 
@@ -56,7 +56,14 @@ impl Queue {
 
 impl Outbox {
     pub(crate) fn new(queue_bytes_max: usize, frame_bytes_max: usize) -> Self {
+        let queue_bytes_max = [queue_bytes_max; LANES];
         Self { lanes: Default::default(), queue_bytes_max, frame_bytes_max }
+    }
+
+    /// Doubles the bound of one lane.
+    pub(crate) fn widen(&mut self, lane: Lane) {
+        let bytes_max = &mut self.queue_bytes_max[lane.index()];
+        *bytes_max = bytes_max.saturating_mul(2);
     }
 
     /// Queues a frame. An empty lane accepts a frame that exceeds the bound, because that frame
@@ -71,7 +78,7 @@ impl Outbox {
             return Err(SendError::Gone);
         }
         let bytes = content.bytes + cost(&payload);
-        if content.bytes > 0 && bytes > self.queue_bytes_max {
+        if content.bytes > 0 && bytes > self.queue_bytes_max[lane.index()] {
             return Err(SendError::QueueFull);
         }
         content.bytes = bytes;
@@ -152,6 +159,14 @@ mod tests {
         assert_eq!(outbox.push(Lane::Bulk, payload(1)), Ok(()), "lanes do not share a bound");
         outbox.written(LANE, 90);
         assert_eq!(outbox.push(LANE, payload(1)), Ok(()));
+    }
+
+    #[test]
+    fn only_a_widened_lane_holds_twice_as_much() {
+        let mut outbox = Outbox::new(100, 1000);
+        outbox.widen(LANE);
+        let accepted = |lane| (0..5).filter(|_| outbox.push(lane, payload(90)).is_ok()).count();
+        assert_eq!([LANE, Lane::Bulk].map(accepted), [2, 1]);
     }
 
     #[test]

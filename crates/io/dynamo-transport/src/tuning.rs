@@ -86,6 +86,8 @@ pub(crate) fn transport(limits: &Limits, role: Role) -> TransportConfig {
         .stream_receive_window(VarInt::from_u32(limits.lane_window_bytes))
         .receive_window(VarInt::from_u32(FIRST_WINDOW_BYTES))
         .send_window(u64::from(full_window_bytes(limits)))
+        // The foreground lanes must take turns: see `Lane::priority`.
+        .send_fairness(true)
         .datagram_receive_buffer_size(Some(limits.datagram_buffer_bytes))
         .datagram_send_buffer_size(limits.datagram_buffer_bytes)
         .max_idle_timeout(Some(idle))

@@ -22,6 +22,7 @@ use crate::counters::Tally;
 use crate::event::{self, EventSink, Events};
 use crate::hello::{FINGERPRINT_BYTES_MAX, Hello, HelloConfig};
 use crate::identity::{Identity, PeerIdentity, Role, Trust};
+use crate::lane::Lane;
 use crate::limits::Limits;
 use crate::link::{ClientBounds, Ended, Link, LinkId, LinkSender, LinkTask, Window, Windows};
 use crate::outbox::Outbox;
@@ -196,7 +197,11 @@ impl Shared {
     ) -> Result<Link, GreetingError> {
         let id = LinkId(self.next_link.fetch_add(1, Ordering::Relaxed));
         let limits = &self.limits;
-        let outbox = Outbox::new(limits.lane_queue_bytes_max, limits.frame_bytes_max);
+        let mut outbox = Outbox::new(limits.lane_queue_bytes_max, limits.frame_bytes_max);
+        if self.own.role == Role::Node && greeted.peer.role == Role::Node {
+            // This lane carries the large values of all requests that the node serves.
+            outbox.widen(Lane::Foreground(1));
+        }
         let link = Link {
             id,
             peer: greeted.peer.clone(),

@@ -100,6 +100,24 @@ async fn a_full_lane_leaves_the_others_free() {
     }
 }
 
+#[tokio::test]
+async fn short_frames_overtake_a_long_one_and_a_flood_of_them_does_not_starve_it() {
+    let world = World::new();
+    let (_a, sender, mut b) = pair(&world).await;
+    sender.send(Lane::Foreground(1), vec![1; 2 << 20].into()).unwrap();
+    let mut short_bytes = 0;
+    loop {
+        while sender.send(Lane::Foreground(0), vec![0; 4096].into()).is_ok() {}
+        match b.event().await {
+            Event::Frames { lane: Lane::Foreground(1), .. } => break,
+            Event::Frames { frames, .. } => short_bytes += 4096 * frames.len(),
+            other => panic!("not frames: {other:?}"),
+        }
+        assert!(short_bytes < 64 << 20, "the long frame does not advance");
+    }
+    assert!(short_bytes > 0, "the short frames have waited for the long one");
+}
+
 /// A node that bounds the windows of its clients, and has room for one long frame.
 fn narrow_node(world: &World) -> Peer {
     let node = world.peer(Role::Node, "n", |config| config.limits.event_bytes_max = 256 * 1024);
