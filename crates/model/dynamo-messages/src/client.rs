@@ -11,6 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_datatypes::Outcome;
 use dynamo_types::{
     Bucket, BucketSettings, ClusterId, Expiry, Format, Key, NodeId, ObjectName, Position,
     Replication, RequestId, WallTime,
@@ -357,6 +358,18 @@ pub enum Reply {
         /// The explanation for people.
         detail: String,
     },
+}
+
+impl Reply {
+    /// The size of the values and lists in an object, or in the results of an update.
+    #[must_use]
+    pub fn value_bytes(&self) -> usize {
+        match self.plain() {
+            Self::Object(object) => object.siblings.iter().map(|sibling| sibling.value.len()).sum(),
+            Self::Updated(updated) => updated.outcomes.iter().map(Outcome::size).sum(),
+            _ => 0,
+        }
+    }
 }
 
 /// An object as a get found it.

@@ -14,7 +14,7 @@ pub use dynamo_replica::{Column, LoadId, ScanId, StoreId, StoreWrite};
 /// The stream of a connection that carries a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Requests and their answers. All messages about one key use the same lane.
+    /// Requests and their answers. Lane 1 carries large values, and lane 0 everything else.
     Foreground(u8),
     /// Bucket settings, members, partition configurations, listings, hinted handoff, read repairs,
     /// orphaned data, and the roots of hash trees.
@@ -26,8 +26,10 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// Foreground lanes of a connection: two, so that one lost packet does not delay all requests.
+    /// Foreground lanes of a connection: two, so that a large value does not delay small requests.
     pub const FOREGROUND: u8 = 2;
+    pub(crate) const SMALL: Self = Self::Foreground(0);
+    pub(crate) const LARGE: Self = Self::Foreground(1);
 }
 
 /// Something that the shell must do.

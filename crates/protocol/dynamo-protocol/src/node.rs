@@ -227,11 +227,15 @@ impl Node {
             long_work,
             interpreter,
             trace_types,
+            large_message_bytes,
             repair_rates,
             recent_writes_bytes,
         } = options;
         if let Some(rates) = repair_rates {
             self.base.set_repair_rates(rates);
+        }
+        if let Some(bytes) = large_message_bytes {
+            self.base.large_message_bytes = bytes.get();
         }
         if count_copies_by_zone {
             self.placement.count_by_zone(self.membership.members());

@@ -1,6 +1,7 @@
 //! The optional features of a node.
 
 use alloc::sync::Arc;
+use core::num::NonZeroUsize;
 use core::time::Duration;
 
 use dynamo_datatypes::Interpreter;
@@ -62,6 +63,9 @@ pub struct NodeOptions {
     /// Makes the node keep a trace of what it does with typed values, for a checker. The trace grows
     /// until the shell [takes it](crate::Node::take_type_traces).
     pub trace_types: bool,
+    /// Messages with at least this many bytes of values travel on foreground [lane](crate::Lane) 1. `None`
+    /// means 64 KiB. Nodes need not agree on it.
+    pub large_message_bytes: Option<NonZeroUsize>,
     /// Limits the rate of repair. [`Node::set_repair_rates`](crate::Node::set_repair_rates) changes the limits
     /// while the node runs.
     pub repair_rates: Option<RepairRates>,

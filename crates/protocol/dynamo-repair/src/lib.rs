@@ -7,6 +7,7 @@
 //!   those that nobody reads, and exchange them.
 //! - [`hinted_handoff`]: a fallback hands its hints to the replicas that they are meant for.
 //! - [`send_window`]: bounds the bytes that are under way to a peer.
+//! - [`large_writes`]: keeps patches and reads behind a large write of their key.
 //! - [`budget`]: limits this background work while clients wait.
 //!
 //! Repair decides what to send and to which node. It neither sends nor stores. The receiving
@@ -18,6 +19,7 @@ extern crate alloc;
 pub mod anti_entropy;
 pub mod budget;
 pub mod hinted_handoff;
+pub mod large_writes;
 pub mod read_repair;
 pub mod send_window;
 

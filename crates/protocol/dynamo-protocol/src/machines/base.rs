@@ -2,6 +2,7 @@
 //! of effects, and the budget of background work.
 
 mod budget;
+mod lanes;
 mod operations;
 mod outbox;
 pub(crate) mod replies;
@@ -15,11 +16,12 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_membership::{PeerHealth, Probes, Rank, Ranking};
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
+use dynamo_repair::large_writes::LargeWrites;
 use dynamo_replica::Replica;
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Format, Instant, NodeId, Now, PartitionId, Position, RegisterTag, RequestId};
+use dynamo_types::{Format, Instant, NodeId, Now, PartitionId, RegisterTag, RequestId};
 use dynamo_versioning::ContextKey;
 
 use crate::config::NodeConfig;
@@ -34,7 +36,7 @@ use send_windows::SendWindows;
 
 pub(crate) use budget::{RECONFIGURATION_UNITS, ROWS_PER_UNIT, SESSION_UNITS, units_of_record};
 pub(crate) use operations::{Owner, Table, take_by_kind};
-pub(crate) use send_windows::{Outcomes, ReplyHeader};
+pub(crate) use send_windows::{Outcomes, ReplyHeader, value_bytes};
 
 /// The parts of a node that all machines share.
 #[derive(Debug)]
@@ -56,6 +58,9 @@ pub(crate) struct Base {
     pub(crate) context_key: ContextKey,
     /// Whether this process has yet to try its peers (protocol rule 11). Only `start` changes it.
     pub(crate) is_starting: bool,
+    /// Never 0, so a refusal follows the announcement that explains it on the lane for small messages.
+    pub(crate) large_message_bytes: usize,
+    large_writes: LargeWrites,
     outbox: Outbox,
     send_windows: SendWindows,
     budget: BackgroundBudget,
@@ -114,6 +119,8 @@ impl Base {
             operations: Operations::default(),
             context_key: ContextKey::derive(&config.cluster_secret),
             is_starting: true,
+            large_message_bytes: lanes::LARGE_MESSAGE_BYTES,
+            large_writes: LargeWrites::default(),
             outbox: Outbox::new(config.formats.in_use),
             send_windows: SendWindows::default(),
             budget: BackgroundBudget::new(config.background, now.monotonic),
@@ -323,10 +330,7 @@ impl Base {
         self.counters.requests_stale += 1;
         let is_same = registers.tag(id) == sent;
         if is_same && from != self.here {
-            // Send it on every foreground lane, so that it arrives before the resend.
-            for lane in 0..Lane::FOREGROUND {
-                self.send(from, Lane::Foreground(lane), registers.announcement(id));
-            }
+            self.send_ahead(from, registers.announcement(id));
         }
         is_same
     }
@@ -341,12 +345,6 @@ impl Base {
             }
         }
     }
-}
-
-/// The lane of a key's messages. All of them take the same one, so they arrive in order.
-pub(crate) fn lane_of(position: Position) -> Lane {
-    let low = position.0 % u128::from(Lane::FOREGROUND);
-    Lane::Foreground(u8::try_from(low).expect("a remainder below a u8"))
 }
 
 pub(crate) fn invalid(reason: Invalid, detail: String) -> Failure {

@@ -228,14 +228,13 @@ impl Sampling<'_> {
     fn ask_recent_puts(
         &mut self,
         node: NodeId,
-        lane: Lane,
         operation: OperationId,
         position: Option<Position>,
     ) -> bool {
         let may_ask =
             self.base.health.is_connected(node) && self.membership.may_ask(node, SAMPLING_FROM);
         if may_ask {
-            self.base.send(node, lane, PeerMessage::AskRecentPuts { operation, position });
+            self.base.send(node, Lane::SMALL, PeerMessage::AskRecentPuts { operation, position });
         }
         may_ask
     }

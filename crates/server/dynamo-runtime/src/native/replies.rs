@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use dynamo_messages::datatypes::Outcome;
 use dynamo_messages::encoding::{ClientFrame, encode_client};
 use dynamo_messages::{Failure, Invalid, Reply, Updated};
 use dynamo_service::Door;
@@ -75,7 +74,7 @@ impl NativeServer {
         if let Some(client) = client {
             reply = older_clients::adapt_reply(reply, client.format);
         }
-        let bytes = value_bytes(&reply);
+        let bytes = reply.value_bytes();
         // Only a get that is served says something about the sizes of objects.
         if let Some(client) = client
             && call.ticket.route() == Route::Get
@@ -115,15 +114,6 @@ impl NativeServer {
         if self.encoding.lost.load(Ordering::Relaxed) > 0 {
             links.counters.replies_lost += self.encoding.lost.swap(0, Ordering::Relaxed);
         }
-    }
-}
-
-/// The size of the values and lists in a reply.
-fn value_bytes(reply: &Reply) -> usize {
-    match reply.plain() {
-        Reply::Object(object) => object.siblings.iter().map(|sibling| sibling.value.len()).sum(),
-        Reply::Updated(updated) => updated.outcomes.iter().map(Outcome::size).sum(),
-        _ => 0,
     }
 }
 

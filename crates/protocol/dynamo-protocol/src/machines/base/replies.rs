@@ -15,7 +15,7 @@ use dynamo_types::{NodeId, ObjectName, WallTime};
 use dynamo_versioning::{ClientContext, Content, Dot, Record, Sibling};
 
 use super::{Base, invalid};
-use crate::effect::{Effect, Lane};
+use crate::effect::Effect;
 use crate::event::ClientId;
 
 /// The refusal of an overloaded node. A queue usually drains within this time.
@@ -93,8 +93,8 @@ impl Base {
             Origin::Client(client) => self.reply(client, reply),
             Origin::Peer { node, operation } => {
                 self.requests = self.requests.saturating_sub(1);
-                let message = PeerMessage::ForwardReply { operation, reply };
-                self.send(node, Lane::Foreground(0), message);
+                let lane = self.lane_for(reply.value_bytes());
+                self.send(node, lane, PeerMessage::ForwardReply { operation, reply });
             }
             Origin::Deletion(deletion) => self.answered_deletes.push_back((deletion, reply)),
             Origin::Repair => {

@@ -27,8 +27,8 @@ use smallvec::SmallVec;
 use super::Base;
 use crate::effect::Lane;
 
-/// Bytes of pieces under way to one peer on a lane, unless one piece is longer. The lane holds 35
-/// MiB, and must have room for other messages.
+/// Bytes of pieces under way to one peer on a lane, unless one piece is longer. The lane holds at
+/// least 35 MiB, and must have room for other messages.
 const WINDOW_BYTES: usize = 8 << 20;
 /// A read repair or an answer to a read up to this size is sent at once and not confirmed. A lane
 /// has room for a hundred of them beside the window.
@@ -70,6 +70,7 @@ impl Base {
     pub(crate) fn link_broke(&mut self, node: NodeId) {
         self.health.disconnected(node, self.now.monotonic);
         self.send_windows.0.retain(|(to, _), _| *to != node);
+        self.large_writes.disconnected(node);
         self.counters.peers_lost += 1;
     }
 
@@ -141,7 +142,7 @@ impl Base {
     /// within the limit at once: a lane has room for two.
     pub(crate) fn send_read_replies(
         &mut self,
-        (to, lane): (NodeId, Lane),
+        to: NodeId,
         ReplyHeader { operation, known, settings_version, queue }: ReplyHeader,
         outcomes: Outcomes,
         until: Instant,
@@ -157,6 +158,7 @@ impl Base {
             })
         };
         let total: usize = outcomes.iter().map(value_bytes).sum();
+        let lane = self.lane_for(total);
         let at_once = if confirms_quickly { AT_ONCE_BYTES } else { OBJECT_BYTES_MAX };
         if total <= at_once {
             for outcome in outcomes {
@@ -166,7 +168,7 @@ impl Base {
         }
         let waiting = self.send_windows.0.get(&(to, lane)).map_or(0, SendWindow::waiting_bytes);
         if waiting > ANSWERS_WAITING_BYTES_MAX {
-            return self.send(to, lane, reply(ReadOutcome::Overloaded));
+            return self.send(to, Lane::SMALL, reply(ReadOutcome::Overloaded));
         }
         for outcome in outcomes {
             let operation = self.new_operation();
@@ -182,6 +184,7 @@ impl Base {
     /// A node has answered something. Returns whether that was a piece in a window, and sends the
     /// pieces that there is room for now.
     pub(crate) fn piece_answered(&mut self, from: NodeId, operation: OperationId) -> bool {
+        self.large_writes.answered(from, operation);
         let lanes = (from, Lane::Foreground(0))..=(from, Lane::Bulk);
         let mut windows = self.send_windows.0.range_mut(lanes);
         let answered =
@@ -195,6 +198,7 @@ impl Base {
     /// Drops pieces whose operations have ended, and goes on where answers were lost.
     pub(crate) fn prune_send_windows(&mut self) {
         let now = self.now.monotonic;
+        self.large_writes.expire(now);
         let SendWindows(mut windows) = core::mem::take(&mut self.send_windows);
         for window in windows.values_mut() {
             window.give_up_after(now, PATIENCE);
@@ -255,7 +259,7 @@ fn delayed(
     }
 }
 
-fn value_bytes(outcome: &ReadOutcome) -> usize {
+pub(crate) fn value_bytes(outcome: &ReadOutcome) -> usize {
     match outcome {
         ReadOutcome::Piece { record, .. } => record.value_bytes(),
         ReadOutcome::Missing

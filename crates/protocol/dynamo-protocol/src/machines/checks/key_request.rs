@@ -98,6 +98,12 @@ impl KeyRequest {
         }
     }
 
+    /// The length of a put's value, or of an update's commands.
+    pub(crate) fn payload_bytes(&self) -> usize {
+        let Action::Update { commands, .. } = &self.action else { return self.value_bytes() };
+        commands.iter().map(Command::size).sum()
+    }
+
     /// The length of a put's value. The size of an update's result is not known yet.
     pub(crate) fn value_bytes(&self) -> usize {
         match &self.action {

@@ -20,7 +20,7 @@ use smallvec::smallvec;
 use super::{Asker, Holder, PEER_READS_MAX};
 use crate::effect::{Column, Effect, Lane, LoadId};
 use crate::event::LoadedRow;
-use crate::machines::base::{Outcomes, ReplyHeader, lane_of};
+use crate::machines::base::{Outcomes, ReplyHeader, value_bytes};
 use crate::rows;
 
 /// Records up to this size travel in one message. A larger one travels one sibling at a time, so
@@ -79,7 +79,7 @@ impl Holder<'_> {
             // The read needs no deadline, because the operation that waits for it has one.
             self.load(self.pending_read(Asker::Here, position, question, Instant(u64::MAX)));
         } else {
-            self.base.send(to, lane_of(position), PeerMessage::Read(question));
+            self.base.send(to, self.base.lane_of(to, position), PeerMessage::Read(question));
         }
     }
 
@@ -137,7 +137,7 @@ impl Holder<'_> {
             && base.is_none()
             && let Some(reply) = self.cached_reply(position, &question)
         {
-            return self.base.send(from, lane_of(position), PeerMessage::CachedReply(reply));
+            return self.base.send(from, Lane::SMALL, PeerMessage::CachedReply(reply));
         }
         let deadline = self.base.deadline_in(question.remaining_ms);
         let mut pending = self.pending_read(Asker::Peer(from), position, question, deadline);
@@ -361,7 +361,7 @@ impl Holder<'_> {
         mut outcomes: Outcomes,
         base: Option<VersionName>,
     ) -> Option<OwnAnswer> {
-        let (position, lane) = (read.position, lane_of(read.position));
+        let position = read.position;
         let known: Option<KnownRequest> = read
             .question
             .known
@@ -377,20 +377,21 @@ impl Holder<'_> {
         let settings_version = self.buckets.get(&read.question.name.bucket).version;
         let queue = self.queue();
         if let (Asker::Peer(node), [ReadOutcome::Stale]) = (read.asker, outcomes.as_slice()) {
-            self.base.send(node, lane, self.registers.announcement(read.partition));
+            self.base.send(node, Lane::SMALL, self.registers.announcement(read.partition));
         }
         let operation = read.question.operation;
         match read.asker {
             Asker::Here => Some(OwnAnswer { operation, outcomes, known }),
             Asker::Peer(node) if let Some(base) = base => {
                 let outcome = outcomes.pop().expect("a patch is one piece");
+                let lane = self.base.lane_for(value_bytes(&outcome));
                 let reply = ReplicaReadReply { operation, outcome, known, settings_version, queue };
                 self.base.send(node, lane, PeerMessage::ReadPatch { reply, base });
                 None
             }
             Asker::Peer(node) => {
                 let header = ReplyHeader { operation, known, settings_version, queue };
-                self.send_read_replies((node, lane), header, outcomes, read.deadline);
+                self.send_read_replies(node, header, outcomes, read.deadline);
                 None
             }
         }
@@ -398,13 +399,13 @@ impl Holder<'_> {
 
     fn send_read_replies(
         &mut self,
-        route: (NodeId, Lane),
+        to: NodeId,
         header: ReplyHeader,
         outcomes: Outcomes,
         until: Instant,
     ) {
-        let confirms_quickly = self.membership.may_ask(route.0, CONFIRMED_QUICKLY_FROM);
-        self.base.send_read_replies(route, header, outcomes, until, confirms_quickly);
+        let confirms_quickly = self.membership.may_ask(to, CONFIRMED_QUICKLY_FROM);
+        self.base.send_read_replies(to, header, outcomes, until, confirms_quickly);
     }
 
     /// Begins a collection check: a coordinator asks which of some versions this node has
@@ -433,10 +434,9 @@ impl Holder<'_> {
         operation: OperationId,
         verdict: CheckVerdict,
     ) {
-        let lane = Lane::Foreground(0);
         let outcomes = match verdict {
             CheckVerdict::Collected(dots) => {
-                return self.base.send(to, lane, PeerMessage::Collected { operation, dots });
+                return self.base.send(to, Lane::SMALL, PeerMessage::Collected { operation, dots });
             }
             CheckVerdict::Newer(record) => pieces(record, u32::MAX),
             CheckVerdict::NewerCollection(record) => pieces(record, 0),
@@ -444,7 +444,7 @@ impl Holder<'_> {
         };
         let until = self.base.now.monotonic + self.base.config.timing.request_timeout;
         let header = ReplyHeader { operation, known: None, settings_version: 0, queue: 0 };
-        self.send_read_replies((to, lane), header, outcomes, until);
+        self.send_read_replies(to, header, outcomes, until);
     }
 }
 

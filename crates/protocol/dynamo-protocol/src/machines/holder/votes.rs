@@ -54,7 +54,9 @@ impl Holder<'_> {
         if home == self.base.here {
             return Some(answer);
         }
-        let lane = Lane::Foreground(0);
+        // The answer must follow the messages below, even if it is large. It has values only when
+        // a new leader takes over.
+        let lane = Lane::SMALL;
         if outcome == WriteOutcome::Stale {
             self.base.send(home, lane, self.registers.announcement(partition));
         }

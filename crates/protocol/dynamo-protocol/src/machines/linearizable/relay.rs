@@ -13,7 +13,6 @@ use dynamo_types::{Instant, NodeId, PartitionId};
 
 use super::{Linearizable, Task};
 use crate::effect::Lane;
-use crate::machines::base::lane_of;
 use crate::machines::base::replies::Origin;
 use crate::machines::checks::{Action, KeyRequest};
 use crate::machines::health::HeldWrite;
@@ -115,7 +114,7 @@ impl Linearizable<'_> {
             return self.take_as_home(Origin::Forward(id), request, deadline);
         }
         let (request, format) = (&relay.request, self.membership.format());
-        let lane = lane_of(request.position);
+        let lane = self.base.lane_for(request.payload_bytes());
         let settings =
             self.buckets.row_to_forward(self.base, format, (node, lane), &request.name.bucket);
         let message = request.to_message(id, self.base.remaining_ms(deadline), settings, format);

@@ -12,7 +12,6 @@ use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, PartitionId, Position, RegisterTag};
 
 use super::{Linearizable, LinearizableState, Task};
-use crate::machines::base::lane_of;
 use crate::machines::base::replies::receipt;
 
 /// How often a question is asked while no request waits for it. After that it is left to maintenance,
@@ -124,13 +123,14 @@ impl Linearizable<'_> {
     fn ask_one(&mut self, id: OperationId, round: &QuorumRound, position: Position, node: NodeId) {
         let (is_here, name, register) =
             (node == self.base.here, round.name.clone(), round.register);
-        let message = match &round.subject {
+        match &round.subject {
             Subject::Vote(ledger_round) => {
                 let vote = Vote::new(id, name, register, ledger_round.proposal().clone());
                 if is_here {
                     return self.holder().vote_received(node, vote);
                 }
-                PeerMessage::Vote(vote)
+                let lane = self.base.lane_for(vote.ledger.value_bytes());
+                self.base.send(node, lane, PeerMessage::Vote(vote));
             }
             Subject::Publication(versions) => {
                 let pieces = versions.iter().map(|version| version.record().clone()).collect();
@@ -147,7 +147,7 @@ impl Linearizable<'_> {
                     );
                 }
                 let deadline = self.base.now.monotonic + self.base.config.timing.request_timeout;
-                PeerMessage::Write(ReplicaWrite {
+                let write = ReplicaWrite {
                     operation: Some(id),
                     name,
                     register: Some(register),
@@ -155,10 +155,10 @@ impl Linearizable<'_> {
                     pieces,
                     durability: Durability::Synced,
                     remaining_ms: self.base.remaining_ms(deadline),
-                })
+                };
+                self.base.send_write((node, position), write, None);
             }
-        };
-        self.base.send(node, lane_of(position), message);
+        }
     }
 
     /// A replica, which may be this node, has answered a vote.

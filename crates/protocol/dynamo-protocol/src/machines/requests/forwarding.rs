@@ -12,7 +12,6 @@ use super::Requests;
 use super::operations::{ForwardOperation, Operation};
 use super::rivals::just_after;
 use crate::effect::Lane;
-use crate::machines::base::lane_of;
 use crate::machines::base::replies::Origin;
 use crate::machines::checks::{Action, KeyRequest};
 
@@ -112,7 +111,8 @@ impl Requests<'_> {
     fn send_attempt(&mut self, id: OperationId, forward: &mut ForwardOperation, node: NodeId) {
         self.note_sending(forward);
         let ForwardOperation { request, deadline, .. } = &*forward;
-        let (lane, format) = (lane_of(request.position), self.membership.format());
+        let (lane, format) =
+            (self.base.lane_for(request.payload_bytes()), self.membership.format());
         let settings =
             self.buckets.row_to_forward(self.base, format, (node, lane), &request.name.bucket);
         let message = request.to_message(id, self.base.remaining_ms(*deadline), settings, format);

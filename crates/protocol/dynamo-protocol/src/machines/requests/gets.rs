@@ -23,7 +23,6 @@ use super::operations::{GetOperation, Operation};
 use super::read_batches::GetTerms;
 use super::replication::STALE_MAX;
 use super::settings::GatedReply;
-use crate::machines::base::lane_of;
 use crate::machines::base::replies::{OVERLOADED, Origin, sibling_reply};
 use crate::machines::holder::{OwnAnswer, pieces};
 use crate::machines::linearizable::{KeyFound, KeyRead};
@@ -347,7 +346,7 @@ impl Requests<'_> {
             true => PeerMessage::AskCollected(question),
             false => PeerMessage::AskOutlived { question, twins },
         };
-        self.base.send(node, lane_of(get.query.position), message);
+        self.base.send(node, self.base.lane_of(node, get.query.position), message);
     }
 
     /// This node's own replica has ended a collection check.

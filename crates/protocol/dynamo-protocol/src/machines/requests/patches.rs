@@ -13,7 +13,6 @@ use dynamo_versioning::Record;
 use super::Requests;
 use super::gets::Query;
 use super::operations::{GetOperation, Operation, PutOperation};
-use crate::machines::base::lane_of;
 
 /// A copy that a put has sent as a patch.
 #[derive(Debug)]
@@ -39,16 +38,14 @@ impl Requests<'_> {
             _ => None,
         };
         put.patches.retain(|sent| sent.copy.holder != copy.holder);
-        let message = if let Some((base, patch)) = patch {
+        let base = patch.map(|(base, patch)| {
             self.base.counters.patches_sent += 1;
             let (durability, is_first) = (write.durability, matches!(attempt, Attempt::First));
             put.patches.push(SentPatch { copy, acknowledging, durability, is_first });
             write.pieces[0] = patch;
-            PeerMessage::Patch { write, base }
-        } else {
-            PeerMessage::Write(write)
-        };
-        self.base.send(copy.holder, lane_of(put.position), message);
+            base
+        });
+        self.base.send_write((copy.holder, put.position), write, base);
     }
 
     /// A holder lacks the base of a patch, so the put sends its version again.
@@ -93,7 +90,8 @@ impl Requests<'_> {
             Some((_, Some(named))) => base = chains.latest_before(key, *named).unwrap_or(base),
             Some((_, None)) => {}
         }
-        self.base.send(node, lane_of(position), PeerMessage::ReadSince { read, base });
+        let lane = self.base.lane_of(node, position);
+        self.base.send(node, lane, PeerMessage::ReadSince { read, base });
     }
 
     /// Caches the version that a replica has sent as a patch. The get sees an answer without values.

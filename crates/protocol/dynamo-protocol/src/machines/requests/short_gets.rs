@@ -19,7 +19,6 @@ use smallvec::SmallVec;
 use super::Requests;
 use super::gets::{GetPurpose, GetResult, Query};
 use super::read_batches::GetTerms;
-use crate::machines::base::lane_of;
 
 /// A get is promoted after this time at the latest. The general get may then fetch long values from another site.
 const PATIENCE_MAX: Duration = Duration::from_millis(50);
@@ -137,7 +136,8 @@ impl Requests<'_> {
                 first_value_limit(place, terms.needed, terms.needs_values, self.base.is_far(node));
             let question = self.question(id, (Some(&purpose), &query, terms.register), limit);
             self.base.request_sent(node);
-            self.base.send(node, lane_of(query.position), PeerMessage::Read(question));
+            let lane = self.base.lane_of(node, query.position);
+            self.base.send(node, lane, PeerMessage::Read(question));
         }
         let answers = own.map(|record| (here, record)).into_iter().collect();
         let mut get = Box::new(ShortGet { purpose: Some(purpose), query, terms, answers });

@@ -10,7 +10,7 @@ use super::Requests;
 use super::intent::{EarlierAttempts, WriteIntent};
 use super::operations::{Operation, Takeover};
 use super::rivals::Rivals;
-use crate::machines::base::lane_of;
+use crate::effect::Lane;
 
 impl Requests<'_> {
     /// Asks every replica that could have let the silent `coordinator` run the update.
@@ -35,7 +35,7 @@ impl Requests<'_> {
         waiting.retain(|node| *node != here);
         for node in &waiting {
             let message = PeerMessage::CancelAttempt(question.clone());
-            self.base.send(*node, lane_of(intent.position), message);
+            self.base.send(*node, Lane::SMALL, message);
         }
         // The forwarding node turns to the next candidate after a whole hop.
         let until = self.within(intent.deadline, self.base.config.timing.hop_timeout / 2);

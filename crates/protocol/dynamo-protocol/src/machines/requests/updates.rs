@@ -19,7 +19,7 @@ use super::gets::GetResult;
 use super::intent::WriteIntent;
 use super::operations::Operation;
 use super::rivals::Rivals;
-use crate::machines::base::lane_of;
+use crate::effect::Lane;
 use crate::machines::base::replies::{Origin, recalled};
 use crate::machines::checks::{Action, KeyRequest};
 use crate::machines::time::{clock_doubt, lengthened};
@@ -140,11 +140,10 @@ impl Requests<'_> {
     fn pass_on(&mut self, intent: &WriteIntent, commands: &Commands, successor: NodeId) {
         let WriteIntent { origin, position, request, options, scope, deadline, needed, .. } =
             *intent;
-        // On the update's lane, the configuration reaches the successor first.
         let announcement = self.registers.announcement(self.registers.partition_of(position));
-        self.base.send(successor, lane_of(position), announcement.clone());
+        self.base.send_ahead(successor, announcement.clone());
         let homes = if let Origin::Peer { node, .. } = origin {
-            self.base.send(node, lane_of(position), announcement);
+            self.base.send(node, Lane::SMALL, announcement);
             // If the successor fails, that node tries the other candidates.
             Vec::from([successor])
         } else {

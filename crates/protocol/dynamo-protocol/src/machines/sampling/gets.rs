@@ -15,7 +15,6 @@ use dynamo_types::{Bucket, Instant, NodeId, ObjectName, Position, WallTime};
 use dynamo_versioning::{Dot, Record, Sibling};
 
 use super::{RECENT, Sampling, WATCHED_MAX, micros};
-use crate::machines::base::lane_of;
 
 /// How a get begins.
 pub(crate) struct GetStart<'a> {
@@ -85,8 +84,7 @@ impl Sampling<'_> {
             self.holder().ask_replica(*node, position, question);
         }
         let mut recalling = replicas.clone();
-        let lane = lane_of(position);
-        recalling.retain(|node| self.ask_recent_puts(*node, lane, questions, Some(position)));
+        recalling.retain(|node| self.ask_recent_puts(*node, questions, Some(position)));
         let unanswered = |node: &NodeId| ReadSample { node: *node, took: None, lags: false };
         let sample = GetSample {
             weight,

@@ -12,7 +12,6 @@ use dynamo_versioning::Dot;
 
 use super::{RECENT, Sampling, WATCHED_MAX, micros};
 use crate::effect::Lane;
-use crate::machines::base::lane_of;
 
 /// The puts that a coordinator remembers: those of a second at 8,000 a second, in 512 KiB.
 const COORDINATED_MAX: usize = 8192;
@@ -98,7 +97,7 @@ impl Sampling<'_> {
         let entry = self.state.puts[place].sample.entry;
         let mut travelling: Vec<NodeId> = replicas.iter().filter(|node| *node != entry).collect();
         travelling.push(entry);
-        travelling.retain(|node| self.ask_recent_puts(*node, lane_of(position), operation, None));
+        travelling.retain(|node| self.ask_recent_puts(*node, operation, None));
         let (now, watched) = (self.base.now.monotonic, &mut self.state.puts[place]);
         let copy = |node| CopySample { node, is_replica: true, round_trip: 0, took: None };
         watched.sample.copies = replicas.iter().map(copy).collect();
