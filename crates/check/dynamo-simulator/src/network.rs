@@ -35,6 +35,7 @@ const FIRST_CONNECT_MAX: Duration = Duration::from_millis(300);
 /// The longest message, as in `dynamo-transport`.
 const FRAME_BYTES_MAX: usize = 17 * 1024 * 1024 + 64 * 1024;
 /// Bytes that may wait on a lane, as in `dynamo-transport`. An empty lane takes any message.
+/// The real lane for large messages holds twice as much, which would only make overflows rarer here.
 const LANE_BYTES_MAX: usize = 35 * 1024 * 1024;
 /// The most messages that wait in a link. Senders stop at the idle timeout, long before they reach
 /// this limit. Beyond it messages are lost, as in a full send queue.

@@ -204,6 +204,8 @@ pub struct SeedOptions {
     pub collection_cache_bytes: Option<usize>,
     /// If set, nearly all commands are long work, which takes up to this long.
     pub long_work_time: Option<Duration>,
+    /// If set, messages with this many bytes of values already take the lane for large messages.
+    pub large_message_bytes: Option<usize>,
     /// Whether the declared buckets have an SLA, so that the nodes sample their requests.
     pub has_slas: bool,
     /// Set if the clients' requests pass through admission.
@@ -306,6 +308,7 @@ impl SeedOptions {
             record_cache_bytes: *Stream::new(seed, "record cache").pick(&RECORD_CACHE_BYTES),
             collection_cache_bytes: *Stream::new(seed, "collections").pick(&COLLECTION_CACHE_BYTES),
             long_work_time: *Stream::new(seed, "long work").pick(&LONG_WORK_TIMES),
+            large_message_bytes: large_message_bytes(seed),
             has_slas: false,
             admission: None,
             background: draw_background(seed),
@@ -388,6 +391,14 @@ fn draw_resizes(options: &SeedOptions) -> Option<RangeInclusive<u8>> {
 /// Caches that are off, that hold a few records, or that hold all. Without a cache, more requests
 /// meet the faults of disks.
 const RECORD_CACHE_BYTES: [usize; 5] = [0, 0, 0, 2_000, 1 << 20];
+
+/// Most values have a few dozen bytes, so these thresholds make all, some or none of them large. The
+/// number of choices is a prime, so each meets every theme.
+fn large_message_bytes(seed: u64) -> Option<usize> {
+    const CHOICES: [usize; 11] = [1, 24, 24, 32, 32, 48, 64, 128, 0, 0, 0];
+    let place = usize::try_from(seed % CHOICES.len() as u64).expect("small");
+    Some(CHOICES[place]).filter(|bytes| *bytes > 0)
+}
 
 /// No worker, or one that is quicker or slower than a round trip.
 const LONG_WORK_TIMES: [Option<Duration>; 5] =

@@ -1,5 +1,6 @@
 //! Faults: which ones strike which nodes for how long. Also crashes and restarts.
 
+use core::num::NonZeroUsize;
 use core::time::Duration;
 use std::sync::Arc;
 
@@ -379,6 +380,7 @@ impl Cluster {
         // Some nodes remember no recent writes, and some so few that their lists overflow.
         options.recent_writes_bytes =
             Some([1 << 20, 1 << 20, 400, 0][(self.options.seed % 4) as usize]);
+        options.large_message_bytes = self.options.large_message_bytes.and_then(NonZeroUsize::new);
         options
     }
 

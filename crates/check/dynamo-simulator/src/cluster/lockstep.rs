@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::Member;
 use dynamo_messages::{Envelope, PeerMessage};
-use dynamo_protocol::{Column, Effect, Event, LoadedRow, Node, StoreId, StoreResult, StoreWrite};
+use dynamo_protocol::{
+    Column, Effect, Event, Lane, LoadedRow, Node, StoreId, StoreResult, StoreWrite,
+};
 use dynamo_types::{Durability, NodeId, Now};
 
 use super::Cluster;
@@ -28,6 +30,8 @@ pub struct Faults {
     pub lost_messages: BTreeSet<Flow>,
     /// Links on which the messages of one kind wait.
     pub held_messages: BTreeSet<Flow>,
+    /// Links on which the messages of one lane wait.
+    pub held_lanes: BTreeSet<(HostIndex, HostIndex, Lane)>,
     /// Links whose clock reports wait.
     pub held_reports: BTreeSet<(HostIndex, HostIndex)>,
     /// Nodes whose stores wait.
@@ -233,6 +237,13 @@ impl Cluster {
                 return None;
             }
             Effect::Send { .. } if has_flow(&faults.held_messages) => true,
+            Effect::Send { to, lane, .. }
+                if self
+                    .index_of(to)
+                    .is_some_and(|to| faults.held_lanes.contains(&(host, to, lane))) =>
+            {
+                true
+            }
             Effect::Send { to, ref envelope, .. } => {
                 matches!(envelope.message, PeerMessage::ClockReports { .. })
                     && has_link(&faults.held_reports, to)

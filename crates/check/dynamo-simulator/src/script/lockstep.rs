@@ -68,6 +68,7 @@ impl Script {
     /// Delivers all held messages, and holds no later ones.
     pub fn release_messages(&mut self) {
         self.faults().held_messages.clear();
+        self.faults().held_lanes.clear();
         self.cluster.release_held();
     }
 

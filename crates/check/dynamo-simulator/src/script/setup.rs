@@ -207,6 +207,7 @@ pub(crate) fn calm(nodes: u8) -> SeedOptions {
         long_work_time: None,
         has_slas: false,
         admission: None,
+        large_message_bytes: None,
         background: BudgetConfig::default(),
         tree_depth: 1,
         network: NetworkKnobs {

@@ -15,6 +15,7 @@ mod gets;
 mod hints;
 mod journal_histories;
 mod known_requests;
+mod lanes;
 mod large;
 mod leaving;
 pub(crate) mod linearizable;

@@ -1,20 +1,32 @@
 //! Large collections, which travel and are stored as patches (protocol rule 13).
 
+use dynamo_protocol::Lane;
 use dynamo_simulator::disk::Crash;
 use dynamo_simulator::script::Traffic;
 
 use super::*;
 
 const MEMBERS: i64 = 200;
+const LARGE_BYTES: usize = 400;
 const LENGTH: Command = Command::Length { kind: Kind::Set };
 
-/// A cluster with a set of which each replica has the chain.
-fn cluster_with_set(nodes: u8) -> Typed {
+/// A cluster in which the whole set is a large message, and the patch for a short member is not.
+fn empty_cluster(nodes: u8) -> Typed {
     let mut cluster = Typed::of(Script::lockstep_with(nodes, 3, |options| {
         (options.record_cache_bytes, options.collection_cache_bytes) = (1 << 20, Some(1 << 20));
         options.limits.value_bytes_max = 1 << 20;
+        options.large_message_bytes = Some(LARGE_BYTES);
     }));
     cluster.script.wait(5 * SECOND);
+    cluster
+}
+
+/// A cluster with a set of which each replica has the chain.
+fn cluster_with_set(nodes: u8) -> Typed {
+    with_set(empty_cluster(nodes))
+}
+
+fn with_set(mut cluster: Typed) -> Typed {
     let members = (0..MEMBERS).map(|number| format!("member {number}").into()).collect();
     assert_eq!(cluster.run(cluster.replicas[0], Command::AddMembers { members }), Integer(MEMBERS));
     cluster.script.seen().sent.clear();
@@ -122,6 +134,60 @@ fn a_restarted_replica_gets_one_whole_version_for_all_patches_under_way() {
     assert_eq!(cluster.script.counters(restarted).patches_refused, 4);
     assert_eq!(wholes_sent(&mut cluster), 1);
     assert_equal_replicas(&cluster, 4);
+}
+
+#[test]
+fn patches_follow_their_large_base_until_all_are_answered() {
+    let mut cluster = empty_cluster(3);
+    let [home, _, late] = cluster.three();
+    let large_lane = (home, late, Lane::Foreground(1));
+    cluster.script.faults().held_lanes.insert(large_lane);
+    let mut cluster = with_set(cluster);
+    for member in ["a", "b"] {
+        assert_eq!(cluster.run(home, add(member)), Integer(1));
+    }
+    assert!(cluster.record(late).is_empty());
+    cluster.script.release_messages();
+    assert_equal_replicas(&cluster, 2);
+
+    cluster.script.faults().held_lanes.insert(large_lane);
+    assert_eq!(cluster.run(home, add("c")), Integer(1));
+    assert_equal_replicas(&cluster, 3);
+    assert_eq!(cluster.script.counters(late).patches_refused, 0);
+}
+
+#[test]
+fn a_large_patch_that_overtakes_its_base_is_refused_and_its_version_still_arrives() {
+    let mut cluster = cluster_with_set(3);
+    let [home, _, late] = cluster.three();
+    cluster.script.faults().held_lanes.insert((home, late, Lane::Foreground(0)));
+    assert_eq!(cluster.run(home, add("a")), Integer(1));
+    let members = vec![vec![b'x'; LARGE_BYTES].into()];
+    assert_eq!(cluster.run(home, Command::AddMembers { members }), Integer(1));
+    assert_eq!(cluster.script.counters(late).patches_refused, 1);
+    assert_eq!(cluster.record(late).siblings(), cluster.record(home).siblings());
+    cluster.script.release_messages();
+    assert_equal_replicas(&cluster, 2);
+}
+
+#[test]
+fn a_large_update_and_a_large_result_are_forwarded_on_the_lane_for_large_messages() {
+    let mut cluster = cluster_with_set(3);
+    let [home, entry, _] = cluster.three();
+    cluster.script.faults().held_lanes.insert((entry, home, Lane::Foreground(1)));
+    let members = vec![vec![b'x'; LARGE_BYTES].into()];
+    let large_update = cluster.ask(entry, Command::AddMembers { members });
+    assert_eq!(cluster.run(entry, add("a")), Integer(1));
+    assert_eq!(cluster.script.answer(large_update), None);
+    cluster.script.release_messages();
+    assert_eq!(cluster.outcome(large_update), Integer(1));
+
+    cluster.script.faults().held_lanes.insert((home, entry, Lane::Foreground(1)));
+    let update = cluster.update(&[add("b"), Command::Members { kind: Kind::Set }]);
+    let large_result = cluster.script.ask(entry, Request::Update(update));
+    assert_eq!(cluster.script.answer(large_result), None);
+    cluster.script.release_messages();
+    assert_eq!(cluster.outcome(large_result), Integer(1));
 }
 
 #[test]
