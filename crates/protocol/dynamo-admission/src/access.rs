@@ -3,9 +3,26 @@
 use dynamo_datatypes::{self as datatypes, Command, Outcome};
 use dynamo_messages::{Mutation, Options, Reply, Request, Update};
 use dynamo_types::ObjectName;
+use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_versioning::Content;
 
 use crate::large_keys::LargeKeys;
+
+/// A listing takes one further permit for this many keys of its page. A page of a thousand keys takes
+/// the event loop about 10 ms, and a small get may wait for all pages that are in progress.
+const KEYS_PER_PERMIT: u32 = 200;
+
+/// What a request asks of the node.
+pub(crate) enum Work<'a> {
+    Object(Access<'a>),
+    /// A scan of stored keys.
+    Listing {
+        permits: usize,
+    },
+    Administration,
+    /// The request always starts immediately.
+    Exempt,
+}
 
 /// A request's use of one object.
 pub(crate) struct Access<'a> {
@@ -23,18 +40,18 @@ pub(crate) enum Kind {
     Put { bytes: usize },
 }
 
-impl<'a> Access<'a> {
-    /// `None` for a request that always starts at once.
-    pub(crate) fn of(request: &'a mut Request, keys: &LargeKeys) -> Option<Self> {
+impl<'a> Work<'a> {
+    pub(crate) fn of(request: &'a mut Request, keys: &LargeKeys) -> Self {
+        let object = |kind, name, options| Self::Object(Access { kind, name, options });
         match request {
             Request::Extended { request, .. } => Self::of(request, keys),
-            Request::Get { name, options } => Some(Self { kind: Kind::Get, name, options }),
+            Request::Get { name, options } => object(Kind::Get, name, options),
             Request::Mutate(Mutation { name, content, options, .. }) => {
                 let bytes = match content {
                     Content::Value { bytes, .. } => bytes.len(),
                     Content::Tombstone => 0,
                 };
-                Some(Self { kind: Kind::Put { bytes }, name, options })
+                object(Kind::Put { bytes }, name, options)
             }
             Request::Update(update) => {
                 let kind = if update.is_read() {
@@ -44,21 +61,24 @@ impl<'a> Access<'a> {
                     Kind::Put { bytes: update.size().max(keys.size_of(&update.name)) }
                 };
                 let Update { name, options, .. } = update;
-                Some(Self { kind, name, options })
+                object(kind, name, options)
             }
             // There a renewal writes the value again, as a new version.
             Request::Renew { name, options, .. } if name.bucket.is_linearizable() => {
-                Some(Self { kind: Kind::Put { bytes: keys.size_of(name) }, name, options })
+                object(Kind::Put { bytes: keys.size_of(name) }, name, options)
             }
-            // These neither send a value nor return one.
+            // Other renewals neither send a value nor return one.
             Request::Renew { .. }
-            | Request::List { .. }
-            | Request::ListFrom { .. }
-            | Request::BucketSizes { .. }
+            // The state machine bounds the change feeds, and a long poll must not hold a permit.
             | Request::Changes(_)
-            | Request::DeleteKeys { .. }
-            | Request::Explain { .. }
-            | Request::GetBucket { .. }
+            // This is a single lookup, and native clients use it as their liveness probe.
+            | Request::GetBucket { .. } => Self::Exempt,
+            Request::List { limit, .. } | Request::ListFrom { limit, .. } => {
+                let keys = (*limit).min(LIST_LIMIT_MAX);
+                Self::Listing { permits: 1 + (keys / KEYS_PER_PERMIT) as usize }
+            }
+            Request::BucketSizes { .. } | Request::DeleteKeys { .. } => Self::Listing { permits: 1 },
+            Request::Explain { .. }
             | Request::PutBucket { .. }
             | Request::RemoveBucket { .. }
             | Request::ListBuckets
@@ -72,13 +92,18 @@ impl<'a> Access<'a> {
             | Request::ForceMoves { .. }
             | Request::Transfers
             | Request::Revoke { .. }
-            | Request::Revocations => None,
+            | Request::Revocations => Self::Administration,
         }
     }
+}
 
-    /// For a request that admission has kept.
+impl<'a> Access<'a> {
+    /// For a request that is known to be a get or a put.
     pub(crate) fn of_kept(request: &'a mut Request, keys: &LargeKeys) -> Self {
-        Self::of(request, keys).expect("admission keeps only gets and puts")
+        let Work::Object(access) = Work::of(request, keys) else {
+            unreachable!("the request was classified as a get or a put");
+        };
+        access
     }
 }
 

@@ -5,13 +5,15 @@ use core::time::Duration;
 use dynamo_messages::{Failure, PeerMessage, Reply, Request};
 use dynamo_protocol::{ClientId, Node};
 use dynamo_types::id_map::IdMap;
-use dynamo_types::limits::OBJECT_BYTES_MAX;
+use dynamo_types::limits::{OBJECT_BYTES_MAX, TIMEOUT_MS_MAX};
 use dynamo_types::{Instant, Now};
 
-use crate::access::{Access, Kind, object_bytes};
+use crate::access::{Access, Kind, Work, object_bytes};
+use crate::classes::Class;
 use crate::large_keys::LargeKeys;
 use crate::limits::Limits;
-use crate::queue::{Exit, Queue, Room};
+use crate::pipelines::{Pipelined, Pipelines};
+use crate::queue::{Entry, Exit, Queue, Ticket, Weight};
 
 /// The pause after a get has found no memory, in which other reads end.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -20,12 +22,15 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// often would slow it down for good, for the sake of few requests.
 const YIELD_PERIOD: Duration = Duration::from_secs(1);
 
+/// The memory that a waiting pipelined get takes in addition to its frame.
+const PIPELINED_ENTRY_BYTES: usize = 1 << 10;
+
 /// What the shell must do with a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// Pass this request to the state machine, and its reply to [`Admission::finish`].
     Start(Request),
-    /// Do nothing yet: [`Admission::poll`] gives another verdict within half of the timeout.
+    /// Do nothing yet: [`Admission::poll`] gives another verdict later.
     Wait,
     /// Answer with [`Refusal::reply`]. The request has changed nothing.
     Refuse(Refusal),
@@ -35,7 +40,7 @@ pub enum Verdict {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// Other large requests take up the room.
+    /// Other requests of the same class take up the capacity.
     Busy,
     /// The disks could not store the put in time.
     SlowDisks,
@@ -67,10 +72,12 @@ impl Refusal {
 pub struct Admission {
     limits: Limits,
     keys: LargeKeys,
-    large_puts: Queue,
-    large_gets: Queue,
-    /// Small requests of bulk work. The listener bounds them, by the requests of each client.
-    bulk: Queue,
+    /// One for each [`Class`].
+    queues: [Queue; Class::ALL.len()],
+    pipelines: Pipelines,
+    is_stopping: bool,
+    /// The last count that [`poll`](Self::poll) can know, for the pipelined gets that it starts.
+    refused_reads: u64,
     bulk_yields_until: Instant,
     /// Every get without an answer. The state machine bounds those that have started.
     gets: IdMap<ClientId, Get>,
@@ -92,13 +99,13 @@ impl Admission {
     /// Begins with no key known to be large.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
-        let room = Room::Bytes { total: limits.started_bytes_max, per_turn: limits.turn_bytes_max };
         Self {
             limits,
             keys: LargeKeys::new(limits),
-            large_puts: Queue::new(room),
-            large_gets: Queue::new(room),
-            bulk: Queue::new(Room::Requests(limits.bulk_requests_max)),
+            queues: Class::ALL.map(|class| Queue::new(class.rules(&limits))),
+            pipelines: Pipelines::default(),
+            is_stopping: false,
+            refused_reads: 0,
             bulk_yields_until: Instant::ZERO,
             late: [None, None],
             gets: IdMap::default(),
@@ -133,6 +140,52 @@ impl Admission {
         self.decide(node, now, (client, request), yields, refused_reads)
     }
 
+    /// Like [`admit`](Self::admit), for a get behind other requests on its connection. After its wait
+    /// among the pipelined gets, it is admitted like any other get, and so may wait again.
+    pub fn admit_pipelined(
+        &mut self,
+        node: &mut Node,
+        now: Now,
+        (client, mut request): (ClientId, Request),
+        get: Pipelined,
+        refused_reads: u64,
+    ) -> Verdict {
+        if get.reply_bytes <= self.limits.small_reply_bytes_max {
+            return self.admit(node, now, client, request, refused_reads);
+        }
+        self.refused_reads = refused_reads;
+        let timeout = self.limits.capped_timeout(&mut request);
+        // The listeners count the memory of longer frames.
+        let space = PIPELINED_ENTRY_BYTES + get.frame_bytes.min(self.limits.small_put_bytes_max);
+        let weight = Weight::OfReplies(get.connection);
+        let entry = Entry { client, request, weight, space, arrived: now.monotonic, timeout };
+        let weight = self.limits.pipelined_weight(get.reply_bytes);
+        let (verdict, ticket) = self.enqueue(node, now, Class::PipelinedReads, entry, weight);
+        if let Some(ticket) = ticket {
+            self.pipelines.add(get, ticket);
+        }
+        verdict
+    }
+
+    /// Whether any pipelined get waits. Only then does [`note_reply_size`](Self::note_reply_size) matter.
+    #[must_use]
+    #[inline]
+    pub fn has_waiting_pipelines(&self) -> bool {
+        !self.pipelines.is_empty()
+    }
+
+    /// Updates [`Pipelined::reply_bytes`] for the waiting gets of a connection. If the estimate is
+    /// small, [`poll`](Self::poll) starts them all.
+    pub fn note_reply_size(&mut self, connection: u64, bytes: usize) {
+        let is_small = bytes <= self.limits.small_reply_bytes_max;
+        self.pipelines.note_reply_size(connection, bytes, is_small);
+    }
+
+    /// Makes [`poll`](Self::poll) refuse all waiting pipelined gets, which would delay a shutdown.
+    pub fn stop(&mut self) {
+        self.is_stopping = true;
+    }
+
     fn decide(
         &mut self,
         node: &mut Node,
@@ -141,53 +194,71 @@ impl Admission {
         yields: bool,
         refused_reads: u64,
     ) -> Verdict {
-        let Some(Access { kind, name, options }) = Access::of(&mut request, &self.keys) else {
-            return Verdict::Start(request);
-        };
-        // The state machine refuses an invalid timeout at once, and says what is wrong.
-        let Some(timeout) = self.limits.timeout(options) else { return Verdict::Start(request) };
         let arrived = now.monotonic;
-        let queue = match kind {
-            Kind::Put { bytes } if bytes <= self.limits.small_put_bytes_max => {
-                if !yields {
-                    return self.start(node, now, client, request);
-                }
-                &mut self.bulk
+        let (class, weight, timeout) = match Work::of(&mut request, &self.keys) {
+            Work::Exempt => return Verdict::Start(request),
+            Work::Administration => {
+                (Class::Administration, Weight::Fixed(0), self.limits.capped_timeout(&mut request))
             }
-            Kind::Put { bytes } => {
-                self.keys.note_write(name, bytes);
-                &mut self.large_puts
+            Work::Listing { permits } => {
+                (Class::Listings, Weight::Fixed(permits), self.limits.capped_timeout(&mut request))
             }
-            Kind::Get => {
-                let is_large = self.keys.size_of(name) > 0;
-                if is_large && !self.has_room_for_get() {
-                    return Verdict::Refuse(Refusal::Busy);
-                }
-                let get = Get {
-                    request: request.clone(),
-                    arrived,
-                    refused_reads,
-                    is_second_attempt: false,
+            Work::Object(Access { kind, name, options }) => {
+                // The state machine refuses an invalid timeout at once, and says what is wrong.
+                let Some(timeout) = self.limits.timeout(options) else {
+                    return Verdict::Start(request);
                 };
-                self.gets.insert(client, get);
-                match (is_large, yields) {
-                    (true, _) => &mut self.large_gets,
-                    (false, true) => &mut self.bulk,
-                    (false, false) => return Verdict::Start(request),
+                match kind {
+                    Kind::Put { bytes } if bytes > self.limits.small_put_bytes_max => {
+                        self.keys.note_write(name, bytes);
+                        (Class::LargeWrites, Weight::Fixed(bytes), timeout)
+                    }
+                    Kind::Put { .. } if yields => (Class::Bulk, Weight::Fixed(1), timeout),
+                    Kind::Put { .. } => return self.start(node, now, client, request),
+                    Kind::Get => {
+                        let is_large = self.keys.size_of(name) > 0;
+                        let get = Get {
+                            request: request.clone(),
+                            arrived,
+                            refused_reads,
+                            is_second_attempt: false,
+                        };
+                        self.gets.insert(client, get);
+                        match (is_large, yields) {
+                            (true, _) => (Class::LargeReads, Weight::OfObject, timeout),
+                            (false, true) => (Class::Bulk, Weight::Fixed(1), timeout),
+                            (false, false) => return Verdict::Start(request),
+                        }
+                    }
                 }
             }
         };
-        queue.push(client, request, kind, arrived, timeout);
-        // A request that is alone in its queue overtakes nobody, so it may start now.
-        let exit = if queue.waiting() == 1 { queue.poll(arrived, &self.keys) } else { None };
-        exit.map_or(Verdict::Wait, |exit| self.end_wait(node, now, exit).1)
+        let entry = Entry { client, request, weight, space: 1, arrived, timeout };
+        let weight = weigh(&entry, &self.limits, &self.keys, &self.pipelines);
+        self.enqueue(node, now, class, entry, weight).0
     }
 
     /// The next waiting request that starts or is refused.
     pub fn poll(&mut self, node: &mut Node, now: Now) -> Option<(ClientId, Verdict)> {
-        let queues = [&mut self.large_puts, &mut self.large_gets, &mut self.bulk];
-        let exit = queues.into_iter().find_map(|queue| queue.poll(now.monotonic, &self.keys))?;
-        Some(self.end_wait(node, now, exit))
+        while self.queues.iter().any(Queue::has_waiting) {
+            let (class, (ticket, entry, exit)) = self.next_exit(now.monotonic)?;
+            if let Weight::OfReplies(connection) = entry.weight {
+                self.pipelines.remove(connection, ticket);
+            }
+            let client = entry.client;
+            let verdict = match exit {
+                Exit::Start => self.leave_queue(node, now, class, entry),
+                Exit::Refuse => {
+                    self.late = [Some(entry.request), self.forget(client)];
+                    Verdict::Refuse(Refusal::Busy)
+                }
+            };
+            // A pipelined get may have moved on to the queue of large reads.
+            if !matches!(verdict, Verdict::Wait) {
+                return Some((client, verdict));
+            }
+        }
+        None
     }
 
     /// The request that [`poll`](Self::poll) has just refused for its wait, and its copy. Freeing their lists may
@@ -199,7 +270,7 @@ impl Admission {
     /// When [`poll`](Self::poll) is due even if no request is answered.
     #[must_use]
     pub fn wake_at(&self) -> Option<Instant> {
-        self.queues().filter_map(Queue::wake_at).min()
+        self.queues.iter().filter(|queue| queue.has_waiting()).filter_map(Queue::wake_at).min()
     }
 
     /// Takes the state machine's reply to a request, and returns the reply for the client. Returns
@@ -211,14 +282,18 @@ impl Admission {
         reply: Reply,
         refused_reads: u64,
     ) -> Option<Reply> {
-        self.release(client);
-        let Some(mut get) = self.gets.remove(&client) else { return Some(reply) };
+        self.refused_reads = refused_reads;
+        let Some(mut get) = self.gets.remove(&client) else {
+            self.release(client);
+            return Some(reply);
+        };
         // To the state machine, an overloaded replica is a missing one. If reads were refused while
         // this get ran, it probably lacked memory and not replicas.
         let lacks_replicas = matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }));
         if lacks_replicas && refused_reads != get.refused_reads {
             return self.retry(now, client, get);
         }
+        self.release(client);
         if let Some(bytes) = object_bytes(&get.request, &reply) {
             let name = Access::of_kept(&mut get.request, &self.keys).name;
             self.keys.note_size(name, bytes);
@@ -240,7 +315,7 @@ impl Admission {
     /// Whether no request waits, holds room or is kept for a second attempt.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.queues().all(Queue::is_idle) && self.gets.is_empty()
+        self.queues.iter().all(Queue::is_idle) && self.gets.is_empty() && self.pipelines.is_empty()
     }
 
     /// For tests and the simulator.
@@ -249,30 +324,72 @@ impl Admission {
     /// A bound of the [`Limits`] is exceeded.
     pub fn check_invariants(&self) {
         self.keys.check_invariants();
-        self.queues().for_each(Queue::check_invariants);
-        assert!(self.large_gets.waiting() <= self.limits.waiting_gets_max, "too many gets wait");
+        self.queues.iter().for_each(Queue::check_invariants);
     }
 
-    fn queues(&self) -> impl Iterator<Item = &Queue> {
-        [&self.large_puts, &self.large_gets, &self.bulk].into_iter()
+    fn queue(&mut self, class: Class) -> &mut Queue {
+        &mut self.queues[class as usize]
     }
 
     fn release(&mut self, client: ClientId) {
-        for queue in [&mut self.large_puts, &mut self.large_gets, &mut self.bulk] {
-            queue.release(client);
+        self.queues.iter_mut().for_each(|queue| queue.release(client));
+    }
+
+    /// Drops all state of a refused request, and returns the copy that was kept if it is a get.
+    fn forget(&mut self, client: ClientId) -> Option<Request> {
+        self.release(client);
+        self.gets.remove(&client).map(|get| get.request)
+    }
+
+    /// Offers a new request to its queue. The verdict comes with a ticket if the request waits there.
+    fn enqueue(
+        &mut self,
+        node: &mut Node,
+        now: Now,
+        class: Class,
+        entry: Entry,
+        weight: usize,
+    ) -> (Verdict, Option<Ticket>) {
+        let queue = self.queue(class);
+        if queue.try_start(now.monotonic, &entry, weight) {
+            (self.leave_queue(node, now, class, entry), None)
+        } else if queue.has_space_for(&entry) {
+            (Verdict::Wait, Some(queue.push(entry)))
+        } else {
+            self.forget(entry.client);
+            (Verdict::Refuse(Refusal::Busy), None)
         }
     }
 
-    fn has_room_for_get(&self) -> bool {
-        self.large_gets.waiting() < self.limits.waiting_gets_max
+    fn next_exit(&mut self, now: Instant) -> Option<(Class, (Ticket, Entry, Exit))> {
+        let Self { limits, keys, queues, pipelines, .. } = self;
+        let pipelined = &mut queues[Class::PipelinedReads as usize];
+        let out_of_order = if self.is_stopping {
+            pipelined.first().map(|(ticket, _)| (ticket, Exit::Refuse))
+        } else {
+            pipelines.next_small().map(|ticket| (ticket, Exit::Start))
+        };
+        if let Some((ticket, exit)) = out_of_order {
+            return Some((Class::PipelinedReads, (ticket, pipelined.remove(ticket), exit)));
+        }
+        Class::ALL.into_iter().zip(queues).find_map(|(class, queue)| {
+            Some((class, queue.poll(now, |entry| weigh(entry, limits, keys, pipelines))?))
+        })
     }
 
-    fn end_wait(&mut self, node: &mut Node, now: Now, exit: Exit) -> (ClientId, Verdict) {
-        match exit {
-            Exit::Turn(client, request) => (client, self.start(node, now, client, request)),
-            Exit::TooLate(client, request) => {
-                self.late = [Some(request), self.gets.remove(&client).map(|get| get.request)];
-                (client, Verdict::Refuse(Refusal::Busy))
+    /// The next step of a request that its queue has let through.
+    fn leave_queue(&mut self, node: &mut Node, now: Now, class: Class, entry: Entry) -> Verdict {
+        let Entry { client, mut request, arrived, timeout, .. } = entry;
+        match class {
+            Class::Administration | Class::Listings => Verdict::Start(request),
+            Class::PipelinedReads => self.admit(node, now, client, request, self.refused_reads),
+            Class::LargeWrites | Class::LargeReads | Class::Bulk => {
+                // The wait is a part of the timeout.
+                let left = (arrived + timeout).saturating_since(now.monotonic);
+                let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+                let options = Access::of_kept(&mut request, &self.keys).options;
+                options.timeout_ms = Some(left_ms.clamp(1, TIMEOUT_MS_MAX));
+                self.start(node, now, client, request)
             }
         }
     }
@@ -296,19 +413,35 @@ impl Admission {
     /// Lets a get that found no memory wait for one more attempt. After that its client should back
     /// off, and not suspect an outage.
     fn retry(&mut self, now: Instant, client: ClientId, mut get: Get) -> Option<Reply> {
-        self.large_gets.pause_until(now + PAUSE);
-        let Access { kind, name, options } = Access::of_kept(&mut get.request, &self.keys);
+        self.queue(Class::LargeReads).pause_until(now + PAUSE);
+        let Access { name, options, .. } = Access::of_kept(&mut get.request, &self.keys);
         // Until a read shows the object's size, assume the worst.
         if self.keys.size_of(name) == 0 {
             self.keys.note_size(name, OBJECT_BYTES_MAX);
         }
         let timeout = self.limits.timeout(options).expect("only valid gets are kept");
-        if get.is_second_attempt || !self.has_room_for_get() {
+        let (request, arrived) = (get.request.clone(), get.arrived);
+        let entry = Entry { client, request, weight: Weight::OfObject, space: 1, arrived, timeout };
+        if get.is_second_attempt || !self.queue(Class::LargeReads).has_space_for(&entry) {
+            self.release(client);
             return Some(Refusal::Busy.reply());
         }
-        self.large_gets.push(client, get.request.clone(), kind, get.arrived, timeout);
+        // A pipelined get keeps its weight in that class until its client is answered.
+        for class in [Class::LargeReads, Class::Bulk] {
+            self.queue(class).release(client);
+        }
+        self.queue(Class::LargeReads).push(entry);
         self.gets.insert(client, Get { is_second_attempt: true, ..get });
         None
+    }
+}
+
+/// The current weight of a request. For a pipelined get, this is known only while it waits.
+fn weigh(entry: &Entry, limits: &Limits, keys: &LargeKeys, pipelines: &Pipelines) -> usize {
+    match entry.weight {
+        Weight::Fixed(weight) => weight,
+        Weight::OfObject => keys.size_of(entry.request.object().expect("a get names its object")),
+        Weight::OfReplies(connection) => limits.pipelined_weight(pipelines.reply_bytes(connection)),
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! **Internal.** This crate is a part of `dynamo-node`, and may change in any release.
 //!
-//! Most requests start at once. [`Admission`] holds back four kinds:
+//! Most requests start immediately. [`Admission`] holds back these kinds:
 //!
 //! - **Large puts** take turns. A put in progress is copied for the disk and for each replica, so a
 //!   burst would overflow their queues, and most puts would end with an unknown outcome. A waiting
@@ -11,8 +11,13 @@
 //!   of the links, and all would fail or come too late.
 //! - **Bulk work**, such as a backup, takes turns while other clients send requests. Hundreds of its
 //!   requests would stand before theirs in every queue.
+//! - **Listings** and **administration** are spread over the iterations of the event loop. A listing
+//!   or a plan walks all partitions, so hundreds in one iteration would delay every small request.
+//! - **Pipelined gets** are limited by the size of their replies. Thousands of medium-sized objects
+//!   would fill the links between the nodes, and small gets would wait behind them.
 //! - **Puts that slow disks could not store in time** are refused before any work.
 //!
+//! Each class that waits has one queue (`queue.rs`), and one row in the table of rules (`classes.rs`).
 //! A new kind of request needs one arm in `access.rs`, which says what the request reads or writes.
 #![no_std]
 
@@ -20,9 +25,12 @@ extern crate alloc;
 
 mod access;
 mod admission;
+mod classes;
 mod large_keys;
 mod limits;
+mod pipelines;
 mod queue;
 
 pub use admission::{Admission, Refusal, Verdict};
 pub use limits::Limits;
+pub use pipelines::Pipelined;

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use dynamo_messages::Options;
+use dynamo_messages::{Options, Request};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 
 /// The bounds of admission. [`Limits::new`] gives those of a real node, each with its reason. The
@@ -27,6 +27,18 @@ pub struct Limits {
     pub large_keys_max: usize,
     /// Small requests of bulk work in progress, while other clients send requests.
     pub bulk_requests_max: usize,
+    /// How many listings, and separately how many administrative requests, start in one iteration.
+    pub keyless_per_iteration_max: usize,
+    /// How many listings, and separately how many administrative requests, may wait.
+    pub waiting_keyless_max: usize,
+    /// No listing starts while those in progress hold this many permits. Long pages take several.
+    pub listing_permits_max: usize,
+    /// Pipelined gets never wait while the replies on their connection are at most this size.
+    pub small_reply_bytes_max: usize,
+    /// The estimated reply bytes of the other pipelined gets in progress.
+    pub pipelined_bytes_max: usize,
+    /// The memory of the pipelined gets that wait.
+    pub waiting_pipelined_bytes_max: usize,
 }
 
 impl Limits {
@@ -50,6 +62,19 @@ impl Limits {
             large_keys_max: 1024,
             // About a millisecond of work, and still enough to share a sync of the disk.
             bulk_requests_max: 16,
+            // Each may walk all partitions, which takes about half a millisecond.
+            keyless_per_iteration_max: 2,
+            // So many take two seconds, and up to 10 MiB. The limits of the listeners would not
+            // suffice, because each native client has its own.
+            waiting_keyless_max: 4096,
+            // More than the threads that read the pages can serve.
+            listing_permits_max: 16,
+            // By default, `limits.requests_max` such replies fit into `pipelined_bytes_max`.
+            small_reply_bytes_max: 2 << 10,
+            // A few rounds of the sockets move this much.
+            pipelined_bytes_max: 8 << 20,
+            // Eight clients with 1,024 gets of short keys each.
+            waiting_pipelined_bytes_max: 10 << 20,
         }
     }
 
@@ -57,5 +82,17 @@ impl Limits {
     pub(crate) fn timeout(&self, options: &Options) -> Option<Duration> {
         let Some(ms) = options.timeout_ms else { return Some(self.default_timeout) };
         (1..=TIMEOUT_MS_MAX).contains(&ms).then(|| Duration::from_millis(ms.into()))
+    }
+
+    /// What a pipelined get counts as. The class of large reads limits the gets of larger objects.
+    pub(crate) fn pipelined_weight(&self, reply_bytes: usize) -> usize {
+        reply_bytes.min(self.small_object_bytes_max)
+    }
+
+    /// The timeout of a request, but at most the default. An invalid timeout counts as the default,
+    /// so that the request still reaches the state machine, which reports the error.
+    pub(crate) fn capped_timeout(&self, request: &mut Request) -> Duration {
+        let own = request.options_mut().and_then(|options| self.timeout(options));
+        own.map_or(self.default_timeout, |own| own.min(self.default_timeout))
     }
 }

@@ -1,171 +1,181 @@
-//! A queue in which requests for large objects, or those of bulk work, wait for their turn.
+//! A weighted deadline queue: requests start in the order of their arrival while their weights fit,
+//! and each waits only until its own deadline.
+//!
+//! Thousands of requests may wait or be in progress, so no operation scans them.
 
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
 use dynamo_types::Instant;
-use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 
-use crate::access::{Access, Kind, copied_bytes};
-use crate::large_keys::LargeKeys;
+use crate::classes::{Patience, Rules};
 
-/// How long a request counts as in progress, for each MiB or part of one. A slower request probably
-/// waits for a silent replica, and holds up the large requests for other keys only for that long.
-const COUNTED_SECONDS_PER_MIB: u64 = 1;
+/// A request counts as in progress for one second per this much weight, rounded up: per MiB of a large
+/// object, and one second in all for a few permits. A slower request probably waits for a silent
+/// replica, and must not block the requests for other keys.
+const WEIGHT_PER_COUNTED_SECOND: usize = 1 << 20;
 
-/// How long a request of bulk work waits at most. If turns come more slowly, the requests wait for
-/// a distant site and not for this node, so holding them back would help nobody.
-const BULK_WAIT_MAX: Duration = Duration::from_millis(250);
+/// The delay after an iteration has started its share, in which the sockets are served. An idle
+/// runtime rounds it up to a millisecond.
+const ITERATION_PAUSE: Duration = Duration::from_micros(100);
 
-/// How long the queue rests when a turn has started its share, so that the sockets are served. An idle shell
-/// rounds it up to a millisecond.
-const TURN_PAUSE: Duration = Duration::from_micros(100);
+/// The position of a waiting request in the order of arrival.
+pub(crate) type Ticket = u64;
 
-/// How much may be in progress.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Room {
-    /// Objects of `total` bytes, of which a turn starts about `per_turn`. A request that has waited too long is
-    /// refused.
-    Bytes { total: usize, per_turn: usize },
-    /// This many requests. One whose turn comes too late starts out of turn.
-    Requests(usize),
+/// A request that has not started.
+#[derive(Debug, Clone)]
+pub(crate) struct Entry {
+    pub(crate) client: ClientId,
+    pub(crate) request: Request,
+    pub(crate) weight: Weight,
+    /// What the request counts towards [`Rules::waiting_max`].
+    pub(crate) space: usize,
+    pub(crate) arrived: Instant,
+    pub(crate) timeout: Duration,
 }
 
-/// Starts requests in the order of their arrival, while there is room.
+/// How much of the capacity a request takes. Estimates are read only when the request is next,
+/// because the replies to earlier requests improve them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Weight {
+    Fixed(usize),
+    /// The last known size of the requested object.
+    OfObject,
+    /// The estimated size of the replies on this connection.
+    OfReplies(u64),
+}
+
+/// What the queue has decided about a request that leaves it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exit {
+    Start,
+    Refuse,
+}
+
+/// The waiting and started requests of one class.
 #[derive(Debug)]
 pub(crate) struct Queue {
-    room: Room,
-    waiting: VecDeque<Waiting>,
-    started: Vec<Started>,
+    rules: Rules,
+    /// Each request with its deadline.
+    waiting: BTreeMap<Ticket, (Instant, Entry)>,
+    deadlines: BTreeSet<(Instant, Ticket)>,
+    next_ticket: Ticket,
+    waiting_space: usize,
+    /// The weight of each request in progress, and when it expires.
+    started: BTreeMap<ClientId, (usize, Option<Instant>)>,
+    expiries: BTreeSet<(Instant, ClientId)>,
+    started_weight: usize,
     paused_until: Option<Instant>,
-    /// The time of the last turn that has started a request, and the bytes that its requests copy.
-    last_turn: (Instant, usize),
-}
-
-#[derive(Debug)]
-struct Waiting {
-    client: ClientId,
-    request: Request,
-    kind: Kind,
-    late_at: Instant,
-    deadline: Instant,
-}
-
-#[derive(Debug)]
-struct Started {
-    client: ClientId,
-    /// In the unit of the queue's room.
-    share: usize,
-    counts_until: Instant,
-}
-
-/// How the wait of a request ends.
-pub(crate) enum Exit {
-    /// It is the turn of this request, whose timeout is shortened by its wait.
-    Turn(ClientId, Request),
-    /// The request has waited for half of its timeout.
-    TooLate(ClientId, Request),
+    /// The time of the last iteration that has started a request, and the cost of its requests.
+    last_iteration: (Instant, usize),
 }
 
 impl Queue {
-    pub(crate) fn new(room: Room) -> Self {
-        let (waiting, started) = Default::default();
-        Self { room, waiting, started, paused_until: None, last_turn: (Instant::ZERO, 0) }
+    pub(crate) fn new(rules: Rules) -> Self {
+        Self {
+            rules,
+            waiting: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            next_ticket: 0,
+            waiting_space: 0,
+            started: BTreeMap::new(),
+            expiries: BTreeSet::new(),
+            started_weight: 0,
+            paused_until: None,
+            last_iteration: (Instant::ZERO, 0),
+        }
     }
 
-    pub(crate) fn waiting(&self) -> usize {
-        self.waiting.len()
+    /// The waiting request that arrived first.
+    pub(crate) fn first(&self) -> Option<(Ticket, &Entry)> {
+        self.waiting.first_key_value().map(|(ticket, (_, entry))| (*ticket, entry))
     }
 
-    pub(crate) fn push(
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Counts a new request as started, if nobody waits and its weight fits.
+    pub(crate) fn try_start(&mut self, now: Instant, entry: &Entry, weight: usize) -> bool {
+        let starts = !self.has_waiting() && self.may_start(now, weight);
+        if starts {
+            self.count_started(now, entry, weight);
+        }
+        starts
+    }
+
+    pub(crate) fn has_space_for(&self, entry: &Entry) -> bool {
+        self.waiting_space + entry.space <= self.rules.waiting_max
+    }
+
+    /// Lets a request wait. The caller has checked [`has_space_for`](Self::has_space_for).
+    pub(crate) fn push(&mut self, entry: Entry) -> Ticket {
+        let ticket = self.next_ticket;
+        self.next_ticket += 1;
+        self.insert(ticket, entry.arrived + self.rules.patience.wait_max(entry.timeout), entry);
+        ticket
+    }
+
+    /// Takes a waiting request out, without counting it as started.
+    pub(crate) fn remove(&mut self, ticket: Ticket) -> Entry {
+        let (deadline, entry) = self.waiting.remove(&ticket).expect("the request is waiting");
+        self.deadlines.remove(&(deadline, ticket));
+        self.waiting_space -= entry.space;
+        entry
+    }
+
+    /// The next request whose wait ends: one that is past its deadline, or else the first if it fits.
+    pub(crate) fn poll(
         &mut self,
-        client: ClientId,
-        request: Request,
-        kind: Kind,
-        arrived: Instant,
-        timeout: Duration,
-    ) {
-        // A request that starts too late may end with an unknown outcome. A refusal is certain, and
-        // leaves the client time for another node.
-        let wait = match self.room {
-            Room::Bytes { .. } => timeout / 2,
-            Room::Requests(_) => BULK_WAIT_MAX.min(timeout / 2),
-        };
-        let (late_at, deadline) = (arrived + wait, arrived + timeout);
-        self.waiting.push_back(Waiting { client, request, kind, late_at, deadline });
+        now: Instant,
+        weigh: impl FnOnce(&Entry) -> usize,
+    ) -> Option<(Ticket, Entry, Exit)> {
+        let &(deadline, late) = self.deadlines.first()?;
+        if now >= deadline {
+            let entry = self.remove(late);
+            if planted(PlantedBug::RefusedRequestStarts) {
+                self.insert(late, now + Duration::from_secs(60), entry.clone());
+                return Some((late, entry, Exit::Refuse));
+            }
+            if planted(PlantedBug::LateBulkRequestRefused) {
+                return Some((late, entry, Exit::Refuse));
+            }
+            let starts = self.rules.patience == Patience::Brief;
+            return Some((late, entry, if starts { Exit::Start } else { Exit::Refuse }));
+        }
+        let (ticket, weight) = self.first().map(|(ticket, entry)| (ticket, weigh(entry)))?;
+        if !self.may_start(now, weight) {
+            return None;
+        }
+        let entry = self.remove(ticket);
+        self.count_started(now, &entry, weight);
+        Some((ticket, entry, Exit::Start))
     }
 
-    /// Stops counting a request that has ended.
+    /// Stops counting a request that has ended, if this queue counts it.
+    #[inline]
     pub(crate) fn release(&mut self, client: ClientId) {
         if planted(PlantedBug::AnsweredRequestKeepsRoom) {
             return;
         }
-        self.started.retain(|started| started.client != client);
+        // Every reply passes every queue, and most queues are empty.
+        if !self.started.is_empty() {
+            self.uncount(client);
+        }
     }
 
     pub(crate) fn pause_until(&mut self, until: Instant) {
         self.paused_until = Some(until);
     }
 
-    /// The next request whose wait ends.
-    pub(crate) fn poll(&mut self, now: Instant, keys: &LargeKeys) -> Option<Exit> {
-        // Timeouts differ, so a late request may stand anywhere.
-        if let Some(late) = self.waiting.iter().position(|waiting| now >= waiting.late_at) {
-            if planted(PlantedBug::RefusedRequestStarts) {
-                self.waiting[late].late_at = now + Duration::from_secs(60);
-                return Some(Exit::TooLate(
-                    self.waiting[late].client,
-                    self.waiting[late].request.clone(),
-                ));
-            }
-            let late = self.waiting.remove(late)?;
-            if planted(PlantedBug::LateBulkRequestRefused) {
-                return Some(Exit::TooLate(late.client, late.request));
-            }
-            return Some(match self.room {
-                Room::Bytes { .. } => Exit::TooLate(late.client, late.request),
-                Room::Requests(_) => late.start(now, keys),
-            });
-        }
-        let first = self.waiting.front_mut()?;
-        let (share, room) = match (self.room, first.kind) {
-            (Room::Requests(room), _) => (1, room),
-            (Room::Bytes { total: room, .. }, Kind::Put { bytes }) => (bytes, room),
-            // The gets before this one may have shown the object's true size.
-            (Room::Bytes { total: room, .. }, Kind::Get) => {
-                (keys.size_of(Access::of_kept(&mut first.request, keys).name), room)
-            }
-        };
-        self.started.retain(|started| now < started.counts_until);
-        self.paused_until.take_if(|until| now >= *until);
-        let taken = self.taken();
-        // An object above the bound starts alone, or it would never start.
-        if self.paused_until.is_some() || (taken > 0 && taken + share > room) {
-            return None;
-        }
-        // A cached answer frees its room at once. Without this bound, one turn could serve the whole queue.
-        let in_turn = if self.last_turn.0 == now { self.last_turn.1 } else { 0 };
-        if matches!(self.room, Room::Bytes { per_turn, .. } if in_turn >= per_turn) {
-            self.pause_until(now + TURN_PAUSE);
-            return None;
-        }
-        let first = self.waiting.pop_front()?;
-        self.last_turn = (now, in_turn + copied_bytes(&first.request, share));
-        let seconds = COUNTED_SECONDS_PER_MIB * share.div_ceil(1 << 20) as u64;
-        let counts_until = now + Duration::from_secs(seconds);
-        self.started.push(Started { client: first.client, share, counts_until });
-        Some(first.start(now, keys))
-    }
-
     /// When [`poll`](Self::poll) is due even if no request is answered.
     pub(crate) fn wake_at(&self) -> Option<Instant> {
-        let late = self.waiting.iter().map(|waiting| waiting.late_at).min()?;
-        let ends = self.started.iter().map(|started| started.counts_until);
-        Some(ends.chain(self.paused_until).fold(late, Instant::min))
+        let &(deadline, _) = self.deadlines.first()?;
+        let expiry = self.expiries.first().map(|(at, _)| *at);
+        Some(expiry.into_iter().chain(self.paused_until).fold(deadline, Instant::min))
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -173,22 +183,65 @@ impl Queue {
     }
 
     pub(crate) fn check_invariants(&self) {
-        let (Room::Bytes { total: room, .. } | Room::Requests(room)) = self.room;
-        let is_alone = self.started.iter().filter(|started| started.share > 0).count() == 1;
-        assert!(is_alone || self.taken() <= room, "too much has started");
+        let weights = || self.started.values().map(|(weight, _)| *weight);
+        assert_eq!(weights().sum::<usize>(), self.started_weight, "the started weight is wrong");
+        let others = self.started_weight - weights().max().unwrap_or(0);
+        let may_exceed = others == 0 || (self.rules.may_overshoot && others < self.rules.capacity);
+        assert!(may_exceed || self.started_weight <= self.rules.capacity, "too much has started");
+        assert!(self.waiting_space <= self.rules.waiting_max, "too many requests wait");
+        assert_eq!(self.waiting.len(), self.deadlines.len(), "a request has no deadline");
     }
 
-    fn taken(&self) -> usize {
-        self.started.iter().map(|started| started.share).sum()
+    fn insert(&mut self, ticket: Ticket, deadline: Instant, entry: Entry) {
+        self.waiting_space += entry.space;
+        self.deadlines.insert((deadline, ticket));
+        self.waiting.insert(ticket, (deadline, entry));
     }
-}
 
-impl Waiting {
-    fn start(mut self, now: Instant, keys: &LargeKeys) -> Exit {
-        let left = self.deadline.saturating_since(now);
-        let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
-        let options = Access::of_kept(&mut self.request, keys).options;
-        options.timeout_ms = Some(left_ms.clamp(1, TIMEOUT_MS_MAX));
-        Exit::Turn(self.client, self.request)
+    /// If only the limit of this iteration prevents the start, this also schedules the next poll.
+    fn may_start(&mut self, now: Instant, weight: usize) -> bool {
+        while let Some(&(_, client)) = self.expiries.first().filter(|(at, _)| now >= *at) {
+            self.expiries.pop_first();
+            self.uncount(client);
+        }
+        self.paused_until.take_if(|until| now >= *until || !self.rules.rests);
+        let needed = if self.rules.may_overshoot { 1 } else { weight };
+        // A request above the capacity starts alone, or it would never start.
+        let fits = self.started_weight == 0 || self.started_weight + needed <= self.rules.capacity;
+        if !fits || self.paused_until.is_some() {
+            return false;
+        }
+        // A cached answer releases its weight immediately. Without this limit, one iteration could
+        // serve the whole queue.
+        let is_iteration_full = self.cost_of_iteration(now) >= self.rules.iteration_max;
+        if is_iteration_full {
+            self.pause_until(now + ITERATION_PAUSE);
+        }
+        !is_iteration_full
+    }
+
+    fn cost_of_iteration(&self, now: Instant) -> usize {
+        if self.last_iteration.0 == now { self.last_iteration.1 } else { 0 }
+    }
+
+    fn count_started(&mut self, now: Instant, entry: &Entry, weight: usize) {
+        let cost = (self.rules.iteration_cost)(&entry.request, weight);
+        self.last_iteration = (now, self.cost_of_iteration(now) + cost);
+        if weight == 0 {
+            return;
+        }
+        let counted = Duration::from_secs(weight.div_ceil(WEIGHT_PER_COUNTED_SECOND) as u64);
+        let expiry = self.rules.weight_expires.then(|| now + counted);
+        self.expiries.extend(expiry.map(|at| (at, entry.client)));
+        self.started.insert(entry.client, (weight, expiry));
+        self.started_weight += weight;
+    }
+
+    fn uncount(&mut self, client: ClientId) {
+        let Some((weight, expiry)) = self.started.remove(&client) else { return };
+        self.started_weight -= weight;
+        if let Some(at) = expiry {
+            self.expiries.remove(&(at, client));
+        }
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_admission::{Admission, Limits};
 use dynamo_config::settings::Settings;
+use dynamo_messages::Reply;
 use dynamo_messages::encoding::{encode_peer, is_forward_reply};
-use dynamo_messages::{Reply, Request};
 use dynamo_protocol::{
     ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
     StoreWrite,
@@ -30,13 +30,12 @@ use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
 use crate::large_rows::LargeRows;
 use crate::links::Links;
-use crate::native::{Call, NativeServer, Pipelines};
+use crate::native::NativeServer;
 use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
 use crate::runtime::Disk;
 use crate::waiters::{Waiter, Waiters};
-use crate::wide_requests::WideRequests;
 use crate::worker::Worker;
 
 /// Bound of each queue of results from the storage threads, 32 times what the event loop takes in an
@@ -90,8 +89,6 @@ pub(crate) struct EffectExecutor {
     pub(crate) admission: Admission,
     /// The long replies that other threads could not decode, until `links` counts them.
     undecodable_replies: Arc<AtomicU64>,
-    pub(crate) wide_requests: WideRequests,
-    pub(crate) pipelines: Pipelines<(Call, Request)>,
     pub(crate) peer_writes: PeerWrites,
     pub(crate) native: NativeServer,
     pub(crate) links: Links,
@@ -147,8 +144,6 @@ impl EffectExecutor {
             large_reads,
             large_rows: LargeRows::default(),
             yielding_scans,
-            wide_requests: WideRequests::new(settings.timing.request_timeout),
-            pipelines: Pipelines::new(admission_limits.small_object_bytes_max),
             syncs,
             late_sync: None,
             now: Instant::ZERO,
@@ -231,7 +226,6 @@ impl EffectExecutor {
 
     /// Gives a client its one answer.
     pub(crate) fn reply(&mut self, client: ClientId, reply: Reply) {
-        self.wide_requests.release(client);
         let Some(waiter) = self.waiters.take(client) else {
             return tracing::error!(?client, "no client waits for this reply");
         };
@@ -239,7 +233,15 @@ impl EffectExecutor {
             Waiter::Task(answer) => {
                 self.links.counters.replies_lost += u64::from(answer.send(reply).is_err());
             }
-            Waiter::Native(call) => self.native.reply(&mut self.links, call, reply),
+            Waiter::Native(call) => {
+                let link = call.link;
+                self.native.reply(&mut self.links, call, reply);
+                if self.admission.has_waiting_pipelines()
+                    && let Some(client) = self.links.client(link)
+                {
+                    self.admission.note_reply_size(link.number(), client.reply_size.bytes());
+                }
+            }
         }
     }
 
@@ -248,7 +250,6 @@ impl EffectExecutor {
         self.now = now;
         self.iteration_load_bytes = 0;
         self.native.begin_iteration();
-        self.wide_requests.begin_iteration(now);
         if self.undecodable_replies.load(Ordering::Relaxed) > 0 {
             self.links.counters.undecodable_peer_frames +=
                 self.undecodable_replies.swap(0, Ordering::Relaxed);

@@ -25,9 +25,6 @@ use notices::Notices;
 /// delay.
 const STOP_CHECK: Duration = Duration::from_millis(5);
 
-/// How long the sockets may run before further wide requests start.
-const WIDE_PAUSE: Duration = Duration::from_micros(100);
-
 /// After an iteration of this length, the loop lets all ready tasks of its thread run. That costs a system call,
 /// which is too much for shorter ones.
 const LONG_ITERATION: Duration = Duration::from_millis(1);
@@ -169,10 +166,8 @@ impl EventLoop {
     fn wake_at(&self) -> Option<Instant> {
         let machine = self.node.poll_timeout();
         let stop = self.stop_at.map(|_| self.clock.monotonic() + STOP_CHECK);
-        let EffectExecutor { admission, disk, wide_requests, .. } = &self.executor;
-        let wide = wide_requests.wake_at(|| self.clock.monotonic() + WIDE_PAUSE);
-        let all =
-            [machine, stop, wide, admission.wake_at(), disk.wake_at(), Some(self.survey.wake_at())];
+        let EffectExecutor { admission, disk, .. } = &self.executor;
+        let all = [machine, stop, admission.wake_at(), disk.wake_at(), Some(self.survey.wake_at())];
         all.into_iter().flatten().min()
     }
 

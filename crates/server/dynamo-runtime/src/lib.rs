@@ -41,8 +41,6 @@ mod seeds;
 mod survey;
 mod threads;
 mod waiters;
-mod waitlist;
-mod wide_requests;
 mod worker;
 mod zones;
 

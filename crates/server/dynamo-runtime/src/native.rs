@@ -4,8 +4,8 @@
 //! settings of buckets and the members. The node closes the link of a client that sends an
 //! undecodable frame.
 
-mod pipelines;
 mod replies;
+mod reply_size;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -29,8 +29,8 @@ use crate::links::{ClientLink, Links};
 use crate::older_clients;
 use crate::peers::Peers;
 use crate::waiters::is_long_poll;
-pub(crate) use pipelines::{Exit, Pipelines, ReplySize};
 use replies::Encoding;
+pub(crate) use reply_size::ReplySize;
 
 /// When a client with too many requests should try again, in milliseconds: some of its own requests
 /// will have ended by then.
@@ -45,7 +45,6 @@ const PAUSE_NANOS_PER_BYTE: u64 = 14;
 #[derive(Debug)]
 pub(crate) struct NativeServer {
     pub(crate) door: Door,
-    pub(crate) request_timeout: Duration,
     /// The memory of all requests. A lone one may be charged with just this much.
     bytes_max: usize,
     replies: Quota,
@@ -56,14 +55,12 @@ pub(crate) struct NativeServer {
 #[derive(Debug)]
 pub(crate) struct Call {
     /// The client's link, which may close before the reply.
-    link: LinkId,
+    pub(crate) link: LinkId,
     /// The client's own id for the request.
     id: u64,
     ticket: Ticket,
     /// The memory that the lists of an update take beyond their frame.
     lists: Share,
-    /// The room of a pipelined get.
-    pub(crate) fetched: Share,
     /// Only the few requests that the audit log records have a note.
     note: Option<Box<AuditNote>>,
 }
@@ -88,7 +85,7 @@ impl Call {
     }
 
     /// Whether this is a get behind other requests of its client. Bulk work does not count: admission makes it
-    /// yield, and it must not hold room in [`Pipelines`] meanwhile.
+    /// yield, and it must not hold the capacity for pipelined gets meanwhile.
     pub(crate) fn is_pipelined_get(&self, client: &ClientLink) -> bool {
         self.ticket.route() == Route::Get && !self.is_bulk() && client.places.taken() > 1
     }
@@ -99,7 +96,6 @@ impl NativeServer {
         let bytes_max = settings.bytes_in_flight_max;
         Self {
             door: Door::new(node, Protocol::Native, clock, bytes_max),
-            request_timeout: settings.timing.request_timeout,
             bytes_max,
             replies: node.memory(bytes_max).replies.clone(),
             encoding: Encoding::default(),
@@ -159,14 +155,7 @@ impl NativeServer {
         let lists = lists.min(self.bytes_max.saturating_sub(frame_bytes));
         let lists = self.door.reserve_request(lists);
         let has_room = has_room && lists.is_ok();
-        let mut call = Call {
-            link,
-            id,
-            ticket,
-            lists: lists.unwrap_or_default(),
-            fetched: Share::default(),
-            note,
-        };
+        let mut call = Call { link, id, ticket, lists: lists.unwrap_or_default(), note };
         let refusal = if !is_allowed {
             forbidden(&request)
         } else if matches!(request.plain(), Request::Revoke { key, .. } if *key == client.key) {

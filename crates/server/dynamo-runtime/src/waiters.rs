@@ -25,8 +25,8 @@ pub(crate) enum Waiter {
 }
 
 /// All waiting clients. The state machine bounds their number: it refuses requests beyond a
-/// maximum, and answers each within its timeout. Admission bounds the gets that have not started,
-/// and the listeners bound the puts.
+/// maximum, and answers each within its timeout. Admission bounds the requests that have not
+/// started, except for puts and bulk work, which the listeners bound.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     next: u64,
@@ -74,13 +74,6 @@ impl Waiters {
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }
-}
-
-/// How long a request may wait for its turn. After its own timeout, its client has probably tried again.
-pub(crate) fn wait_max(request: &mut Request, default_timeout: Duration) -> Duration {
-    // The state machine must see a timeout of 0, to call it invalid.
-    let own = request.options_mut().and_then(|options| options.timeout_ms).filter(|ms| *ms > 0);
-    own.map_or(default_timeout, |ms| default_timeout.min(Duration::from_millis(ms.into())))
 }
 
 /// Whether the request waits for a change in a change feed. The state machine bounds such requests.

@@ -15,6 +15,9 @@ use dynamo_versioning::Content;
 
 use super::*;
 
+mod keyless;
+mod pipelined;
+
 const NODE: NodeId = NodeId(1);
 const SMALL: usize = 64 << 10;
 /// Two objects of this size may be in progress at once.
@@ -72,6 +75,15 @@ impl Shell {
             self.admission.check_invariants();
             ended.push((client.0, timeout_of(verdict)));
         }
+        ended
+    }
+
+    /// Like [`poll`](Self::poll), with only whether each request starts.
+    fn poll_starts(&mut self, ms: u64) -> Vec<(u64, bool)> {
+        let ended = core::iter::from_fn(|| self.admission.poll(&mut self.node, at(ms)));
+        let ended = ended.map(|(client, verdict)| (client.0, matches!(verdict, Verdict::Start(_))));
+        let ended = ended.collect();
+        self.admission.check_invariants();
         ended
     }
 

@@ -13,7 +13,7 @@ mod transport;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use dynamo_admission::{Admission, Refusal, Verdict};
+use dynamo_admission::{Pipelined, Refusal, Verdict};
 use dynamo_messages::Request;
 use dynamo_protocol::{ClientId, Effect, Event, FinishedWork, LoadedRow, Node};
 use dynamo_service::clock::Clock;
@@ -179,7 +179,7 @@ impl<'a> Iteration<'a> {
                     let _sent = answer.send(native::overloaded());
                     return;
                 }
-                self.admit_request(Waiter::Task(answer), request);
+                self.admit_request(Waiter::Task(answer), request, None);
             }
             Input::Status { answer } => {
                 let now = self.clock.monotonic();
@@ -192,15 +192,13 @@ impl<'a> Iteration<'a> {
             }
             Input::Stop { by } => {
                 self.stop_at.get_or_insert(by);
-                for exit in self.executor.pipelines.refuse_all() {
-                    self.end_pipeline_wait(exit);
-                }
+                self.executor.admission.stop();
                 self.handle(Event::Stopping);
             }
         }
     }
 
-    fn admit_request(&mut self, waiter: Waiter, request: Request) {
+    fn admit_request(&mut self, waiter: Waiter, request: Request, pipelined: Option<Pipelined>) {
         if let Request::Measurements { bucket } = request {
             return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
         }
@@ -210,11 +208,15 @@ impl<'a> Iteration<'a> {
             self.executor.waiters.note_long_poll(client);
             self.end_abandoned_long_polls();
         }
-        let Self { node, executor, .. } = self;
-        let refused_reads = executor.read_memory.refusals();
-        let admit = if is_bulk { Admission::admit_bulk } else { Admission::admit };
-        let verdict =
-            admit(&mut executor.admission, node, self.now, client, request, refused_reads);
+        let Self { node, executor, now, .. } = self;
+        let (admission, refused_reads) = (&mut executor.admission, executor.read_memory.refusals());
+        let verdict = match pipelined {
+            Some(get) => {
+                admission.admit_pipelined(node, *now, (client, request), get, refused_reads)
+            }
+            None if is_bulk => admission.admit_bulk(node, *now, client, request, refused_reads),
+            None => admission.admit(node, *now, client, request, refused_reads),
+        };
         self.apply_verdict(client, verdict);
     }
 
@@ -226,14 +228,6 @@ impl<'a> Iteration<'a> {
     }
 
     fn apply_verdict(&mut self, client: ClientId, verdict: Verdict) {
-        let verdict = match verdict {
-            Verdict::Start(request) => self.executor.wide_requests.admit(client, request),
-            other => other,
-        };
-        self.carry_out(client, verdict);
-    }
-
-    fn carry_out(&mut self, client: ClientId, verdict: Verdict) {
         match verdict {
             Verdict::Start(request) => self.handle(Event::Requested { client, request }),
             Verdict::Wait => {}
@@ -254,10 +248,6 @@ impl<'a> Iteration<'a> {
             late.extend(self.executor.admission.take_late());
             has_ended = true;
         }
-        while let Some(exit) = self.executor.pipelines.poll(self.now.monotonic) {
-            self.end_pipeline_wait(exit);
-            has_ended = true;
-        }
         if !late.is_empty() {
             discard(late);
         }
@@ -272,21 +262,13 @@ impl<'a> Iteration<'a> {
         self.survey(|_, shell| shell.tell_disk_delay(delay));
     }
 
-    /// Starts the requests whose turn has come and fires due timers, then carries out all effects.
+    /// Fires due timers, carries out all effects, and starts or refuses the requests whose wait has ended.
     pub(super) fn finish(&mut self) {
         self.end_abandoned_long_polls();
-        while let Some((client, verdict)) = self.executor.wide_requests.poll() {
-            self.carry_out(client, verdict);
-        }
         if self.node.poll_timeout().is_some_and(|at| self.now.monotonic >= at) {
             self.node.handle_timeout(self.now);
         }
         self.execute_effects();
-        let small = self.executor.pipelines.start_small();
-        if !small.is_empty() {
-            small.into_iter().for_each(|exit| self.end_pipeline_wait(exit));
-            self.execute_effects();
-        }
         // Replies make room for waiting requests, which may also be answered in this iteration.
         while self.end_waits() {
             self.execute_effects();

@@ -68,8 +68,7 @@ impl NativeServer {
 
     /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
     /// client learns why it gets none.
-    pub(crate) fn reply(&self, links: &mut Links, mut call: Call, mut reply: Reply) {
-        call.fetched = Share::default();
+    pub(crate) fn reply(&self, links: &mut Links, call: Call, mut reply: Reply) {
         let client = links.client(call.link);
         if let Some(client) = client {
             reply = older_clients::adapt_reply(reply, client.format);

@@ -1,6 +1,7 @@
 //! Handles the transport's events: admits links, and passes each frame to its receiver.
 
 use bytes::Bytes;
+use dynamo_admission::Pipelined;
 use dynamo_messages::Request;
 use dynamo_protocol::Event;
 use dynamo_service::quota::SMALL_BYTES_MAX;
@@ -10,10 +11,10 @@ use dynamo_types::{Format, NodeId};
 use super::Iteration;
 use crate::effect_executor::EffectExecutor;
 use crate::links::Peer;
-use crate::native::{self, Call, Exit};
+use crate::native;
 use crate::peer_writes::Intake;
 use crate::survey::{self, Viewer};
-use crate::waiters::{Waiter, wait_max};
+use crate::waiters::Waiter;
 
 /// Most links from unknown nodes at once. Such a node has a certificate of the cluster's authority
 /// and wants to join. Operators admit few nodes at a time, and unknown nodes must not take
@@ -134,14 +135,14 @@ impl Iteration<'_> {
 
     fn handle_client_frame(&mut self, link: LinkId, frame: Bytes) {
         let now = self.now.monotonic;
-        let EffectExecutor { native: server, links, peers, pipelines, .. } = self.executor;
+        let EffectExecutor { native: server, links, peers, .. } = self.executor;
         // A revocation closes the link, but frames may already wait in the queue.
         let revoked = self.node.revoked();
         if links.client(link).is_some_and(|client| revoked.get(&client.key).is_some()) {
             return;
         }
         let frame_bytes = frame.len();
-        let Some((call, mut request)) = server.accept((links, peers), link, frame, now) else {
+        let Some((call, request)) = server.accept((links, peers), link, frame, now) else {
             return;
         };
         if self.stop_at.is_some() {
@@ -151,24 +152,9 @@ impl Iteration<'_> {
             return self.survey(|survey, shell| survey.request(shell, Viewer::Native(call)));
         }
         let client = links.client(link).expect("it has just sent a request");
-        if !call.is_pipelined_get(client) {
-            return self.admit_request(Waiter::Native(call), request);
-        }
-        let times = (now, wait_max(&mut request, server.request_timeout));
-        if let Some(exit) = pipelines.admit((call, request), frame_bytes, &client.reply_size, times)
-        {
-            self.end_pipeline_wait(exit);
-        }
-    }
-
-    pub(super) fn end_pipeline_wait(&mut self, exit: Exit<(Call, Request)>) {
-        let EffectExecutor { native: server, links, .. } = self.executor;
-        match exit {
-            Exit::Start((mut call, request), share) => {
-                call.fetched = share;
-                self.admit_request(Waiter::Native(call), request);
-            }
-            Exit::Refuse((call, _)) => server.reply(links, call, native::overloaded()),
-        }
+        let pipelined = call
+            .is_pipelined_get(client)
+            .then(|| Pipelined::new(link.number(), client.reply_size.bytes(), frame_bytes));
+        self.admit_request(Waiter::Native(call), request, pipelined);
     }
 }
