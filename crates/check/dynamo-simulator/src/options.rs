@@ -508,6 +508,13 @@ fn draw_admission(seed: u64, default_timeout: Duration) -> dynamo_admission::Lim
     limits.large_keys_max = 2 * up_to(16);
     limits.bulk_requests_max = 1;
     limits.turn_bytes_max = 16 * up_to(16);
+    // Few of these requests meet at one node, so they wait only under the smallest limits.
+    if !seed.is_multiple_of(2) {
+        limits.keyless_per_iteration_max = 1;
+        limits.listing_permits_max = 1;
+        limits.small_reply_bytes_max = 0;
+        limits.pipelined_bytes_max = 1;
+    }
     limits
 }
 

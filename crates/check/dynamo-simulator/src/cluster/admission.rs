@@ -1,11 +1,12 @@
 //! Admission between the clients and a node, as in the shell, and what must hold for it.
 //!
-//! Operators and the audit pass by, because their checks count on an answer of the state machine.
+//! The gets and writes of operators and of the audit bypass it, because their checks count on an answer
+//! of the state machine. Their listings and administrative requests do not.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use dynamo_admission::{Admission, Limits, Refusal, Verdict};
+use dynamo_admission::{Admission, Limits, Pipelined, Refusal, Verdict};
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{PeerMessage, ReadOutcome, Reply, Request, encode_peer};
 use dynamo_protocol::{ClientId, Event};
@@ -14,6 +15,9 @@ use dynamo_versioning::Content;
 
 use super::Cluster;
 use crate::markers::Marker;
+
+/// The native connection on which all pipelined gets of a node arrive.
+const CONNECTION: u64 = 0;
 
 /// The admission of one process, and the simulator's own record of what it has decided.
 #[derive(Debug)]
@@ -25,6 +29,8 @@ pub(super) struct Gate {
     /// The waiting requests that only yield: small writes of bulk work.
     yielding: BTreeSet<ClientId>,
     small_put_bytes_max: usize,
+    /// The size of the last object that a get has returned, as the estimate for pipelined gets.
+    reply_bytes: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +47,7 @@ impl Gate {
             unanswered: BTreeMap::new(),
             yielding: BTreeSet::new(),
             small_put_bytes_max: limits.small_put_bytes_max,
+            reply_bytes: limits.small_put_bytes_max,
         }
     }
 
@@ -60,6 +67,16 @@ impl Cluster {
                     || self.has_plain_admission
                     || self.linearizable.is_of_client(client.0) =>
             {
+                if !self.has_plain_admission {
+                    self.tell_disk_delays(host);
+                }
+                self.admit(host, client, request)
+            }
+            // A consumer's long poll may still be pending when the audit expects an idle gate.
+            Event::Requested { client, request }
+                if request.object().is_none()
+                    && !matches!(request.plain(), Request::Changes(_)) =>
+            {
                 self.admit(host, client, request)
             }
             Event::Received { ref envelope, .. } => {
@@ -74,15 +91,18 @@ impl Cluster {
     }
 
     fn admit(&mut self, host: HostIndex, client: ClientId, request: Request) -> Option<Event> {
-        if !self.has_plain_admission {
-            self.tell_disk_delays(host);
-        }
         let state = &mut self.hosts[host.index()];
         let now = state.now(self.now);
         let (gate, node) = state.gate.as_mut().zip(state.machine.as_mut())?;
         gate.unanswered.insert(client, Stage::Waiting);
-        // Three of four attempts pose as bulk work, so that some meet at one node.
-        let verdict = if self.has_plain_admission || client.0.is_multiple_of(4) {
+        // Three of four attempts pose as bulk work, so that some meet at one node. The other gets pose as
+        // pipelined.
+        let is_bulk = !self.has_plain_admission && !client.0.is_multiple_of(4);
+        let is_get = matches!(request.plain(), Request::Get { .. });
+        let verdict = if is_get && !is_bulk && !self.has_plain_admission {
+            let get = Pipelined::new(CONNECTION, gate.reply_bytes, 0);
+            gate.admission.admit_pipelined(node, now, (client, request), get, gate.refused_reads)
+        } else if !is_bulk {
             gate.admission.admit(node, now, client, request, gate.refused_reads)
         } else {
             if is_small_write(&request, gate.small_put_bytes_max) {
@@ -170,6 +190,10 @@ impl Cluster {
         let state = &mut self.hosts[host.index()];
         let now = state.now(self.now).monotonic;
         let Some(gate) = &mut state.gate else { return self.reply(host, client, reply) };
+        if let Reply::Object(object) = reply.plain() {
+            gate.reply_bytes = object.siblings.iter().map(|sibling| sibling.value.len()).sum();
+            gate.admission.note_reply_size(CONNECTION, gate.reply_bytes);
+        }
         let reply = gate.admission.finish(now, client, reply, gate.refused_reads);
         gate.admission.check_invariants();
         if let Some(reply) = reply {
