@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
+use dynamo_bulk::progress::Counter;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::{clock, output};
@@ -15,8 +16,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Progress {
     bar: Option<ProgressBar>,
     what: &'static str,
-    done: u64,
-    began: Instant,
+    counter: Counter,
     next_line: Instant,
 }
 
@@ -35,24 +35,23 @@ impl Progress {
             bar.set_style(style);
             bar.with_message(what)
         });
-        let began = clock::now();
-        Self { bar, what, done: 0, began, next_line: began + LINE_INTERVAL }
+        Self { bar, what, counter: Counter::start(), next_line: clock::now() + LINE_INTERVAL }
     }
 
     /// Counts one more item.
     pub fn step(&mut self) {
-        self.done += 1;
+        self.counter.step();
         if let Some(bar) = &self.bar {
             bar.inc(1);
         } else if clock::now() >= self.next_line {
-            output::note(&format!("{} {}, {:.0}/s", self.done, self.what, self.rate()));
+            output::note(&format!("{} {}, {:.0}/s", self.done(), self.what, self.rate()));
             self.next_line = clock::now() + LINE_INTERVAL;
         }
     }
 
     /// Sets the number of finished items, which may also go down.
     pub fn set(&mut self, done: u64) {
-        self.done = done;
+        self.counter.set(done);
         if let Some(bar) = &self.bar {
             bar.set_position(done);
         } else if clock::now() >= self.next_line {
@@ -72,21 +71,19 @@ impl Progress {
     /// The number of finished items.
     #[must_use]
     pub fn done(&self) -> u64 {
-        self.done
+        self.counter.done()
     }
 
     /// Finished items per second, since the start.
     #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
     pub fn rate(&self) -> f64 {
-        let seconds = (clock::now() - self.began).as_secs_f64();
-        if seconds > 0.0 { self.done as f64 / seconds } else { 0.0 }
+        self.counter.rate()
     }
 
     /// The time since the start.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        clock::now() - self.began
+        self.counter.elapsed()
     }
 
     /// Removes the bar.
