@@ -71,17 +71,22 @@ pub(crate) async fn page(
             state.ask(Request::Changes(request)).await?
         }
     };
-    let body = match reply {
-        Reply::Changes(page) => page_body(&page),
+    let Reply::Changes(page) = reply else { return Err(refusal(reply)) };
+    let body = page_body(&page);
+    Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
+}
+
+/// The problem for any reply other than a page.
+fn refusal(reply: Reply) -> Problem {
+    match reply {
         Reply::ChangesRefused { reason, detail } => {
-            return Err(Problem::new(ProblemKind::of_feed_refusal(reason), detail));
+            Problem::new(ProblemKind::of_feed_refusal(reason), detail)
         }
         Reply::Failed(Failure::Overloaded { retry_after_ms }) => {
-            return Err(Problem::retry(ProblemKind::Overloaded, OVERLOADED, retry_after_ms));
+            Problem::retry(ProblemKind::Overloaded, OVERLOADED, retry_after_ms)
         }
-        other => return Err(unexpected(other)),
-    };
-    Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
+        other => unexpected(other),
+    }
 }
 
 fn parse(uri: &Uri) -> Result<FeedRequest, Problem> {
@@ -103,4 +108,21 @@ fn page_body(FeedPage { keys, cursor, more, missing, .. }: &FeedPage) -> Bytes {
     let body = serde_json::to_vec(&PageBody { keys, cursor, more: *more, missing: *missing });
     // Give spare capacity back, because a response counts by its length.
     body.expect("strings can be written").into_boxed_slice().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overloaded_feed_answers_503_and_tells_the_consumer_to_keep_its_cursor() {
+        let problem = refusal(Reply::Failed(Failure::Overloaded { retry_after_ms: 70 }));
+        let body: serde_json::Value = serde_json::from_slice(&problem.body()).unwrap();
+        assert_eq!(body["type"], "urn:dynamo:problem:overloaded");
+        assert_eq!(body["status"], 503);
+        assert_eq!(body["retry_after_ms"], 70);
+        let detail = body["detail"].as_str().unwrap();
+        assert!(detail.starts_with("the node cannot serve this change feed now"), "{detail}");
+        assert!(detail.contains("retry with the same cursor"), "{detail}");
+    }
 }
