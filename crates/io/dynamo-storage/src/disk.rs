@@ -35,6 +35,7 @@ use crate::range::KeyRange;
 mod backlog;
 mod blob_files;
 mod columns;
+mod compaction_threads;
 mod free_space;
 mod headroom;
 mod instance;
@@ -61,6 +62,7 @@ pub use options::OpenOptions;
 pub use recovery::{OpenError, Recovery};
 
 use columns::Database;
+pub use compaction_threads::start_compaction_threads;
 use free_space::Free;
 use instance::{Common, Instance};
 use maintenance::Maintenance;

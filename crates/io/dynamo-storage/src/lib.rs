@@ -39,7 +39,7 @@ mod checksum;
 pub use batch::{Batch, Column, ColumnSpec, Durability, Purpose, Write};
 pub use directory::{Claimed, DirectoryFormat, DirectoryLock, DirectoryStamp, StampError};
 #[cfg(feature = "rocksdb")]
-pub use disk::{OpenError, OpenOptions, Recovery, RocksDbEngine};
+pub use disk::{OpenError, OpenOptions, Recovery, RocksDbEngine, start_compaction_threads};
 pub use engine::{
     Backlog, CachedRead, ColumnStatistics, ScanItem, Snapshot, Statistics, StorageEngine, Visit,
 };

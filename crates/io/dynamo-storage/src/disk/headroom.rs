@@ -1,13 +1,14 @@
 //! Keeps the reserve in step with the levels, and lets RocksDB compact only what fits on the disk.
 //!
 //! A compaction that does not fit fills the disk to its last byte, fails, and starts again. So
-//! RocksDB starts none of its own while less is free than two of them need. That happens if another
+//! RocksDB starts none of its own while less is free than one per thread needs. That happens if another
 //! program occupies the reserve, or a long compaction keeps obsolete tables on disk. RocksDB then
 //! also stops no writes for them, and deletes go on. The rounds of `reclaim` check their own space.
 
 use std::io;
 
 use super::columns::{Columns, Database};
+use super::compaction_threads;
 use super::instance::Common;
 use super::shape::WorkingSpace;
 use super::usage::Usage;
@@ -16,7 +17,7 @@ use super::usage::Usage;
 pub(super) fn measure(db: &Database, columns: &Columns, common: &Common) -> io::Result<()> {
     common.reserve.begin_measuring();
     let usages = Usage::of_all(db, columns)?.into_iter().map(|(_, usage)| usage);
-    common.reserve.follow(WorkingSpace::of(usages, common.buffer()));
+    common.reserve.follow(WorkingSpace::of(usages, common.buffer(), compaction_threads::count()));
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, FlushOptions};
 
 use super::backlog::SAMPLE_PAUSE;
 use super::columns::{Columns, Database, OpenColumn};
+use super::compaction_threads;
 use super::headroom::{self, CompactionSwitch};
 use super::instance::{Common, Instance};
 use super::reclaim::{Load, Round, Situation};
@@ -104,7 +105,8 @@ struct Parts {
 
 impl Parts {
     fn working_space(&self, columns: &[(&OpenColumn, Usage)]) -> WorkingSpace {
-        WorkingSpace::of(columns.iter().map(|(_, usage)| *usage), self.common.buffer())
+        let usages = columns.iter().map(|(_, usage)| *usage);
+        WorkingSpace::of(usages, self.common.buffer(), compaction_threads::count())
     }
 
     /// Runs a round to its end. Returns whether it ran and succeeded.

@@ -1,15 +1,14 @@
 //! The configuration of RocksDB, with the reason for each value.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::io;
 use std::path::PathBuf;
-use std::sync::Once;
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Env, LogLevel, Options,
+    DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, LogLevel, Options,
 };
 
+use super::compaction_threads;
 use super::shape::Shape;
 use super::usage::Usage;
 use crate::batch::{ColumnSpec, Purpose};
@@ -17,11 +16,6 @@ use crate::batch::{ColumnSpec, Purpose};
 /// Values of at least this size are stored in blob files. For smaller values, the extra read costs
 /// more than copying them in each compaction.
 pub(super) const BLOB_BYTES_MIN: u64 = 4 << 10;
-
-/// One flush and two compactions at once. Typical machines have few cores, and requests need them
-/// more. But a long compaction that frees space must not keep level 0 waiting.
-const BACKGROUND_JOBS: i32 = 3;
-const COMPACTION_THREADS: i32 = 2;
 
 /// A flush follows this many deleted ranges, also while an opening replays the log. Overlapping
 /// ranges cost time and memory by the square of their number: 500 take about 20 MiB.
@@ -77,7 +71,8 @@ pub struct OpenOptions {
     pub write_buffer_bytes: usize,
     /// Free space that puts must leave on the file system, in bytes. 256 MiB by default. Unless it
     /// is 0, the engine keeps more if its flushes and compactions need more: at most 51 write buffers
-    /// while compaction keeps up. [`reserved_bytes`](crate::StorageEngine::reserved_bytes) tells how much.
+    /// with two [compaction threads](crate::start_compaction_threads), while compaction keeps up.
+    /// [`reserved_bytes`](crate::StorageEngine::reserved_bytes) tells how much.
     pub reserve_bytes: u64,
     /// Maximum number of open files. 512 by default: half of the usual limit of a process, so that
     /// the other half is left for connections. Beyond it, RocksDB opens and closes files as it
@@ -127,8 +122,9 @@ impl OpenOptions {
         options.set_max_manifest_file_size(MANIFEST_BYTES);
         options.set_manifest_preallocation_size(MANIFEST_STEP_BYTES);
         options.set_max_open_files(i32::try_from(self.open_files_max).unwrap_or(i32::MAX));
-        options.set_max_background_jobs(BACKGROUND_JOBS);
-        COMPACTION_POOL.call_once(start_compaction_threads);
+        options.set_max_background_jobs(compaction_threads::background_jobs(
+            compaction_threads::count(),
+        ));
         options.set_writable_file_max_buffer_size(TABLE_PIECE_BYTES);
         options.set_bytes_per_sync(TABLE_PIECE_BYTES);
         // Delete files in the background: it can take long, and readers would wait for it.
@@ -201,22 +197,5 @@ impl OpenOptions {
             options.set_memtable_whole_key_filtering(true);
         }
         options
-    }
-}
-
-/// All databases of a process share their threads for compaction.
-static COMPACTION_POOL: Once = Once::new();
-
-/// Starts the threads for compaction at a lower priority: on a busy machine, the slowest 1 % of writes
-/// would otherwise wait for them. Flushes keep the priority of requests, which soon wait for them.
-/// RocksDB itself offers only the lowest priority.
-fn start_compaction_threads() {
-    let started = crate::priority::at_low_priority(|| {
-        let mut env = Env::new().map_err(io::Error::other)?;
-        env.set_low_priority_background_threads(COMPACTION_THREADS);
-        Ok(())
-    });
-    if let Err(error) = started {
-        tracing::warn!(%error, "compactions run at the priority of requests");
     }
 }

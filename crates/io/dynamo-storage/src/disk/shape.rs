@@ -4,6 +4,8 @@
 //! level below. That level should be about as large as level 0, which has a hundred megabytes if the
 //! values are small, and less than one if they are in blob files.
 
+use std::iter;
+
 use super::usage::{Usage, share};
 
 /// Tables grow with their column, so that it has 128 to 256 of them, within the limits on their size.
@@ -49,9 +51,17 @@ pub(super) fn largest_compaction(usage: &Usage, buffer: u64) -> u64 {
     (usage.level_0 + usage.base_level).max(later).min(usage.tables)
 }
 
-/// The input of a compaction that may run beside the largest. It takes other tables.
-fn second_compaction(usage: &Usage, buffer: u64) -> u64 {
-    Shape::of(usage, buffer).compaction().min(usage.tables - largest_compaction(usage, buffer))
+/// The inputs of the column's compactions that may run concurrently, largest first. Each takes other
+/// tables, so the endless sequence falls to zero once all tables are taken.
+fn concurrent_compactions(usage: &Usage, buffer: u64) -> impl Iterator<Item = u64> {
+    let (largest, later) =
+        (largest_compaction(usage, buffer), Shape::of(usage, buffer).compaction());
+    let mut left = usage.tables - largest;
+    iter::once(largest).chain(iter::repeat_with(move || {
+        let input = later.min(left);
+        left -= input;
+        input
+    }))
 }
 
 fn round_down(bytes: u64) -> u64 {
@@ -61,10 +71,10 @@ fn round_down(bytes: u64) -> u64 {
 /// The free space that a database needs to go on working.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct WorkingSpace {
-    /// For the two compactions that may run at once. Each removes its input only at its end.
+    /// For one compaction per thread. Each removes its input only at its end.
     compactions: u64,
     /// For the input of compactions that end while the largest runs. That one keeps all tables of its
-    /// start on disk, and the other thread writes about as much meanwhile.
+    /// start on disk, and each other thread writes about as much meanwhile.
     pinned: u64,
     /// For one flush, or for all that are due. A database smaller than its write buffer needs less.
     flush: u64,
@@ -75,22 +85,24 @@ pub(super) struct WorkingSpace {
 }
 
 impl WorkingSpace {
-    pub(super) fn of(columns: impl Iterator<Item = Usage>, buffer: u64) -> Self {
-        let mut inputs = Vec::new();
+    pub(super) fn of(columns: impl Iterator<Item = Usage>, buffer: u64, threads: u8) -> Self {
+        let (mut inputs, threads) = (Vec::new(), usize::from(threads));
         let (mut total, mut tables, mut unflushed, mut lag) = (0, 0, 0, 0);
         for usage in columns {
-            inputs.extend([largest_compaction(&usage, buffer), second_compaction(&usage, buffer)]);
+            inputs.extend(concurrent_compactions(&usage, buffer).take(threads));
             total += usage.total();
             tables += usage.tables;
             unflushed += usage.unflushed;
             let in_shape = TARGETS_IN_SHAPE * Shape::of(&usage, buffer).base_level;
             lag = (usage.level_0 + usage.base_level).saturating_sub(in_shape).max(lag);
         }
-        inputs.sort_unstable();
+        inputs.sort_unstable_by(|a, b| b.cmp(a));
+        inputs.truncate(threads);
         let buffer = buffer.min(total / 2);
-        let (largest, second) = (inputs.pop().unwrap_or(0), inputs.pop().unwrap_or(0));
-        let pinned = (largest - second).min(tables - largest - second);
-        Self { compactions: largest + second, pinned, flush: buffer.max(unflushed), buffer, lag }
+        let compactions: u64 = inputs.iter().sum();
+        let pinned: u64 = inputs.iter().map(|input| inputs[0] - input).sum();
+        let pinned = pinned.min(tables - compactions);
+        Self { compactions, pinned, flush: buffer.max(unflushed), buffer, lag }
     }
 
     /// Room for the compactions, a flush and a log.
@@ -129,7 +141,7 @@ mod tests {
 
     fn working_space(tables: u64, level_0: u64, base_level: u64) -> WorkingSpace {
         let usage = Usage { tables, level_0, base_level, ..Usage::default() };
-        WorkingSpace::of([usage].into_iter(), 64 * MIB)
+        WorkingSpace::of([usage].into_iter(), 64 * MIB, 2)
     }
 
     #[test]
@@ -148,6 +160,17 @@ mod tests {
         let working = working_space(4000 * MIB, 512 * MIB, 2000 * MIB);
         assert_eq!((working.compactions / MIB, working.lag / MIB), (2512 + 192, 2000));
         assert_eq!(working.with_deletes() / MIB, 4000 + 192);
+    }
+
+    #[test]
+    fn the_working_space_follows_the_number_of_threads() {
+        let needed = |tables, threads| {
+            let usage =
+                Usage { tables, level_0: 128 * MIB, base_level: 128 * MIB, ..Usage::default() };
+            WorkingSpace::of([usage].into_iter(), 64 * MIB, threads).with_deletes() / MIB
+        };
+        assert_eq!([2, 3, 8].map(|threads| needed(1 << 40, threads)), [3264, 4800, 12_480]);
+        assert_eq!(needed(1000 * MIB, 8), 1000 + 192, "no more than all tables");
     }
 
     #[test]
