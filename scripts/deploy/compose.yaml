@@ -19,6 +19,7 @@ x-node: &node
   command: [run, --config, /etc/dynamo/dynamo.toml]
   environment:
     DYNAMO_HTTP_TOKEN:
+    DYNAMO_NODES_PER_MACHINE: "3"
     DYNAMO_RUN_MARKER: /var/lib/dynamo
   depends_on:
     init: {condition: service_completed_successfully}

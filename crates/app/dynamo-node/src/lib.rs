@@ -7,7 +7,6 @@
 
 pub mod arguments;
 pub mod logging;
-mod open_files;
 mod processor;
 mod reload;
 pub mod run;

@@ -1,7 +1,7 @@
-//! Reloads tokens, certificates and log filter, at SIGHUP or when their files change.
+//! Reloads tokens, certificates, log filter and repair rates, at SIGHUP or when their files change.
 //!
-//! There are three parts: the tokens with the log filter, the node's identity, and the certificate for
-//! HTTPS. Each part is applied whole or not at all, and none waits for another. So an expired
+//! There are three parts: the tokens with the other settings, the node's identity, and the certificate
+//! for HTTPS. Each part is applied whole or not at all, and none waits for another. So an expired
 //! certificate cannot keep a leaked token valid.
 
 use std::collections::BTreeMap;
@@ -13,10 +13,12 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use dynamo_config::access::{AccessTable, Credential};
 use dynamo_config::expiry::{Expiries, Expiry};
+use dynamo_config::host::Host;
 use dynamo_config::identity_files::{self, ClusterSecret, NodeIdentity, names};
 use dynamo_config::settings::{Settings, TlsSettings};
 use dynamo_config::{config_file, tls_files};
 use dynamo_service::clock::Clock;
+use dynamo_service::input::NodeHandle;
 use dynamo_service::{SharedExpiries, audit};
 use dynamo_tls::Acceptor;
 use dynamo_transport::Endpoint;
@@ -37,6 +39,8 @@ pub(crate) type LoadSettings = Arc<dyn Fn() -> Result<Settings> + Send + Sync>;
 pub(crate) struct Reloader {
     pub(crate) load: LoadSettings,
     pub(crate) at_start: Settings,
+    pub(crate) host: Host,
+    pub(crate) node: NodeHandle,
     pub(crate) files: Files,
     pub(crate) ca_fingerprint: [u8; 32],
     pub(crate) secret: ClusterSecret,
@@ -118,9 +122,10 @@ impl Reloader {
         let before = self.files.credentials.clone();
         let (is_whole, source, parts) = match cause {
             Cause::Signal => {
-                let has_settings = report("the tokens and the log filter", self.reload_settings());
+                let has_settings =
+                    report("the tokens, log filter and repair rates", self.reload_settings());
                 let is_whole = self.reload_certificates() && has_settings;
-                (is_whole, "signal", "tokens, certificate and log filter")
+                (is_whole, "signal", "tokens, certificate, log filter and repair rates")
             }
             Cause::TokenFiles => (self.reload_token_files(), "file", "the token files"),
             Cause::CertificateFiles => (self.reload_certificates(), "file", "the certificates"),
@@ -171,6 +176,7 @@ impl Reloader {
         self.files.credentials.clone_from(&settings.http.credentials);
         self.files.token_files.clone_from(&settings.token_files);
         logging::replace_filter(&settings);
+        self.node.set_repair_rates(settings.repair_rates_on(&self.host));
         if self.tls.is_none() {
             warn_of_tokens_in_clear(&settings, self.http_address);
         }
@@ -248,5 +254,5 @@ fn fixed_part(mut settings: Settings) -> Settings {
     settings.log_filter.clear();
     settings.private_files.clear();
     settings.token_files.clear();
-    settings
+    settings.without_repair_rates()
 }

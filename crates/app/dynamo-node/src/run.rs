@@ -12,12 +12,12 @@ mod error;
 mod machine;
 
 use std::io;
-use std::num::NonZero;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
 use dynamo_config::access::AccessTable;
+use dynamo_config::host::Host;
 use dynamo_config::settings::Settings;
 use dynamo_config::{file_modes, identity_files};
 use dynamo_http::{HttpFacts, HttpServer, HttpState};
@@ -38,7 +38,7 @@ use tokio::task::JoinSet;
 pub use crate::processor::MissingInstructions;
 use crate::reload::{Files, LoadSettings, Reloader};
 use crate::shutdown::StopSignals;
-use crate::{logging, open_files, processor, service_manager};
+use crate::{logging, processor, service_manager};
 use check::read_files;
 pub use check::{Checked, check, http_address};
 pub use error::RunError;
@@ -53,7 +53,7 @@ pub fn run(settings: Settings) -> Result<(), RunError> {
     run_with_reload(settings.clone(), move || Ok(settings.clone()))
 }
 
-/// Like [`run`], but SIGHUP also takes the tokens and the log filter from `load`.
+/// Like [`run`], but SIGHUP also takes the tokens, the log filter and the repair rates from `load`.
 ///
 /// # Errors
 /// The node could not start.
@@ -63,11 +63,10 @@ pub fn run_with_reload(
 ) -> Result<(), RunError> {
     processor::check()?;
     file_modes::create_private_files();
-    // This respects the affinity and the cgroup's quota. One core is the safe guess without them.
-    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let host = Host::detect().map_err(system("read the limits on memory and open files"))?;
     let threads =
-        Threads::start(settings.thread_count(cores)).map_err(system("start the runtime"))?;
-    let served = threads.block_on(serve_until_stopped(settings, Arc::new(load), &threads));
+        Threads::start(settings.thread_count(host.cores)).map_err(system("start the runtime"))?;
+    let served = threads.block_on(serve_until_stopped(settings, host, Arc::new(load), &threads));
     threads.stop();
     logging::flush();
     served
@@ -75,13 +74,13 @@ pub fn run_with_reload(
 
 async fn serve_until_stopped(
     at_start: Settings,
+    host: Host,
     load: LoadSettings,
     threads: &Threads,
 ) -> Result<(), RunError> {
     let clock = Clock::start();
     let hangups = signal(SignalKind::hangup()).map_err(system("catch signals"))?;
-    let mut settings = at_start.clone();
-    open_files::fit(&mut settings).map_err(system("read the limit on open files"))?;
+    let settings = at_start.fitted_to(&host);
     let files = Files::of(&settings);
     // This may wait for DNS and changes nothing, so SIGTERM still ends the process at once.
     let checked = read_files(&settings)?;
@@ -181,6 +180,8 @@ async fn serve_until_stopped(
     let reloader = Reloader {
         load,
         at_start,
+        host,
+        node: handle.clone(),
         files,
         ca_fingerprint: genesis.ca_fingerprint,
         secret,

@@ -310,6 +310,9 @@ impl FileReader<'_> {
             | (Kind::Text | Kind::Duration | Kind::List, DeValue::String(text)) => {
                 return Ok(text.to_string());
             }
+            (Kind::Count, DeValue::String(text)) if Given { text, base: self.base }.is_auto() => {
+                return Ok(text.to_string());
+            }
             (Kind::Boolean, _) => "`true` or `false`",
             (Kind::List, _) => "a list of strings",
             (Kind::Count, _) => "a whole number",
@@ -477,6 +480,11 @@ mod tests {
             ("\ndata =\u{a0}'x'", "the invisible character U+00A0"),
             ("data = “x”", "the typographic quote “"),
             ("```toml\n", "a Markdown fence"),
+            (
+                "storage.read_threads = \"4\"",
+                "dynamo.toml:1:24: storage.read_threads: expected a w",
+            ),
+            ("limits.siblings_max = \"auto\"", "`auto` is not a whole number"),
             ("data = [", "dynamo.toml:1:"),
             ("[nothing]\n", "dynamo.toml:1:2: there is no setting `nothing`"),
             ("[[http.tokens]]\nprincipal = \"a\"", "dynamo.toml:1:1: http.tokens: `token` is"),

@@ -8,6 +8,7 @@ mod explain;
 mod given;
 mod log_filter;
 mod nearest;
+mod sizing;
 mod table;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dynamo_protocol::{Announcement, MemberInfo, Timing};
+use dynamo_protocol::{Announcement, MemberInfo, RepairRates, Timing};
 use dynamo_ring::Zone;
 use dynamo_types::Limits;
 
@@ -26,6 +27,7 @@ pub use given::Given;
 pub use given::is_host_and_port;
 pub use log_filter::{AUDIT_TARGET, parse_filter};
 pub(crate) use nearest::nearest;
+pub use sizing::Automatic;
 pub use table::{Kind, SETTINGS, Setting, WEIGHT_MAX};
 
 /// Three listener threads keep the state machine's thread busy, so more would only wake each other.
@@ -173,6 +175,10 @@ pub struct Settings {
     pub listen: ListenAddress,
     /// Threads that serve requests; 0 to follow the cores. See [`Settings::thread_count`].
     pub threads: usize,
+    /// How many nodes share the memory and cores of this host. At least 1.
+    pub nodes_per_machine: usize,
+    /// The settings that [`Settings::fitted_to`] derives from the host.
+    pub automatic: Automatic,
     /// The HTTP server.
     pub http: HttpSettings,
     /// The listener for Redis clients.
@@ -197,6 +203,12 @@ pub struct Settings {
     pub open_tables_max: u32,
     /// Threads for reads that miss the cache.
     pub read_threads: usize,
+    /// Threads that compact the database.
+    pub compaction_threads: u8,
+    /// The limits on the rate of repair.
+    pub repair_rates: RepairRates,
+    /// Memory for the names of recently written keys; 0 to remember none.
+    pub recent_writes_bytes: usize,
     /// How log lines look.
     pub log_format: LogFormat,
     /// Which log lines are written.
@@ -238,6 +250,7 @@ impl Settings {
     /// How many threads serve requests in a process that may use this many cores.
     #[must_use]
     pub fn thread_count(&self, cores: usize) -> usize {
+        let cores = self.own_cores(cores);
         if self.threads == 0 { (cores / 2).clamp(1, DEFAULT_THREADS_MAX) } else { self.threads }
     }
 
@@ -257,6 +270,8 @@ impl Settings {
             token_files: BTreeMap::new(),
             listen: ListenAddress::FromGenesis,
             threads: 0,
+            nodes_per_machine: 1,
+            automatic: Automatic::default(),
             http: HttpSettings {
                 address: ListenAddress::FromGenesis,
                 insecure: false,
@@ -283,6 +298,9 @@ impl Settings {
             free_bytes_min: 0,
             open_tables_max: 0,
             read_threads: 0,
+            compaction_threads: 0,
+            repair_rates: RepairRates::default(),
+            recent_writes_bytes: 0,
             log_format: LogFormat::Text,
             log_filter: String::new(),
             limits: Limits { value_bytes_max: 0, siblings_max: 0 },

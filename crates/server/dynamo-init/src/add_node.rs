@@ -20,7 +20,7 @@ use crate::authorities::{self, Authorities, OperatorFileError, read};
 use crate::growth::Growth;
 use crate::known_nodes::{self, KnownNode, known_nodes};
 use crate::machines::TOKEN_FILE;
-use crate::{Files, Machine, NODE_TOML, WriteError, is_directory_name, toml_text};
+use crate::{Files, Machine, NODE_TOML, WriteError, is_directory_name, sizing, toml_text};
 
 /// The plan of a new node.
 #[derive(Debug, Clone)]
@@ -216,7 +216,10 @@ impl Drafts {
         let shares_machine =
             place.is_some_and(|place| other_addresses.iter().any(|it| place.machine.hosts(it)));
         let toml = match place {
-            None => NODE_TOML.to_owned(),
+            None => {
+                let share = sizing::share_of_machine(&plan.address, &other_addresses);
+                format!("{NODE_TOML}{share}{}", sizing::TABLES)
+            }
             Some(place) => self.add_machine_files(place, &other_addresses)?,
         };
         // The configuration is written last: a node does not start without it.

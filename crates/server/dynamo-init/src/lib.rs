@@ -23,6 +23,7 @@ mod renew;
 mod repeats;
 mod report;
 mod single_node;
+mod sizing;
 mod unpack;
 mod zone_loss;
 
@@ -143,7 +144,8 @@ pub enum InitError {
 /// The plan is invalid, the directory holds a part of a cluster already, or a file cannot be
 /// written.
 pub fn create(plan: &ClusterPlan) -> Result<Genesis, InitError> {
-    create_with(plan, NODE_TOML)
+    let share = sizing::share_among(plan.nodes.into());
+    create_with(plan, &format!("{NODE_TOML}{share}{}", sizing::TABLES))
 }
 
 /// `toml` is the configuration of each node.
@@ -285,7 +287,7 @@ fn member(
     }
 }
 
-/// The smallest configuration of a node. All other settings have defaults.
+/// The beginning of the configuration of a node that runs in the cluster's directory.
 const NODE_TOML: &str = "# All settings: dynamo-node config --explain\n\
 genesis = \"../genesis.toml\"\n\
 identity = \"identity\"\n\
@@ -332,7 +334,7 @@ fn toml_text(text: &str) -> String {
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
-    use dynamo_config::identity_files;
+    use dynamo_config::{config_file, identity_files};
 
     use super::*;
 
@@ -366,6 +368,31 @@ mod tests {
                 assert_eq!(mode & 0o777, 0o600, "{secret}");
             }
             assert!(!plan.directory.join(format!("node-{}/data", i + 1)).exists());
+        }
+    }
+
+    #[test]
+    fn new_nodes_follow_the_host_and_divide_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let plan = plan(directory.path(), 3);
+        create(&plan).unwrap();
+        add_node(&NodePlan {
+            directory: plan.directory.clone(),
+            name: "node-4".into(),
+            address: "127.0.0.1:7104".into(),
+            http_address: "127.0.0.1:8104".into(),
+            weight: 1,
+            zone: None,
+        })
+        .unwrap();
+        let auto = "storage.cache_bytes storage.compaction_threads storage.read_threads \
+                    storage.open_files_max repair.bytes_per_second_min repair.recent_writes_bytes";
+        let auto: Vec<_> = auto.split(' ').map(|key| format!("{key}=auto")).collect();
+        let expected = config_file::load_without_file([], &auto, Path::new("/")).unwrap().automatic;
+        for (node, nodes) in [("node-1", 3), ("node-4", 4)] {
+            let file = plan.directory.join(node).join("dynamo.toml");
+            let settings = config_file::load(&file, [], &[], Path::new("/")).unwrap();
+            assert_eq!((settings.automatic, settings.nodes_per_machine), (expected, nodes));
         }
     }
 

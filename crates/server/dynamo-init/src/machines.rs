@@ -281,6 +281,7 @@ impl Machine {
     /// The configuration of the node in a cluster whose nodes have these addresses.
     pub(crate) fn toml(&self, data: &str, addresses: &[String]) -> String {
         let data = toml_text(data);
+        let share = crate::sizing::share_of_machine(&self.address(), addresses);
         let listen = self.wildcard(addresses).map_or_else(String::new, |address| {
             let reason = if self.is_mixed(addresses) {
                 "Some nodes have IPv6 addresses and some do not".to_owned()
@@ -295,7 +296,8 @@ impl Machine {
         });
         format!(
             "# All settings: dynamo-node config --explain\n\
-             genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{listen}\n{}{}",
+             genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{share}{listen}{}\n{}{}",
+            crate::sizing::TABLES,
             token_entry(),
             https::SETTINGS
         )
@@ -540,6 +542,7 @@ mod tests {
             let file = plan.directory.join(name).join("dynamo.toml");
             let settings = config_file::load(&file, [], &[], Path::new("/")).unwrap();
             assert_eq!(settings.data, Path::new(&format!("{DATA_DIRECTORY}{suffix}")));
+            assert!(suffix.is_empty() || settings.nodes_per_machine > 1, "{name}");
         }
     }
 

@@ -86,7 +86,7 @@ pub fn prepare_single_node(directory: &Path) -> Result<(), SingleNodeError> {
     File::create(&unfinished).and_then(|_| locked.sync_all()).map_err(failed)?;
     create_with(
         &plan(directory),
-        &format!("{NODE_TOML}\n[redis]\naddress = \"127.0.0.1:6379\"\n"),
+        &format!("{NODE_TOML}\n[redis]\naddress = \"127.0.0.1:6379\"\n{}", crate::sizing::TABLES),
     )?;
     fs::remove_file(&unfinished).and_then(|()| locked.sync_all()).map_err(failed)
 }

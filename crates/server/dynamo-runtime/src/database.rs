@@ -69,6 +69,13 @@ pub fn open(
     has_run: bool,
     format: Format,
 ) -> Result<RocksDbEngine, OpenError> {
+    let threads = dynamo_storage::start_compaction_threads(settings.compaction_threads);
+    if threads != settings.compaction_threads {
+        tracing::warn!(
+            threads,
+            "an earlier database of this process has set the compaction threads"
+        );
+    }
     let options = OpenOptions {
         used_before: has_run,
         cache_bytes: settings.cache_bytes - record_cache_bytes(settings),

@@ -33,6 +33,8 @@ pub fn node_options(
     options.collections = Some(collections::collection_settings(settings));
     options.collection_bytes_max =
         Some(settings.collection_bytes_max.max(settings.limits.value_bytes_max));
+    options.repair_rates = Some(settings.repair_rates);
+    options.recent_writes_bytes = Some(settings.recent_writes_bytes).filter(|bytes| *bytes > 0);
     options.long_work = Some(long_work);
     options.interpreter = interpreter;
     options

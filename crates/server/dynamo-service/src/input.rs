@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use dynamo_messages::{Failure, Reply, Request};
+use dynamo_protocol::RepairRates;
 use dynamo_types::{Instant, Replication};
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
@@ -17,7 +18,6 @@ use dynamo_overview::Overview;
 
 /// An input of the event loop.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly every input is a request")]
 pub enum Input {
     /// A client's request.
     Request {
@@ -36,6 +36,8 @@ pub enum Input {
         /// Receives the overview, or `None` if too many clients wait for one.
         answer: oneshot::Sender<Option<Arc<Overview>>>,
     },
+    /// New limits on the rate of repair.
+    RepairRates(RepairRates),
     /// The order to finish the requests in progress and then end.
     Stop {
         /// When to end at the latest, by the process's monotonic clock.
@@ -270,6 +272,14 @@ impl NodeHandle {
     /// must not be lost.
     pub async fn stop(&self, by: Instant) {
         if self.inputs.send(Input::Stop { by }).await.is_err() {
+            tracing::debug!("the event loop has ended already");
+        }
+    }
+
+    /// Replaces the limits on the rate of repair. Blocks the thread until the queue has room, so it must
+    /// not be called from an async task.
+    pub fn set_repair_rates(&self, rates: RepairRates) {
+        if self.inputs.blocking_send(Input::RepairRates(rates)).is_err() {
             tracing::debug!("the event loop has ended already");
         }
     }

@@ -100,6 +100,7 @@ impl FakeNode {
                                 drop(answer.send(status.clone()));
                             }
                             Input::Overview { answer } => drop(answer.send(None)),
+                            Input::RepairRates(_) => panic!("real nodes reload their settings"),
                             Input::Stop { .. } => return,
                         }
                     }

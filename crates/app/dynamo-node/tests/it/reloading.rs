@@ -1,4 +1,4 @@
-//! Tokens, certificate and log filter change while the node runs, at SIGHUP and with their files.
+//! Tokens, certificate, log filter and repair rates change while the node runs, at SIGHUP and with their files.
 
 use std::fs;
 use std::time::Duration;
@@ -79,4 +79,28 @@ fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
     fs::write(cluster.path(certificate), valid).unwrap();
     cluster.reload(1, "reloaded");
     cluster.wait(1, "connected", |ready| ready.json()["unreachable"] == serde_json::json!([]));
+}
+
+#[test]
+fn the_repair_rates_are_reloaded_unless_the_file_is_invalid() {
+    const APPLIED: &str = "applied the repair rates";
+    let cluster = Cluster::start_with_replication(1);
+    let config = cluster.path("node-1/dynamo.toml");
+    cluster.wait_for_log(1, "resources memory_bytes=");
+
+    let rates = "bytes_per_second_min = '1MiB'\nbytes_per_second_max = '2MiB'";
+    replace(&config, "bytes_per_second_min = \"auto\"", rates);
+    cluster.reload(1, &format!("{APPLIED} min=1048576 max=2097152\n"));
+
+    replace(&config, "'1MiB'", "'3MiB'");
+    replace(&config, "'2MiB'", "'1KiB'");
+    cluster.reload(1, "repair.bytes_per_second_max: 1024 bytes is not from 65536 bytes");
+
+    replace(&config, "'1KiB'", "'unlimited'");
+    cluster.reload(1, &format!("{APPLIED} min=3145728\n"));
+    until("both valid reloads have ended", || {
+        cluster.log(1).matches("reloaded tokens").count() == 2
+    });
+    assert_eq!(cluster.log(1).matches(APPLIED).count(), 2);
+    assert!(!cluster.log(1).contains("other settings have changed"));
 }

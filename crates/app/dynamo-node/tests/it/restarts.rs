@@ -58,10 +58,8 @@ fn a_full_disk_refuses_puts_and_goes_on_reading() {
     for number in 1..=3 {
         assert!(cluster.terminate(number).success());
         let config = cluster.path(&format!("node-{number}/dynamo.toml"));
-        let mut text = std::fs::read_to_string(&config).unwrap();
         // More than any disk has.
-        text.push_str("[storage]\nfree_bytes_min = \"1000000GiB\"\n");
-        std::fs::write(&config, text).unwrap();
+        crate::cluster::replace(&config, "[storage]", "[storage]\nfree_bytes_min = '1000000GiB'");
         cluster.run(number);
     }
     (1..=3).for_each(|number| cluster.wait_ready(number));

@@ -70,7 +70,8 @@ pub(super) async fn run(
     let disk_bytes = options.disk_mb * MEGABYTE;
     let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
     program.environment = environment(disk_bytes);
-    let cluster = Cluster::create_direct(&program, directory, (1, 1), PARTITIONS)?;
+    let cluster =
+        Cluster::create_direct(&program.with_fixed_sizes(), directory, (1, 1), PARTITIONS)?;
     let disk = match SmallDisk::mount(&cluster.data(NODE), disk_bytes) {
         Ok(disk) => disk,
         Err(error) if options.names(Choice::FullDisk) => {

@@ -56,7 +56,8 @@ pub(super) async fn run(
     let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
     program.environment = life.environment(options.pace);
     let count = NODES.len() as u8;
-    let cluster = Cluster::create_direct(&program, directory, (count, count), PARTITIONS)?;
+    let cluster =
+        Cluster::create_direct(&program.with_fixed_sizes(), directory, (count, count), PARTITIONS)?;
     let (http, load) = (HttpClient::default(), Load::new(life));
     let mut run = Run { life, options, is_this_release, cluster, http, load, samples };
     let outcome = Box::pin(run.live()).await;

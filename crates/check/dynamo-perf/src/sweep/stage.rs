@@ -108,6 +108,7 @@ impl Stage {
             .then(|| format!("limits.bytes_in_flight_max={}", IN_FLIGHT_BYTES / shrink));
         let settings = small_cache.iter().chain(&small_budget).map(String::as_str);
         let program = NodeProgram::new(options.binaries.join("dynamo-node"))
+            .with_fixed_sizes()
             .with_settings([SERVE_REDIS, "threads=1"].into_iter().chain(settings));
         let nodes = if state == State::Versions { 3 } else { options.nodes };
         let mut cluster =

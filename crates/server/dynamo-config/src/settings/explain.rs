@@ -52,6 +52,7 @@ fn heading(key: &'static str) -> &'static str {
         Some(("redis", _)) => "Redis",
         Some(("quic" | "native", _)) => "QUIC",
         Some(("storage", _)) => "Storage",
+        Some(("repair", _)) => "Repair",
         Some(("log", _)) => "Log",
         Some(("limits", _)) => "Limits",
         Some(("writes", _)) => "Writes",
@@ -85,7 +86,7 @@ cache_bytes = "1GiB"
 | check a configuration without starting the node | `dynamo-node config --config FILE --check` |
 | print all settings in a terminal | `dynamo-node config --explain` |
 | override a setting for one start | `dynamo-node run --config FILE --set storage.cache_bytes=1GiB` |
-| apply changed tokens, certificates or `log.filter` | [reload](#reload) the node |
+| apply changed tokens, certificates, repair rates or `log.filter` | [reload](#reload) the node |
 | apply any other setting | restart the nodes, [one at a time](deploy.md#restart-and-upgrade) |
 
 ## Where a value comes from
@@ -101,10 +102,32 @@ A node takes each setting from the first of these sources that defines it:
 An unknown key or an out-of-range value causes an error that reports the file, line and column. An unknown environment
 variable causes only a warning, because Kubernetes sets variables such as `DYNAMO_PORT` for a service named `dynamo`.
 
+## Settings that follow the host
+
+Six settings accept the value `auto`. `init` and `add-node` write it into new configuration files. A setting that the file
+omits keeps its fixed default, so add the value yourself to size an older node in this way.
+
+| setting | value of `auto` | on 2 GiB and 2 cores | on 32 GiB and 8 cores |
+|---|---|---|---|
+| `storage.cache_bytes` | an eighth of the memory and at least 32 MiB, but at most 128 MiB plus half of the memory above 2 GiB | 128 MiB | 4 GiB |
+| `storage.compaction_threads` | half of the cores, from 2 to 8 | 2 | 4 |
+| `storage.read_threads` | one per core, from 4 to 16 | 4 | 8 |
+| `storage.open_files_max` | the open files that connections do not need, from 512 to 65,536, but at most half of the hard limit | by the limit | by the limit |
+| `repair.bytes_per_second_min` | 10 MiB per core, from 20 to 100 MiB | 20 MiB | 80 MiB |
+| `repair.recent_writes_bytes` | a 64th of the memory | 32 MiB | 512 MiB |
+
+The *memory* is the physical memory, or the lowest limit of the enclosing cgroups (v1 or v2) if that is less. Container limits
+and systemd's `MemoryMax=` and `MemoryHigh=` therefore count. A container under cgroup v2 cannot see the limits of its parent
+groups, so give it a limit of its own. The *cores* are those that the CPU affinity and the cgroup's quota allow. Both are
+divided by `nodes_per_machine`. The two thread counts use at most one core per 512 MiB of memory.
+
+A node detects these resources when it starts, and logs them with the resulting settings in the line `resources`. Restart the
+node after you change its limits.
+
 ## Reload
 
-On SIGHUP or `systemctl reload dynamo`, a node reloads its tokens, token files, `log.filter` and certificates, including the
-HTTPS certificate. Existing connections stay open.
+On SIGHUP or `systemctl reload dynamo`, a node reloads its tokens, token files, `log.filter`, repair rates and certificates,
+including the HTTPS certificate. Existing connections stay open. If any setting is invalid, all settings keep their old values.
 
 The node also reloads a changed token file or certificate automatically, after about two seconds. Replace these files with
 an atomic rename, because a partly written token or certificate chain can look valid.
@@ -134,7 +157,7 @@ These rules apply to `dynamo.toml`, `genesis.toml`, certificates, keys, the clus
 | address | `"0.0.0.0:7100"`, or `"genesis"` for the address that the cluster knows |
 | duration | `"500ms"`, `"1.5s"`, `"10min"`, `"1h 30min"` |
 | bytes | `1048576`, `"64KiB"`, `"64MiB"`, `"1GiB"`, `"1Gi"`, `"2TiB"`. The number must be an integer. `MB` and `M` are rejected because they are ambiguous. |
-| count | `1024` |
+| count | `1024`, or `"auto"` for [some settings](#settings-that-follow-the-host) |
 | boolean | `true`, `false` |
 | text | `"info"` |
 | list | `["a:7100", "b:7100"]`; in a variable or an argument, `a:7100,b:7100` |

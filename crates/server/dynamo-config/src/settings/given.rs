@@ -125,6 +125,36 @@ impl Given<'_> {
         parts.filter_map(|part| part.host_and_port_or_none().transpose()).collect()
     }
 
+    /// Whether the text is `auto`, which asks for a value that follows the host.
+    pub(crate) fn is_auto(&self) -> bool {
+        self.text.trim().eq_ignore_ascii_case("auto")
+    }
+
+    /// Records whether the text is `auto`. Any other text goes through `parse` into `value`.
+    pub(super) fn auto_or<T>(
+        &self,
+        (is_auto, value): (&mut bool, &mut T),
+        parse: impl FnOnce() -> Result<T, String>,
+    ) -> Result<(), String> {
+        if !self.is_auto() {
+            *value = parse().map_err(|reason| format!("{reason}; `auto` is also allowed"))?;
+        }
+        *is_auto = self.is_auto();
+        Ok(())
+    }
+
+    /// A number of bytes, or `None` for `unlimited`.
+    pub(super) fn bytes_or_unlimited(
+        &self,
+        allowed: RangeInclusive<u64>,
+    ) -> Result<Option<u64>, String> {
+        if self.text.eq_ignore_ascii_case("unlimited") {
+            return Ok(None);
+        }
+        let bytes = self.bytes(allowed).map(Some);
+        bytes.map_err(|reason| format!("{reason}; write `unlimited` to remove the limit"))
+    }
+
     pub(super) fn boolean(&self) -> Result<bool, String> {
         match self.text.to_ascii_lowercase().as_str() {
             "true" => Ok(true),

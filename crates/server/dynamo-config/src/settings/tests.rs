@@ -77,6 +77,11 @@ fn an_invalid_value_is_refused_with_the_reason() {
         ("http.hosts", "a.example, b.example:80", "`b.example:80` is not a host name"),
         ("join.zone", "a b", "a zone has 1 to 64 letters"),
         ("threads", "65", "is not from 0 to 64"),
+        ("nodes_per_machine", "0", "is not from 1 to"),
+        ("storage.compaction_threads", "1", "1 is not from 2 to 32; `auto` is also allowed"),
+        ("repair.bytes_per_second_min", "0", "0 bytes is not from 1 bytes"),
+        ("repair.bytes_per_second_max", "63KiB", "is not from 65536 bytes"),
+        ("repair.bytes_per_second_max", "0", "write `unlimited` to remove the limit"),
         ("join.weight", "0", "is not from 1 to"),
     ] {
         let given = Given { text, base: Path::new("/") };

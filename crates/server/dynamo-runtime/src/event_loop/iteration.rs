@@ -190,6 +190,11 @@ impl<'a> Iteration<'a> {
             Input::Overview { answer } => {
                 self.survey(|survey, shell| survey.request(shell, Viewer::Task(answer)));
             }
+            Input::RepairRates(rates) => {
+                self.node.set_repair_rates(self.now, rates);
+                let (min, max) = (rates.bytes_per_second_min, rates.bytes_per_second_max);
+                tracing::info!(min, max, "applied the repair rates");
+            }
             Input::Stop { by } => {
                 self.stop_at.get_or_insert(by);
                 self.executor.admission.stop();
