@@ -78,6 +78,9 @@ pub struct RestoreOptions {
     pub salvage: bool,
     /// Leaves the cluster's bucket settings unchanged.
     pub keep_settings: bool,
+    /// The file that records the progress, so that a later run continues there. It excludes `salvage`
+    /// and `dry_run`.
+    pub resume: Option<PathBuf>,
     /// The write quorum. The default is the bucket's w.
     pub w: Option<u8>,
     /// The maximum number of objects that are written concurrently.

@@ -2,6 +2,7 @@
 
 mod objects;
 mod present_keys;
+mod resume;
 mod revocations;
 mod target;
 
@@ -25,6 +26,7 @@ use crate::files::series;
 use crate::files::survey::Survey;
 use crate::options::RestoreOptions;
 use objects::{Counts, Restore};
+use resume::ResumeFile;
 
 /// Steps that are read ahead. One is enough to read and to write at the same time.
 const WAITING_STEPS_MAX: usize = 1;
@@ -32,7 +34,7 @@ const WAITING_STEPS_MAX: usize = 1;
 /// What the thread that reads the backup hands over.
 enum Step {
     Bucket(Bucket, Setup),
-    Objects(Objects),
+    Objects(Bucket, Objects),
     /// A part that has passed the check cannot be used.
     Damage(Damage),
 }
@@ -52,7 +54,7 @@ struct Setup {
 /// # Errors
 /// A backup is unreadable, unfinished or damaged.
 pub async fn check(options: &RestoreOptions) -> anyhow::Result<()> {
-    let chain = open(options).await?;
+    let chain = open(options, Depth::Checksums).await?;
     reporter::result(&chain.to_string())?;
     chain.fallbacks.iter().try_for_each(|fallback| reporter::result(&harmless(fallback)))?;
     let (name, first) = (&options.location, chain.newest.link.as_ref().map(|link| link.first));
@@ -108,12 +110,31 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     if let Some(w) = options.w.filter(|w| *w > n) {
         bail!("-w is {w}, but the cluster has only {n} replicas of a key");
     }
-    let mut chain = open(options).await?;
-    let objects = chain.objects();
+    let mut resume_file = match &options.resume {
+        Some(path) => Some(ResumeFile::open(path, client, &metadata, options).await?),
+        None => None,
+    };
+    let position = resume_file.as_ref().map(ResumeFile::position).transpose()?.flatten();
+    let depth = match position {
+        _ if options.check_first => Depth::Checksums,
+        // The first run has checked the backup, and each part is verified again when it is read.
+        Some(_) => Depth::Sizes,
+        None => options.location.default_depth(),
+    };
+    let mut chain = open(options, depth).await?;
     if let Some(defect) = chain.defect().filter(|_| !options.salvage) {
         bail!("nothing was restored from {name}: {defect}; --salvage restores what is intact");
     }
+    if let Some(file) = &mut resume_file {
+        file.begin(&chain.newest).await?;
+    }
     reporter::note(&format!("{} {chain}", if options.dry_run { "comparing" } else { "restoring" }));
+    if let Some((bucket, key)) = position {
+        chain.skip_through(&bucket, key)?;
+        let left = counted(chain.objects(), "object");
+        reporter::note(&format!("resuming in {bucket}, with at most {left} left"));
+    }
+    let objects = chain.objects();
     if options.salvage && chain.is_increment() {
         reporter::note(
             "warning: where an increment is damaged, older values and deleted keys may return",
@@ -132,16 +153,20 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     let (steps, waiting) = mpsc::channel(WAITING_STEPS_MAX);
     let buckets = std::mem::take(&mut chain.buckets);
     let reading = tokio::task::spawn_blocking(move || read(buckets, &steps));
-    let mut restore = Restore::new(client, options, &metadata, objects);
+    let mut restore = Restore::new(client, options, &metadata, objects, resume_file);
     let mut restored = restore.run(waiting).await;
     if restored.is_ok() {
         restored = metadata.ensure_same_replication().await;
     }
-    let Restore { progress, counts, .. } = restore;
+    let Restore { progress, counts, resume_file, .. } = restore;
     progress.finish();
+    let next =
+        if resume_file.is_some() { "the same command resumes it" } else { "can be repeated" };
     restored
         .and(reading.await?)
-        .map_err(|error| anyhow!("{error:#}; the restore is unfinished, and can be repeated"))?;
+        .map_err(|error| anyhow!("{error:#}; the restore is unfinished, and {next}"))?;
+    // Also after refusals: once their cause is fixed, the next run must not skip those objects.
+    resume_file.map(ResumeFile::finish).transpose()?;
     summarise(&counts, &progress, options.dry_run)?;
 
     chain.newest.add_damaged_parts(counts.damaged_parts);
@@ -153,14 +178,14 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
         bail!("no saved key begins with `{}`; check --prefix", harmless(prefix));
     }
     ensure!(
-        counts.refused_buckets == 0,
+        counts.refused_buckets.is_empty(),
         "left out {} whose settings were refused; --keep-settings restores the objects",
-        counted(counts.refused_buckets, "bucket")
+        counted(counts.refused_buckets.len(), "bucket")
     );
     ensure!(
-        counts.refused_feeds == 0,
+        counts.refused_feeds.is_empty(),
         "restored {} without the saved feed",
-        counted(counts.refused_feeds, "bucket")
+        counted(counts.refused_feeds.len(), "bucket")
     );
     ensure!(
         failed_revocations == 0,
@@ -194,11 +219,9 @@ fn unseen_by_redis(bucket: &Bucket) -> Option<String> {
         .then(|| format!("warning: no Redis database shows the bucket {bucket}{advice}"))
 }
 
-async fn open(options: &RestoreOptions) -> anyhow::Result<Chain> {
+async fn open(options: &RestoreOptions, depth: Depth) -> anyhow::Result<Chain> {
     let (location, only) = (options.location.clone(), options.buckets.clone());
     let patience = options.patience();
-    let is_thorough = options.check || options.check_first;
-    let depth = if is_thorough { Depth::Checksums } else { location.default_depth() };
     let scope = if options.check { Scope::Whole } else { Scope::Needed };
     let checking = tokio::task::spawn_blocking(move || {
         let folder = series::newest(location.folder(patience)?)?;
@@ -225,15 +248,15 @@ fn read(
     buckets: BTreeMap<Bucket, ChainedBucket>,
     steps: &mpsc::Sender<Step>,
 ) -> anyhow::Result<()> {
-    // A cluster without a majority, or of an older format, can still take all other buckets.
     let mut buckets = Vec::from_iter(buckets);
-    buckets.sort_by_key(|(bucket, _)| bucket.is_linearizable());
+    buckets.sort_by(|(a, _), (b, _)| chain::restore_order(a, b));
     for (bucket, saved) in buckets {
         let retention = saved.heading.changes_ms.map(Retention::of_milliseconds).transpose()?;
         let setup = Setup { settings: saved.heading.settings, retention };
         let mut merge = Merge::new(&bucket, &saved);
-        let objects = std::iter::from_fn(|| merge.next().transpose())
-            .map(|objects| anyhow::Ok(objects?.map_or_else(Step::Damage, Step::Objects)));
+        let objects = std::iter::from_fn(|| merge.next().transpose()).map(|objects| {
+            anyhow::Ok(objects?.map_or_else(Step::Damage, |it| Step::Objects(bucket.clone(), it)))
+        });
         for step in [Ok(Step::Bucket(bucket.clone(), setup))].into_iter().chain(objects) {
             if steps.blocking_send(step?).is_err() {
                 return Ok(());

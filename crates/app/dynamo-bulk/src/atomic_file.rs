@@ -1,8 +1,9 @@
 //! Writes an export beside its file and renames it at the end, so that an export that fails leaves
-//! the earlier backup as it was. The cursor file of `changes` is replaced in the same way.
+//! the earlier backup as it was. The files of `changes` and `restore --resume` are replaced in the
+//! same way.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
@@ -67,6 +68,13 @@ pub fn create(path: &Path) -> io::Result<(File, Option<Replacement>)> {
         (begun, _) => begun?,
     };
     Ok((replacement.file.try_clone()?, Some(replacement)))
+}
+
+/// Replaces the contents of a file durably, in the manner of [`create`].
+pub fn write(path: &Path, text: &str) -> io::Result<()> {
+    let (mut file, replacement) = create(path)?;
+    file.write_all(text.as_bytes())?;
+    replacement.map_or(Ok(()), Replacement::commit)
 }
 
 impl Replacement {

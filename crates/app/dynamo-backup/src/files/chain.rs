@@ -1,11 +1,14 @@
 //! A backup together with the earlier backups that it needs. A backup without a parent is a chain of one.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use dynamo_bulk::text::counted;
-use dynamo_client::Bucket;
+use dynamo_client::{Bucket, Key};
+use dynamo_types::Position;
 
 use super::check::{self, Depth, Report};
 use super::folder::Folder;
@@ -45,12 +48,20 @@ pub(crate) struct ChainedBucket {
     /// Objects that the cluster refused to return for the first layer. A later backup saves such a
     /// bucket in full, so no other layer lacks any.
     pub(super) missing: u64,
+    /// A merge omits this key and all keys before it.
+    pub(super) skips_through: Option<Key>,
 }
 
 /// The intact parts that one backup has of a bucket, in the order of the ring.
 pub(super) struct Layer {
     pub(super) folder: Arc<dyn Folder>,
     pub(super) parts: Vec<Part>,
+}
+
+/// The order in which buckets are restored. Linearizable buckets come last, because a cluster without a
+/// majority, or of an older format, can still take all others.
+pub(crate) fn restore_order(a: &Bucket, b: &Bucket) -> Ordering {
+    (a.is_linearizable(), a).cmp(&(b.is_linearizable(), b))
 }
 
 /// Like [`check::check`], for a backup and its ancestors.
@@ -142,7 +153,8 @@ impl Chain {
                 }
                 None if takes_buckets => {
                     let (heading, layers) = (saved.heading, vec![layer]);
-                    let chained = ChainedBucket { heading, layers, has_base, missing };
+                    let chained =
+                        ChainedBucket { heading, layers, has_base, missing, skips_through: None };
                     self.buckets.insert(bucket, chained);
                 }
                 Some(_) | None => {}
@@ -157,6 +169,28 @@ impl Chain {
 
     fn note_damage(&mut self, damage: String) {
         self.earlier_damage.get_or_insert(damage);
+    }
+
+    /// Omits a saved object and everything that a restore writes before it. Parts that hold only such
+    /// objects are never read.
+    pub(crate) fn skip_through(&mut self, bucket: &Bucket, key: Key) -> anyhow::Result<()> {
+        let saved = self.buckets.get_mut(bucket);
+        let saved =
+            saved.with_context(|| format!("cannot resume: the backup has no bucket {bucket}"))?;
+        let place = |key: Key| (Position::of(bucket, &key), key);
+        let last = place(key.clone());
+        for Layer { parts, .. } in &mut saved.layers {
+            let mut finished = 0;
+            while let Some(part) = parts.get(finished)
+                && place(part.last_key()?) < last
+            {
+                finished += 1;
+            }
+            parts.drain(..finished);
+        }
+        saved.skips_through = Some(key);
+        self.buckets.retain(|other, _| restore_order(other, bucket).is_ge());
+        Ok(())
     }
 
     /// The most objects that a restore writes. A key counts once for each backup that has it.

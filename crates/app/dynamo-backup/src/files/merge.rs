@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::slice;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use dynamo_client::{Bucket, Key};
 use dynamo_types::Position;
 
@@ -27,6 +27,8 @@ pub(crate) struct Merge<'a> {
     draft: Draft,
     /// Whether a single source has the whole bucket, so that its parts need no merging.
     is_plain: bool,
+    /// The last key to omit, until it has been found.
+    skips_through: Option<&'a Key>,
 }
 
 struct Source<'a> {
@@ -52,12 +54,33 @@ impl<'a> Merge<'a> {
             last: None,
             draft: Draft::default(),
             is_plain: saved.has_base && saved.layers.len() == 1,
+            skips_through: saved.skips_through.as_ref(),
         }
     }
 
     /// Returns about a part's worth of objects, or `None` at the end. Behind a damaged part, older
     /// entries may take the place of that part's.
     pub(crate) fn next(&mut self) -> anyhow::Result<Option<Result<Objects, Damage>>> {
+        // Looking for the exact key means that a wrong position causes an error instead of a gap.
+        while let Some(last) = self.skips_through {
+            let found = self.next_unskipped()?.with_context(|| {
+                format!(
+                    "{} lacks the key at which to resume; delete the --resume file",
+                    self.bucket
+                )
+            })?;
+            let Ok(mut objects) = found else { return Ok(Some(found)) };
+            while let Some(object) = objects.next()? {
+                if object.key == *last {
+                    self.skips_through = None;
+                    return Ok(Some(Ok(objects)));
+                }
+            }
+        }
+        self.next_unskipped()
+    }
+
+    fn next_unskipped(&mut self) -> anyhow::Result<Option<Result<Objects, Damage>>> {
         if self.is_plain {
             return self.sources[0].next_part();
         }

@@ -182,6 +182,10 @@ pub(crate) struct Objects {
 }
 
 impl Objects {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.left == 0
+    }
+
     pub(crate) fn next(&mut self) -> anyhow::Result<Option<SavedObject>> {
         if self.left == 0 {
             ensure!(self.rest.is_empty(), "a part holds more objects than the manifest says");

@@ -1,5 +1,6 @@
 //! Writes the objects of a backup, many at once, and counts what becomes of them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
@@ -15,9 +16,11 @@ use dynamo_bulk::writing::{Destination, Outcome};
 use dynamo_client::{
     Bucket, Client, Expiry, Invalid, Key, PutError, SettingsError, SiblingReply, WallTime,
 };
+use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use super::resume::ResumeFile;
 use super::target::Target;
 use super::{Setup, Step};
 use crate::files::part::SavedObject;
@@ -33,25 +36,51 @@ pub(super) struct Restore<'a> {
     metadata: &'a Metadata,
     jobs: JoinSet<(Job, Result<Change, ObjectError>)>,
     in_flight_bytes: usize,
+    /// The number of the next job.
+    next_job: u64,
+    pub(super) resume_file: Option<ResumeFile>,
     pub(super) progress: Progress,
     pub(super) counts: Counts,
 }
 
-#[derive(Default)]
+/// A resumed restore inherits the serialized counts, so that it reports what earlier runs left out.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct Counts {
     /// The objects that `--prefix` has not excluded.
     pub(super) selected: u64,
+    #[serde(skip)]
     pub(super) created: u64,
+    #[serde(skip)]
     pub(super) replaced: u64,
+    #[serde(skip)]
     pub(super) unchanged: u64,
+    #[serde(skip)]
     pub(super) expired: u64,
     pub(super) refused: u64,
-    pub(super) refused_buckets: u64,
-    pub(super) refused_feeds: u64,
+    pub(super) refused_buckets: BTreeSet<String>,
+    pub(super) refused_feeds: BTreeSet<String>,
     /// The parts that `--salvage` has passed over after the check.
+    #[serde(skip)]
     pub(super) damaged_parts: u64,
     /// The objects that have fewer siblings afterwards than were saved.
     pub(super) lacking_siblings: u64,
+}
+
+impl Counts {
+    fn add(&mut self, change: Change) {
+        match change {
+            Change::Created => self.created += 1,
+            Change::Replaced => self.replaced += 1,
+            Change::Unchanged => self.unchanged += 1,
+            Change::LacksSiblings => {
+                self.unchanged += 1;
+                self.lacking_siblings += 1;
+            }
+            Change::Expired => self.expired += 1,
+            Change::Refused => self.refused += 1,
+        }
+    }
 }
 
 /// How far the current bucket is.
@@ -65,15 +94,19 @@ enum Current {
 
 /// The restore of one object.
 struct Job {
+    number: u64,
     destination: Arc<Destination>,
     key: Key,
     bytes: usize,
+    /// When the last saved version expires.
+    expires_at: Option<WallTime>,
     /// Whether the key must be read, because it may have a value.
     reads: bool,
     keeps_values: bool,
     is_dry_run: bool,
 }
 
+#[derive(Clone, Copy)]
 enum Change {
     Created,
     Replaced,
@@ -81,6 +114,8 @@ enum Change {
     /// Unchanged, although the key may be left over from an unfinished restore.
     LacksSiblings,
     Expired,
+    /// The cluster's limits exclude this object, but the others can be restored.
+    Refused,
 }
 
 impl Change {
@@ -99,6 +134,7 @@ impl<'a> Restore<'a> {
         options: &'a RestoreOptions,
         metadata: &'a Metadata,
         objects: u64,
+        resume_file: Option<ResumeFile>,
     ) -> Self {
         Self {
             client,
@@ -107,7 +143,9 @@ impl<'a> Restore<'a> {
             jobs: JoinSet::new(),
             in_flight_bytes: 0,
             progress: Progress::new("objects", Some(objects)),
-            counts: Counts::default(),
+            next_job: 0,
+            counts: resume_file.as_ref().map(ResumeFile::counts).unwrap_or_default(),
+            resume_file,
         }
     }
 
@@ -119,9 +157,11 @@ impl<'a> Restore<'a> {
                     current = Current::Untouched(bucket, saved);
                 }
                 Step::Bucket(bucket, saved) => current = self.prepare(&bucket, saved).await?,
-                Step::Objects(mut objects) => {
+                Step::Objects(bucket, mut objects) => {
                     while let Some(object) = objects.next()? {
+                        let key = object.key.clone();
                         self.take(&mut current, object).await?;
+                        self.checkpoint((&bucket, &key), objects.is_empty()).await?;
                     }
                 }
                 Step::Damage(damage) if self.options.salvage => {
@@ -137,9 +177,19 @@ impl<'a> Restore<'a> {
         self.finish_jobs().await
     }
 
+    /// Lets the resume file start a checkpoint at the saved object that was taken last.
+    async fn checkpoint(&mut self, last: (&Bucket, &Key), ends_part: bool) -> anyhow::Result<()> {
+        let Some(file) = self.resume_file.as_mut().filter(|it| it.wants_checkpoint(ends_part))
+        else {
+            return Ok(());
+        };
+        file.start_checkpoint(last, self.counts.clone(), self.next_job, self.jobs.len());
+        file.save_checkpoint().await
+    }
+
     async fn finish_jobs(&mut self) -> anyhow::Result<()> {
         while let Some(ended) = self.jobs.join_next().await {
-            self.count(ended?)?;
+            self.count(ended?).await?;
         }
         Ok(())
     }
@@ -153,7 +203,7 @@ impl<'a> Restore<'a> {
         let error =
             match Target::prepare(client, options, metadata, (bucket, saved), progress).await {
                 Ok(target) => {
-                    self.counts.refused_feeds += u64::from(target.lacks_feed);
+                    self.counts.refused_feeds.extend(target.lacks_feed.then(|| bucket.to_string()));
                     return Ok(Current::Prepared(target));
                 }
                 Err(error) => error.context(format!("cannot restore the settings of {bucket}")),
@@ -161,7 +211,7 @@ impl<'a> Restore<'a> {
         // Under other settings, its objects could lose their siblings. The other buckets can go on.
         let Some(SettingsError::Invalid { .. }) = error.downcast_ref() else { return Err(error) };
         progress.note(&format!("{error:#}"));
-        self.counts.refused_buckets += 1;
+        self.counts.refused_buckets.insert(bucket.to_string());
         Ok(Current::Refused)
     }
 
@@ -208,7 +258,7 @@ impl<'a> Restore<'a> {
         while !self.has_room(bytes)
             && let Some(ended) = self.jobs.join_next().await
         {
-            self.count(ended?)?;
+            self.count(ended?).await?;
         }
         let RestoreOptions { missing: keeps_values, dry_run: is_dry_run, .. } = *self.options;
         let (destination, never) = (Arc::clone(&target.destination), target.never);
@@ -217,7 +267,11 @@ impl<'a> Restore<'a> {
             let may_hold = target.present.may_hold(&destination, &key).await;
             may_hold.with_context(|| format!("cannot list the keys of {}", destination.bucket))?
         };
-        let job = Job { destination, key, bytes, reads, keeps_values, is_dry_run };
+        let expires_at = saved.iter().try_fold(WallTime(0), |last, (_, at)| Some(last.max((*at)?)));
+        let number = self.next_job;
+        let job =
+            Job { number, destination, key, bytes, expires_at, reads, keeps_values, is_dry_run };
+        self.next_job += 1;
         self.in_flight_bytes += bytes;
         self.jobs.spawn(async move {
             let change = match typed {
@@ -234,28 +288,34 @@ impl<'a> Restore<'a> {
             && self.in_flight_bytes + bytes <= IN_FLIGHT_BYTES_MAX
     }
 
-    fn count(&mut self, (job, change): (Job, Result<Change, ObjectError>)) -> anyhow::Result<()> {
+    async fn count(
+        &mut self,
+        (job, change): (Job, Result<Change, ObjectError>),
+    ) -> anyhow::Result<()> {
         self.in_flight_bytes -= job.bytes;
-        let name = || name(&job.destination.bucket, &job.key);
-        match change.map_err(|error| error.in_bucket(&job.destination.bucket)) {
-            Ok(Change::Created) => self.counts.created += 1,
-            Ok(Change::Replaced) => self.counts.replaced += 1,
-            Ok(Change::Unchanged) => self.counts.unchanged += 1,
-            Ok(Change::LacksSiblings) => {
-                self.counts.unchanged += 1;
-                self.counts.lacking_siblings += 1;
-                self.progress.problem(&format!("warning: {} has only some saved siblings", name()));
-            }
-            Ok(Change::Expired) => self.counts.expired += 1,
-            // The cluster's limits exclude this object, but the others can be restored.
+        let bucket = &job.destination.bucket;
+        let name = || name(bucket, &job.key);
+        let change = match change.map_err(|error| error.in_bucket(bucket)) {
+            Ok(change) => change,
             Err(error) if error.is_refusal() => {
-                self.counts.refused += 1;
                 self.progress.problem(&format!("{}: {error}", name()));
+                Change::Refused
             }
             Err(error) => return Err(error).context(format!("cannot write {}", name())),
+        };
+        if matches!(change, Change::LacksSiblings) {
+            self.progress.problem(&format!("warning: {} has only some saved siblings", name()));
         }
+        self.counts.add(change);
         self.progress.step();
-        Ok(())
+        let Some(file) = &mut self.resume_file else { return Ok(()) };
+        if let Some(counts) = file.finish_write(job.number) {
+            counts.add(change);
+        }
+        if matches!(change, Change::Created | Change::Replaced | Change::Unchanged) {
+            file.note_restored(bucket, &job.key, job.expires_at);
+        }
+        file.save_checkpoint().await
     }
 }
 

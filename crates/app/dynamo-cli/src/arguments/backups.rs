@@ -140,6 +140,13 @@ pub struct RestoreArguments {
     /// Leaves the cluster's bucket settings unchanged.
     #[arg(long)]
     pub keep_settings: bool,
+    /// Records the progress in this local file. After an interruption, the same command continues
+    /// where it stopped.
+    ///
+    /// The file is created if it is missing, and removed when the restore ends. A file from a restore
+    /// with another backup, cluster or selection is rejected.
+    #[arg(long, value_name = "FILE", value_parser = path(), conflicts_with_all = ["check", "salvage", "dry_run"])]
+    pub resume: Option<PathBuf>,
     /// How many replicas must store each value, instead of the bucket's w.
     #[arg(long, short = 'w', value_parser = clap::value_parser!(u8).range(1..))]
     pub w: Option<u8>,

@@ -69,6 +69,7 @@ fn restore_options(arguments: &RestoreArguments) -> RestoreOptions {
         check_first: arguments.check_first,
         salvage: arguments.salvage,
         keep_settings: arguments.keep_settings,
+        resume: arguments.resume.clone(),
         w: arguments.w,
         concurrency: arguments.concurrency,
         timeout: arguments.timeout,

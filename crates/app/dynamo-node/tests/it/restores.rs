@@ -1,5 +1,7 @@
 //! `dynamo backup` and `dynamo restore` between real clusters of different sizes.
 
+mod resuming;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

@@ -123,6 +123,44 @@ fn each_backup_has_the_newest_entries_and_no_deleted_key_or_bucket() {
     });
 }
 
+/// The remaining objects of a chain, in the order of a restore.
+fn in_restore_order(chain: &Chain) -> anyhow::Result<Vec<(Bucket, SavedObject)>> {
+    let mut all = Vec::new();
+    for (bucket, saved) in &chain.buckets {
+        let mut merge = Merge::new(bucket, saved);
+        while let Some(objects) = merge.next()? {
+            let mut objects = objects?;
+            while let Some(object) = objects.next()? {
+                all.push((bucket.clone(), object));
+            }
+        }
+    }
+    all.sort_by(|(a, _), (b, _)| chain::restore_order(a, b));
+    Ok(all)
+}
+
+#[test]
+fn skipping_through_any_object_leaves_exactly_the_later_ones() {
+    in_both_places(|root| {
+        add(root, &["a s=1 t=1 u=1 v=1 w=1 x=1 y=1", "b x=1 y=1 z=1"]);
+        add(root, &["a s=2 u= w=2 y= z=2", "b! p=2 q=2 r=2"]);
+        let whole = || chain_of(root, 2, Scope::Needed);
+        let all = in_restore_order(&whole()).unwrap();
+        assert_eq!(all.len(), 9);
+        for (index, (bucket, object)) in all.iter().enumerate() {
+            let mut chain = whole();
+            chain.skip_through(bucket, object.key.clone()).unwrap();
+            assert_eq!(in_restore_order(&chain).unwrap(), all[index + 1..]);
+            assert!(index < 8 || chain.objects() == 1, "only the last part is read");
+        }
+
+        let (mut chain, deleted) = (whole(), Key::new("u").unwrap());
+        assert!(chain.skip_through(&bucket("c"), deleted.clone()).is_err());
+        chain.skip_through(&bucket("a"), deleted).unwrap();
+        assert!(in_restore_order(&chain).unwrap_err().to_string().contains("lacks the key"));
+    });
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 

@@ -1,6 +1,6 @@
 //! The file in which `changes` keeps its cursor between runs.
 
-use std::io::{self, ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -32,7 +32,7 @@ impl CursorFile {
     /// Replaces the file durably, unless it holds this cursor already.
     pub(super) fn save(&mut self, cursor: String) -> anyhow::Result<()> {
         if self.cursor() != Some(&cursor) {
-            write(&self.path, &cursor)
+            atomic_file::write(&self.path, &format!("{cursor}\n"))
                 .with_context(|| format!("cannot save the cursor in {}", self.path.display()))?;
             self.cursor = Some(cursor);
         }
@@ -46,10 +46,4 @@ fn read(path: &Path) -> anyhow::Result<String> {
     // Beginning now instead would silently skip the changes since the cursor that was lost.
     ensure!(!cursor.is_empty(), "the file is empty; remove it, and begin again with --all");
     Ok(cursor)
-}
-
-fn write(path: &Path, cursor: &str) -> io::Result<()> {
-    let (mut file, replacement) = atomic_file::create(path)?;
-    file.write_all(format!("{cursor}\n").as_bytes())?;
-    replacement.map_or(Ok(()), atomic_file::Replacement::commit)
 }
