@@ -9,6 +9,7 @@
 //! - [`send_window`]: bounds the bytes that are under way to a peer.
 //! - [`large_writes`]: keeps patches and reads behind a large write of their key.
 //! - [`budget`]: limits this background work while clients wait.
+//! - [`estimate`]: how long a transfer takes within that budget.
 //!
 //! Repair decides what to send and to which node. It neither sends nor stores. The receiving
 //! replica applies protocol rule 4.
@@ -18,6 +19,7 @@ extern crate alloc;
 
 pub mod anti_entropy;
 pub mod budget;
+pub mod estimate;
 pub mod hinted_handoff;
 pub mod large_writes;
 pub mod read_repair;

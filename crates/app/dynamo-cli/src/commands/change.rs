@@ -325,7 +325,7 @@ fn show(plan: &PlanView, view: &ClusterView, resize: Option<&ResizeBody>) -> any
         plan.copies_moved, plan.copies, plan.copies_lower_bound
     ))?;
     output::line(&format!(
-        "  data                about {}, about {time} if nothing else goes on",
+        "  data                about {}, about {time} under load",
         HumanBytes(plan.bytes)
     ))?;
     output::line(&format!(

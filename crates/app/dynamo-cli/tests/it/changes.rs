@@ -29,7 +29,7 @@ fn a_plan_is_shown_and_nothing_is_done() {
             format!("plan {id}"),
             "partitions changed 3 of 8".into(),
             "copies moved 3 of 8, at least 2 in any fair layout".into(),
-            "data about 3.00 MiB, about 1m 15s if nothing else goes on".into(),
+            "data about 3.00 MiB, about 1m 15s under load".into(),
             "zone-safe 7 of 8 partitions, 8 before".into(),
             "out of reach 0 partitions".into(),
             "name id before after received sent".into(),

@@ -68,7 +68,7 @@ pub struct PlanView {
     pub copies: u32,
     /// About how many bytes have to be transferred, judged by the partitions of the answering node.
     pub bytes: u64,
-    /// About how many seconds the transfers take if nothing else goes on.
+    /// About how many seconds the transfers take at the rate that they keep under load.
     pub seconds: u32,
     /// How many partitions have every replica in a zone of its own before the change.
     pub zone_safe_before: u32,

@@ -10,6 +10,7 @@ use alloc::collections::BTreeMap;
 use dynamo_repair::budget::{
     BYTES_PER_UNIT, Budget, BudgetConfig, RepairRates, Waited, Work, part_of,
 };
+use dynamo_repair::estimate;
 use dynamo_types::Instant;
 
 use super::Base;
@@ -110,6 +111,14 @@ impl Base {
     pub(crate) fn next_repair_room(&self, work: Work) -> Instant {
         let capped = self.budget.machine.capped_until(self.now.monotonic);
         capped.unwrap_or_else(|| self.next_background_room(work))
+    }
+
+    /// Estimates how long a node with this node's rates needs to send or receive so many copies.
+    /// Returns 0 if this node has no complete copy from which to estimate their size.
+    pub(crate) fn transfer_seconds(&self, copies: u32) -> u64 {
+        let Some((records, bytes)) = self.replica.copies.size_of_copies(copies) else { return 0 };
+        let units = estimate::units(copies.into(), records, bytes);
+        estimate::seconds(units, bytes, &self.config.background, self.budget.machine.rates())
     }
 
     /// The part of a maximum that the current share allows: at least 1.

@@ -20,10 +20,6 @@ use super::{TransferFacts, Transfers};
 use crate::machines::base::invalid;
 use crate::machines::membership::removed;
 
-/// Roughly what a node fetches in a second while it serves requests. A plan estimates its duration
-/// by it.
-const BYTES_PER_SECOND: u64 = 20 << 20;
-
 /// A change that an operator has asked for, and that has passed all checks.
 pub(crate) struct Commit {
     /// The members after the change, which the node adopts first.
@@ -223,7 +219,7 @@ impl TransferFacts<'_> {
         let can_send =
             |node: NodeId| self.base.is_healthy(node) && !self.membership.is_removed(node);
         let preview = settled.preview(&planned.plan, &planned.before, &planned.after, can_send);
-        let bytes_of = |copies| self.base.replica.copies.bytes_of_copies(copies).unwrap_or(0);
+        let bytes_of = |copies| self.base.replica.copies.size_of_copies(copies).unwrap_or((0, 0)).1;
         let name_of = |node: NodeId| {
             let member = planned.members.get(node);
             member.map(|member| member.details.name.clone()).unwrap_or_default()
@@ -256,7 +252,7 @@ impl TransferFacts<'_> {
             copies_lower_bound: preview.lower_bound,
             copies: preview.copies,
             bytes: bytes_of(moved),
-            seconds: u32::try_from(bytes_of(most).div_ceil(BYTES_PER_SECOND)).unwrap_or(u32::MAX),
+            seconds: u32::try_from(self.base.transfer_seconds(most)).unwrap_or(u32::MAX),
             zone_safe_before: preview.zone_safe_before,
             zone_safe_after: preview.zone_safe_after,
             out_of_reach: u32::try_from(preview.out_of_reach().count()).unwrap_or(u32::MAX),

@@ -52,14 +52,21 @@ impl Copies {
         self.is_own(id).then(|| self.counted(id).0)
     }
 
-    /// The bytes of so many copies, estimated from this node's complete ones. `None` if it has none.
-    pub fn bytes_of_copies(&self, copies: u32) -> Option<u64> {
-        let complete = self.own.iter().filter(|id| self.is_complete(**id));
-        let (count, bytes) = complete.fold((0, 0), |(count, bytes): (u128, u128), id| {
-            (count + 1, bytes + u128::from(self.counted(*id).1))
-        });
-        let bytes = (bytes * u128::from(copies)).checked_div(count)?;
-        Some(u64::try_from(bytes).unwrap_or(u64::MAX))
+    /// The records and bytes of so many copies, estimated from this node's complete ones. `None` if it
+    /// has none.
+    pub fn size_of_copies(&self, copies: u32) -> Option<(u64, u64)> {
+        let (mut count, mut records, mut bytes) = (0, 0, 0);
+        for id in self.own.iter().filter(|id| self.is_complete(**id)) {
+            let size = self.counted(*id);
+            count += 1;
+            records += u128::from(size.0);
+            bytes += u128::from(size.1);
+        }
+        let scaled = |total: u128| {
+            let estimate = (total * u128::from(copies)).checked_div(count)?;
+            Some(u64::try_from(estimate).unwrap_or(u64::MAX))
+        };
+        scaled(records).zip(scaled(bytes))
     }
 }
 
