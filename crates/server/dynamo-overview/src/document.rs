@@ -9,6 +9,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::facts::{Event, Facts, Time};
+use crate::fills::{self, Fill};
 use crate::findings::{Finding, Judge, Level};
 use crate::reach::BUCKET_NAMES_MAX;
 use crate::sites::{self, Site};
@@ -37,6 +38,8 @@ pub struct Overview {
     #[serde(flatten)]
     pub summary: Summary,
     pub sites: Vec<Site>,
+    /// The nodes that are receiving partitions, sorted by name.
+    pub fills: Vec<Fill>,
     pub transfer_seconds_left: Option<u64>,
     pub events: Vec<Event>,
     /// The nodes that may be running behind a cut in the network.
@@ -90,6 +93,8 @@ impl Overview {
         let judge = Judge { facts: &facts, summary: &summary };
         let findings = judge.findings();
         let (lost, _) = judge.without_voters().unwrap_or_default();
+        let awaiting_force: Vec<String> = lost.into_iter().map(String::from).collect();
+        let fills = fills::of(&facts, &awaiting_force);
         Self {
             answered_by: facts.name(facts.own),
             time: facts.time,
@@ -98,10 +103,11 @@ impl Overview {
             pending: pending(&facts, &summary, &findings),
             findings,
             beyond_cut: judge.beyond_cut().iter().map(|member| member.id).collect(),
-            awaiting_force: lost.into_iter().map(String::from).collect(),
+            awaiting_force,
             sites: sites::of(&facts, &summary),
+            transfer_seconds_left: fills::transfer_seconds_left(&facts, &summary.transfers, &fills),
+            fills,
             summary,
-            transfer_seconds_left: facts.transfer_seconds_left,
             events: facts.events.clone(),
             facts,
         }

@@ -33,6 +33,7 @@ pub struct Facts {
     /// Whether the copies in one zone count once towards w.
     pub counts_copies_by_zone: bool,
     pub transfers: Vec<TransferView>,
+    /// Estimated from the rate at which partitions have settled, whatever their sizes.
     pub transfer_seconds_left: Option<u64>,
     pub events: Vec<Event>,
     pub tools: Tools,

@@ -9,6 +9,8 @@ use dynamo_json::measurements::Windows;
 use dynamo_types::PartitionId;
 use serde::{Deserialize, Serialize};
 
+use crate::fills::{CopySizes, Gain};
+
 /// The latency bound of requests that are slower than the histograms' last bucket.
 pub const UNBOUNDED: u64 = u64::MAX;
 
@@ -38,6 +40,10 @@ pub struct Figures {
     pub incomplete_partitions: Backlog,
     /// Which copies are incomplete. Releases before 0.1.2 report only `incomplete_partitions`.
     pub incomplete_copies: Option<PartitionSet>,
+    /// Releases before 0.1.5 do not report the sizes.
+    pub sizes: Option<CopySizes>,
+    /// The recent progress of refills and transfers to the member. `None` if there was none.
+    pub gain: Option<Gain>,
     /// The partitions for which the member has forgotten its promises.
     pub forgotten_promises: PartitionSet,
     /// Partitions that the member has not compared with another replica since their link came up.

@@ -7,7 +7,8 @@
 //!
 //! When an operator looks, the runtime's survey collects the [`figures`] of all members into
 //! [`facts`]. Start with [`Overview::of`], which does the other steps. A new rule is one function in
-//! [`findings`]. [`reach`] works out which requests can succeed.
+//! [`findings`]. [`reach`] works out which requests can succeed, and [`fills`] how far refills and
+//! transfers have progressed.
 //! [`advice`] has the commands that help, and [`words`] writes numbers and lists.
 #![expect(
     missing_docs,
@@ -21,6 +22,7 @@ mod copies;
 mod document;
 pub mod facts;
 pub mod figures;
+pub mod fills;
 pub mod findings;
 pub mod reach;
 mod replication;

@@ -30,6 +30,16 @@ pub fn gigabytes(bytes: u64) -> String {
     decimal(bytes as f64 / 1e9)
 }
 
+/// `0.5 kB`, `12.1 MB`, `1.2 GB`.
+pub fn byte_size(bytes: f64) -> String {
+    let (unit, name) = match bytes {
+        ..1e6 => (1e3, "kB"),
+        1e6..1e9 => (1e6, "MB"),
+        _ => (1e9, "GB"),
+    };
+    format!("{} {name}", decimal(bytes / unit))
+}
+
 /// A share in percent. Rounding never gives 0 or 100.
 pub fn percent(part: u64, all: u64) -> u64 {
     match part {

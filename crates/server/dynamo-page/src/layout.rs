@@ -2,6 +2,7 @@
 
 use dynamo_overview::Overview;
 use dynamo_overview::facts::Event;
+use dynamo_overview::fills::Fill;
 use dynamo_overview::findings::{Finding, Level};
 use dynamo_overview::summary::Totals;
 use dynamo_overview::words::{count, decimal, duration, gigabytes, list, number};
@@ -118,7 +119,7 @@ pub fn cluster(
          placeholder='bucket/key, or a node' autocapitalize=none spellcheck=false>\
          <button>Find</button></form></div></header>\
          <main>{}{}<div class=columns><div><section class=result>{}</section>\
-         <section class=transfers>{}</section><section class=sites>{}</section>\
+         <section class=transfers>{}{}</section><section class=sites>{}</section>\
          {}{}</div>{}{}</div></main>{}",
         overview.answered_by,
         time(overview.time),
@@ -127,6 +128,7 @@ pub fn cluster(
         top,
         all(result),
         transfers(overview),
+        fills(&overview.fills),
         sites::table(&overview.sites),
         nodes::section(overview),
         buckets::section(buckets),
@@ -294,6 +296,14 @@ fn transfers(overview: &Overview) -> Html {
     let section =
         html!("<h2>{} in transfer{}</h2><ul>{}</ul>", left, all(estimate), all(lines.chain(more)));
     all((!transfers.is_empty()).then_some(section))
+}
+
+fn fills(fills: &[Fill]) -> Html {
+    let lines = fills.iter().take(TRANSFERS_MAX).map(|fill| html!("<li>{}</li>", fill.text));
+    let more = fills.len().saturating_sub(TRANSFERS_MAX) as u64;
+    let more = (more > 0).then(|| html!("<li>and {}</li>", count(more, "more node")));
+    let section = html!("<h2>Progress</h2><ul>{}</ul>", all(lines.chain(more)));
+    all((!fills.is_empty()).then_some(section))
 }
 
 fn events(events: &[Event]) -> Html {

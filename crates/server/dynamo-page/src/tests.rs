@@ -3,6 +3,7 @@
 use dynamo_messages::{Explanation, ReplicaState, ReplicaView, SiblingView};
 use dynamo_overview::Overview;
 use dynamo_overview::facts::Facts;
+use dynamo_overview::fills::{CopySizes, Size};
 use dynamo_overview::testing::{cluster, kill};
 use dynamo_types::{ActorId, Bucket, Key, NodeId, ObjectName, PartitionId, RequestId, WallTime};
 use dynamo_versioning::Dot;
@@ -80,6 +81,17 @@ fn of_300_nodes_only_those_in_trouble_have_an_open_row() {
         assert_eq!(closed.matches("scope=row").count(), 300);
         assert!(page.contains(&format!("Each circle is {circle}. Each mark shows the worst of 2")));
     }
+}
+
+#[test]
+fn a_refill_shows_its_progress() {
+    assert!(!page(cluster(3, 8), "", &Search::Nothing).contains("Progress"));
+    let mut facts = cluster(3, 8);
+    let [complete, incomplete] =
+        [1_000_000, 0].map(|records| Size { copies: 4, records, bytes: 0 });
+    facts.members[2].figures.as_mut().unwrap().sizes = Some(CopySizes { complete, incomplete });
+    let page = page(facts, "", &Search::Nothing);
+    assert!(page.contains("<li>node-3 has 50 % of its data; no data is arriving</li>"), "{page}");
 }
 
 #[test]

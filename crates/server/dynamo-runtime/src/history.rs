@@ -7,6 +7,7 @@ use std::time::Duration;
 use dynamo_membership::{Liveness, MemberStatus};
 use dynamo_overview::facts::{Event, Time};
 use dynamo_overview::figures::{Backlog, Figures, Traffic};
+use dynamo_overview::fills::{GainMeter, STALLED_AFTER};
 use dynamo_protocol::Node;
 use dynamo_types::{Instant, NodeId, Now};
 
@@ -24,6 +25,7 @@ pub(crate) struct History {
     members: BTreeMap<NodeId, Seen>,
     incomplete: Progress,
     unsettled: Progress,
+    gains: GainMeter,
     /// Records that anti-entropy had sent or stored at the last observation.
     records_exchanged: u64,
     /// The newest first.
@@ -40,6 +42,7 @@ impl History {
 
     /// Notes what has changed. `totals` counts all requests since the start.
     pub(crate) fn observe(&mut self, now: Now, own: NodeId, node: &Node, totals: Traffic) {
+        let is_sample_due = now.monotonic >= self.due();
         self.requests.observe(now.monotonic, totals);
         self.observe_members(now, own, node);
 
@@ -55,6 +58,11 @@ impl History {
         }
         self.unsettled.observe(now.monotonic, unsettled, is_busy);
         self.incomplete.observe(now.monotonic, node.incomplete_partitions() as u64, is_busy);
+        if self.incomplete.count == 0 && unsettled == 0 {
+            self.gains = GainMeter::default();
+        } else if is_sample_due {
+            self.gains.observe(now.monotonic, crate::copy_sizes::of(node), counters.pieces_stored);
+        }
     }
 
     /// The figures as of the last observation, without those of the disk and the settings.
@@ -62,6 +70,7 @@ impl History {
         let mut figures = Figures {
             incomplete_partitions: self.incomplete.backlog(now),
             unsettled_partitions: self.unsettled.backlog(now),
+            gain: self.gains.gain(),
             ..self.requests.figures()
         };
         for (id, seen) in &self.members {
@@ -207,8 +216,12 @@ impl Progress {
         self.count = count;
     }
 
-    /// An estimate from the pace since the peak. `None` before any progress, and at the end.
+    /// An estimate from the pace since the peak. `None` before any progress, during a stall, and at
+    /// the end.
     fn seconds_left(&self, now: Instant) -> Option<u64> {
+        if now.saturating_since(self.at) >= STALLED_AFTER {
+            return None;
+        }
         let (since, peak) = self.peak;
         let seconds = now.saturating_since(since).as_secs();
         (seconds * self.count).checked_div(peak - self.count).filter(|left| *left > 0)
@@ -288,6 +301,14 @@ mod tests {
             progress.observe(second(at), count, false);
             assert_eq!(progress.seconds_left(second(at)), left, "at {at}");
         }
+    }
+
+    #[test]
+    fn stalled_work_has_no_time_left() {
+        let mut progress = Progress::default();
+        progress.observe(second(0), 100, false);
+        progress.observe(second(1), 50, false);
+        assert_eq!([10, 11].map(|at| progress.seconds_left(second(at))), [Some(10), None]);
     }
 
     #[test]

@@ -19,6 +19,7 @@
 mod clock_warning;
 mod collections;
 mod copies;
+mod copy_sizes;
 pub mod database;
 mod disk_watch;
 mod effect_executor;

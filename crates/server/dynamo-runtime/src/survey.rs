@@ -228,6 +228,7 @@ impl Survey {
             puts_stored: shell.node.counters().puts_stored,
             linearizable_requests: shell.node.counters().linearizable_requests,
             incomplete_copies: Some(shell.node.incomplete_copies().collect()),
+            sizes: Some(crate::copy_sizes::of(shell.node)),
             forgotten_promises: shell.node.forgotten_promises().collect(),
             restarting_transfers: shell.node.restarting_transfers() as u64,
             uncompared_partitions: shell.node.uncompared_partitions() as u64,

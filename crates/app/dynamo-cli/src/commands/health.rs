@@ -29,6 +29,14 @@ struct Overview {
     /// Releases before 0.1.2 leave it out.
     #[serde(default)]
     slas: Vec<SlaStatus>,
+    /// Releases before 0.1.5 leave it out.
+    #[serde(default)]
+    fills: Vec<Fill>,
+}
+
+#[derive(Deserialize)]
+struct Fill {
+    text: String,
 }
 
 #[derive(Deserialize)]
@@ -61,6 +69,11 @@ pub(super) async fn health(client: &Client, arguments: &JsonArguments) -> anyhow
     } else {
         for finding in &overview.findings {
             output::line(&finding.line(finding.commands.first()))?;
+        }
+    }
+    if !arguments.json {
+        for Fill { text } in &overview.fills {
+            output::line(&output::harmless(format!("progress: {text}")))?;
         }
     }
     if !arguments.json && !overview.slas.is_empty() {

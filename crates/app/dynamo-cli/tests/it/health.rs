@@ -32,6 +32,18 @@ fn health_prints_a_line_for_each_finding_and_exits_with_the_level() {
 }
 
 #[test]
+fn health_prints_the_progress_of_each_fill() {
+    let (store, mut filling) = (FakeStore::start(1), overview("ok", &[], 0));
+    filling["fills"] = json!([{"text": "a has\n5 %"}, {"text": "b has 7 %"}]);
+    store.give_overviews(&[filling]);
+    let health = store.must(&["cluster", "health"]);
+    assert_eq!(
+        text(&health.stdout),
+        "ok: A\\nB. Why.\nprogress: a has\\n5 %\nprogress: b has 7 %\n"
+    );
+}
+
+#[test]
 fn wait_ignores_an_overview_from_before_its_start() {
     let store = FakeStore::start(1);
     let restarting = overview("look", &["node-2 is not up"], 0);

@@ -66,6 +66,24 @@ fn wiped_node_same_id_starts_incomplete_and_is_filled_again() {
 }
 
 #[test]
+fn the_overview_says_that_a_refill_waits_for_a_dead_member_until_it_returns() {
+    let mut cluster = killed();
+    cluster.kill(3);
+    std::fs::remove_dir_all(cluster.path("node-1/data")).unwrap();
+    cluster.run(1);
+    let fills = |cluster: &Cluster| get(cluster.http(2), "/v1/overview").json()["fills"].take();
+    until("the refill waits for node 3", || {
+        let fill = &fills(&cluster)[0];
+        fill["node"] == "node-1"
+            && fill["state"] == "waiting"
+            && fill["waits_for"] == serde_json::json!(["node-3"])
+            && fill["seconds_left"].is_null()
+    });
+    cluster.run(3);
+    until("the refill ends", || fills(&cluster) == serde_json::json!([]));
+}
+
+#[test]
 fn a_node_that_lost_its_marker_too_hides_no_put_and_settles_only_once_it_is_refilled() {
     let mut cluster = Cluster::start(3);
     cluster.kill(3);

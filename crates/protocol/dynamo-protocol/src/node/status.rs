@@ -329,6 +329,13 @@ impl Node {
         self.base.replica.copies.incomplete_count() + forgotten.count()
     }
 
+    /// The partitions that this node holds or is receiving, each with whether its copy counts in reads.
+    pub fn own_copies(&self) -> impl Iterator<Item = (PartitionId, bool)> + '_ {
+        let copies = &self.base.replica.copies;
+        let counts = |id| copies.is_complete(id) && self.registers.remembers_promises(id);
+        self.registers.involving(self.base.here).map(move |id| (id, counts(id)))
+    }
+
     /// The partitions in which this node has a part and an incomplete copy. It answers no reads of
     /// them.
     pub fn incomplete_copies(&self) -> impl Iterator<Item = PartitionId> + '_ {
