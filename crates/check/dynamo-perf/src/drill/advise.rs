@@ -19,7 +19,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::machine::Stalls;
-use super::numbers::{number, positive, rate_or};
+use super::numbers::{SiteLoad, rate_or};
 use super::{Drill, FIRST, PATIENCE, Stage, say};
 use crate::console::table;
 use visits::Seen;
@@ -44,15 +44,8 @@ pub(super) struct Options {
     /// Play only this cluster.
     #[arg(long)]
     cluster: Option<Shape>,
-    /// The round trip between sites.
-    #[arg(long, default_value = "40ms", value_parser = humantime::parse_duration)]
-    round_trip: Duration,
-    /// Requests per second in each bucket [default: 90].
-    #[arg(long, value_parser = number)]
-    rate: Option<f64>,
-    /// Seconds of the measurement [default: 70].
-    #[arg(long, value_parser = positive)]
-    window: Option<f64>,
+    #[command(flatten)]
+    load: SiteLoad,
 }
 
 /// A cluster on which the drill runs. Clients ask all of its nodes.
@@ -139,7 +132,7 @@ pub(super) async fn run(stage: &Stage<'_>, options: &Options) -> Result<u32> {
     let only = options.cluster.or(stage.options.small.then_some(Shape::OneSite));
     let mut unmet = 0;
     for shape in Shape::ALL.into_iter().filter(|shape| only.is_none_or(|only| only == *shape)) {
-        let cluster = shape.create(stage, options.round_trip).await?;
+        let cluster = shape.create(stage, options.load.round_trip).await?;
         unmet += stage.play_on(cluster, async |drill| play(drill, options, shape).await).await?;
     }
     Ok(unmet)
@@ -168,8 +161,9 @@ async fn play(drill: &mut Drill<'_>, options: &Options, shape: Shape) -> Result<
             json!({ "r": r, "w": w, "quorum": quorum, "durability": durability, "sla": sla });
         buckets.push(create_bucket(drill, &choice.name(), settings).await?);
     }
-    let rate = rate_or(options.rate, drill.options.sized(90.0, 45.0));
-    let window = Duration::from_secs_f64(options.window.unwrap_or(drill.options.sized(70.0, 8.0)));
+    let rate = rate_or(options.load.rate, drill.options.sized(90.0, 45.0));
+    let window =
+        Duration::from_secs_f64(options.load.window.unwrap_or(drill.options.sized(70.0, 8.0)));
     say!("{}: {} buckets get {rate} requests a second each", shape.name(), buckets.len());
     let load = Box::pin(visits::run(drill, &buckets, rate, window));
     let (seen, stalls) = Stalls::during(drill.directory, load).await?;

@@ -1,5 +1,7 @@
 //! Parses the numbers of the drills' options, and declares the options that set a load's rate.
 
+use std::time::Duration;
+
 /// How hard to load a cluster whose highest throughput the drill has measured.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(super) struct Pace {
@@ -16,6 +18,20 @@ impl Pace {
     pub(super) fn rate(self, highest: f64) -> f64 {
         rate_or(self.rate, highest * self.load)
     }
+}
+
+/// The network and the load of the drills that span sites.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(super) struct SiteLoad {
+    /// The round trip between sites.
+    #[arg(long, default_value = "40ms", value_parser = humantime::parse_duration)]
+    pub(super) round_trip: Duration,
+    /// Requests per second [default: 100 in each site for sites; 90 in each bucket for advise].
+    #[arg(long, value_parser = number)]
+    pub(super) rate: Option<f64>,
+    /// Seconds of one measurement [default: 10 for sites; 70 for advise].
+    #[arg(long, value_parser = positive)]
+    pub(super) window: Option<f64>,
 }
 
 /// The value of a `--rate`, where zero also stands for the default. It is at least 1.

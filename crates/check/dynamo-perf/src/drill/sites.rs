@@ -22,7 +22,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::machine::Stalls;
-use super::numbers::{number, positive, rate_or};
+use super::numbers::{SiteLoad, rate_or};
 use super::{Drill, FIRST, Stage, blind, each, object, say};
 use shoppers::{Carts, Request, Shoppers, Tally};
 
@@ -46,15 +46,8 @@ pub(super) struct Options {
     /// Play only the layout with this many sites.
     #[arg(long, value_parser = clap::value_parser!(u8).range(2..=3))]
     sites: Option<u8>,
-    /// The round trip between sites.
-    #[arg(long, default_value = "40ms", value_parser = humantime::parse_duration)]
-    round_trip: Duration,
-    /// Requests per second in each site [default: 100].
-    #[arg(long, value_parser = number)]
-    rate: Option<f64>,
-    /// Seconds of one measurement [default: 10].
-    #[arg(long, value_parser = positive)]
-    window: Option<f64>,
+    #[command(flatten)]
+    load: SiteLoad,
     /// How long a site is cut off [default: 2min].
     #[arg(long, value_parser = humantime::parse_duration)]
     cut: Option<Duration>,
@@ -117,7 +110,7 @@ impl<'a> Layout<'a> {
         let cluster =
             Cluster::create_in_sites(&stage.program, &directory, shape, partitions).await?;
         let of_nodes = (0..=2 * sites).map(|node| u32::from(node % sites)).collect();
-        let network = Sites { of_nodes, round_trip: options.round_trip, cut: BTreeSet::new() };
+        let network = Sites { of_nodes, round_trip: options.load.round_trip, cut: BTreeSet::new() };
         network.apply(&cluster.proxy());
         let (drill, carts) =
             (Drill::start(stage, cluster).await?, Carts::new(stage.options.keys()));
@@ -189,7 +182,7 @@ impl<'a> Layout<'a> {
 
     /// Lets the shoppers of all sites change carts in these buckets.
     async fn shop(&self, buckets: &[&'static str], time: Duration) -> Result<Tally> {
-        let rate = rate_or(self.options.rate, self.drill.options.sized(100.0, 30.0));
+        let rate = rate_or(self.options.load.rate, self.drill.options.sized(100.0, 30.0));
         Shoppers { drill: &self.drill, carts: &self.carts, sites: self.sites }
             .shop(buckets, rate, time)
             .await
@@ -197,7 +190,7 @@ impl<'a> Layout<'a> {
 
     /// Shops in one bucket for a window, and watches the machine and the nodes' counters meanwhile.
     async fn measure(&self, bucket: &'static str) -> Result<(Tally, Stalls)> {
-        let window = self.options.window.unwrap_or(self.drill.options.sized(10.0, 1.0));
+        let window = self.options.load.window.unwrap_or(self.drill.options.sized(10.0, 1.0));
         let (buckets, before) = ([bucket], self.detours().await?);
         let shop = Box::pin(self.shop(&buckets, Duration::from_secs_f64(window)));
         let (tally, stalls) = Stalls::during(self.drill.directory, shop).await?;
