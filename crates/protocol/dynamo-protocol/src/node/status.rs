@@ -475,6 +475,13 @@ impl Node {
         self.base.replica.copies.counted(partition)
     }
 
+    /// The number of intervals in the dot clocks of this node's copies, and in their horizons. The size
+    /// of checkpoints and of the messages that open anti-entropy sessions grows with both.
+    #[must_use]
+    pub fn clock_intervals(&self) -> (usize, usize) {
+        self.base.replica.copies.clock_intervals()
+    }
+
     /// What anti-entropy has done since this process started.
     #[must_use]
     pub fn anti_entropy(&self) -> AntiEntropyCounters {

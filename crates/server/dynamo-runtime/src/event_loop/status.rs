@@ -28,6 +28,7 @@ pub(super) fn collect(
     for (id, _) in node.members().iter().filter(current) {
         *members_by_liveness.entry(node.liveness(id).name()).or_default() += 1;
     }
+    let (dot_clock_intervals, horizon_intervals) = node.clock_intervals();
     NodeStatus {
         counters,
         thread_cpu: dynamo_service::metrics::thread_cpu(),
@@ -51,6 +52,8 @@ pub(super) fn collect(
         hint_bytes: node.hint_bytes(),
         incomplete_partitions: node.incomplete_partitions(),
         deleted_records: node.dead_records(),
+        dot_clock_intervals,
+        horizon_intervals,
         settled_age_seconds: node.settled_age().as_secs(),
         unsettled_partitions: node.unsettled_partitions(),
         leftover_partitions: node.leftover_partitions(),

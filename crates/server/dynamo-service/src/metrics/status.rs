@@ -51,6 +51,10 @@ node_status! {
         incomplete_partitions: usize,
         /// Deleted records that this node keeps until every replica has stored the delete.
         deleted_records: usize,
+        /// Intervals in the dot clocks of this node's partitions.
+        dot_clock_intervals: usize,
+        /// Intervals in the horizons, which list the garbage-collected versions of each partition.
+        horizon_intervals: usize,
         /// Age of the oldest settled point. What has expired in this time stays on disk.
         settled_age_seconds: u64,
         /// Partitions in transfer, or not where the committed layout wants them.

@@ -52,6 +52,14 @@ impl Copies {
         self.is_own(id).then(|| self.counted(id).0)
     }
 
+    /// The number of intervals in the dot clocks of this node's copies, and in their horizons.
+    pub fn clock_intervals(&self) -> (usize, usize) {
+        let clocks = self.own.iter().filter_map(|id| self.partitions.get(*id)).map(|it| &it.clock);
+        clocks.fold((0, 0), |(dots, horizon), clock| {
+            (dots + clock.dots.interval_count(), horizon + clock.horizon.interval_count())
+        })
+    }
+
     /// The records and bytes of so many copies, estimated from this node's complete ones. `None` if it
     /// has none.
     pub fn size_of_copies(&self, copies: u32) -> Option<(u64, u64)> {
