@@ -9,9 +9,9 @@ use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::Workspace;
 
 /// All drills. The full tier runs each of them with `--small`.
-pub(crate) const DRILLS: [&str; 10] = [
+pub(crate) const DRILLS: [&str; 11] = [
     "two-down", "wiped", "deletes", "elastic", "grow", "latency", "clocks", "sites", "advise",
-    "feed",
+    "feed", "dense",
 ];
 
 const FAKETIME: Need = Need {

@@ -8,6 +8,7 @@
 mod advise;
 mod clocks;
 mod command;
+mod dense;
 mod elastic;
 mod feed;
 mod machine;
@@ -88,6 +89,7 @@ pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
         Kind::Grow(own) => stage.play_transfers(&own.script(options)).await,
         Kind::Latency(own) => stage.play_transfers(&own.script(options)).await,
         Kind::Feed => stage.play(feed::NODES, async |it| Box::pin(feed::run(it)).await).await,
+        Kind::Dense(own) => stage.play(dense::NODES, async |it| dense::run(it, own).await).await,
         Kind::Sites(own) => sites::run(&stage, own).await,
         Kind::Advise(own) => advise::run(&stage, own).await,
     }?;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{advise, elastic, sites, transfers};
+use super::{advise, dense, elastic, sites, transfers};
 
 /// Which drill to run, and at which size.
 #[derive(Debug, Clone, clap::Args)]
@@ -17,7 +17,8 @@ pub struct DrillOptions {
     /// How many keys; 0 stands for the drill's own default.
     #[arg(long, global = true, default_value_t = 0)]
     keys: usize,
-    /// Partitions of the ring, a power of two [default: 1024; 128 for elastic, latency and clocks].
+    /// Partitions of the ring, a power of two [default: 1024; 128 for elastic, latency and clocks; 2 for
+    /// dense].
     #[arg(long, global = true)]
     partitions: Option<u32>,
     /// Run `dynamo-node` and `dynamo` from this directory instead of building them.
@@ -53,6 +54,8 @@ pub(super) enum Kind {
     Advise(advise::Options),
     /// The delay and the costs of a feed, and a full and an incremental backup (1,000,000 keys).
     Feed,
+    /// Partitions of 500 MB get overwrites, deletes, a restart and a refill (1,000,000 keys).
+    Dense(dense::Options),
 }
 
 impl DrillOptions {
@@ -62,8 +65,9 @@ impl DrillOptions {
     }
 
     pub(super) fn keys(&self) -> usize {
-        match self.drill {
+        match &self.drill {
             _ if self.keys > 0 => self.keys,
+            Kind::Dense(own) => own.keys(self),
             Kind::Clocks => self.sized(25, 5),
             Kind::Sites(_) => self.sized(1_000, 32),
             Kind::Advise(_) => 1_000,
@@ -76,8 +80,11 @@ impl DrillOptions {
     }
 
     pub(super) fn partitions(&self) -> u32 {
-        let has_few = matches!(self.drill, Kind::Elastic(_) | Kind::Latency(_) | Kind::Clocks);
-        self.partitions.unwrap_or(self.sized(if has_few { 128 } else { 1024 }, 16))
+        self.partitions.unwrap_or(match self.drill {
+            Kind::Dense(_) => 2,
+            Kind::Elastic(_) | Kind::Latency(_) | Kind::Clocks => self.sized(128, 16),
+            _ => self.sized(1024, 16),
+        })
     }
 }
 
@@ -109,6 +116,14 @@ mod tests {
         assert_eq!(sizes("latency"), (100_000, 128, 1024, 6.0, 2.0));
         assert_eq!(sizes("--keys 9 grow --partitions 8 --window 0.5"), (9, 8, 400, 0.5, 1.5));
         assert_eq!(sizes("--small grow --window 2"), (200, 16, 400, 2.0, 1.5));
+    }
+
+    #[test]
+    fn the_keys_of_dense_follow_from_the_size_of_its_partitions() {
+        let keys = |line| parse(line).unwrap().keys();
+        assert_eq!(keys("dense"), 1_000_000);
+        assert_eq!(keys("dense --partitions 4 --megabytes 10 --size 100"), 400_000);
+        assert_eq!([keys("dense --small"), keys("dense --keys 700")], [500, 700]);
     }
 
     #[test]
