@@ -206,6 +206,8 @@ pub struct SeedOptions {
     pub long_work_time: Option<Duration>,
     /// If set, messages with this many bytes of values already take the lane for large messages.
     pub large_message_bytes: Option<usize>,
+    /// Each node's memory for the keys of recent writes. In some seeds the lists overflow, or there are none.
+    pub recent_writes_bytes: usize,
     /// Whether the declared buckets have an SLA, so that the nodes sample their requests.
     pub has_slas: bool,
     /// Set if the clients' requests pass through admission.
@@ -309,6 +311,12 @@ impl SeedOptions {
             collection_cache_bytes: *Stream::new(seed, "collections").pick(&COLLECTION_CACHE_BYTES),
             long_work_time: *Stream::new(seed, "long work").pick(&LONG_WORK_TIMES),
             large_message_bytes: large_message_bytes(seed),
+            recent_writes_bytes: *Stream::new(seed, "recent writes").pick(&[
+                1 << 20,
+                1 << 20,
+                400,
+                0,
+            ]),
             has_slas: false,
             admission: None,
             background: draw_background(seed),

@@ -341,7 +341,8 @@ impl Budget {
         self.share != before
     }
 
-    /// Raises the share to [`TRANSFER_SHARE_MIN`], because requests may fail until the work is done.
+    /// Raises the share to [`TRANSFER_SHARE_MIN`] for all kinds of work. The node itself does not need this,
+    /// because refills count as [`Work::Transfer`].
     pub fn hurry(&mut self, now: Instant) {
         self.fill(now);
         self.share = self.share.max(TRANSFER_SHARE_MIN);

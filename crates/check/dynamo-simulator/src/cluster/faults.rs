@@ -377,9 +377,7 @@ impl Cluster {
             self.options.long_work_time.map(|_| super::long_work::settings(is_linearizable));
         options.interpreter = Some(Arc::new(ToyInterpreter));
         options.trace_types = true;
-        // Some nodes remember no recent writes, and some so few that their lists overflow.
-        options.recent_writes_bytes =
-            Some([1 << 20, 1 << 20, 400, 0][(self.options.seed % 4) as usize]);
+        options.recent_writes_bytes = Some(self.options.recent_writes_bytes);
         options.large_message_bytes = self.options.large_message_bytes.and_then(NonZeroUsize::new);
         options
     }

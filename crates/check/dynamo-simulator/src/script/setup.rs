@@ -208,6 +208,7 @@ pub(crate) fn calm(nodes: u8) -> SeedOptions {
         has_slas: false,
         admission: None,
         large_message_bytes: None,
+        recent_writes_bytes: 1 << 20,
         background: BudgetConfig::default(),
         tree_depth: 1,
         network: NetworkKnobs {

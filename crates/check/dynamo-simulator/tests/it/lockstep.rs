@@ -5,6 +5,7 @@ mod bucket_removals;
 mod buckets;
 mod buffered;
 mod cart;
+mod catching_up;
 mod clock_histories;
 mod collection;
 mod divergence;

@@ -290,11 +290,13 @@ impl AntiEntropy<'_> {
                     self.base.replica.exchanged(partition, with, &clock, from_incomplete, losses);
                 }
                 AntiEntropyEffect::Met { partition, with, incomplete, known } => {
-                    // Only the openings of transfers and refills wait for the budget. The debt for a thousand others would
+                    // Only the openings of transfers wait for the budget. The debt for a thousand others would
                     // hold back the reads of the last sessions until those time out.
                     let is_refill = incomplete || !self.base.replica.copies.is_complete(partition);
                     let work = work_for(self.registers, partition, is_refill);
-                    if work == Work::Transfer || self.base.has_background_room(work) {
+                    if self.registers.is_in_transfer(partition)
+                        || self.base.has_background_room(work)
+                    {
                         self.base.spend(work, SESSION_UNITS);
                     }
                     self.reports().exchange_began(partition, with, incomplete, &known);
@@ -514,8 +516,8 @@ impl AntiEntropy<'_> {
     }
 }
 
-/// The allowance that pays for a session. A change of the partition's configuration ends all sessions, so
-/// the reads and stores of one session wait in one queue and stay in order.
+/// The allowance that pays for a session. It changes only when a disk refuses a record, after which the
+/// session cannot complete. So the reads and stores of a complete exchange stay in order.
 fn work_for(registers: &Registers, partition: PartitionId, is_refill: bool) -> Work {
     if is_refill || registers.is_in_transfer(partition) { Work::Transfer } else { Work::Exchange }
 }

@@ -9,7 +9,6 @@ mod sweep;
 use core::time::Duration;
 
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
-use dynamo_repair::budget::Work;
 use dynamo_replica::{PAGE_BYTES, PAGE_ROWS};
 use dynamo_types::Instant;
 
@@ -91,7 +90,7 @@ impl Upkeep<'_> {
         self.sweep_if_due();
         let now = self.base.now.monotonic;
         let is_due = now >= self.state.scrub_at || self.base.replica.copies.scrub_is_urgent();
-        if is_due && self.base.has_background_room(Work::Upkeep) {
+        if is_due && self.base.has_background_room(self.base.replica.copies.scrub_work()) {
             self.state.scrub_at = now + self.base.config.timing.scrub_interval;
             self.scrub();
         }
@@ -123,8 +122,9 @@ impl Upkeep<'_> {
             // Regular pages are too rare to delay a client, so only urgent ones are charged to the
             // budget.
             let units = u32::try_from(rows.len() as u64 / ROWS_PER_UNIT).unwrap_or(u32::MAX);
-            self.base.spend(Work::Upkeep, units);
-            if self.base.has_background_room(Work::Upkeep) {
+            let work = self.base.replica.copies.scrub_work();
+            self.base.spend(work, units);
+            if self.base.has_background_room(work) {
                 self.scrub();
             }
         }

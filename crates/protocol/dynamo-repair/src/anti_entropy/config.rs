@@ -24,8 +24,8 @@ pub struct AntiEntropyConfig {
     pub retry: Duration,
     /// Sessions that this node runs at once as the initiator. It answers twice as many. A session
     /// takes a copy of the partition's tree (mostly 4 KiB, at most 1.1 MiB), two dot clocks, and at
-    /// most 2 MiB for differences that are not settled yet. Repairs count separately from
-    /// transfers and refills.
+    /// most 2 MiB for differences that are not settled yet. Repairs, refills and transfers count
+    /// separately.
     pub sessions_max: usize,
     /// Leaves that the initiator reads or compares at once. Several sessions share this number.
     /// Each leaf takes some 130 KiB on either side; more leaves hide more round trips.

@@ -47,8 +47,7 @@ pub struct AntiEntropy {
     preferred_sources: BTreeSet<NodeId>,
     /// The peers that know the catch-up phase.
     catch_up_peers: BTreeSet<NodeId>,
-    /// For repairs, and again for transfers and refills, at most `sessions_max` as the initiator, and twice
-    /// as many as the responder.
+    /// For each cause, at most `sessions_max` as the initiator, and twice as many as the responder.
     sessions: BTreeMap<SessionKey, Session>,
     /// Reads under way: one for each leaf and record that the sessions read.
     reads: BTreeMap<ReadId, (SessionKey, ReadPurpose)>,
@@ -226,13 +225,15 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether this read or store belongs to a session with an incomplete copy. The answer is the same for
-    /// all reads and stores of a session.
+    /// Whether this read or store belongs to a session with an incomplete copy, in which no disk has
+    /// refused a record. A refill of a full disk repeats for ever, so it deserves no priority.
     #[must_use]
     pub fn is_for_refill(&self, effect: &AntiEntropyEffect) -> bool {
         let session = self.session_of(effect).and_then(|key| self.sessions.get(&key));
-        session
-            .is_some_and(|it| it.exchange.is_incomplete_here() || it.exchange.is_other_incomplete())
+        session.is_some_and(|Session { exchange, .. }| {
+            (exchange.is_incomplete_here() || exchange.is_other_incomplete())
+                && !exchange.was_refused()
+        })
     }
 
     /// Whether a session still waits for the result of this read.

@@ -17,8 +17,7 @@ pub(super) struct Peers {
     due: BTreeSet<(Cause, Instant, NodeId, PartitionId)>,
 }
 
-/// Why a session runs. Each cause has its own queue. Refills and transfers share one limit of sessions,
-/// and repairs have another.
+/// Why a session runs. Each cause has its own queue and its own limit of sessions.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     /// A change of the replica set waits for the session.
@@ -31,11 +30,7 @@ pub(super) enum Cause {
 }
 
 impl Cause {
-    pub(super) const ALL: [Self; 3] = [Self::Refill, Self::Transfer, Self::Repair];
-
-    pub(super) fn shares_limit_with(self, other: Self) -> bool {
-        (self == Self::Repair) == (other == Self::Repair)
-    }
+    pub(super) const ALL: [Self; 3] = [Self::Transfer, Self::Refill, Self::Repair];
 }
 
 /// One peer.

@@ -44,6 +44,8 @@ pub(super) struct Session {
     pub(super) losses: u64,
     /// When its snapshot was taken. A complete exchange verifies the partition as of this time.
     pub(super) began: Instant,
+    /// When it last sent records, or began.
+    pub(super) sent_at: Instant,
     /// Our clock in the snapshot; `None` if the copy is incomplete.
     ours: Option<Arc<DotClock>>,
     /// The other side's clock, empty if its copy is incomplete. `None` until it takes part.
@@ -187,6 +189,7 @@ impl Session {
             partition: mine.partition,
             losses: mine.losses,
             began: now,
+            sent_at: now,
             exchange: Exchange::new(mine.clock.is_none(), mine.sides),
             ours: mine.clock.clone(),
             theirs: None,
@@ -292,7 +295,7 @@ impl Session {
         self.advance(now);
     }
 
-    /// Keeps both sides from timing out while this node's budget delays the session's reads or stores.
+    /// Keeps both sides from timing out while this node delays the session on purpose.
     pub(super) fn keep_alive(&mut self, now: Instant) {
         if !self.is_over {
             self.heard = now;
@@ -306,6 +309,9 @@ impl Session {
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         if self.is_over {
             return;
+        }
+        if self.keep_alive_at().is_some_and(|at| now >= at) {
+            self.keep_alive(now);
         }
         if self.deadline().is_some_and(|deadline| now >= deadline) {
             return self.abort();
@@ -327,7 +333,7 @@ impl Session {
             Role::Initiator(initiator) => initiator.poll_timeout(),
             Role::Responder(_) => None,
         };
-        let timeouts = [self.deadline(), pause, self.catch_up.poll_timeout()];
+        let timeouts = [self.deadline(), self.keep_alive_at(), pause, self.catch_up.poll_timeout()];
         timeouts.into_iter().flatten().min().filter(|_| !self.is_over)
     }
 
@@ -401,6 +407,13 @@ impl Session {
             Role::Initiator(initiator) => initiator.outcome(),
             Role::Responder(responder) => responder.outcome(),
         }
+    }
+
+    /// When the session gives a sign of life, if it only waits for other sessions to free the lane. With
+    /// records of its own in flight, it waits for the other side and must be able to time out.
+    fn keep_alive_at(&self) -> Option<Instant> {
+        let waits = self.exchange.waits_for_room() && self.exchange.bytes_in_flight() == 0;
+        waits.then(|| self.heard + self.config.patience / 4)
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -7,9 +7,9 @@ use dynamo_repair::budget::Work;
 
 use super::pages::PageRead;
 
-/// At most 192 sessions run concurrently. Each of them reads 16 records and a few leaves at a time, and
+/// At most 288 sessions run concurrently. Each of them reads 16 records and a few leaves at a time, and
 /// stores up to 256 KiB of received records, which are 3,000 at most.
-const TASKS_MAX: usize = 600_000;
+const TASKS_MAX: usize = 900_000;
 /// A queue is searched for tasks of ended sessions only from this length on.
 const TASKS_MANY: usize = 4_096;
 

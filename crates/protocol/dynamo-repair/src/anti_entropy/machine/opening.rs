@@ -207,8 +207,7 @@ impl AntiEntropy {
     }
 
     fn sessions_for(&self, cause: Cause) -> impl Iterator<Item = &SessionKey> {
-        let sessions = self.sessions.iter();
-        sessions.filter(move |(_, it)| it.cause.shares_limit_with(cause)).map(|(key, _)| key)
+        self.sessions.iter().filter(move |(_, session)| session.cause == cause).map(|(key, _)| key)
     }
 
     pub(super) fn room_to_open(&self, cause: Cause) -> usize {

@@ -77,7 +77,10 @@ impl AntiEntropy {
             return;
         }
         let waiting = self.sessions.iter().filter(|(_, session)| session.exchange.waits_for_room());
-        for key in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
+        // The session that has sent nothing for longest goes first, so that none starves.
+        let mut waiting: Vec<_> = waiting.map(|(key, session)| (session.sent_at, *key)).collect();
+        waiting.sort_unstable();
+        for (_, key) in waiting {
             if self.is_lane_full(key.peer) {
                 self.is_room_short = true;
             } else if let Some(session) = self.sessions.get_mut(&key) {
@@ -99,6 +102,9 @@ impl AntiEntropy {
             match effect {
                 SessionEffect::Send(message) => {
                     if let RepairMessage::State { state, .. } = &message {
+                        if matches!(state, StateMessage::State { .. }) {
+                            session.sent_at = local.now;
+                        }
                         self.count(state);
                     }
                     self.send(key.peer, message);

@@ -21,8 +21,9 @@ use alloc::collections::BTreeSet;
 
 use bytes::Bytes;
 use dynamo_merkle::{NodePath, Sum};
+use dynamo_repair::budget::Work;
 use dynamo_types::{PartitionId, Position};
-use dynamo_versioning::Record;
+use dynamo_versioning::{DotClock, Record};
 
 use super::Copies;
 use super::partition::{Partition, Recount};
@@ -72,6 +73,12 @@ impl Copies {
     /// be wrong.
     pub fn scrub_is_urgent(&self) -> bool {
         self.next_to_rebuild().is_some() || !self.scrub.soon.is_empty()
+    }
+
+    /// The allowance that pays for urgent pages. A refill cannot begin before its hash tree is rebuilt, so a
+    /// rebuild gets the refill's minimum rate.
+    pub fn scrub_work(&self) -> Work {
+        if self.next_to_rebuild().is_some() { Work::Transfer } else { Work::Upkeep }
     }
 
     fn next_to_rebuild(&self) -> Option<PartitionId> {
@@ -140,10 +147,18 @@ impl Copies {
     /// Adds the versions of a stored record to the clock, which may have lost them. Returns what the
     /// record adds to its leaf.
     fn take_in(&mut self, id: PartitionId, row: &[u8], record: &Record) -> Tally {
-        let partition = self.partitions.get_mut(id);
-        partition.changed |= record.dots().any(|dot| !partition.clock.includes(dot));
-        partition.clock.incorporate(record);
+        let mut found = DotClock::new();
+        found.incorporate(record);
+        self.restore_dots(id, &found);
         Tally::of(&self.partitions.tree_key, row, record)
+    }
+
+    fn restore_dots(&mut self, id: PartitionId, found: &DotClock) {
+        let partition = self.partitions.get_mut(id);
+        if !found.dots.is_subset_of(&partition.clock.dots) {
+            partition.clock.dots.union_with(&found.dots);
+            partition.changed = true;
+        }
     }
 
     fn leaf_of(&mut self, id: PartitionId, position: Position) -> u32 {
@@ -240,10 +255,13 @@ impl Replica {
     ) -> bool {
         let id = cursor.partition;
         let (read, mut tallies, is_last) = cursor.take_page(page, end);
+        // A rebuild restores every dot. One union per page avoids moving a long clock for each of them.
+        let mut found = DotClock::new();
         for row in &read {
-            let tally = self.scrub_row(id, row, counters);
+            let tally = self.scrub_row(id, row, &mut found, counters);
             tallies.insert(row.key.clone(), tally);
         }
+        self.copies.restore_dots(id, &found);
         // Rows found corrupt on this page are in no sum, so the pass need not begin again for them.
         cursor.row_losses = self.copies.partitions.get_mut(id).row_losses;
         counters.rows_scrubbed += tallies.len() as u64;
@@ -259,7 +277,13 @@ impl Replica {
         is_last
     }
 
-    fn scrub_row(&mut self, id: PartitionId, row: &ScannedRow, counters: &mut Counters) -> Tally {
+    fn scrub_row(
+        &mut self,
+        id: PartitionId,
+        row: &ScannedRow,
+        found: &mut DotClock,
+        counters: &mut Counters,
+    ) -> Tally {
         let Some((_, name)) = rows::parse_object_key(&row.key) else {
             counters.rows_damaged += 1;
             return Tally::NOTHING;
@@ -273,9 +297,9 @@ impl Replica {
             }
             return Tally::NOTHING;
         };
-        let tally = self.copies.take_in(id, &row.key, &stored.record);
+        found.incorporate(&stored.record);
         self.copies.note_if_collectable(&name, &stored.record);
-        tally
+        Tally::of(&self.copies.partitions.tree_key, &row.key, &stored.record)
     }
 
     /// Corrects the hash tree's leaves before `until`, once all their rows are read.
