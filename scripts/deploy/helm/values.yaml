@@ -25,7 +25,7 @@ storage:
   # If empty, the cluster's default class.
   className: ""
 
-# docs/operate/deploy.md has the reason for the memory. Nodes whose settings are `auto` size their caches and threads
+# docs/operate/deploy.md has the reason for the memory. Nodes with `sizing = "auto"` size their caches and threads
 # by these limits. Without a memory limit, they size them for the whole machine.
 resources:
   requests: {cpu: "1", memory: 2Gi}

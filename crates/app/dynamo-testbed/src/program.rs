@@ -42,21 +42,12 @@ impl NodeProgram {
         self
     }
 
-    /// Replaces the `auto` values that `init` writes by the fixed defaults, so that a check of memory or
+    /// Overrides the `sizing = "auto"` that `init` writes, so that a check of memory or
     /// disk use has the same bounds on every host. [`Self::environment`] and [`Self::settings`] still win.
     #[must_use]
     pub fn with_fixed_sizes(mut self) -> Self {
         // Other releases refuse an unknown `--set`, but only warn of an unknown variable.
-        let defaults = [
-            ("DYNAMO_NODES_PER_MACHINE", "1"),
-            ("DYNAMO_STORAGE_CACHE_BYTES", "128MiB"),
-            ("DYNAMO_STORAGE_COMPACTION_THREADS", "2"),
-            ("DYNAMO_STORAGE_READ_THREADS", "4"),
-            ("DYNAMO_STORAGE_OPEN_FILES_MAX", "512"),
-            ("DYNAMO_REPAIR_BYTES_PER_SECOND_MIN", ""),
-            ("DYNAMO_REPAIR_RECENT_WRITES_BYTES", "32MiB"),
-        ];
-        self.environment.splice(..0, defaults.map(|(name, value)| (name.into(), value.into())));
+        self.environment.insert(0, ("DYNAMO_SIZING".into(), "fixed".into()));
         self
     }
 

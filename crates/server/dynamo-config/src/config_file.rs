@@ -183,7 +183,9 @@ fn apply(
         origin: origin(),
         key: setting.key.to_owned(),
         reason,
-    })
+    })?;
+    settings.sizing.note_given(setting.key);
+    Ok(())
 }
 
 fn apply_variables(
@@ -308,9 +310,6 @@ impl FileReader<'_> {
             }
             (Kind::Bytes | Kind::Path | Kind::Address, DeValue::String(text))
             | (Kind::Text | Kind::Duration | Kind::List, DeValue::String(text)) => {
-                return Ok(text.to_string());
-            }
-            (Kind::Count, DeValue::String(text)) if Given { text, base: self.base }.is_auto() => {
                 return Ok(text.to_string());
             }
             (Kind::Boolean, _) => "`true` or `false`",
@@ -480,11 +479,6 @@ mod tests {
             ("\ndata =\u{a0}'x'", "the invisible character U+00A0"),
             ("data = “x”", "the typographic quote “"),
             ("```toml\n", "a Markdown fence"),
-            (
-                "storage.read_threads = \"4\"",
-                "dynamo.toml:1:24: storage.read_threads: expected a w",
-            ),
-            ("limits.siblings_max = \"auto\"", "`auto` is not a whole number"),
             ("data = [", "dynamo.toml:1:"),
             ("[nothing]\n", "dynamo.toml:1:2: there is no setting `nothing`"),
             ("[[http.tokens]]\nprincipal = \"a\"", "dynamo.toml:1:1: http.tokens: `token` is"),

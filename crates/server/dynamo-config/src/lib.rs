@@ -2,7 +2,7 @@
 //!
 //! Start with [`settings`], which lists everything that an operator can set; a new setting is one
 //! row of its table. [`config_file`] fills the settings from file, environment and command line.
-//! [`host`] detects the resources that settings with the value `auto` follow.
+//! [`host`] detects the resources that automatic sizing follows.
 
 pub mod access;
 pub mod addresses;

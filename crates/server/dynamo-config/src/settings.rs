@@ -27,7 +27,7 @@ pub use given::Given;
 pub use given::is_host_and_port;
 pub use log_filter::{AUDIT_TARGET, parse_filter};
 pub(crate) use nearest::nearest;
-pub use sizing::Automatic;
+pub use sizing::Sizing;
 pub use table::{Kind, SETTINGS, Setting, WEIGHT_MAX};
 
 /// Three listener threads keep the state machine's thread busy, so more would only wake each other.
@@ -175,10 +175,10 @@ pub struct Settings {
     pub listen: ListenAddress,
     /// Threads that serve requests; 0 to follow the cores. See [`Settings::thread_count`].
     pub threads: usize,
-    /// How many nodes share the memory and cores of this host. At least 1.
+    /// How many nodes share the memory and cores of this host. At least 1. Only automatic sizing uses it.
     pub nodes_per_machine: usize,
-    /// The settings that [`Settings::fitted_to`] derives from the host.
-    pub automatic: Automatic,
+    /// Which settings [`Settings::fitted_to`] derives from the host.
+    pub sizing: Sizing,
     /// The HTTP server.
     pub http: HttpSettings,
     /// The listener for Redis clients.
@@ -271,7 +271,7 @@ impl Settings {
             listen: ListenAddress::FromGenesis,
             threads: 0,
             nodes_per_machine: 1,
-            automatic: Automatic::default(),
+            sizing: Sizing::default(),
             http: HttpSettings {
                 address: ListenAddress::FromGenesis,
                 insecure: false,

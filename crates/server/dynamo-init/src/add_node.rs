@@ -216,10 +216,7 @@ impl Drafts {
         let shares_machine =
             place.is_some_and(|place| other_addresses.iter().any(|it| place.machine.hosts(it)));
         let toml = match place {
-            None => {
-                let share = sizing::share_of_machine(&plan.address, &other_addresses);
-                format!("{NODE_TOML}{share}{}", sizing::TABLES)
-            }
+            None => format!("{NODE_TOML}{}", sizing::lines_at(&plan.address, &other_addresses)),
             Some(place) => self.add_machine_files(place, &other_addresses)?,
         };
         // The configuration is written last: a node does not start without it.

@@ -144,8 +144,7 @@ pub enum InitError {
 /// The plan is invalid, the directory holds a part of a cluster already, or a file cannot be
 /// written.
 pub fn create(plan: &ClusterPlan) -> Result<Genesis, InitError> {
-    let share = sizing::share_among(plan.nodes.into());
-    create_with(plan, &format!("{NODE_TOML}{share}{}", sizing::TABLES))
+    create_with(plan, &format!("{NODE_TOML}{}", sizing::lines_among(plan.nodes.into())))
 }
 
 /// `toml` is the configuration of each node.
@@ -385,14 +384,21 @@ mod tests {
             zone: None,
         })
         .unwrap();
-        let auto = "storage.cache_bytes storage.compaction_threads storage.read_threads \
-                    storage.open_files_max repair.bytes_per_second_min repair.recent_writes_bytes";
-        let auto: Vec<_> = auto.split(' ').map(|key| format!("{key}=auto")).collect();
-        let expected = config_file::load_without_file([], &auto, Path::new("/")).unwrap().automatic;
+        let given = ["sizing=auto", "storage.cache_bytes=5MiB"].map(String::from);
+        let expected = config_file::load_without_file([], &given, Path::new("/")).unwrap().sizing;
         for (node, nodes) in [("node-1", 3), ("node-4", 4)] {
             let file = plan.directory.join(node).join("dynamo.toml");
-            let settings = config_file::load(&file, [], &[], Path::new("/")).unwrap();
-            assert_eq!((settings.automatic, settings.nodes_per_machine), (expected, nodes));
+            let written = std::fs::read_to_string(&file).unwrap();
+            // Scripts for earlier releases extend the file in these ways.
+            for text in [
+                format!("{written}seeds = ['a:7100']\n[storage]\ncache_bytes = '5MiB'\n"),
+                format!("storage.cache_bytes = '5MiB'\n{written}seeds = ['a:7100']\n"),
+            ] {
+                std::fs::write(&file, text).unwrap();
+                let settings = config_file::load(&file, [], &[], Path::new("/")).unwrap();
+                assert_eq!((&settings.sizing, settings.nodes_per_machine), (&expected, nodes));
+                assert_eq!((settings.cache_bytes, settings.seeds.len()), (5 << 20, 1));
+            }
         }
     }
 

@@ -281,7 +281,7 @@ impl Machine {
     /// The configuration of the node in a cluster whose nodes have these addresses.
     pub(crate) fn toml(&self, data: &str, addresses: &[String]) -> String {
         let data = toml_text(data);
-        let share = crate::sizing::share_of_machine(&self.address(), addresses);
+        let sizing = crate::sizing::lines_at(&self.address(), addresses);
         let listen = self.wildcard(addresses).map_or_else(String::new, |address| {
             let reason = if self.is_mixed(addresses) {
                 "Some nodes have IPv6 addresses and some do not".to_owned()
@@ -296,8 +296,7 @@ impl Machine {
         });
         format!(
             "# All settings: dynamo-node config --explain\n\
-             genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{share}{listen}{}\n{}{}",
-            crate::sizing::TABLES,
+             genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{sizing}{listen}\n{}{}",
             token_entry(),
             https::SETTINGS
         )

@@ -84,9 +84,10 @@ pub fn prepare_single_node(directory: &Path) -> Result<(), SingleNodeError> {
         return Err(InitError::Exists { path }.into());
     }
     File::create(&unfinished).and_then(|_| locked.sync_all()).map_err(failed)?;
+    let sizing = crate::sizing::lines_among(1);
     create_with(
         &plan(directory),
-        &format!("{NODE_TOML}\n[redis]\naddress = \"127.0.0.1:6379\"\n{}", crate::sizing::TABLES),
+        &format!("{NODE_TOML}{sizing}\n[redis]\naddress = \"127.0.0.1:6379\"\n"),
     )?;
     fs::remove_file(&unfinished).and_then(|()| locked.sync_all()).map_err(failed)
 }

@@ -88,8 +88,8 @@ fn the_repair_rates_are_reloaded_unless_the_file_is_invalid() {
     let config = cluster.path("node-1/dynamo.toml");
     cluster.wait_for_log(1, "resources memory_bytes=");
 
-    let rates = "bytes_per_second_min = '1MiB'\nbytes_per_second_max = '2MiB'";
-    replace(&config, "bytes_per_second_min = \"auto\"", rates);
+    let rates = "[repair]\nbytes_per_second_min = '1MiB'\nbytes_per_second_max = '2MiB'\n";
+    fs::write(&config, fs::read_to_string(&config).unwrap() + rates).unwrap();
     cluster.reload(1, &format!("{APPLIED} min=1048576 max=2097152\n"));
 
     replace(&config, "'1MiB'", "'3MiB'");

@@ -58,8 +58,10 @@ fn a_full_disk_refuses_puts_and_goes_on_reading() {
     for number in 1..=3 {
         assert!(cluster.terminate(number).success());
         let config = cluster.path(&format!("node-{number}/dynamo.toml"));
+        let mut text = std::fs::read_to_string(&config).unwrap();
         // More than any disk has.
-        crate::cluster::replace(&config, "[storage]", "[storage]\nfree_bytes_min = '1000000GiB'");
+        text.push_str("[storage]\nfree_bytes_min = \"1000000GiB\"\n");
+        std::fs::write(&config, text).unwrap();
         cluster.run(number);
     }
     (1..=3).for_each(|number| cluster.wait_ready(number));

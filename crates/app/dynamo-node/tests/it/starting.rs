@@ -208,9 +208,9 @@ fn http_on_other_addresses_than_loopback_needs_credentials() {
     assert!(!cluster.path("node-1/data").exists());
 
     let config = cluster.path("node-1/dynamo.toml");
-    let mut text = format!("ready_file = 'ready'\n{}", std::fs::read_to_string(&config).unwrap());
+    let mut text = std::fs::read_to_string(&config).unwrap();
     text.push_str(
-        "[http]\naddress = \"0.0.0.0:0\"\n[[http.tokens]]\n\
+        "ready_file = \"ready\"\n[http]\naddress = \"0.0.0.0:0\"\n[[http.tokens]]\n\
          principal = \"shop\"\ntoken = \"a-token-of-some-length\"\npermissions = [\"read\"]\n",
     );
     std::fs::write(&config, text).unwrap();

@@ -112,7 +112,7 @@ fn read(path: &Path) -> Option<String> {
             tracing::warn!(
                 path = %path.display(),
                 %error,
-                "cannot read a cgroup file, so `auto` settings may overlook a memory limit"
+                "cannot read a cgroup file, so automatic sizing may overlook a memory limit"
             );
             None
         }

@@ -104,10 +104,11 @@ variable causes only a warning, because Kubernetes sets variables such as `DYNAM
 
 ## Settings that follow the host
 
-Six settings accept the value `auto`. `init` and `add-node` write it into new configuration files. A setting that the file
-omits keeps its fixed default, so add the value yourself to size an older node in this way.
+With the top-level key `sizing = "auto"`, a node derives the six settings below from its host. A setting that you specify
+in the file, the environment or an argument keeps your value. `init` and `add-node` write the key into new configuration files.
+Without it, the fixed defaults apply, so add it yourself to size an older node in this way.
 
-| setting | value of `auto` | on 2 GiB and 2 cores | on 32 GiB and 8 cores |
+| setting | automatic value | on 2 GiB and 2 cores | on 32 GiB and 8 cores |
 |---|---|---|---|
 | `storage.cache_bytes` | an eighth of the memory and at least 32 MiB, but at most 128 MiB plus half of the memory above 2 GiB | 128 MiB | 4 GiB |
 | `storage.compaction_threads` | half of the cores, from 2 to 8 | 2 | 4 |
@@ -157,7 +158,7 @@ These rules apply to `dynamo.toml`, `genesis.toml`, certificates, keys, the clus
 | address | `"0.0.0.0:7100"`, or `"genesis"` for the address that the cluster knows |
 | duration | `"500ms"`, `"1.5s"`, `"10min"`, `"1h 30min"` |
 | bytes | `1048576`, `"64KiB"`, `"64MiB"`, `"1GiB"`, `"1Gi"`, `"2TiB"`. The number must be an integer. `MB` and `M` are rejected because they are ambiguous. |
-| count | `1024`, or `"auto"` for [some settings](#settings-that-follow-the-host) |
+| count | `1024` |
 | boolean | `true`, `false` |
 | text | `"info"` |
 | list | `["a:7100", "b:7100"]`; in a variable or an argument, `a:7100,b:7100` |

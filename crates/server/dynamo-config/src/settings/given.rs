@@ -125,22 +125,13 @@ impl Given<'_> {
         parts.filter_map(|part| part.host_and_port_or_none().transpose()).collect()
     }
 
-    /// Whether the text is `auto`, which asks for a value that follows the host.
-    pub(crate) fn is_auto(&self) -> bool {
-        self.text.trim().eq_ignore_ascii_case("auto")
-    }
-
-    /// Records whether the text is `auto`. Any other text goes through `parse` into `value`.
-    pub(super) fn auto_or<T>(
-        &self,
-        (is_auto, value): (&mut bool, &mut T),
-        parse: impl FnOnce() -> Result<T, String>,
-    ) -> Result<(), String> {
-        if !self.is_auto() {
-            *value = parse().map_err(|reason| format!("{reason}; `auto` is also allowed"))?;
+    /// Whether the text is `auto` rather than `fixed`.
+    pub(super) fn is_auto(&self) -> Result<bool, String> {
+        match self.text.to_ascii_lowercase().as_str() {
+            "auto" => Ok(true),
+            "fixed" => Ok(false),
+            _ => Err(format!("`{}` is neither `fixed` nor `auto`", self.text)),
         }
-        *is_auto = self.is_auto();
-        Ok(())
     }
 
     /// A number of bytes, or `None` for `unlimited`.

@@ -1,4 +1,8 @@
-//! Derives the settings with the value `auto` from the host, and fits all settings into its open files.
+//! Derives omitted settings from the host if `sizing` is `auto`, and fits all settings into its open files.
+
+use std::collections::BTreeSet;
+
+use dynamo_protocol::RepairRates;
 
 use super::Settings;
 use crate::host::Host;
@@ -16,49 +20,67 @@ const MEMORY_PER_CORE: u64 = 512 * MIB;
 /// Files for everything else: the database's logs and compactions, health checks, name resolution.
 const OTHER_FILES: u32 = 128;
 
-/// Which settings have the value `auto`. Their fields in [`Settings`] are valid only after
-/// [`Settings::fitted_to`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct Automatic {
-    pub(super) cache: bool,
-    pub(super) compaction_threads: bool,
-    pub(super) read_threads: bool,
-    pub(super) open_files: bool,
-    pub(super) repair_rate_min: bool,
-    pub(super) recent_writes: bool,
+const CACHE: &str = "storage.cache_bytes";
+const COMPACTION_THREADS: &str = "storage.compaction_threads";
+const READ_THREADS: &str = "storage.read_threads";
+const OPEN_FILES: &str = "storage.open_files_max";
+const REPAIR_RATE_MIN: &str = "repair.bytes_per_second_min";
+const RECENT_WRITES: &str = "repair.recent_writes_bytes";
+const DERIVABLE: [&str; 6] =
+    [CACHE, COMPACTION_THREADS, READ_THREADS, OPEN_FILES, REPAIR_RATE_MIN, RECENT_WRITES];
+
+/// Which settings follow the host. Their fields in [`Settings`] hold the fixed defaults until
+/// [`Settings::fitted_to`] replaces them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Sizing {
+    pub(super) is_auto: bool,
+    /// The keys of [`DERIVABLE`] that the operator has set.
+    given: BTreeSet<&'static str>,
+}
+
+impl Sizing {
+    /// Notes that the operator has set this key, so that its value is kept.
+    pub(crate) fn note_given(&mut self, key: &'static str) {
+        if DERIVABLE.contains(&key) {
+            self.given.insert(key);
+        }
+    }
+
+    fn derives(&self, key: &str) -> bool {
+        self.is_auto && !self.given.contains(key)
+    }
 }
 
 impl Settings {
-    /// The settings with which a node runs on `host`. Replaces each `auto` by a number, lowers the
+    /// The settings with which a node runs on `host`. Derives the automatic settings, lowers the
     /// limits on files and connections to what the host allows, and logs the results.
     #[must_use]
     pub fn fitted_to(&self, host: &Host) -> Self {
-        let (mut fitted, automatic) = (self.clone(), self.automatic);
-        let memory = host.memory_bytes / self.nodes_per_machine as u64;
+        let mut fitted = self.clone();
+        let memory = host.memory_bytes / self.sharing_nodes() as u64;
         let cores = self.own_cores(host.cores).min(in_memory(memory / MEMORY_PER_CORE));
-        if automatic.cache {
+        if self.sizing.derives(CACHE) {
             // On a small host, an eighth would raise the node's memory bound above the limit.
             let spare = memory.saturating_sub(DEFAULT_MEMORY_BOUND);
             let bytes = (memory / 8).min(DEFAULT_CACHE_BYTES + spare / 2);
             fitted.cache_bytes = in_memory(bytes.clamp(32 * MIB, 1 << 40));
         }
-        if automatic.recent_writes {
+        if self.sizing.derives(RECENT_WRITES) {
             fitted.recent_writes_bytes = in_memory(memory / 64);
         }
-        if automatic.compaction_threads {
+        if self.sizing.derives(COMPACTION_THREADS) {
             fitted.compaction_threads = u8::try_from((cores / 2).clamp(2, 8)).expect("at most 8");
         }
-        if automatic.read_threads {
+        if self.sizing.derives(READ_THREADS) {
             fitted.read_threads = cores.clamp(4, 16);
         }
         fitted.repair_rates = self.repair_rates_on(host);
         fitted.divide_open_files(host.open_files);
-        fitted.automatic = Automatic::default();
         tracing::info!(
             memory_bytes = host.memory_bytes,
             cores = host.cores,
-            nodes_per_machine = self.nodes_per_machine,
+            is_auto = self.sizing.is_auto,
+            nodes_per_machine = self.sharing_nodes(),
             cache_bytes = fitted.cache_bytes,
             compaction_threads = fitted.compaction_threads,
             read_threads = fitted.read_threads,
@@ -71,12 +93,12 @@ impl Settings {
         fitted
     }
 
-    /// The repair rates on `host`, with `auto` replaced by a number.
+    /// The repair rates on `host`, including an automatic minimum.
     #[must_use]
-    pub fn repair_rates_on(&self, host: &Host) -> dynamo_protocol::RepairRates {
+    pub fn repair_rates_on(&self, host: &Host) -> RepairRates {
         let mut rates = self.repair_rates;
-        if self.automatic.repair_rate_min {
-            // Two cores give about the rate that applies without the setting, and `auto` is never slower.
+        if self.sizing.derives(REPAIR_RATE_MIN) {
+            // Two cores give about the rate that applies with fixed sizing, and fewer must not lower it.
             let cores = self.own_cores(host.cores).clamp(2, 10);
             rates.bytes_per_second_min = Some(cores as u64 * 10 * MIB);
         }
@@ -86,13 +108,19 @@ impl Settings {
     /// These settings without the repair rates, which a reload applies.
     #[must_use]
     pub fn without_repair_rates(mut self) -> Self {
-        (self.repair_rates, self.automatic.repair_rate_min) = Default::default();
+        self.repair_rates = RepairRates::default();
+        self.sizing.given.remove(REPAIR_RATE_MIN);
         self
     }
 
     /// This node's share of the cores, which may be zero.
     pub(super) fn own_cores(&self, cores: usize) -> usize {
-        cores / self.nodes_per_machine
+        cores / self.sharing_nodes()
+    }
+
+    /// With fixed sizing, a node assumes that it has the whole machine, as in earlier releases.
+    fn sharing_nodes(&self) -> usize {
+        if self.sizing.is_auto { self.nodes_per_machine } else { 1 }
     }
 
     /// Divides the limit on open files, so that connections never take the files of the database.
@@ -100,7 +128,7 @@ impl Settings {
         let available = u32::try_from(limit).unwrap_or(u32::MAX).saturating_sub(OTHER_FILES).max(2);
         let redis = if self.redis.address.is_some() { self.redis.connections_max } else { 0 };
         let wanted = self.http.connections_max + redis;
-        if self.automatic.open_files {
+        if self.sizing.derives(OPEN_FILES) {
             // Beyond its default, the database gets only files that no connection needs.
             let spare = available.saturating_sub(u32::try_from(wanted).unwrap_or(u32::MAX));
             self.open_tables_max = spare.clamp(512, 65_536);
@@ -131,14 +159,7 @@ mod tests {
     use super::*;
     use crate::config_file::load_without_file;
 
-    const AUTO: [&str; 6] = [
-        "storage.cache_bytes=auto",
-        "storage.compaction_threads=auto",
-        "storage.read_threads=auto",
-        "storage.open_files_max=auto",
-        "repair.bytes_per_second_min=auto",
-        "repair.recent_writes_bytes=auto",
-    ];
+    const AUTO: [&str; 1] = ["sizing=auto"];
 
     fn load(arguments: &[&str]) -> Settings {
         let arguments: Vec<_> = arguments.iter().map(|it| (*it).to_owned()).collect();
@@ -163,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn omitted_settings_keep_their_defaults_on_any_host() {
+    fn fixed_sizing_keeps_the_defaults_on_any_host() {
         let defaults = load(&[]);
         for host in [host(256, 1), host(1 << 20, 128)] {
             assert_eq!(defaults.fitted_to(&host), defaults);
@@ -199,10 +220,11 @@ mod tests {
         let shared = load(&[&AUTO[..], &["nodes_per_machine=4"]].concat());
         assert_eq!(sizes(&shared, host(65_536, 32)), sizes(&load(&AUTO), host(16_384, 8)));
         assert_eq!([2, 16].map(|cores| shared.thread_count(cores)), [1, 2]);
+        assert_eq!(load(&["nodes_per_machine=4"]).thread_count(16), 4, "with fixed sizing");
     }
 
     #[test]
-    fn a_number_overrides_auto_and_the_reverse() {
+    fn explicit_settings_win_in_any_order() {
         let numbers = [
             "storage.cache_bytes=5MiB",
             "storage.compaction_threads=3",
@@ -211,10 +233,12 @@ mod tests {
             "repair.bytes_per_second_min=7MiB",
             "repair.recent_writes_bytes=0",
         ];
-        let (explicit, host) = (load(&[AUTO, numbers].concat()), host(16_384, 8));
+        let (explicit, host) = (load(&[&AUTO[..], &numbers].concat()), host(16_384, 8));
         assert_eq!(sizes(&explicit, host), (5, 0, 3, 1, Some(7)));
         assert_eq!(explicit.fitted_to(&host).open_tables_max, 99);
-        assert_eq!(load(&[numbers, AUTO].concat()).fitted_to(&host), load(&AUTO).fitted_to(&host));
+        assert_eq!(load(&[&numbers[..], &AUTO].concat()), explicit);
+        let as_default = load(&["sizing=auto", "storage.cache_bytes=128MiB"]);
+        assert_eq!(sizes(&as_default, host), (128, 256, 4, 8, Some(80)));
     }
 
     #[test]

@@ -162,12 +162,22 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.count(0..=64).map(|v| s.threads = v),
     },
     Setting {
+        key: "sizing",
+        kind: Kind::Text,
+        default: "fixed",
+        reason: "`fixed` or `auto`. With `auto`, the node derives its cache size, storage \
+                 threads, open files and repair settings from the host, unless you set them. \
+                 `init` and `add-node` write `auto`. The default keeps the sizes of older \
+                 configurations.",
+        apply: |s, g| g.is_auto().map(|v| s.sizing.is_auto = v),
+    },
+    Setting {
         key: "nodes_per_machine",
         kind: Kind::Count,
         default: "1",
-        reason: "How many nodes share this machine's memory and cores. `threads = 0` and settings \
-                 with the value `auto` use only this node's share. Keep it at 1 if each node has \
-                 its own cgroup limits.",
+        reason: "How many nodes share this machine's memory and cores. With automatic sizing, \
+                 the derived settings and `threads = 0` use only this node's share. Otherwise it \
+                 has no effect. Keep it at 1 if each node has its own cgroup limits.",
         apply: |s, g| g.count(1..=65_535).map(|v| s.nodes_per_machine = v),
     },
     Setting {
@@ -409,12 +419,9 @@ pub static SETTINGS: &[Setting] = &[
         default: "128MiB",
         reason: "Memory for caches. A quarter of it (at most 1 GiB) holds recently used records \
                  of up to 4,000 bytes, and the rest holds database blocks. Separate threads read \
-                 uncached blocks from disk. `auto` takes about an eighth of the memory.",
-        apply: |s, g| {
-            g.auto_or((&mut s.automatic.cache, &mut s.cache_bytes), || {
-                g.bytes_in_memory(1 << 20..=1 << 40)
-            })
-        },
+                 uncached blocks from disk. Automatic sizing takes about an eighth of the \
+                 memory.",
+        apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.cache_bytes = v),
     },
     Setting {
         key: "storage.collection_cache_bytes",
@@ -449,11 +456,11 @@ pub static SETTINGS: &[Setting] = &[
         default: "512",
         reason: "Maximum number of files that the database keeps open. It opens other files on \
                  demand. If the process's hard limit on open files is too low, the node lowers \
-                 this setting and `http.connections_max`. `auto` takes up to half of that limit.",
+                 this setting and `http.connections_max`. Automatic sizing takes up to half of \
+                 that limit.",
         apply: |s, g| {
-            g.auto_or((&mut s.automatic.open_files, &mut s.open_tables_max), || {
-                u32::try_from(g.integer(32..=1_000_000)?).map_err(|error| error.to_string())
-            })
+            let files = g.integer(32..=1_000_000)?;
+            u32::try_from(files).map(|v| s.open_tables_max = v).map_err(|error| error.to_string())
         },
     },
     Setting {
@@ -461,38 +468,33 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::Count,
         default: "4",
         reason: "Threads for reads that miss the cache. The default is the number of concurrent \
-                 reads that a typical disk can serve without slowing down. `auto` starts one per \
-                 core, from 4 to 16.",
-        apply: |s, g| {
-            g.auto_or((&mut s.automatic.read_threads, &mut s.read_threads), || g.count(1..=256))
-        },
+                 reads that a typical disk can serve without slowing down. Automatic sizing \
+                 starts one per core, from 4 to 16.",
+        apply: |s, g| g.count(1..=256).map(|v| s.read_threads = v),
     },
     Setting {
         key: "storage.compaction_threads",
         kind: Kind::Count,
         default: "2",
         reason: "Threads that compact the database, at a low priority. More threads keep up with \
-                 more writes, but each enlarges the disk's free space reserve. `auto` starts one \
-                 per two cores, from 2 to 8.",
+                 more writes, but each enlarges the disk's free space reserve. Automatic sizing \
+                 starts one per two cores, from 2 to 8.",
         apply: |s, g| {
-            g.auto_or((&mut s.automatic.compaction_threads, &mut s.compaction_threads), || {
-                u8::try_from(g.integer(2..=32)?).map_err(|error| error.to_string())
-            })
+            let threads = u8::try_from(g.integer(2..=32)?).map_err(|error| error.to_string());
+            threads.map(|v| s.compaction_threads = v)
         },
     },
     Setting {
         key: "repair.bytes_per_second_min",
         kind: Kind::Bytes,
         default: "",
-        reason: "The rate that transfers and refills keep even if client requests slow down. Each \
-                 record counts as its size plus 4 KiB. Without this setting, the rate is about 20 \
-                 MiB per second. `auto` takes 10 MiB per core, from 20 to 100 MiB. A reload \
-                 applies it.",
+        reason: "The rate that transfers and refills keep even if client requests slow down. \
+                 Each record counts as its size plus 4 KiB. Without this setting, the rate is \
+                 about 20 MiB per second. Automatic sizing takes 10 MiB per core, from 20 to 100 \
+                 MiB. A reload applies it.",
         apply: |s, g| {
-            let rate = &mut s.repair_rates.bytes_per_second_min;
-            g.auto_or((&mut s.automatic.repair_rate_min, rate), || {
-                (!g.text.is_empty()).then(|| g.bytes(1..=1 << 40)).transpose()
-            })
+            let rate = (!g.text.is_empty()).then(|| g.bytes(1..=1 << 40)).transpose();
+            rate.map(|v| s.repair_rates.bytes_per_second_min = v)
         },
     },
     Setting {
@@ -513,13 +515,9 @@ pub static SETTINGS: &[Setting] = &[
         default: "32MiB",
         reason: "Memory for the names of recently written keys, which let a replica that missed \
                  writes catch up without scanning its data. A write takes 27 bytes plus its \
-                 bucket and key, until all replicas have it. A value of 0 turns this off. `auto` \
-                 takes a 64th of the memory.",
-        apply: |s, g| {
-            g.auto_or((&mut s.automatic.recent_writes, &mut s.recent_writes_bytes), || {
-                g.bytes_in_memory(0..=1 << 40)
-            })
-        },
+                 bucket and key, until all replicas have it. A value of 0 turns this off. \
+                 Automatic sizing takes a 64th of the memory.",
+        apply: |s, g| g.bytes_in_memory(0..=1 << 40).map(|v| s.recent_writes_bytes = v),
     },
     Setting {
         key: "log.format",
