@@ -69,7 +69,8 @@ struct Name {
     key_base64: String,
 }
 
-/// An object that the cluster must still hold, unless it has lost the restored data.
+/// An object that the cluster must still hold, unless it has lost the restored data. Of the restored
+/// objects that expire last, it is the most recent one.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Sample {
@@ -93,8 +94,6 @@ pub(super) struct ResumeFile {
     is_resumed: bool,
     pending: Option<Checkpoint>,
     saved_at: Instant,
-    /// The object that was restored last, with its expiry time.
-    restored: Option<(Bucket, Key, Option<WallTime>)>,
 }
 
 impl ResumeFile {
@@ -126,17 +125,14 @@ impl ResumeFile {
             state = earlier;
         }
         if let Some(sample) = &state.sample
-            && sample.is_lost(client, metadata, options).await.with_context(unusable)?
+            && let Some(doubt) =
+                sample.doubt(client, metadata, options).await.with_context(unusable)?
         {
-            reporter::note(&format!(
-                "warning: the cluster lacks a key of {} that the earlier run restored, so the restore \
-                 starts from the beginning",
-                harmless(&sample.name.bucket)
-            ));
+            reporter::note(&format!("warning: {doubt}, so the restore starts from the beginning"));
             (state.position, state.sample, state.counts) = (None, None, Counts::default());
         }
         let (path, saved_at) = (path.to_owned(), clock::now());
-        Ok(Self { path, state, is_resumed, pending: None, saved_at, restored: None })
+        Ok(Self { path, state, is_resumed, pending: None, saved_at })
     }
 
     /// The last saved object that the earlier runs have finished.
@@ -201,17 +197,13 @@ impl ResumeFile {
         key: &Key,
         expires_at: Option<WallTime>,
     ) {
-        self.restored = Some((bucket.clone(), key.clone(), expires_at));
+        Sample::offer(&mut self.state.sample, (bucket, key), expires_at.map(|moment| moment.0));
     }
 
     /// Saves the checkpoint if all its writes have finished.
     pub(super) async fn save_checkpoint(&mut self) -> anyhow::Result<()> {
         let Some(checkpoint) = self.pending.take_if(|it| it.unfinished == 0) else { return Ok(()) };
         (self.state.position, self.state.counts) = (Some(checkpoint.position), checkpoint.counts);
-        if let Some((bucket, key, expires_at)) = self.restored.take() {
-            let (name, expires_at) = (Name::of(&bucket, &key), expires_at.map(|moment| moment.0));
-            self.state.sample = Some(Sample { name, expires_at });
-        }
         self.save().await
     }
 
@@ -278,16 +270,27 @@ impl Name {
 }
 
 impl Sample {
-    /// Whether the object has vanished, for example because the cluster's disks were wiped. A cluster
-    /// keeps its id then. If a client has deleted the object instead, the false alarm costs only time.
-    async fn is_lost(
+    /// Makes a restored object the sample, unless the current sample expires later.
+    fn offer(sample: &mut Option<Self>, (bucket, key): (&Bucket, &Key), expires_at: Option<u64>) {
+        let end = |expires_at: Option<u64>| expires_at.unwrap_or(u64::MAX);
+        if sample.as_ref().is_none_or(|it| end(it.expires_at) <= end(expires_at)) {
+            *sample = Some(Self { name: Name::of(bucket, key), expires_at });
+        }
+    }
+
+    /// Why the earlier runs cannot be trusted, or `None` if the cluster still holds the object. It may
+    /// have vanished because the disks were wiped, and a cluster keeps its id then. If a client has
+    /// deleted the object instead, the false alarm costs only time.
+    async fn doubt(
         &self,
         client: &Client,
         metadata: &Metadata,
         options: &RestoreOptions,
-    ) -> anyhow::Result<bool> {
+    ) -> anyhow::Result<Option<String>> {
         if self.expires_at.is_some_and(|moment| moment <= clock::wall().0) {
-            return Ok(false);
+            let doubt = "the keys that the earlier run restored have expired, and cannot show whether \
+                         the cluster has lost data since";
+            return Ok(Some(doubt.to_owned()));
         }
         let (bucket, key) = self.name.parse()?;
         let r = metadata.cluster.replication.majority().min(options.w.unwrap_or(u8::MAX));
@@ -298,7 +301,9 @@ impl Sample {
         } else {
             destination.read(&key).await?.siblings.is_empty()
         };
-        Ok(is_absent)
+        let bucket = harmless(&self.name.bucket);
+        Ok(is_absent
+            .then(|| format!("the cluster lacks a key of {bucket} that the earlier run restored")))
     }
 }
 
@@ -312,4 +317,25 @@ fn read(path: &Path) -> anyhow::Result<Option<State>> {
     ensure!(found.is_file() && found.len() <= FILE_BYTES_MAX, other_file);
     let text = fs::read(path)?;
     (!text.is_empty()).then(|| serde_json::from_slice(&text).context(other_file)).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sample_is_the_most_recent_object_that_expires_last() {
+        let (mut sample, key) = (None, Key::new(b"k".to_vec()).unwrap());
+        for (bucket, expires_at, expected) in [
+            ("a", Some(20), "a"),
+            ("b", Some(10), "a"),
+            ("c", Some(20), "c"),
+            ("d", None, "d"),
+            ("e", Some(30), "d"),
+            ("f", None, "f"),
+        ] {
+            Sample::offer(&mut sample, (&Bucket::parse(bucket).unwrap(), &key), expires_at);
+            assert_eq!(sample.as_ref().unwrap().name.bucket, expected);
+        }
+    }
 }

@@ -105,12 +105,17 @@ fn a_resumed_restore_reports_earlier_refusals_and_starts_over_on_a_wiped_cluster
     assert_ne!(try_dynamo(&target, restore).unwrap(), ExitCode::SUCCESS);
     assert_eq!((contents(&target).len(), file.exists()), (6, false));
 
-    target.kill(1);
-    fs::remove_dir_all(target.path("node-1/data")).unwrap();
-    fs::remove_file(target.path("node-1/identity/has-run")).unwrap();
     crate::cluster::replace(&target.path("node-1/dynamo.toml"), "= 100", "= 200");
-    let target = target.run_all();
-    fs::write(&file, interrupted).unwrap();
-    dynamo(&target, restore);
-    assert_eq!(contents(&target), contents(&source));
+    let mut state: serde_json::Value = serde_json::from_slice(&interrupted).unwrap();
+    // The second time, the sample has expired, so its absence proves nothing.
+    for expires_at in [None, Some(1)] {
+        target.kill(1);
+        fs::remove_dir_all(target.path("node-1/data")).unwrap();
+        fs::remove_file(target.path("node-1/identity/has-run")).unwrap();
+        target = target.run_all();
+        state["sample"]["expires_at"] = serde_json::json!(expires_at);
+        fs::write(&file, state.to_string()).unwrap();
+        dynamo(&target, restore);
+        assert_eq!(contents(&target), contents(&source), "expiry {expires_at:?}");
+    }
 }
