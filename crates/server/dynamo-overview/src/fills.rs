@@ -49,7 +49,8 @@ pub struct Fill {
 pub enum FillState {
     /// Data is arriving.
     Copying,
-    /// The node's copies are about as large as complete ones, so their size does not show what they lack.
+    /// The size of the node's copies shows no progress: they are about as large as complete ones, or
+    /// repair stores records without enlarging them.
     Comparing,
     /// The node cannot finish until a member returns or an operator intervenes.
     Waiting,
@@ -138,6 +139,7 @@ impl Receiver<'_> {
             (None, ..) => FillState::Unknown,
             (_, None, _) => FillState::Comparing,
             (_, _, None) => FillState::Stalled,
+            (_, _, Some(gain)) if gain.size.units() == 0 => FillState::Comparing,
             _ => FillState::Copying,
         };
         let seconds_left = gain.zip(work).and_then(|(gain, work)| gain.seconds_for(work.left));

@@ -110,15 +110,17 @@ impl GainMeter {
         };
         // Client writes enlarge the copies too, but they bring the end no nearer.
         let added = sizes.total().records.saturating_sub(before.total().records);
-        let records = added.min(repaired.saturating_sub(repaired_before));
+        let stored = repaired.saturating_sub(repaired_before);
+        let records = added.min(stored);
         let bytes = sizes.total().bytes.saturating_sub(before.total().bytes);
         let size = Size {
             copies: sizes.complete.copies.saturating_sub(before.complete.copies),
             records,
-            bytes: scale(bytes, records, added).unwrap_or(0),
+            // On an old disk, repair may enlarge records without adding any.
+            bytes: scale(bytes, records, added).unwrap_or(if stored > 0 { bytes } else { 0 }),
         };
         let elapsed = now.saturating_since(then);
-        if size == Size::default() {
+        if size == Size::default() && stored == 0 {
             self.since_gain += elapsed;
             // The wait before the work begins or resumes must not lower its rate.
             if self.steps.is_empty() || self.since_gain >= STALLED_AFTER {
@@ -134,7 +136,8 @@ impl GainMeter {
         self.steps.push_back(Gain { size, milliseconds });
     }
 
-    /// `None` before the first gain, and after [`STALLED_AFTER`] without one.
+    /// `None` before the first gain, and after [`STALLED_AFTER`] without one. The size is zero if repair
+    /// stores records, but the copies do not grow.
     pub fn gain(&self) -> Option<Gain> {
         self.steps.iter().copied().reduce(|all, step| Gain {
             size: all.size.plus(step.size),
@@ -184,6 +187,26 @@ mod tests {
             [Some(1_030.0), Some(30.0), Some(21.0), None]
         );
         assert_eq!(observe(&mut meter, 51, held(51) + 7, held(51) + 7), Some([7.0, 700.0]));
+    }
+
+    #[test]
+    fn repair_that_adds_no_records_is_not_a_stall() {
+        let gain_of = |size_at: fn(u64) -> (u64, u64), repaired_per_second: u64| {
+            let mut meter = GainMeter::default();
+            for second in 0..=20 {
+                let (records, bytes) = size_at(second);
+                let incomplete = Size { copies: 1, records, bytes };
+                let sizes = CopySizes { incomplete, ..CopySizes::default() };
+                let now = Instant::ZERO + Duration::from_secs(second);
+                meter.observe(now, sizes, second * repaired_per_second);
+            }
+            meter.gain().map(|gain| (gain.size.records, gain.size.bytes))
+        };
+        let larger_values = |second: u64| (1_000, 50_000 + second * 700);
+        assert_eq!(gain_of(larger_values, 7), Some((0, 14_000)));
+        assert_eq!(gain_of(larger_values, 0), None, "only clients write");
+        let deletes = |second: u64| (1_000 - second, 50_000 - second * 50);
+        assert_eq!(gain_of(deletes, 7), Some((0, 0)));
     }
 
     #[test]

@@ -116,6 +116,19 @@ fn a_stalled_refill_has_no_remaining_time() {
 }
 
 #[test]
+fn a_refill_that_adds_no_records_is_measured_in_bytes_or_is_comparing() {
+    let outlook = |bytes| {
+        let mut facts = refill(2, RECORDS / 2);
+        let size = Size { bytes, ..Size::default() };
+        figures(&mut facts, 3).gain = Some(Gain { size, milliseconds: 30_000 });
+        let fill = only_fill(facts);
+        (fill.state, fill.seconds_left.is_some())
+    };
+    assert_eq!(outlook(30 << 20), (FillState::Copying, true));
+    assert_eq!(outlook(0), (FillState::Comparing, false));
+}
+
+#[test]
 fn a_refill_that_needs_a_dead_member_names_it_instead_of_a_time() {
     for records in [RECORDS / 2, RECORDS] {
         let mut facts = refill(2, records);
