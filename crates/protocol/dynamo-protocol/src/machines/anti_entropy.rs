@@ -495,6 +495,9 @@ impl AntiEntropy<'_> {
         outcome: WriteOutcome,
     ) {
         let token = StateToken(token);
+        if outcome == WriteOutcome::DiskFull {
+            self.state.machine.note_full_disk(token);
+        }
         let event = match outcome {
             WriteOutcome::Stored { synced: true } => {
                 AntiEntropyEvent::StateStored { token, collected }
@@ -516,7 +519,7 @@ impl AntiEntropy<'_> {
     }
 }
 
-/// The allowance that pays for a session. It changes only when a disk refuses a record, after which the
+/// The allowance that pays for a session. It changes only when the disk is full, after which the
 /// session cannot complete. So the reads and stores of a complete exchange stay in order.
 fn work_for(registers: &Registers, partition: PartitionId, is_refill: bool) -> Work {
     if is_refill || registers.is_in_transfer(partition) { Work::Transfer } else { Work::Exchange }

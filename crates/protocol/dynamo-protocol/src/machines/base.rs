@@ -34,7 +34,9 @@ use operations::Operations;
 use outbox::Outbox;
 use send_windows::SendWindows;
 
-pub(crate) use budget::{RECONFIGURATION_UNITS, ROWS_PER_UNIT, SESSION_UNITS, units_of_record};
+pub(crate) use budget::{
+    EPOCH_UNITS, RECONFIGURATION_UNITS, ROWS_PER_UNIT, SESSION_UNITS, units_of_record,
+};
 pub(crate) use operations::{Owner, Table, take_by_kind};
 pub(crate) use send_windows::{Outcomes, ReplyHeader, value_bytes};
 

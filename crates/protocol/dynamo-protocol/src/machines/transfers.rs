@@ -220,6 +220,15 @@ impl Transfers<'_> {
         true
     }
 
+    /// A refill counts only in a new epoch, so a node that has lost its disk brings its next round forward.
+    pub(crate) fn start_ended(&mut self) {
+        self.ask_forgotten_registers();
+        if self.facts().needs_any_epoch() {
+            let soon = self.base.now.monotonic + self.base.config.timing.move_interval / 10;
+            self.state.at = self.state.at.min(soon);
+        }
+    }
+
     /// Resumes work that the background budget held back, as soon as the budget has room.
     fn resume_when_budget_allows(&mut self, work: Work) {
         let next = self.base.next_background_room(work);

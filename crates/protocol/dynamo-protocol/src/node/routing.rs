@@ -49,7 +49,7 @@ impl Node {
         if was_starting && !self.base.is_starting {
             self.base.replica.copies.note_peers_tried();
             self.health.request_review(self.base.now.monotonic);
-            self.transfers().ask_forgotten_registers();
+            self.transfers().start_ended();
         }
         for (client, request) in released {
             self.serve(client, request);

@@ -225,15 +225,23 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether this read or store belongs to a session with an incomplete copy, in which no disk has
-    /// refused a record. A refill of a full disk repeats for ever, so it deserves no priority.
+    /// Whether this read or store belongs to a session with an incomplete copy. It is false after
+    /// [`note_full_disk`](Self::note_full_disk), because such a refill repeats for ever.
     #[must_use]
     pub fn is_for_refill(&self, effect: &AntiEntropyEffect) -> bool {
         let session = self.session_of(effect).and_then(|key| self.sessions.get(&key));
-        session.is_some_and(|Session { exchange, .. }| {
-            (exchange.is_incomplete_here() || exchange.is_other_incomplete())
-                && !exchange.was_refused()
+        session.is_some_and(|Session { exchange, is_disk_full, .. }| {
+            (exchange.is_incomplete_here() || exchange.is_other_incomplete()) && !is_disk_full
         })
+    }
+
+    /// Notes that this store is about to be [refused](AntiEntropyEvent::StateRefused) for lack of space.
+    pub fn note_full_disk(&mut self, token: StateToken) {
+        if let Some(session) =
+            self.stores.get(&token).and_then(|(key, _)| self.sessions.get_mut(key))
+        {
+            session.is_disk_full = true;
+        }
     }
 
     /// Whether a session still waits for the result of this read.

@@ -24,6 +24,9 @@ use super::peers::Cause;
 use super::push::Page;
 use super::responder::Responder;
 
+/// How many times its patience a session may wait for room on the lane, without sending a record.
+const LANE_PATIENCES: u32 = 6;
+
 /// Identifies a session of this node: the peer, the session's id, and which of the two nodes opened
 /// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +49,8 @@ pub(super) struct Session {
     pub(super) began: Instant,
     /// When it last sent records, or began.
     pub(super) sent_at: Instant,
+    /// Whether this node's disk has refused one of its records for lack of space.
+    pub(super) is_disk_full: bool,
     /// Our clock in the snapshot; `None` if the copy is incomplete.
     ours: Option<Arc<DotClock>>,
     /// The other side's clock, empty if its copy is incomplete. `None` until it takes part.
@@ -190,6 +195,7 @@ impl Session {
             losses: mine.losses,
             began: now,
             sent_at: now,
+            is_disk_full: false,
             exchange: Exchange::new(mine.clock.is_none(), mine.sides),
             ours: mine.clock.clone(),
             theirs: None,
@@ -409,11 +415,12 @@ impl Session {
         }
     }
 
-    /// When the session gives a sign of life, if it only waits for other sessions to free the lane. With
-    /// records of its own in flight, it waits for the other side and must be able to time out.
+    /// When the session gives a sign of life, if it only waits for other sessions to free the lane. That wait
+    /// is limited: after lost messages, two nodes could otherwise keep each other's blocked sessions alive.
     fn keep_alive_at(&self) -> Option<Instant> {
         let waits = self.exchange.waits_for_room() && self.exchange.bytes_in_flight() == 0;
-        waits.then(|| self.heard + self.config.patience / 4)
+        let at = self.heard + self.config.patience / 4;
+        (waits && at < self.sent_at + self.config.patience * LANE_PATIENCES).then_some(at)
     }
 
     fn deadline(&self) -> Option<Instant> {

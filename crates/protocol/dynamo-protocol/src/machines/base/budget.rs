@@ -22,6 +22,8 @@ pub(crate) const SESSION_UNITS: u32 = 8;
 /// What beginning a reconfiguration costs, in units: four rounds of promises and votes that a
 /// majority syncs, and the exchanges that compare what was not transferred.
 pub(crate) const RECONFIGURATION_UNITS: u32 = 64;
+/// What a new epoch with the same replicas costs, in units: only the promises and votes.
+pub(crate) const EPOCH_UNITS: u32 = 8;
 /// Scanned rows that cost one unit, as much as reading, decoding and sending one record.
 pub(crate) const ROWS_PER_UNIT: u64 = 16;
 

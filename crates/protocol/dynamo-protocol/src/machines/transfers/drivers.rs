@@ -9,7 +9,7 @@ use dynamo_types::{Instant, NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
 
-use crate::machines::base::RECONFIGURATION_UNITS;
+use crate::machines::base::{EPOCH_UNITS, RECONFIGURATION_UNITS};
 
 /// Reconfigurations that this node drives at once. Each joining node needs one or two exchanges,
 /// and a node runs at most 32. While clients send requests, the background budget allows fewer. A
@@ -38,6 +38,10 @@ impl TransferFacts<'_> {
     pub(super) fn needs_next_epoch(&self, id: PartitionId) -> bool {
         !self.registers.remembers_promises(id)
             || self.base.replica.copies.awaits_next_configuration(id)
+    }
+
+    pub(super) fn needs_any_epoch(&self) -> bool {
+        self.registers.count().partitions().any(|id| self.needs_next_epoch(id))
     }
 
     /// Whether a partition is being reconfigured, or needs a further reconfiguration.
@@ -197,7 +201,9 @@ impl Transfers<'_> {
         if self.base.is_starting {
             return;
         }
-        let allowed = self.base.share_of(DRIVERS_MAX).max(DRIVERS_MIN);
+        // New epochs after a lost disk move no data, and every refill waits for one.
+        let least = if self.facts().needs_any_epoch() { DRIVERS_MAX } else { DRIVERS_MIN };
+        let allowed = self.base.share_of(DRIVERS_MAX).max(least);
         let mut room = allowed.saturating_sub(self.transfers_under_way());
         // Reconfigurations that begin together share the turns and syncs of their votes.
         if 2 * room < allowed {
@@ -221,7 +227,9 @@ impl Transfers<'_> {
                 return self.resume_when_budget_allows(Work::Transfer);
             }
             room -= 1;
-            self.base.spend(Work::Transfer, RECONFIGURATION_UNITS);
+            let keeps_set = goal == Goal::Move(self.registers.register(id).current);
+            self.base
+                .spend(Work::Transfer, if keeps_set { EPOCH_UNITS } else { RECONFIGURATION_UNITS });
             self.base.counters.moves_begun += 1;
             let earlier = self.state.attempts.get(&id).map_or(0, |(count, _)| *count);
             self.state.attempts.insert(id, (earlier.saturating_add(1), self.base.now.monotonic));

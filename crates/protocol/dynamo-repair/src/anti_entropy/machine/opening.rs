@@ -144,7 +144,14 @@ impl AntiEntropy {
             Cause::Repair
         };
         let answered = self.sessions_for(cause).filter(|key| !key.is_initiator).count();
-        if answered >= self.initiators_max(cause).max(1) * 2 {
+        // The budget paces the reads of refills anyway. A refusal would only make the peer try each of its
+        // other partitions, and then idle until the retries are due.
+        let share = if cause == Cause::Refill {
+            self.config.sessions_max
+        } else {
+            self.initiators_max(cause)
+        };
+        if answered >= share.max(1) * 2 {
             return self.refuse(key, Refusal::Busy);
         }
         // An empty copy lacks every record. Small leaves would narrow nothing down, and each costs
