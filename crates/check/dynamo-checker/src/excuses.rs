@@ -34,9 +34,9 @@ excuses! {
     SENT_AGAIN: "the application sent it again",
         "If no replica that remembers the first attempt answers in time, the retry becomes a second write.";
     OLD_FORMAT: "below format 5",
-        "Below format 5, these attempts count as retries of the application.";
+        "Below format 5, the second attempt is treated as if the application had retried the write.";
     TWIN_UNKNOWN: "a read before the twins had met",
-        "If a client replaces the first of them, the second one shows until it meets a replica that [remembers](#retries) the first.";
+        "If a client overwrites the first duplicate, reads can still return the second until it reaches a replica that [remembers](#retries) the first.";
     OVERWROTE_TWICE: "a SET or DEL ran twice",
         "A plain `SET` or `DEL` may run on both coordinators";
     LATE_HINT: "a very late hint or an outdated copy", "A very late hint can undo a removal.";
