@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::ops::ControlFlow;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
@@ -43,14 +43,20 @@ fn small_buffer(disk: &Small, reserve_bytes: u64) -> OpenOptions {
 /// Writes [`BACKLOG_ROWS`] rows, of which 20 MiB stay in level 0. The returned file leaves 3 MiB free.
 fn with_backlog(disk: &Small, mut engine: RocksDbEngine) -> (RocksDbEngine, NamedTempFile) {
     (0..2000).for_each(|number| put(&engine, number).unwrap());
-    // After two starts no log and no obsolete file is left, so no space returns by itself.
+    // After two starts no log and no obsolete file is left.
     for _ in 0..2 {
         wait_for_compaction(&engine);
         drop(engine);
         engine = RocksDbEngine::open(&small_buffer(disk, 0)).unwrap();
     }
     let ballast = disk.leave_free(2 << 20);
-    wait_until("compaction pauses", || engine.backlog().is_compaction_paused);
+    wait_until("compaction pauses", || {
+        // A compaction that was due at the last start may still free its input, so take that space too.
+        let surplus = engine.statistics().unwrap().free_bytes.unwrap().saturating_sub(3 << 20);
+        let (file, bytes) = (ballast.as_file(), vec![1; usize::try_from(surplus).unwrap()]);
+        file.write_all_at(&bytes, file.metadata().unwrap().len()).unwrap();
+        engine.backlog().is_compaction_paused
+    });
     for number in 2000..BACKLOG_ROWS {
         put(&engine, number).unwrap();
         if number.is_multiple_of(50) {
