@@ -104,9 +104,9 @@ variable causes only a warning, because Kubernetes sets variables such as `DYNAM
 
 ## Settings that follow the host
 
-With the top-level key `sizing = "auto"`, a node derives the six settings below from its host. A setting that you specify
-in the file, the environment or an argument keeps your value. `init` and `add-node` write the key into new configuration files.
-Without it, the fixed defaults apply, so add it yourself to size an older node in this way.
+With the top-level key `sizing = "auto"`, a node derives the six settings below from its host. A value that you specify in the
+file, the environment or an argument overrides the automatic value. `init` and `add-node` write `sizing = "auto"` into new
+configuration files. An older file lacks that line, so its node uses the fixed defaults until you add the line.
 
 | setting | automatic value | on 2 GiB and 2 cores | on 32 GiB and 8 cores |
 |---|---|---|---|
@@ -117,10 +117,12 @@ Without it, the fixed defaults apply, so add it yourself to size an older node i
 | `repair.bytes_per_second_min` | 10 MiB per core, from 20 to 100 MiB | 20 MiB | 80 MiB |
 | `repair.recent_writes_bytes` | a 64th of the memory | 32 MiB | 512 MiB |
 
-The *memory* is the physical memory, or the lowest limit of the enclosing cgroups (v1 or v2) if that is less. Container limits
-and systemd's `MemoryMax=` and `MemoryHigh=` therefore count. A container under cgroup v2 cannot see the limits of its parent
-groups, so give it a limit of its own. The *cores* are those that the CPU affinity and the cgroup's quota allow. Both are
-divided by `nodes_per_machine`. The two thread counts use at most one core per 512 MiB of memory.
+In this table, *memory* is the physical memory or the lowest memory limit of the node's cgroups (v1 or v2), whichever is less.
+Container limits and systemd's `MemoryMax=` and `MemoryHigh=` therefore count. A container under cgroup v2 cannot see the limits
+of its parent groups, so give it a limit of its own. The *cores* are those that the CPU affinity and the cgroup's quota allow. The
+memory and the cores are both divided by `nodes_per_machine`. When the node derives `storage.compaction_threads` and
+`storage.read_threads`, it counts at most one core per 512 MiB of memory. For example, a node with 2 GiB counts at most four
+cores.
 
 A node detects these resources when it starts, and logs them with the resulting settings in the line `resources`. Restart the
 node after you change its limits.
@@ -165,7 +167,7 @@ These rules apply to `dynamo.toml`, `genesis.toml`, certificates, keys, the clus
 
 ## Settings
 
-This list is generated from `crates/server/dynamo-config/src/settings/table.rs`: change the settings there.
+<!-- This list is generated from crates/server/dynamo-config/src/settings/table.rs: change the settings there. -->
 "#;
 
 const TAIL: &str = r#"
@@ -189,10 +191,10 @@ Once a token is configured, every request to `/v1/…` and `/metrics` needs the 
 
 [Roles](security.md#roles) says what each permission allows, and [Permissions](permissions.md) lists every route.
 
-A token with a `buckets` list can access only those buckets. Each entry is either a bucket name, such as `carts` or
-`@redis-0`, or a prefix followed by `*`. The `:` of a linearizable bucket is part of its name, so `@:redis-0` matches `@*`
-but not `@redis-*`. Bucket listings, the overview and the status page hide all other buckets. Such a token cannot change the
-cluster's membership, even with the `admin` permission.
+A token with a `buckets` list can access only those buckets. Each entry is either a bucket name, such as `carts` or `@redis-0`, or
+a prefix followed by `*`. The `:` that marks a linearizable bucket is part of the bucket's name. For example, the entry `@*`
+covers the bucket `@:redis-0`, but the entry `@redis-*` does not. Bucket listings, the overview and the status page hide all other
+buckets. A token with a `buckets` list cannot change the cluster's membership, even with the `admin` permission.
 
 If none of `http.tokens`, `http.token` and `http.token_file` is set, a node on a loopback address accepts requests from
 anyone on its machine. On any other address, a node logs a warning if it accepts tokens without
