@@ -389,10 +389,13 @@ mod tests {
         for (node, nodes) in [("node-1", 3), ("node-4", 4)] {
             let file = plan.directory.join(node).join("dynamo.toml");
             let written = std::fs::read_to_string(&file).unwrap();
-            // Scripts for earlier releases extend the file in these ways.
+            // Scripts for earlier releases extend the file in these ways. Only the file of a joining node
+            // has always ended with a table.
+            let seeds = "seeds = ['a:7100']\n";
+            let (before, after) = if node == "node-4" { (seeds, "") } else { ("", seeds) };
             for text in [
-                format!("{written}seeds = ['a:7100']\n[storage]\ncache_bytes = '5MiB'\n"),
-                format!("storage.cache_bytes = '5MiB'\n{written}seeds = ['a:7100']\n"),
+                format!("{before}{written}{after}[storage]\ncache_bytes = '5MiB'\n"),
+                format!("storage.cache_bytes = '5MiB'\n{before}{written}{after}"),
             ] {
                 std::fs::write(&file, text).unwrap();
                 let settings = config_file::load(&file, [], &[], Path::new("/")).unwrap();
