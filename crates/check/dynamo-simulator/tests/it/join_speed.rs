@@ -25,9 +25,12 @@ fn a_transfer_keeps_its_minimum_rate() -> Result<(), String> {
 fn an_empty_copy_is_filled_from_one_leaf() -> Result<(), String> {
     let mut script = Script::overloaded(8);
     joins_within(&mut script, 800, AT_REST)?;
-    match script.node(NEW).anti_entropy().leaves {
-        6 => Ok(()),
-        leaves => Err(format!("{leaves} leaves were compared for 6 partitions")),
+    let counters = script.node(NEW).anti_entropy();
+    match (counters.leaves_caught_up, counters.leaves) {
+        (6, 0) => Ok(()),
+        (streamed, scanned) => {
+            Err(format!("6 partitions: {streamed} leaves streamed, {scanned} scanned"))
+        }
     }
 }
 

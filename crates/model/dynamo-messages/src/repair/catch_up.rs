@@ -14,7 +14,7 @@
 use alloc::vec::Vec;
 
 use dynamo_merkle::{NodePath, Sum};
-use dynamo_types::Format;
+use dynamo_types::{Format, Position};
 use dynamo_versioning::DotSet;
 
 /// The format that introduced [`CatchUpStep`]. Only the two ends of a link must know it.
@@ -35,6 +35,8 @@ pub enum CatchUpStep {
         leaves: Vec<NodePath>,
         /// How many records the sender's copy has.
         records: u64,
+        /// Where an interrupted fill has stopped. Records before this position are not sent.
+        from: Option<Position>,
     },
     /// The responder will send no more records for the `Pull` or `Fill`, and all that it sent were answered.
     Pushed,

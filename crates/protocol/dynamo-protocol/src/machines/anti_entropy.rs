@@ -318,7 +318,9 @@ impl AntiEntropy<'_> {
                 CatchUpEffect::ReadPage { read, partition, leaves, from } => {
                     let [first, last] = [leaves.start(), leaves.end()]
                         .map(|leaf| leaf.positions(self.registers.count(), partition));
-                    let positions = from.unwrap_or(*first.start())..=*last.end();
+                    let all = *first.start()..=*last.end();
+                    let positions =
+                        from.filter(|it| all.contains(it)).map_or(all, |it| it..=*last.end());
                     let task = Task::Page(PageRead { read, positions });
                     self.state.delayed.push(Work::Transfer, task, &self.state.machine);
                 }

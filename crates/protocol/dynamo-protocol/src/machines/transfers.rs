@@ -224,7 +224,7 @@ impl Transfers<'_> {
     pub(crate) fn start_ended(&mut self) {
         self.ask_forgotten_registers();
         if self.facts().needs_any_epoch() {
-            let soon = self.base.now.monotonic + self.base.config.timing.move_interval / 10;
+            let soon = self.base.now.monotonic + self.base.config.timing.move_interval / 4;
             self.state.at = self.state.at.min(soon);
         }
     }

@@ -41,6 +41,8 @@ pub(super) struct CatchUp {
     push: Option<Push>,
     /// At the initiator: the leaves that are not verified yet.
     leaves: BTreeSet<NodePath>,
+    /// At an incomplete initiator: where the fill of an earlier session has stopped.
+    pub(super) fill_from: Option<Position>,
     pause: Duration,
     rounds: u8,
     effects: VecDeque<CatchUpAction>,
@@ -93,6 +95,7 @@ impl CatchUp {
             stage: Stage::Idle,
             push: None,
             leaves: BTreeSet::new(),
+            fill_from: None,
             pause: Duration::ZERO,
             rounds: 0,
             effects: VecDeque::new(),
@@ -115,10 +118,12 @@ impl CatchUp {
             (CatchUpStep::Pull { dots }, Stage::Pushing { .. }) => {
                 self.push.get_or_insert_with(|| Push::writes(dots));
             }
-            (CatchUpStep::Fill { leaves, records }, Stage::Idle) if !self.is_initiator => {
+            (CatchUpStep::Fill { leaves, records, from }, Stage::Idle) if !self.is_initiator => {
                 self.stage = Stage::Pushing { is_responder_done: false };
                 let is_wanted = lacks_most_of(&leaves, records, context.copy.records);
-                self.push = Some(if is_wanted { Push::leaves(leaves) } else { Push::Nothing });
+                let from = from.map(|from| (context.copy.tree.leaf_of(from), from));
+                self.push =
+                    Some(if is_wanted { Push::leaves(leaves, from) } else { Push::Nothing });
             }
             (CatchUpStep::Pushed, Stage::Pushing { is_responder_done }) => {
                 *is_responder_done = true
@@ -211,7 +216,11 @@ impl CatchUp {
         (self.stage, self.push) =
             (Stage::Pushing { is_responder_done: false }, Some(Push::Nothing));
         let leaves = self.leaves.iter().copied().collect();
-        self.send(CatchUpStep::Fill { leaves, records: context.copy.records });
+        self.send(CatchUpStep::Fill {
+            leaves,
+            records: context.copy.records,
+            from: self.fill_from,
+        });
     }
 
     /// The sums that these leaves have had here since the opening, as far as they are known.

@@ -18,7 +18,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use dynamo_messages::repair::{StateMessage, StateRecord};
-use dynamo_types::ObjectName;
+use dynamo_types::{ObjectName, Position};
 use dynamo_versioning::{Dot, DotSet, Record};
 
 use super::finding::{Differing, HeldBy, NameKey, Sides};
@@ -82,6 +82,8 @@ pub(super) struct Exchange {
     expected: BTreeSet<NameKey>,
     /// Whether this side has asked for records whose names it does not know, and stores any that arrive.
     accepts_pushes: bool,
+    /// The position of the last pushed record that was stored here.
+    pushed_until: Option<Position>,
     next_received: u32,
     /// The other side's messages that are being stored here; as many as fit the window.
     storing: BTreeMap<u32, Storing>,
@@ -130,6 +132,8 @@ struct Storing {
     collected: Vec<(u32, Dot)>,
     /// Records that are here in full once this message is stored.
     whole: Vec<NameKey>,
+    /// The position of the last record, if the message belongs to a fill.
+    pushed_until: Option<Position>,
 }
 
 /// What the session must do.
@@ -202,6 +206,11 @@ impl Exchange {
     /// Stores all records that arrive from now on, expected or not.
     pub(super) fn accept_pushes(&mut self) {
         self.accepts_pushes = true;
+    }
+
+    /// How far the leaves that the other side streams have been stored.
+    pub(super) fn pushed_until(&self) -> Option<Position> {
+        self.pushed_until
     }
 
     /// Sends these records, which the other side has asked for without knowing their names.
@@ -492,8 +501,12 @@ impl Exchange {
     }
 
     fn store(&mut self, number: u32, records: Vec<StateRecord>, bytes: usize) {
+        let is_fill = self.accepts_pushes && self.here_incomplete && self.expected.is_empty();
+        let pushed_until =
+            records.last().filter(|_| is_fill).map(|last| Position::of_object(&last.name));
+        let (collected, whole) = (Vec::new(), Vec::new());
         let mut storing =
-            Storing { left: 0, bytes, refused: false, collected: Vec::new(), whole: Vec::new() };
+            Storing { left: 0, bytes, refused: false, collected, whole, pushed_until };
         for (place, StateRecord { name, pieces, last }) in (0..).zip(records) {
             // Hashing the name is needless while only pushed records arrive.
             let key = (!self.expected.is_empty()).then(|| NameKey::of(&name));
@@ -516,12 +529,16 @@ impl Exchange {
         if self.storing.get(&number).is_none_or(|storing| storing.left > 0) {
             return;
         }
-        let Some(Storing { bytes, refused, collected, whole, .. }) = self.storing.remove(&number)
+        let Some(Storing { bytes, refused, collected, whole, pushed_until, .. }) =
+            self.storing.remove(&number)
         else {
             return;
         };
         self.storing_bytes -= bytes;
         self.faults.refused |= refused;
+        if self.faults == Faults::default() {
+            self.pushed_until = self.pushed_until.max(pushed_until);
+        }
         for key in whole {
             self.expected.remove(&key);
         }

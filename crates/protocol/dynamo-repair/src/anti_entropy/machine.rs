@@ -13,7 +13,7 @@ use core::time::Duration;
 use dynamo_merkle::NodePath;
 use dynamo_messages::RepairMessage;
 use dynamo_messages::repair::{Answer, Question, StateMessage};
-use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
+use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, Position};
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
@@ -49,6 +49,9 @@ pub struct AntiEntropy {
     catch_up_peers: BTreeSet<NodeId>,
     /// For each cause, at most `sessions_max` as the initiator, and twice as many as the responder.
     sessions: BTreeMap<SessionKey, Session>,
+    /// How far each incomplete partition was filled by sessions that broke off. Without this, a link that
+    /// breaks often could repeat the start of one leaf for ever.
+    filled_until: BTreeMap<PartitionId, Position>,
     /// Reads under way: one for each leaf and record that the sessions read.
     reads: BTreeMap<ReadId, (SessionKey, ReadPurpose)>,
     /// Stores under way: as many as fit the windows of all sessions.
@@ -98,6 +101,7 @@ impl AntiEntropy {
             preferred_sources: BTreeSet::new(),
             catch_up_peers: BTreeSet::new(),
             sessions: BTreeMap::new(),
+            filled_until: BTreeMap::new(),
             reads: BTreeMap::new(),
             stores: BTreeMap::new(),
             next_id: 0,
@@ -439,6 +443,7 @@ impl AntiEntropy {
 
     fn reset(&mut self, local: Local<'_>, partition: PartitionId) {
         self.forget_verified(local, partition);
+        self.filled_until.remove(&partition);
         for node in self.peers.sharing(partition) {
             self.peers.set_due(node, partition, local.now);
         }

@@ -46,13 +46,19 @@ impl Push {
         Self::Writes { dots, cursor: 0, sent: BTreeSet::new() }
     }
 
-    pub(super) fn leaves(mut leaves: Vec<NodePath>) -> Self {
+    /// `from` is the position at which to begin, with the leaf of this side's tree that holds it.
+    pub(super) fn leaves(mut leaves: Vec<NodePath>, from: Option<(NodePath, Position)>) -> Self {
+        let start = |depth: u8| from.map(|(leaf, _)| leaf.ancestor(depth.min(leaf.depth())));
+        leaves.retain(|leaf| start(leaf.depth()).is_none_or(|start| *leaf >= start));
         leaves.sort_unstable_by_key(|leaf| leaf.index());
         let are_adjacent =
             |a: &NodePath, b: &NodePath| a.depth() == b.depth() && a.index() + 1 == b.index();
         let runs =
             leaves.chunk_by(are_adjacent).filter_map(|run| Some(*run.first()?..=*run.last()?));
-        Self::Leaves { runs: runs.collect(), from: None, is_reading: false }
+        let is_within_first =
+            leaves.first().is_some_and(|first| start(first.depth()) == Some(*first));
+        let from = from.filter(|_| is_within_first).map(|(_, position)| position);
+        Self::Leaves { runs: runs.collect(), from, is_reading: false }
     }
 
     /// Passes on as many records as the exchange has room for. Returns a page that must be read.

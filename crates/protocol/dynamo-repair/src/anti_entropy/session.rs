@@ -262,6 +262,11 @@ impl Session {
         self.advance(now);
     }
 
+    /// Lets a fill begin where that of an earlier session has stopped.
+    pub(super) fn resume_fill(&mut self, from: Option<Position>) {
+        self.catch_up.fill_from = from;
+    }
+
     /// Advances the catch-up phase, which reads the copy as it is now. Call it after each event and timeout.
     pub(super) fn catch_up(&mut self, now: Instant, partitions: &dyn Partitions) {
         if let Role::Initiator(initiator) = &mut self.role

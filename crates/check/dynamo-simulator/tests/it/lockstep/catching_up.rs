@@ -15,6 +15,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 fn cluster(keys: usize, value: &str) -> (Script, Vec<HostIndex>) {
     let mut script = Script::lockstep_with(3, 3, |options| {
         options.partitions = PartitionCount::new(1).unwrap();
+        options.limits.value_bytes_max = value.len();
     });
     script.wait(3 * SECOND);
     let hosts = script.hosts();
@@ -63,7 +64,8 @@ fn a_capped_refill_keeps_its_rate_and_its_session_until_the_cap_is_lifted() {
     let failed = total(&script, |it| it.sessions_failed);
     script.wait(2 * MINUTE);
     assert_eq!(total(&script, |it| it.sessions_failed), failed);
-    assert_eq!(script.object_rows(hosts[2]), 3 * 9);
+    let rows = script.object_rows(hosts[2]);
+    assert!((18..=32).contains(&rows), "{rows} records came; the cap allows 23 and one page");
     hosts[..2].iter().for_each(|host| set_cap(&mut script, *host, None));
     script.wait(10 * SECOND);
     assert_eq!((script.object_rows(hosts[2]), script.incomplete_partitions(hosts[2])), (40, 0));

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_types::Position;
 
 use crate::encoding::archive::{self, Unpack};
 use crate::encoding::codec::Field;
@@ -43,11 +44,13 @@ pub(in crate::encoding) fn encode(
             body.byte(tag::PULL | role);
             body.dots(dots);
         }
-        CatchUpStep::Fill { leaves, records } => {
+        CatchUpStep::Fill { leaves, records, from } => {
             body.byte(tag::FILL | role);
             body.count(leaves.len());
             leaves.iter().for_each(|leaf| body.node(*leaf));
             body.number(*records);
+            body.count(from.iter().len());
+            from.iter().for_each(|from| body.raw(&from.0.to_le_bytes()));
         }
         CatchUpStep::Pushed => body.byte(tag::PUSHED | role),
         CatchUpStep::Compare { leaves } => {
@@ -76,6 +79,9 @@ pub(in crate::encoding) fn decode(body: &[u8], frame: &Bytes) -> Result<PeerMess
         tag::FILL => CatchUpStep::Fill {
             leaves: reader.list(LEAVES_MAX, Reader::node)?,
             records: reader.number()?,
+            from: reader
+                .list(1, |reader| Ok(Position(u128::from_le_bytes(reader.array()?))))?
+                .pop(),
         },
         tag::PUSHED => CatchUpStep::Pushed,
         tag::COMPARE => CatchUpStep::Compare { leaves: reader.list(LEAVES_MAX, Reader::node)? },

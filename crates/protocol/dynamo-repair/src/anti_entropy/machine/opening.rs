@@ -95,7 +95,9 @@ impl AntiEntropy {
             config.pause = Duration::ZERO;
         }
         let may_catch_up = self.catch_up_peers.contains(&node);
-        self.add(key, cause, Session::open(local.now, config, leaves, key, mine, may_catch_up));
+        let mut session = Session::open(local.now, config, leaves, key, mine, may_catch_up);
+        session.resume_fill(self.filled_until.get(&partition).copied());
+        self.add(key, cause, session);
         self.carry_out(local, key);
     }
 

@@ -194,6 +194,11 @@ impl AntiEntropy {
         let partition = session.partition;
         self.peers.session_ended(partition, key);
         self.peers.count_setbacks(key.peer, partition, setbacks_of(&ending, session.cause));
+        if matches!(ending, Ending::Complete(_)) {
+            self.filled_until.remove(&partition);
+        } else if let Some(position) = session.exchange.pushed_until() {
+            self.filled_until.insert(partition, position);
+        }
         let outcome = session.outcome();
         self.counters.leaves += u64::from(outcome.leaves);
         self.counters.leaves_unresolved += u64::from(outcome.unresolved);
