@@ -3,8 +3,8 @@
 //! One of the three nodes is dead, and every program asks that one first: so each must fail over
 //! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS. Two more
 //! clusters play the examples of docs/operate/sites.md and docs/use/tune.md. Those of
-//! docs/getting-started.md, docs/use/conditions.md and docs/use/changes.md run on the first cluster,
-//! before its node dies.
+//! docs/getting-started.md, docs/use/conditions.md, docs/use/keys.md and docs/use/changes.md run on
+//! the first cluster, before its node dies.
 
 mod pages;
 mod sites;
@@ -23,7 +23,7 @@ use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, output_of, written};
-pub(crate) use pages::{CHANGES_PAGE, CONDITIONS_PAGE, TUTORIAL_PAGE};
+pub(crate) use pages::{CHANGES_PAGE, CONDITIONS_PAGE, KEYS_PAGE, TUTORIAL_PAGE};
 pub(crate) use tuning::PAGE as TUNING_PAGE;
 
 const NODES: [u16; 3] = [1, 2, 3];
@@ -152,6 +152,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         if find_program("python3").is_some() {
             pages::run(workspace, cluster, CHANGES_PAGE)?;
             say("Changes: the search index follows its bucket, and begins again after 410");
+            pages::run(workspace, cluster, KEYS_PAGE)?;
+            say("Keys: the time series and the secondary index work");
         }
         run_carts(workspace, &programs, cluster, &installed, Scheme::Http)?;
         run_rust(&examples, cluster)

@@ -95,6 +95,7 @@ fn gate() -> Vec<Check> {
         examples::TUNING_PAGE,
         examples::CONDITIONS_PAGE,
         examples::CHANGES_PAGE,
+        examples::KEYS_PAGE,
     ];
     vec![
         check(Lints, "format", format).reads(&["crates", "xtask", "rustfmt.toml"]),
