@@ -87,8 +87,15 @@ pub(crate) enum Seen {
     Range(Bytes, Option<Bytes>),
 }
 
+/// Also checks that a backward scan finds the same rows.
 fn scanned(engine: &impl StorageEngine, column: Column, range: &KeyRange) -> Vec<Seen> {
-    collect(|visit| engine.scan(column, range, visit))
+    let forward = collect(|visit| engine.scan(column, range, visit));
+    if !forward.iter().any(|seen| matches!(seen, Seen::Range(..))) {
+        let mut backward = collect(|visit| engine.snapshot().scan_backward(column, range, visit));
+        backward.reverse();
+        assert_eq!(backward, forward, "a backward scan");
+    }
+    forward
 }
 
 fn scanned_snapshot(snapshot: &dyn Snapshot, column: Column, range: &KeyRange) -> Vec<Seen> {

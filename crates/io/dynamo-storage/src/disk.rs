@@ -494,4 +494,15 @@ impl Snapshot for DiskSnapshot {
         let open = self.0.as_ref().ok_or_else(|| ScanError::Io { detail: CLOSED.into() })?;
         scan::scan(&open.borrow_owner().instance, open.borrow_dependent(), column, range, visit)
     }
+
+    fn scan_backward(
+        &self,
+        column: Column,
+        range: &KeyRange,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), ScanError> {
+        let open = self.0.as_ref().ok_or_else(|| ScanError::Io { detail: CLOSED.into() })?;
+        let instance = &open.borrow_owner().instance;
+        scan::scan_backward(instance, open.borrow_dependent(), column, range, visit)
+    }
 }

@@ -10,7 +10,7 @@ use crate::batch::{Batch, Column, ColumnSpec, Durability};
 use crate::error::{
     CheckpointError, CreateColumnError, ReadError, ScanError, StatisticsError, WriteError,
 };
-use crate::range::KeyRange;
+use crate::range::{KeyRange, keys};
 
 /// A store of rows in named columns, ordered by key as unsigned bytes.
 ///
@@ -133,6 +133,41 @@ pub trait Snapshot: Send {
         range: &KeyRange,
         visit: &mut Visit<'_>,
     ) -> Result<(), ScanError>;
+
+    /// Visits the rows of a range in descending key order, until `visit` breaks. The default
+    /// implementation first collects all keys of the range, so an engine for large data should replace it.
+    ///
+    /// # Errors
+    /// The disk is unreadable. Unlike [`scan`](Self::scan), this also fails at a damaged range.
+    fn scan_backward(
+        &self,
+        column: Column,
+        range: &KeyRange,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), ScanError> {
+        let mut found: Vec<Option<Bytes>> = Vec::new();
+        self.scan(column, range, &mut |item| {
+            found.push(match item {
+                ScanItem::Row { key, .. } | ScanItem::DamagedRow { key } => {
+                    Some(Bytes::copy_from_slice(key))
+                }
+                ScanItem::DamagedRange { .. } => None,
+            });
+            ControlFlow::Continue(())
+        })?;
+        let mut flow = ControlFlow::Continue(());
+        while flow.is_continue()
+            && let Some(key) = found.pop()
+        {
+            let key =
+                key.ok_or_else(|| ScanError::Io { detail: "part of the range is damaged".into() })?;
+            self.scan(column, &keys(key.clone()..=key), &mut |item| {
+                flow = visit(item);
+                flow
+            })?;
+        }
+        Ok(())
+    }
 }
 
 /// The callback that a scan runs for each item. `Break` ends the scan.

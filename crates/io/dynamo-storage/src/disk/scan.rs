@@ -1,4 +1,4 @@
-//! Scans that continue past damage.
+//! Scans of a key range. A forward scan continues past damage.
 //!
 //! RocksDB's iterator stops for good at a block with a wrong checksum. The rows after that block
 //! are intact, but their first key is unknown. A bisection finds it: a seek into the damaged block
@@ -60,6 +60,35 @@ pub(super) fn scan(
     }
 }
 
+pub(super) fn scan_backward(
+    instance: &Instance,
+    snapshot: &SnapshotWithThreadMode<'_, Database>,
+    column: Column,
+    range: &KeyRange,
+    visit: &mut Visit<'_>,
+) -> Result<(), ScanError> {
+    let scan = Scan { instance, snapshot, column, span: Span::of(range) };
+    if scan.span.is_empty() {
+        return Ok(());
+    }
+    let mut options = ReadOptions::default();
+    options.set_iterate_lower_bound(scan.span.from.clone());
+    let mut rows = scan.rows(options);
+    // This seek respects the upper bound.
+    rows.seek_to_last();
+    let checksum = &instance.columns.get(column).checksum;
+    while let Some((key, row)) = rows.item()
+        && visit(item(key, checksum.open(key, row))).is_continue()
+    {
+        rows.prev();
+    }
+    rows.status().map_err(|error| ScanError::Io { detail: error.into_string() })
+}
+
+fn item<'a>(key: &'a [u8], intact_value: Option<&'a [u8]>) -> ScanItem<'a> {
+    intact_value.map_or(ScanItem::DamagedRow { key }, |value| ScanItem::Row { key, value })
+}
+
 /// The result of a seek.
 enum Found {
     Key(Vec<u8>),
@@ -69,16 +98,19 @@ enum Found {
 
 impl Scan<'_> {
     fn rows_from(&self, key: &[u8]) -> Rows<'_> {
-        let mut options = ReadOptions::default();
+        let mut rows = self.rows(ReadOptions::default());
+        rows.seek(key);
+        rows
+    }
+
+    fn rows(&self, mut options: ReadOptions) -> Rows<'_> {
         // A scan must not evict frequently read rows from the cache.
         options.fill_cache(false);
         if let Some(until) = &self.span.until {
             options.set_iterate_upper_bound(until.clone());
         }
         let family = self.instance.columns.get(self.column).family();
-        let mut rows = self.snapshot.raw_iterator_cf_opt(family, options);
-        rows.seek(key);
-        rows
+        self.snapshot.raw_iterator_cf_opt(family, options)
     }
 
     /// Visits rows until the iterator ends or fails. Keeps `from` at the first key that was not
@@ -91,10 +123,7 @@ impl Scan<'_> {
     ) -> ControlFlow<()> {
         let checksum = &self.instance.columns.get(self.column).checksum;
         while let Some((key, row)) = rows.item() {
-            let flow = visit(match checksum.open(key, row) {
-                Some(value) => ScanItem::Row { key, value },
-                None => ScanItem::DamagedRow { key },
-            });
+            let flow = visit(item(key, checksum.open(key, row)));
             from.clear();
             from.extend_from_slice(key);
             from.push(0);
