@@ -16,6 +16,7 @@ use thiserror::Error;
 pub use encoding::DecodeRingError;
 pub use node::RingNode;
 
+use crate::fallback::fallbacks;
 use crate::layout::Layout;
 use crate::member::RingMember;
 use crate::rebalance::{RebalanceError, rebalance};
@@ -105,6 +106,15 @@ impl Ring {
     /// hash of the key and allocates nothing.
     pub fn nodes_for(&self, key: impl AsRef<[u8]>) -> impl ExactSizeIterator<Item = &str> {
         self.layout.replica_set(self.partition_of(key)).iter().map(|node| self.name(node))
+    }
+
+    /// The names of all other nodes, in the order in which they take a key's writes while its replicas are
+    /// down. Zones without a replica come first, and equal rings give the same order. A call sorts all
+    /// nodes, so cache the result by [partition](Self::partition_of) if you need it often.
+    pub fn fallbacks_for(&self, key: impl AsRef<[u8]>) -> impl Iterator<Item = &str> {
+        let partition = self.partition_of(key);
+        let members: Vec<RingMember> = self.nodes.values().map(RingMember::from).collect();
+        fallbacks(partition, self.layout.replica_set(partition), &members).map(|id| self.name(id))
     }
 
     /// The partition of a key. It stays the same when the nodes change.

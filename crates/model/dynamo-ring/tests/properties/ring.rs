@@ -20,6 +20,16 @@ fn with_checksum(body: &[u8]) -> Vec<u8> {
 
 proptest! {
     #[test]
+    fn replicas_and_fallbacks_list_every_node_once(nodes in nodes(), key: [u8; 2]) {
+        let ring = Ring::with_partitions(3, 16, nodes)?;
+        let listed: Vec<&str> = ring.nodes_for(key).chain(ring.fallbacks_for(key)).collect();
+        prop_assert_eq!(listed.len(), ring.nodes().len());
+        prop_assert_eq!(BTreeSet::from_iter(&listed).len(), listed.len());
+        let restored = Ring::from_bytes(&ring.to_bytes())?;
+        prop_assert!(restored.fallbacks_for(key).eq(ring.fallbacks_for(key)));
+    }
+
+    #[test]
     fn handovers_take_each_key_to_its_new_replicas(before in nodes(), after in nodes()) {
         let old = Ring::with_partitions(3, 16, before)?;
         let mut new = old.clone();
