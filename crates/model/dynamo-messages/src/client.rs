@@ -20,6 +20,7 @@ use dynamo_versioning::{Content, Dot};
 
 use crate::feed::{FeedPage, FeedRefusal, FeedRequest};
 use crate::listing::BucketSize;
+use crate::range::{RangePage, RangeRefusal, RangeRequest};
 use crate::revocation::Revocation;
 
 pub use change::{
@@ -203,6 +204,8 @@ pub enum Request {
     },
     /// Reads a page of a bucket's feed of changed keys. Only links of format 5 or later carry this request.
     Changes(FeedRequest),
+    /// Lists a page of keys in sorted order. Needs [`RANGES_FROM`](crate::range::RANGES_FROM).
+    ListRange(RangeRequest),
 }
 
 /// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
@@ -355,6 +358,15 @@ pub enum Reply {
     ChangesRefused {
         /// What the follower must do.
         reason: FeedRefusal,
+        /// The explanation for people.
+        detail: String,
+    },
+    /// Answers [`Request::ListRange`].
+    Range(RangePage),
+    /// Answers [`Request::ListRange`] if the replicas are reachable, but cannot sort their keys.
+    RangeRefused {
+        /// The cause, for programs.
+        reason: RangeRefusal,
         /// The explanation for people.
         detail: String,
     },

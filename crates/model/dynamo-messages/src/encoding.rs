@@ -33,6 +33,7 @@ mod extras;
 mod feed;
 mod frame;
 mod layouts;
+mod range;
 mod repair;
 mod tables;
 mod updates;

@@ -29,6 +29,7 @@ pub mod listing;
 pub mod needs;
 pub mod patches;
 pub mod peer;
+pub mod range;
 pub mod repair;
 pub mod revocation;
 pub mod samples;

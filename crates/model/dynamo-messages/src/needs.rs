@@ -18,6 +18,7 @@ use crate::patches::{PATCHES_FROM, has_patchable};
 use crate::peer::{
     FORWARDED_SETTINGS_FROM, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply,
 };
+use crate::range::RANGES_FROM;
 use crate::repair::{CATCH_UP_FROM, RepairMessage, StateMessage};
 use crate::revocation::REVOCATIONS_FROM;
 
@@ -130,6 +131,7 @@ impl PeerMessage {
                 Needs::Link(COMPARISONS_FROM)
             }
             Self::CatchUp { .. } => Needs::Link(CATCH_UP_FROM),
+            Self::ScanRange(_) | Self::RangeScanned(_) => Needs::Cluster(RANGES_FROM),
             Self::Health(_) => Needs::Link(HEALTH_FROM),
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }

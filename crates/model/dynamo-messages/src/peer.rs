@@ -20,6 +20,7 @@ use crate::health::HealthReport;
 use crate::linearizable::{Vote, Voted};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::patches::VersionName;
+use crate::range::{RangeScan, RangeScanReply};
 use crate::repair::{CatchUpStep, RepairMessage, SessionId};
 use crate::revocation::Revocation;
 use crate::samples::RecentPut;
@@ -513,6 +514,10 @@ pub enum PeerMessage {
     },
     /// The sender's health, sent on every change and every few seconds.
     Health(HealthReport),
+    /// Asks for the records of a key range, in sorted order.
+    ScanRange(RangeScan),
+    /// Answers [`ScanRange`](Self::ScanRange).
+    RangeScanned(RangeScanReply),
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

@@ -77,6 +77,14 @@ planted_bugs! {
     TwinSurvives = "twin_survives" by Simulator,
     /// A replica cancels an update whose coordinator it has already answered.
     CancelsAnswered = "cancels_answered" by Simulator,
+    /// A replica leaves deleted keys out of its answer to a range scan.
+    RangeOmitsTombstones = "range_omits_tombstones" by Simulator,
+    /// A range read counts a refusal as an answer without keys.
+    RangeRefusalIsEmpty = "range_refusal_is_empty" by Simulator,
+    /// A range read judges a key as soon as one replica has scanned past it.
+    RangeFrontierOfOne = "range_frontier_of_one" by Simulator,
+    /// A full page of a range continues from the frontier instead of its last key.
+    RangeResumesAtFrontier = "range_resumes_at_frontier" by Simulator,
     /// A short get takes differing answers for equal ones.
     ShortGetIgnoresDifference = "short_get_ignores_difference" by Simulator,
     /// A home relies on an entry node's answer, however long that has travelled.

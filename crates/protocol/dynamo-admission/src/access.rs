@@ -1,6 +1,7 @@
 //! What each kind of request reads or writes. Admission knows nothing else about requests.
 
 use dynamo_datatypes::{self as datatypes, Command, Outcome};
+use dynamo_messages::range::RangeRequest;
 use dynamo_messages::{Mutation, Options, Reply, Request, Update};
 use dynamo_types::ObjectName;
 use dynamo_types::limits::LIST_LIMIT_MAX;
@@ -73,7 +74,7 @@ impl<'a> Work<'a> {
             | Request::Changes(_)
             // This is a single lookup, and native clients use it as their liveness probe.
             | Request::GetBucket { .. } => Self::Exempt,
-            Request::List { limit, .. } | Request::ListFrom { limit, .. } => {
+            Request::List { limit, .. } | Request::ListFrom { limit, .. } | Request::ListRange(RangeRequest { limit, .. }) => {
                 let keys = (*limit).min(LIST_LIMIT_MAX);
                 Self::Listing { permits: 1 + (keys / KEYS_PER_PERMIT) as usize }
             }

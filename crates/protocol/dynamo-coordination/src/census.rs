@@ -3,6 +3,8 @@
 //! Every node counts its own partitions, so each key is counted once for each replica that answers.
 //! A bucket is on the page if any replica may have a value of it.
 
+pub mod sample;
+
 use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;

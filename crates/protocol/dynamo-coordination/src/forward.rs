@@ -219,6 +219,8 @@ impl Forward {
             | Reply::ChangesRefused { .. }
             | Reply::Plan(_)
             | Reply::Listed { .. }
+            | Reply::Range(_)
+            | Reply::RangeRefused { .. }
             | Reply::Updated(_)
             | Reply::Cancelled { .. }
             | Reply::Transfers(_)

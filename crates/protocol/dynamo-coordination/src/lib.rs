@@ -7,7 +7,8 @@
 //! - [`forward`]: hands a put to a replica that coordinates it, and to the next one if that replica
 //!   stays silent.
 //! - [`known_request`]: asks whether an earlier attempt of a retried put has made its version.
-//! - [`listing`]: merges the replicas' keys of a bucket into a page. [`list`] is its predecessor.
+//! - [`listing`]: merges the replicas' keys of a bucket into a page, in ring order or key order.
+//!   [`list`] is its predecessor.
 //! - [`census`]: adds up what the nodes hold of each bucket.
 //! - [`feed`]: merges the members' logs of changed keys, and keeps a follower's cursor.
 //! - [`explain`]: asks every replica what it holds of an object.

@@ -10,8 +10,14 @@
 //!
 //! The owner decides when to [hedge](List::hedge) around a slow node, and when to
 //! [retry](List::retry) or [restart](List::restart) a partition that replicas have refused.
+//!
+//! [`RangeList`] follows the same rules for keys in sorted order.
 
+mod any;
 mod cursor;
+pub mod pacing;
+mod quorum;
+mod range;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -22,6 +28,10 @@ use dynamo_types::{
     Bucket, Instant, Key, NodeId, PartitionCount, PartitionId, Position, Reconciliation, WallTime,
 };
 use dynamo_versioning::{Record, View};
+
+pub use any::AnyList;
+use quorum::PartitionScan;
+pub use range::RangeList;
 
 /// Partitions that older nodes are asked about at the same time: enough to hide some round trips,
 /// and few enough to bound the memory for a page.
@@ -75,10 +85,10 @@ pub enum ListEffect {
     Ask(Question),
     /// The page is finished. Emitted once.
     Page {
-        /// The keys in ring order, with their merged records.
+        /// The keys in the listing's order, with their merged records.
         keys: Vec<ScannedKey>,
         /// The key after which the next page begins, or `None` at the end of the bucket. It is the
-        /// last of `keys`, unless the page is empty.
+        /// last of `keys`, unless the page is empty or is a range that ended early.
         next: Option<Key>,
     },
     /// Tell the client that a partition has too few reachable replicas. Emitted at most once,
@@ -96,7 +106,7 @@ pub enum ListEffect {
 pub struct List {
     plan: ListPlan,
     /// The partitions that are not finished, in ring order and without gaps.
-    scans: VecDeque<PartitionScan>,
+    scans: VecDeque<PartitionScan<Position>>,
     nodes: BTreeMap<NodeId, NodeWork>,
     /// Nodes that were overdue. Their answers still count, but the page does not rely on them.
     slow: BTreeSet<NodeId>,
@@ -108,38 +118,6 @@ pub struct List {
     keys: Vec<ScannedKey>,
     done: bool,
     effects: VecDeque<ListEffect>,
-}
-
-#[derive(Debug)]
-struct PartitionScan {
-    partition: PartitionId,
-    needed: u8,
-    /// The replicas that answer for the partition, and how far each has scanned it.
-    sources: Vec<(NodeId, Option<Position>)>,
-    /// The other replicas, best first.
-    spares: VecDeque<NodeId>,
-    /// Replicas that refused the partition, and wait for a retry.
-    refusers: Vec<NodeId>,
-}
-
-impl PartitionScan {
-    fn new(partition: PartitionId, replicas: Vec<NodeId>, needed: u8) -> Self {
-        Self {
-            partition,
-            needed,
-            sources: Vec::new(),
-            spares: replicas.into(),
-            refusers: Vec::new(),
-        }
-    }
-
-    /// The furthest position that r replicas have reached.
-    fn frontier(&self) -> Option<Position> {
-        let progress = || self.sources.iter().filter_map(|(_, reached)| *reached);
-        let has_quorum =
-            |at: &Position| progress().filter(|other| other >= at).count() >= self.needed.into();
-        progress().filter(has_quorum).max()
-    }
 }
 
 #[derive(Debug, Default)]
@@ -161,8 +139,8 @@ impl List {
     #[must_use]
     pub fn needing(mut plan: ListPlan, r: impl Fn(PartitionId) -> u8) -> Self {
         let partitions = core::mem::take(&mut plan.partitions).into_iter();
-        let scans =
-            partitions.map(|(id, replicas)| PartitionScan::new(id, replicas, r(id))).collect();
+        let scan = |(id, nodes)| PartitionScan::new(id, nodes, r(id), plan.count.last_position(id));
+        let scans = partitions.map(scan).collect();
         let mut list = Self {
             settled: plan.after,
             plan,
@@ -210,12 +188,7 @@ impl List {
     /// the node's open questions.
     pub fn lost(&mut self, node: NodeId) {
         self.nodes.remove(&node);
-        for scan in &mut self.scans {
-            let end = Some(self.plan.count.last_position(scan.partition));
-            scan.sources.retain(|&(source, reached)| source != node || reached == end);
-            scan.spares.retain(|spare| *spare != node);
-            scan.refusers.retain(|refuser| *refuser != node);
-        }
+        self.scans.iter_mut().for_each(|scan| scan.lost(node));
         self.add_all_sources();
     }
 
@@ -234,16 +207,12 @@ impl List {
 
     /// The partitions that have run out of spare replicas, each with a replica that refused it.
     pub fn blocking_refusals(&self) -> impl Iterator<Item = (PartitionId, NodeId)> {
-        let blocked =
-            self.scans.iter().filter(|it| !it.refusers.is_empty() && self.lacks_source(it));
-        blocked.flat_map(|scan| scan.refusers.iter().map(|node| (scan.partition, *node)))
+        self.scans.iter().flat_map(|scan| scan.blocking_refusals(&self.slow))
     }
 
     /// Asks the replicas that have refused again, wherever they are needed.
     pub fn retry(&mut self) {
-        for scan in &mut self.scans {
-            scan.spares.extend(scan.refusers.drain(..));
-        }
+        self.scans.iter_mut().for_each(PartitionScan::retry);
         self.add_all_sources();
     }
 
@@ -256,7 +225,8 @@ impl List {
             work.unasked.remove(&partition);
         }
         // Records in `ahead` stay: as in a get, merging a further replica's record is harmless.
-        self.scans[index] = PartitionScan::new(partition, replicas, needed);
+        let end = self.plan.count.last_position(partition);
+        self.scans[index] = PartitionScan::new(partition, replicas, needed, end);
         self.add_sources(index);
     }
 
@@ -292,8 +262,7 @@ impl List {
         let Some(index) = self.index_of(partition) else { return };
         let count = self.plan.count;
         let end = count.last_position(partition);
-        let mut sources = self.scans[index].sources.iter_mut();
-        let Some((_, so_far)) = sources.find(|(source, _)| *source == node) else { return };
+        let Some(so_far) = self.scans[index].progress_mut(node) else { return };
         if reached >= count.first_position(partition) {
             *so_far = Some(reached.min(end)).max(*so_far);
         }
@@ -305,9 +274,7 @@ impl List {
     /// Lets the next replica answer for a partition in place of `node`.
     fn replace(&mut self, node: NodeId, partition: PartitionId) {
         let Some(index) = self.index_of(partition) else { return };
-        let scan = &mut self.scans[index];
-        scan.sources.retain(|(source, _)| *source != node);
-        scan.refusers.push(node);
+        self.scans[index].refused_by(node);
         self.add_sources(index);
     }
 
@@ -317,31 +284,21 @@ impl List {
     }
 
     fn add_sources(&mut self, index: usize) {
-        while self.lacks_source(&self.scans[index])
-            && let Some(spare) = self.scans[index].spares.pop_front()
-        {
-            let scan = &mut self.scans[index];
-            scan.sources.push((spare, None));
+        let scan = &mut self.scans[index];
+        while let Some(spare) = scan.add_source(&self.slow) {
             self.nodes.entry(spare).or_default().unasked.insert(scan.partition);
         }
-    }
-
-    /// Whether fewer than r replicas have finished the partition or are expected to finish it soon.
-    fn lacks_source(&self, scan: &PartitionScan) -> bool {
-        let end = Some(self.plan.count.last_position(scan.partition));
-        let reliable = scan.sources.iter().filter(|(node, at)| *at == end || !self.is_slow(*node));
-        reliable.count() < scan.needed.into()
     }
 
     /// Moves the keys that r replicas have passed to the page, and asks for more if it is not full.
     fn advance(&mut self) {
         while !self.done {
             let Some(scan) = self.scans.front() else { return self.finish(None) };
-            if scan.sources.len() + scan.refusers.len() < scan.needed.into() {
+            if scan.is_unreachable() {
                 return self.fail(|_| true);
             }
             let end = self.plan.count.last_position(scan.partition);
-            let reached = scan.frontier();
+            let reached = scan.frontier().copied();
             self.settled = self.settled.max(reached);
             self.take_settled_keys();
             if reached < Some(end) {
@@ -424,9 +381,7 @@ impl List {
     fn fail(&mut self, counts: fn(&Option<Position>) -> bool) {
         self.done = true;
         let needed = self.scans.front().map_or(self.plan.needed, |scan| scan.needed);
-        let sources = self.scans.iter().take(1).flat_map(|scan| &scan.sources);
-        let reached = sources.filter(|(_, reached)| counts(reached)).count();
-        let reached = u8::try_from(reached).unwrap_or(u8::MAX).min(needed.saturating_sub(1));
+        let reached = self.scans.front().map_or(0, |scan| scan.reached(counts));
         self.effects.push_back(ListEffect::Failed { reached, needed });
     }
 }

@@ -2,6 +2,11 @@
 //!
 #![doc = include_str!("../README.md")]
 //!
+//! # A sloppy quorum with `dynamo-ring`
+//! ```
+#![doc = include_str!("../examples/sloppy_quorum.rs")]
+//! ```
+//!
 //! # The rest of the crate
 //! Five kinds of facts stay apart:
 //!
@@ -37,6 +42,7 @@ pub mod bucket_row;
 pub mod bucket_table;
 pub mod cluster_change;
 pub mod cluster_clock;
+pub mod disk_delays;
 pub mod format_upgrade;
 pub mod genesis;
 pub mod gossip;

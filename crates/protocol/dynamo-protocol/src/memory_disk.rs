@@ -1,5 +1,6 @@
 //! A disk in memory, so that a small shell has only the network and the clock to provide.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
@@ -9,7 +10,7 @@ use crate::config::Recovered;
 use crate::effect::{Column, Effect, StoreWrite};
 use crate::event::{Event, LoadedRow, ScannedRow, StoreResult};
 use crate::node::Node;
-use crate::rows::{self, INDEX, TAIL};
+use crate::rows::{self, INDEX, SORTED_INDEX, TAIL};
 
 /// The rows of one node in a map, for tests and experiments. It answers at once, never fails, and
 /// reports every store as synced, although **the rows end with the process**.
@@ -24,7 +25,9 @@ impl MemoryDisk {
     pub fn poll_effect(&mut self, node: &mut Node, now: Now) -> Option<Effect> {
         loop {
             let effect = node.poll_effect()?;
-            let Some(event) = self.answer(&effect) else { return Some(effect) };
+            let is_backward =
+                matches!(effect, Effect::Scan { scan, .. } if node.is_backward_scan(scan));
+            let Some(event) = self.answer(&effect, is_backward) else { return Some(effect) };
             node.handle(now, event);
         }
     }
@@ -37,14 +40,14 @@ impl MemoryDisk {
             match column {
                 Column::Objects => {}
                 Column::Hints => recovered.count_hint(key, value.len()),
-                Column::Meta if matches!(key.first(), Some(&(INDEX | TAIL))) => {}
+                Column::Meta if matches!(key.first(), Some(&(INDEX | SORTED_INDEX | TAIL))) => {}
                 Column::Meta => recovered.meta.push((key.clone(), Some(value.clone()))),
             }
         }
         recovered
     }
 
-    fn answer(&mut self, effect: &Effect) -> Option<Event> {
+    fn answer(&mut self, effect: &Effect, is_backward: bool) -> Option<Event> {
         match *effect {
             Effect::Load { load, column, ref key } => {
                 let row = self.rows.get(&(column, key.clone())).map_or(LoadedRow::Absent, |row| {
@@ -57,10 +60,15 @@ impl MemoryDisk {
                 Some(Event::Stored { store, result: StoreResult::Applied { synced: true } })
             }
             Effect::Scan { scan, column, ref from, ref to, rows_max, bytes_max } => {
-                let mut range =
-                    self.rows.range((column, from.clone())..).take_while(|((of, key), _)| {
+                let first = (column, from.clone());
+                let mut range: Box<dyn Iterator<Item = _>> = match to {
+                    Some(to) if is_backward => {
+                        Box::new(self.rows.range(first..(column, to.clone())).rev())
+                    }
+                    _ => Box::new(self.rows.range(first..).take_while(|((of, key), _)| {
                         *of == column && to.as_ref().is_none_or(|to| key < to)
-                    });
+                    })),
+                };
                 let (mut rows, mut bytes) = (Vec::new(), 0);
                 while rows.len() < rows_max as usize && bytes < bytes_max as usize {
                     let Some(((_, key), value)) = range.next() else { break };
@@ -131,7 +139,7 @@ mod tests {
         ] {
             let scan =
                 Effect::Scan { scan: ScanId(1), column, from: "b".into(), to, rows_max, bytes_max };
-            let Some(Event::Scanned { rows, end, .. }) = disk.answer(&scan) else {
+            let Some(Event::Scanned { rows, end, .. }) = disk.answer(&scan, false) else {
                 panic!("no rows")
             };
             assert!(rows.iter().map(|row| row.key[0]).eq(keys.bytes()), "{rows:?}");

@@ -230,7 +230,11 @@ impl Node {
             large_message_bytes,
             repair_rates,
             recent_writes_bytes,
+            backward_scans,
         } = options;
+        if backward_scans {
+            self.holder.allow_backward_scans();
+        }
         if let Some(rates) = repair_rates {
             self.base.set_repair_rates(rates);
         }

@@ -73,4 +73,7 @@ pub struct NodeOptions {
     /// catches up without a scan. A write takes 27 bytes plus its bucket and key, until all replicas have it.
     /// With `None`, the node remembers no names.
     pub recent_writes_bytes: Option<usize>,
+    /// Enables range reads in descending order. The I/O driver must then call
+    /// [`Node::is_backward_scan`](crate::Node::is_backward_scan) for each scan. Set this on all nodes.
+    pub backward_scans: bool,
 }

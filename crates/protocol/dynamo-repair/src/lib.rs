@@ -5,6 +5,7 @@
 //! - [`read_repair`]: after a get, the coordinator sends stale replicas what they lack.
 //! - [`anti_entropy`]: the replicas of a partition find the records in which they differ, even
 //!   those that nobody reads, and exchange them.
+//! - [`kept_leaves`]: caches the leaves that a transfer has just scanned.
 //! - [`hinted_handoff`]: a fallback hands its hints to the replicas that they are meant for.
 //! - [`send_window`]: bounds the bytes that are under way to a peer.
 //! - [`large_writes`]: keeps patches and reads behind a large write of their key.
@@ -21,6 +22,7 @@ pub mod anti_entropy;
 pub mod budget;
 pub mod estimate;
 pub mod hinted_handoff;
+pub mod kept_leaves;
 pub mod large_writes;
 pub mod read_repair;
 pub mod send_window;

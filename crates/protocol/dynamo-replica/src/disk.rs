@@ -31,7 +31,8 @@ pub enum Column {
     Hints,
     /// What a node must know when it starts: clock checkpoints, journal rows, bucket settings,
     /// members. [`Recovered`] brings all its rows, except those of the
-    /// [index of names](crate::rows::INDEX), of which there is one for each record, and the
+    /// [index of names](crate::rows::INDEX) and the [sorted index](crate::rows::SORTED_INDEX), which
+    /// have a row for each record, and the
     /// [entries of logs](crate::rows::LOG_ENTRIES).
     Meta,
 }

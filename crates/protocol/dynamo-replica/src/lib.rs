@@ -47,6 +47,6 @@ pub use replica::{
     ReportVerdict, Role, Sightings, SlotKey, Standing, Task, TaskResult, Trial, Waiter,
     decode_own_row, held_by, may_merge, recap_in, salt_at, shows_all, with_recap, with_salt,
 };
-pub use rows::index::{index_end, index_key_behind, index_range};
+pub use rows::index::{IndexOrder, index_end, index_key_behind, index_range, sorted_index_range};
 pub use rows::logs::log_entries_range;
 pub use rows::report::put_report;

@@ -11,6 +11,7 @@
 //! | meta | `h`, bucket | the epochs of that log |
 //! | meta | `i`, bucket, 0, position (16), key | empty: the object has a record |
 //! | meta | `j`, number (8) | [`JournalRow`] |
+//! | meta | `k`, bucket, 0, key | empty: the object has a record |
 //! | meta | `n` | [`CheckpointNames`] |
 //! | meta | `p`, position (16), name length (2), name, offset (4) | a [tail](join_tails) of a large collection |
 //! | meta | `r`, partition (2), member (8) | [`Report`] |
@@ -23,7 +24,7 @@
 //! | meta | `v`, partition (2) | empty: the copy has lost votes, and is not refilled yet |
 //! | meta | `V` | the revoked keys, as `dynamo-membership` writes them |
 //! | meta | `w` | the target layout, as `dynamo-membership` writes it |
-//! | meta | `xb` | [`IndexBuild`] |
+//! | meta | `xb`, `xk` | the [`IndexBuild`] of the `i` rows and of the `k` rows |
 //! | meta | `xp` | empty: the index may have rows of deleted copies |
 //!
 //! The key of an object begins with its position, so a partition is one range to scan, transfer or
@@ -85,11 +86,12 @@ pub(crate) use checkpoint_names::{generation_of, least_generation};
 pub use formats::{bucket_of, format_of, is_of_typed_bucket};
 pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};
+pub(crate) use index::IndexOrder;
 pub use index::{
-    INDEX, INDEX_FROM, INDEX_STATE, IndexBuild, index_build_key, index_key, index_purge_key,
-    parse_index_key,
+    INDEX, INDEX_FROM, INDEX_STATE, IndexBuild, SORTED_INDEX, SORTED_INDEX_FROM, index_build_key,
+    index_key, index_purge_key, parse_index_key, parse_sorted_index_key, sorted_index_build_key,
+    sorted_index_key,
 };
-pub(crate) use index::{index_end, index_key_behind};
 pub use journal::{JournalEntry, JournalRow, RecordChange};
 pub use logs::{LOG_END, LOG_ENTRIES, LOG_HEADER, LogRow};
 pub(crate) use logs::{LogEpoch, LogHeader, LogMark, log_entries_key, log_entries_range, log_key};

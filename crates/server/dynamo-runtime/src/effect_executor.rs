@@ -218,9 +218,10 @@ impl EffectExecutor {
                 // A regular end would still answer requests and store what is queued.
                 dynamo_service::log_queue::flush_and_abort();
             }
-            Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
-                self.scan(ScanRequest { scan, column, from, to, rows_max, bytes_max }, false)
-            }
+            Effect::Scan { scan, column, from, to, rows_max, bytes_max } => self.scan(
+                ScanRequest { scan, column, from, to, rows_max, bytes_max },
+                ScanMode::Forward,
+            ),
         }
     }
 
@@ -383,12 +384,12 @@ impl EffectExecutor {
     }
 
     /// Carries out an [`Effect::Scan`].
-    pub(crate) fn scan(&mut self, request: ScanRequest, may_yield: bool) -> Option<Event> {
+    pub(crate) fn scan(&mut self, request: ScanRequest, mode: ScanMode) -> Option<Event> {
         let scan = request.scan;
         let results = self.scan_results.clone();
-        let pool = if may_yield { &self.yielding_scans } else { &self.reads };
+        let pool = if mode == ScanMode::Yielding { &self.yielding_scans } else { &self.reads };
         let queued = pool.submit(Box::new(move |engine| {
-            let event = request.run(engine);
+            let event = request.run(engine, mode);
             report(&results, vec![event]);
         }));
         queued.err().map(|_| Event::Scanned {
@@ -433,6 +434,14 @@ impl EffectExecutor {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScanMode {
+    Forward,
+    /// A forward scan for background work, which yields the processors to requests.
+    Yielding,
+    Backward,
+}
+
 /// The fields of an [`Effect::Scan`].
 pub(crate) struct ScanRequest {
     pub(crate) scan: ScanId,
@@ -451,7 +460,7 @@ fn admitted(row: Bytes, memory: Option<ReadMemory>) -> LoadedRow {
 }
 
 impl ScanRequest {
-    fn run(self, engine: &dyn StorageEngine) -> Event {
+    fn run(self, engine: &dyn StorageEngine, mode: ScanMode) -> Event {
         let column = column_of_row(self.column, &self.from);
         let until = self.to.map_or(Bound::Unbounded, Bound::Excluded);
         let range = (Bound::Included(self.from), until);
@@ -490,7 +499,10 @@ impl ScanRequest {
             }
             ControlFlow::Continue(())
         };
-        let scanned = snapshot.scan(column, &range, visit);
+        let scanned = match mode {
+            ScanMode::Forward | ScanMode::Yielding => snapshot.scan(column, &range, visit),
+            ScanMode::Backward => snapshot.scan_backward(column, &range, visit),
+        };
         let failed = scanned.err().map(|error| error.to_string()).or(failed);
         Event::Scanned { scan: self.scan, rows, end: end && failed.is_none(), failed }
     }
@@ -582,7 +594,7 @@ mod tests {
             disk,
             &settings,
             &Memory::new(0),
-            (native, peers, Worker::start().unwrap().0),
+            (native, peers, Worker::start(crate::OnPanic::Abort).unwrap().0),
         )
         .unwrap();
         assert_eq!(executor.execute(Effect::IncompletenessRecorded), None);

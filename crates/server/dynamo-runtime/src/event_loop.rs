@@ -87,8 +87,8 @@ impl EventLoop {
 
     /// Runs until [`Input::Stop`] has arrived and no request is in progress, or until the time to
     /// stop is over. Then finishes all writes and syncs the database.
-    pub(crate) async fn run(mut self, mut sources: Sources) -> Events {
-        let _aborts = AbortOnPanic;
+    pub(crate) async fn run(mut self, mut sources: Sources, on_panic: OnPanic) -> Events {
+        let _guard = PanicGuard(on_panic);
         // The first effects of the state machine name the members to connect to.
         self.begin_iteration().finish();
         let mut last_iteration = Duration::ZERO;
@@ -107,7 +107,7 @@ impl EventLoop {
                 biased;
                 Some(events) = sources.results.others.recv() => First::Results(events),
                 Some(events) = sources.results.of_scans.recv() => First::Results(events),
-                Some(work) = sources.finished.recv() => First::Work(work),
+                work = sources.finished.recv() => First::Work(work.expect("the worker has not panicked")),
                 event = sources.events.next() => match event {
                     Some(event) => First::Transport(event),
                     None => break,
@@ -190,13 +190,24 @@ enum First {
     Timer,
 }
 
-/// Aborts the process if the event loop or its worker panics: the state machine may be inconsistent then,
-/// and must not answer anyone.
-pub(crate) struct AbortOnPanic;
+/// What happens if the event loop or its worker panics. The state machine may be inconsistent then, and
+/// must not answer anyone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OnPanic {
+    /// The process aborts immediately.
+    Abort,
+    /// [`Runtime::run`](crate::Runtime::run) panics. Queued writes still reach the disk, so use this only
+    /// for a node whose data is then discarded.
+    Unwind,
+}
 
-impl Drop for AbortOnPanic {
+/// Applies [`OnPanic`] when a panic drops it.
+pub(crate) struct PanicGuard(pub(crate) OnPanic);
+
+impl Drop for PanicGuard {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        if self.0 == OnPanic::Abort && std::thread::panicking() {
             tracing::error!("the state machine panicked: the process ends");
             dynamo_service::log_queue::flush_and_abort();
         }

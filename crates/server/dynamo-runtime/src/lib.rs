@@ -45,6 +45,7 @@ mod waiters;
 mod worker;
 mod zones;
 
+pub use event_loop::OnPanic;
 pub use options::node_options;
 pub use runtime::{Disk, InputQueue, Runtime, bind_quic};
 pub use threads::Threads;

@@ -35,6 +35,7 @@ pub fn node_options(
         Some(settings.collection_bytes_max.max(settings.limits.value_bytes_max));
     options.repair_rates = Some(settings.repair_rates);
     options.recent_writes_bytes = Some(settings.recent_writes_bytes).filter(|bytes| *bytes > 0);
+    options.backward_scans = true;
     options.long_work = Some(long_work);
     options.interpreter = interpreter;
     options

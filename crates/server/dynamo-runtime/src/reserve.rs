@@ -22,7 +22,7 @@ pub(crate) fn adds_no_value(
         |row| Some(StoredRecord::decode(row).ok()?.record)
     } else if column == storage_column(Column::Hints) {
         |row| Some(rows::decode_hint(row)?.1.record)
-    } else if key == rows::index_build_key() {
+    } else if key == rows::index_build_key() || key == rows::sorted_index_build_key() {
         // Each page of the build stores this row, so refusing it makes the build wait for space.
         return !matches!(IndexBuild::decode(row), Some(IndexBuild::Before(at)) if !at.is_empty());
     } else if key.first() == Some(&rows::TAIL) {

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::effect_executor::{AcknowledgeRecovery, EffectExecutor};
-use crate::event_loop::{EventLoop, Sources};
+use crate::event_loop::{EventLoop, OnPanic, Sources};
 use crate::formats::DataFormat;
 use crate::native::NativeServer;
 use crate::peers::Peers;
@@ -65,6 +65,7 @@ pub struct Runtime {
     pub expiries: SharedExpiries,
     event_loop: EventLoop,
     sources: Sources,
+    on_panic: OnPanic,
     /// The tasks that watch the seeds and wait for a refusal as a copy.
     watchers: JoinSet<()>,
 }
@@ -82,6 +83,7 @@ impl Runtime {
         (endpoint, events): (&Arc<Endpoint>, Events),
         settings: &Settings,
         clock: Clock,
+        on_panic: OnPanic,
     ) -> io::Result<Self> {
         disk.format.require_of(endpoint);
         let names = MemberNames::default();
@@ -92,7 +94,7 @@ impl Runtime {
         let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
         let expiries = survey.expiries.clone();
         let memory = handle.memory(settings.bytes_in_flight_max);
-        let (worker, finished) = Worker::start()?;
+        let (worker, finished) = Worker::start(on_panic)?;
         let (executor, results) =
             EffectExecutor::start(disk, settings, memory, (native, peers, worker))?;
         let event_loop = EventLoop::new(machine, clock, executor, survey, handle.standing());
@@ -107,6 +109,7 @@ impl Runtime {
             expiries,
             event_loop,
             sources: Sources { inputs, results, finished, events },
+            on_panic,
             watchers,
         })
     }
@@ -116,7 +119,7 @@ impl Runtime {
     /// Keep the returned events until the endpoint has shut down: the transport sends the last
     /// replies only while they exist.
     pub async fn run(mut self) -> Events {
-        let events = self.event_loop.run(self.sources).await;
+        let events = self.event_loop.run(self.sources, self.on_panic).await;
         self.watchers.shutdown().await;
         events
     }

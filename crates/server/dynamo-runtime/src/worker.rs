@@ -6,7 +6,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use dynamo_protocol::{FinishedWork, LongWork};
 use tokio::sync::mpsc;
 
-use crate::event_loop::AbortOnPanic;
+use crate::event_loop::{OnPanic, PanicGuard};
 
 /// Ends its thread when it is dropped. Nothing waits for that, because the work stores nothing.
 #[derive(Debug)]
@@ -15,12 +15,12 @@ pub(crate) struct Worker(SyncSender<LongWork>);
 impl Worker {
     /// The receiver gets the results. The state machine delegates one work at a time, so each queue has one
     /// place.
-    pub(crate) fn start() -> io::Result<(Self, mpsc::Receiver<FinishedWork>)> {
+    pub(crate) fn start(on_panic: OnPanic) -> io::Result<(Self, mpsc::Receiver<FinishedWork>)> {
         let ((sender, works), (results, receiver)) =
             (sync_channel::<LongWork>(1), mpsc::channel(1));
         std::thread::Builder::new().name("long-work".into()).stack_size(STACK_BYTES).spawn(
             move || {
-                let _aborts = AbortOnPanic;
+                let _guard = PanicGuard(on_panic);
                 for work in works {
                     if results.blocking_send(work.run()).is_err() {
                         tracing::debug!("the event loop ended before its long work");

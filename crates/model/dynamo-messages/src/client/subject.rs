@@ -5,6 +5,7 @@ use dynamo_types::{Bucket, ObjectName};
 
 use super::{Mutation, Options, Request, Update};
 use crate::feed::FeedRequest;
+use crate::range::RangeRequest;
 
 enum Subject<'a> {
     /// The request reads or writes this object.
@@ -70,6 +71,7 @@ impl Request {
             | Self::Update(Update { options, .. })
             | Self::List { options, .. }
             | Self::ListFrom { options, .. }
+            | Self::ListRange(RangeRequest { options, .. })
             | Self::BucketSizes { options, .. }
             | Self::Changes(FeedRequest { options, .. })
             | Self::DeleteKeys { options, .. } => Some(options),
@@ -102,6 +104,7 @@ impl Request {
             Self::Explain { name, .. } => Subject::Keys(Some(&name.bucket)),
             Self::List { bucket, .. }
             | Self::ListFrom { bucket, .. }
+            | Self::ListRange(RangeRequest { bucket, .. })
             | Self::Changes(FeedRequest { bucket, .. })
             | Self::DeleteKeys { bucket, .. } => Subject::Keys(Some(bucket)),
             Self::BucketSizes { after, .. } => Subject::Keys(after.as_ref()),

@@ -45,6 +45,7 @@ use crate::linearizable::{Vote, Voted};
 use crate::listing::*;
 use crate::patches::VersionName;
 use crate::peer::*;
+use crate::range::{RangePage, RangeRefusal, RangeRequest, RangeScan, RangeScanReply};
 use crate::revocation::*;
 use crate::samples::{RECENT_PUTS_MAX, RecentPut};
 
@@ -210,6 +211,8 @@ messages! {
         211 "ask log ends" => AskLogEnds,
         212 "log ends" => LogEnds { ends: List<(Bucket, LogPosition), LOGS_MAX>, is_closed: bool },
         213 "health" => Health(report: HealthReport),
+        215 "scan range" => ScanRange(scan: RangeScan),
+        216 "range scanned" => RangeScanned(reply: RangeScanReply),
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
@@ -369,6 +372,7 @@ messages! {
         92 "renew" => Renew { name: ObjectName, expiry: Expiry, options: Options },
         96 "measurements" => Measurements { bucket: Bucket },
         101 "changes" => Changes(request: FeedRequest),
+        112 "list range" => ListRange(request: RangeRequest),
         110 "revoke" => Revoke { key: KeyDigest, holder: Text<HOLDER_BYTES_MAX> },
         111 "revocations" => Revocations,
     } else |head| {
@@ -434,6 +438,8 @@ messages! {
             unconfirmed: List<Text<NAME_BYTES_MAX>, MEMBERS_MAX>,
         },
         171 "revocations" => Revocations(revocations: List<Revocation, REVOCATIONS_MAX>),
+        172 "range" => Range(page: RangePage),
+        173 "range refused" => RangeRefused { reason: RangeRefusal, detail: Text<TEXT_BYTES_MAX> },
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),
     }

@@ -14,6 +14,7 @@ use super::codec::{Bounded, Codec, Field, Read, Text};
 use crate::client::{ClusterChange, Failure, Invalid, ReplicaState};
 use crate::feed::FeedRefusal;
 use crate::peer::{HintFor, PiecePlace, ReadOutcome, WriteOutcome};
+use crate::range::{Order, RangeRefusal};
 use crate::repair::{Refusal, Unable};
 
 /// Codecs for enumerations without fields.
@@ -53,6 +54,8 @@ numbered! {
     }
     ReplicaState { 1 => Present, 2 => Missing, 3 => Unsure, 4 => Busy, 5 => Unreachable }
     FeedRefusal { 1 => InvalidCursor, 2 => Off, 3 => Lost }
+    Order { 1 => Ascending, 2 => Descending }
+    RangeRefusal { 1 => IndexBuilding }
     Refusal { 1 => Busy, 2 => NoMember, 3 => OtherRegister }
     Unable { 1 => Busy, 2 => NoLeaf, 3 => Unreadable, 4 => TooLarge, 5 => Duplicates }
 }

@@ -17,6 +17,7 @@ mod junk;
 mod linearizable_messages;
 mod listing_messages;
 mod patch_messages;
+mod range_messages;
 mod register_messages;
 mod renewal_messages;
 mod repair_messages;

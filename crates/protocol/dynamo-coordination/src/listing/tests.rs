@@ -10,13 +10,13 @@ use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Sibling};
 use super::*;
 
 const END: Position = Position(u128::MAX);
-const DEADLINE: Instant = Instant(1_000);
+pub(super) const DEADLINE: Instant = Instant(1_000);
 
 fn bucket() -> Bucket {
     Bucket::new("b").unwrap()
 }
 
-fn position(key: &Key) -> Position {
+pub(super) fn position(key: &Key) -> Position {
     Position::of(&bucket(), key)
 }
 
@@ -27,7 +27,7 @@ fn names(count: usize) -> Vec<Key> {
     keys
 }
 
-fn plan(partitions: u32, limit: u32) -> ListPlan {
+pub(super) fn plan(partitions: u32, limit: u32) -> ListPlan {
     let count = PartitionCount::new(partitions).unwrap();
     ListPlan {
         bucket: bucket(),
@@ -43,7 +43,7 @@ fn plan(partitions: u32, limit: u32) -> ListPlan {
     }
 }
 
-fn key(name: &Key, counter: u64, deleted: bool) -> ScannedKey {
+pub(super) fn key(name: &Key, counter: u64, deleted: bool) -> ScannedKey {
     let dot = Dot::new(ActorId(1), counter);
     let mut context = DotSet::new();
     context.insert_interval(ActorId(1), 0, counter);

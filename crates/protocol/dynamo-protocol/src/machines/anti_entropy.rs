@@ -1,7 +1,6 @@
 //! Anti-entropy with the other members (Paper §4.7): carries out what its state machine asks for.
 
 mod delayed;
-mod kept_leaves;
 mod pages;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,6 +17,7 @@ use dynamo_repair::anti_entropy::{
     AntiEntropyEvent, CatchUpEffect, LeafItem, ReadId, StateToken,
 };
 use dynamo_repair::budget::Work;
+use dynamo_repair::kept_leaves::{KeptLeaves, LeafRecords, Revision};
 use dynamo_replica::{IncomingWrite, Job, LoadOwner, Place, ReplyTo, record_in};
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::{Dot, Record, StoredRecord};
@@ -31,7 +31,6 @@ use crate::machines::reports::{Reports, ReportsState};
 use crate::registers::Registers;
 use crate::rows;
 use delayed::{Delayed, Task};
-use kept_leaves::{KeptLeaves, LeafRecords, Revision};
 use pages::PageRead;
 
 /// Rows that one scan of a leaf may read. A large leaf takes several scans.

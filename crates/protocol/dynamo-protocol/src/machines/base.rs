@@ -78,7 +78,9 @@ pub(crate) struct Base {
 /// The machine that waits for the rows of a scan.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ScanOwner {
-    Holder,
+    Holder {
+        is_backward: bool,
+    },
     /// The scan reads the hints for this node.
     Handoff(NodeId),
     AntiEntropy,

@@ -67,6 +67,7 @@ impl Checks<'_> {
             Request::Extended { .. }
             | Request::List { .. }
             | Request::ListFrom { .. }
+            | Request::ListRange(_)
             | Request::BucketSizes { .. }
             | Request::Changes(_)
             | Request::DeleteKeys { .. }

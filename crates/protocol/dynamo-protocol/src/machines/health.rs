@@ -1,13 +1,13 @@
 //! Exchanges health reports with the other members, and keeps the ranking in [`Base`] up to date
 //! (protocol rule 19).
 
-mod disks;
 mod held_writes;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use dynamo_membership::disk_delays::Disks;
 use dynamo_messages::{HEALTH_FROM, HealthReport, PeerMessage};
 use dynamo_types::{Instant, NodeId};
 
@@ -16,7 +16,6 @@ use crate::machines::base::Base;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::registers::Registers;
-use disks::Disks;
 use held_writes::HeldWrites;
 
 pub(crate) use held_writes::HeldWrite;

@@ -5,8 +5,10 @@
 //! returned instead, and the node passes it to the operation's owner.
 
 mod census;
+mod ranges;
 mod reads;
 mod records;
+mod scan_answers;
 mod scans;
 mod unpublished;
 mod votes;
@@ -17,6 +19,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
 use dynamo_ledger::LedgerNames;
+use dynamo_messages::range::Order;
 use dynamo_types::NodeId;
 use dynamo_types::id_map::IdMap;
 
@@ -43,6 +46,7 @@ pub(crate) struct HolderState {
     ledgers: Option<LedgerNames>,
     /// For each connected home: the fingerprint of the bucket settings when it was last sent them.
     told_settings: BTreeMap<NodeId, u128>,
+    has_backward_scans: bool,
 }
 
 pub(crate) struct Holder<'a> {
@@ -61,6 +65,15 @@ enum Asker {
 }
 
 impl HolderState {
+    pub(crate) fn allow_backward_scans(&mut self) {
+        self.has_backward_scans = true;
+    }
+
+    /// Whether the I/O driver can read the sorted index in this order.
+    pub(crate) fn can_scan(&self, order: Order) -> bool {
+        order == Order::Ascending || self.has_backward_scans
+    }
+
     /// A link has broken, perhaps with messages in it.
     pub(crate) fn peer_lost(&mut self, node: NodeId) {
         self.told_settings.remove(&node);

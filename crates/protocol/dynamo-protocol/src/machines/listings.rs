@@ -2,7 +2,7 @@
 //!
 //! | request | module |
 //! |---|---|
-//! | listing | `lists`, and `pacing` for the timing of its hedges and retries |
+//! | listing, in ring order or key order | `lists` |
 //! | sizes of all buckets | `censuses` |
 //! | deletion of a bucket's keys | `deletions`, which lists a page and hands its deletes to `Node` |
 //! | explanation of what each replica has of a key | `explains`, and `counts` for the lengths of typed versions |
@@ -12,7 +12,6 @@ mod counts;
 mod deletions;
 mod explains;
 mod lists;
-mod pacing;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

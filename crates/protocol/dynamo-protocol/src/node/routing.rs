@@ -122,6 +122,7 @@ impl Node {
                 let purpose = ListPurpose::AnswerWithPosition(client);
                 self.listings().list_requested(purpose, bucket, after, prefix, limit, options)?;
             }
+            Request::ListRange(request) => self.listings().range_requested(client, request)?,
             Request::BucketSizes { after, options } => {
                 self.listings().bucket_sizes_requested(client, after, options)?;
             }
@@ -376,6 +377,8 @@ impl Node {
             }
             PeerMessage::Scan(scan) => self.holder().replica_scan_received(from, scan),
             PeerMessage::ScanReply(reply) => self.listings().scan_answered(from, reply),
+            PeerMessage::ScanRange(scan) => self.holder().range_scan_received(from, scan),
+            PeerMessage::RangeScanned(reply) => self.listings().range_scan_answered(from, reply),
             PeerMessage::ScanBucket(scan) => self.holder().bucket_scan_received(from, scan),
             PeerMessage::BucketScanned(reply) => self.listings().bucket_scan_answered(from, reply),
             PeerMessage::AskCensus { operation, after, remaining_ms } => {
@@ -650,6 +653,7 @@ impl Node {
         let here = self.base.here;
         match reply {
             Some(OwnReply::Scan(reply)) => self.listings().bucket_scan_answered(here, reply),
+            Some(OwnReply::Range(reply)) => self.listings().range_scan_answered(here, reply),
             Some(OwnReply::Census(reply)) => self.listings().census_answered(here, reply),
             None => {}
         }
@@ -657,7 +661,7 @@ impl Node {
 
     pub(super) fn scanned(&mut self, page: Page<'_>) {
         match self.base.scan_ended(page.scan) {
-            Some(ScanOwner::Holder) => {
+            Some(ScanOwner::Holder { .. }) => {
                 let reply = self.holder().scanned(page);
                 self.own_walk_ended(reply);
             }

@@ -274,6 +274,20 @@ impl Node {
         self.base.replica.is_indexed()
     }
 
+    /// Whether the sorted index covers all records. Until then, other replicas must answer range reads.
+    #[must_use]
+    pub fn has_sorted_index(&self) -> bool {
+        self.base.replica.has_index(dynamo_replica::IndexOrder::Key)
+    }
+
+    /// Whether a scan must return its rows in descending order, starting at the end of its range. This is
+    /// never the case without [`NodeOptions::backward_scans`](crate::NodeOptions::backward_scans).
+    #[must_use]
+    pub fn is_backward_scan(&self, scan: crate::ScanId) -> bool {
+        use crate::machines::base::ScanOwner::Holder;
+        matches!(self.base.scan_owner(scan), Some(Holder { is_backward: true }))
+    }
+
     /// Whether a load serves anti-entropy, collection or the scrub, which bound the number of their loads.
     #[must_use]
     pub fn loads_for_background(&self, load: LoadId) -> bool {

@@ -155,6 +155,8 @@ fn rows() -> Samples {
         ("index_build_key", rows::index_build_key()),
         ("index_build_under_way", rows::IndexBuild::Before(rows::object_key(&name())).encode()),
         ("index_build_complete", rows::IndexBuild::Complete.encode()),
+        ("sorted_index_key", rows::sorted_index_key(&name().bucket, &name().key)),
+        ("sorted_index_build_key", rows::sorted_index_build_key()),
         ("index_purge_key", rows::index_purge_key()),
         ("journal_key", rows::journal_key(0x0102)),
         ("journal", journal().encode(WallTime(0x0506))),

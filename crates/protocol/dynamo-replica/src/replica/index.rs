@@ -1,5 +1,5 @@
-//! The index of names: one empty row for each record, sorted by bucket, so that a listing reads only
-//! its own bucket.
+//! The indexes of names. Each has one empty row for each record, grouped by bucket, so that a listing reads
+//! only its own bucket. Within a bucket, one index is in ring order, and the other in key order.
 //!
 //! A complete index names every record. It may also name records that are gone; readers skip those.
 //!
@@ -24,7 +24,7 @@ use super::stores::Stores;
 use super::{Job, LoadOwner, MetaTag, Place, Replica, ReplicaEffect};
 use crate::counters::Counters;
 use crate::disk::{Column, LoadId, LoadedRow, Recovered, ScannedRow, StoreWrite, put_meta};
-use crate::rows::{self, IndexBuild};
+use crate::rows::{self, IndexBuild, IndexOrder};
 
 /// Records of a page of the scrub that are looked up. A lost block of the index holds a hundred
 /// rows, so one pass of the scrub will probably notice it.
@@ -32,13 +32,13 @@ const CHECKS_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// Whether the format in use has the index.
-    is_kept: bool,
-    /// `None` until the start of a build is stored. Stores are applied in order, so the build then
-    /// sees every record that was written without its row.
-    build: Option<IndexBuild>,
+    /// The indexes that the format in use has.
+    kept: &'static [IndexOrder],
+    /// The progress of each [`IndexOrder`]; `None` until the start of its build is stored. Stores are
+    /// applied in order, so the build then sees every record that was written without its row.
+    builds: [Option<IndexBuild>; 2],
     /// The key at which the purge goes on, if one is under way.
-    purge: Option<Bytes>,
+    purge: Option<PurgeCursor>,
     /// Whether a copy was deleted since the purge began.
     purge_again: bool,
     /// The step that is being read or stored. Starting over drops it.
@@ -46,16 +46,20 @@ pub(super) struct Index {
     /// Numbers the steps, so that the result of a dropped step is ignored.
     step_number: u64,
     /// Lookups under way, with the partition's `revision` at which their records existed.
-    checks: BTreeMap<LoadId, (PartitionId, u64)>,
+    checks: BTreeMap<LoadId, (IndexOrder, PartitionId, u64)>,
     /// Varies the records that are looked up.
     pages_checked: usize,
 }
 
+/// The purge reads one index after the other.
+type PurgeCursor = (IndexOrder, Bytes);
+
 /// What holds once the step is stored.
 #[derive(Debug)]
 enum Step {
-    Build(IndexBuild),
-    Purge(Option<Bytes>),
+    /// Indexes whose builds have the same progress share their steps, so the records are read only once.
+    Build(Vec<IndexOrder>, IndexBuild),
+    Purge(Option<PurgeCursor>),
 }
 
 /// Rows that the next step needs.
@@ -72,77 +76,103 @@ pub struct IndexPage {
 impl Index {
     pub(super) fn recover(format: Format, recovered: &Recovered) -> Self {
         let row = |key: Bytes| recovered.meta.iter().find(|(found, _)| *found == key);
-        let build = row(rows::index_build_key()).and_then(|(_, value)| value.as_ref());
-        Self {
-            is_kept: format >= rows::INDEX_FROM,
+        let build = |order: IndexOrder| {
             // A database that has lost rows may have lost some of the index.
-            build: build.and_then(IndexBuild::decode).filter(|_| !recovered.incomplete),
-            purge: row(rows::index_purge_key()).map(|_| rows::index_key_behind(None)),
+            IndexBuild::decode(row(order.build_key())?.1.as_ref()?)
+                .filter(|_| !recovered.incomplete)
+        };
+        Self {
+            kept: IndexOrder::kept_in(format),
+            builds: [IndexOrder::Ring, IndexOrder::Key].map(build),
+            purge: row(rows::index_purge_key()).map(|_| start_of(IndexOrder::Ring)),
             ..Self::default()
         }
     }
 
-    fn is_complete(&self) -> bool {
-        self.build == Some(IndexBuild::Complete)
+    fn build(&self, order: IndexOrder) -> Option<&IndexBuild> {
+        self.builds[order as usize].as_ref()
+    }
+
+    fn is_complete(&self, order: IndexOrder) -> bool {
+        matches!(self.build(order), Some(IndexBuild::Complete))
+    }
+
+    /// The indexes whose build has exactly this progress.
+    fn built_to(&self, progress: Option<&IndexBuild>) -> Vec<IndexOrder> {
+        self.kept.iter().copied().filter(|order| self.build(*order) == progress).collect()
+    }
+
+    fn first_incomplete(&self) -> Option<IndexOrder> {
+        self.kept.iter().copied().find(|order| !self.is_complete(*order))
     }
 
     /// While this holds, slots read the disk. The build skips a row that has vanished from there, and
     /// a put that found it in the cache would take it for indexed.
     pub(super) fn is_building(&self) -> bool {
-        self.is_kept && !self.is_complete()
+        self.first_incomplete().is_some()
     }
 
-    /// The write that adds or deletes an object's row of the index, if its record appears or
+    /// The writes that add or delete an object's rows in the indexes, if its record appears or
     /// disappears.
-    pub(super) fn row_for(
+    pub(super) fn rows_for(
         &self,
         position: Position,
         name: &ObjectName,
         before: &Record,
         after: &Record,
-    ) -> Option<StoreWrite> {
+    ) -> impl Iterator<Item = StoreWrite> {
         let mut is_gone = after.is_empty();
         if planted(PlantedBug::TombstonesLeaveIndex) {
             is_gone |= after.siblings().iter().all(Sibling::is_tombstone);
         }
-        if !self.is_kept || !(is_gone || before.is_empty()) {
-            return None;
-        }
-        let key = rows::index_key(&name.bucket, position, &name.key);
-        Some(if is_gone { delete(key) } else { mark(key) })
+        let changed = if is_gone || before.is_empty() { self.kept } else { &[] };
+        let keys = changed.iter().map(move |order| order.row_key(position, name));
+        keys.map(move |key| if is_gone { delete(key) } else { mark(key) })
     }
 
     /// Until the start of a build is stored, every checkpoint says that the index is unfinished. A
     /// checkpoint may be what records a loss of rows, and the next start hears of that loss no more.
     pub(super) fn record_distrust(&self, stores: &mut Stores) {
-        if self.is_kept && self.build.is_none() && stores.batch_is_checkpoint() {
-            stores.add_write(build_row(&IndexBuild::Before(Bytes::new())));
+        if self.is_building() && stores.batch_is_checkpoint() {
+            for order in self.built_to(None) {
+                stores.add_write(build_row(order, &IndexBuild::Before(Bytes::new())));
+            }
         }
     }
 
     /// The write that schedules a purge, for the batch that deletes a copy.
     pub(super) fn purge_mark(&self) -> Option<StoreWrite> {
-        self.is_kept.then(|| mark(rows::index_purge_key()))
+        (!self.kept.is_empty()).then(|| mark(rows::index_purge_key()))
     }
 
     /// Schedules a purge, because a copy is deleted.
     pub(super) fn schedule_purge(&mut self) {
-        if self.is_kept {
+        if !self.kept.is_empty() {
             self.purge_again = self.purge.is_some();
-            self.purge.get_or_insert_with(|| rows::index_key_behind(None));
+            self.purge.get_or_insert_with(|| start_of(IndexOrder::Ring));
         }
     }
 }
 
 impl Replica {
-    /// Whether the index names every record.
+    /// Whether the index in ring order names every record.
     pub fn is_indexed(&self) -> bool {
-        self.index.is_complete()
+        self.has_index(IndexOrder::Ring)
+    }
+
+    /// Whether this index names every record.
+    pub fn has_index(&self, order: IndexOrder) -> bool {
+        self.index.is_complete(order)
+    }
+
+    /// Whether any index of the format in use is incomplete.
+    pub fn is_building_index(&self) -> bool {
+        self.index.is_building()
     }
 
     /// The node uses this format from now on.
     pub fn format_raised(&mut self, format: Format) {
-        self.index.is_kept = format >= rows::INDEX_FROM;
+        self.index.kept = IndexOrder::kept_in(format);
         self.format = format;
         self.chains.format_raised(format);
     }
@@ -154,49 +184,62 @@ impl Replica {
     }
 
     /// Deletes a damaged row of the index. Its key may be what is damaged, so the index is rebuilt.
-    pub fn found_damaged_name(&mut self, key: Bytes, counters: &mut Counters) {
+    pub fn found_damaged_name(&mut self, order: IndexOrder, key: Bytes, counters: &mut Counters) {
         counters.rows_damaged += 1;
-        self.rebuild_index(Some(key), counters);
+        self.rebuild_index(order, Some(key), counters);
     }
 
-    fn rebuild_index(&mut self, damaged: Option<Bytes>, counters: &mut Counters) {
-        if self.is_indexed() {
+    fn rebuild_index(
+        &mut self,
+        order: IndexOrder,
+        damaged: Option<Bytes>,
+        counters: &mut Counters,
+    ) {
+        if self.has_index(order) {
             counters.index_rebuilds += 1;
-            self.index.build = None;
+            self.index.builds[order as usize] = None;
             self.begin_build(damaged);
         }
     }
 
     fn begin_build(&mut self, damaged: Option<Bytes>) {
         let start = IndexBuild::Before(Bytes::new());
-        let writes = damaged.map(delete).into_iter().chain([build_row(&start)]).collect();
+        let orders = self.index.built_to(None);
+        let starts = orders.iter().map(|order| build_row(*order, &start));
+        let writes = damaged.map(delete).into_iter().chain(starts).collect();
         self.index.step_number += 1;
-        self.store_step(Step::Build(start), writes);
+        self.store_step(Step::Build(orders, start), writes);
     }
 
     /// Whether the build or the purge has a step to begin.
     pub fn has_index_work(&self) -> bool {
-        let Index { is_kept, step, purge, .. } = &self.index;
-        *is_kept
+        let Index { kept, step, purge, .. } = &self.index;
+        !kept.is_empty()
             && !self.stores.is_stopped()
             && step.is_none()
-            && (!self.is_indexed() || purge.is_some())
+            && (self.index.is_building() || purge.is_some())
     }
 
     /// Begins the next step, if [`has_index_work`](Self::has_index_work). Returns the rows to read
     /// for it, if it needs any.
     pub fn begin_index_step(&mut self) -> Option<IndexPage> {
-        let (unchanged, column, range) = match self.index.build.clone() {
-            None => {
+        let progress = self.index.first_incomplete().map(|order| self.index.build(order));
+        let (unchanged, column, range) = match progress {
+            Some(None) => {
                 self.begin_build(None);
                 return None;
             }
-            Some(IndexBuild::Before(from)) => {
-                (Step::Build(IndexBuild::Before(from.clone())), Column::Objects, (from, None))
+            Some(Some(build @ IndexBuild::Before(from))) => {
+                let step = Step::Build(self.index.built_to(Some(build)), build.clone());
+                (step, Column::Objects, (from.clone(), None))
             }
-            Some(IndexBuild::Complete) => {
-                let from = self.index.purge.clone()?;
-                (Step::Purge(Some(from.clone())), Column::Meta, (from, Some(rows::index_end())))
+            Some(Some(IndexBuild::Complete)) | None => {
+                let (order, from) = self.index.purge.clone()?;
+                (
+                    Step::Purge(self.index.purge.clone()),
+                    Column::Meta,
+                    (from, Some(order.rows().end)),
+                )
             }
         };
         self.index.step_number += 1;
@@ -217,23 +260,27 @@ impl Replica {
         }
         let next = page.last().filter(|_| !end).map(|last| rows::behind(&last.key));
         match self.index.step.take() {
-            Some(Step::Build(_)) => {
-                let names = page.iter().filter_map(|row| rows::parse_object_key(&row.key));
-                let keys = names.map(|(at, name)| rows::index_key(&name.bucket, at, &name.key));
+            Some(Step::Build(orders, _)) => {
                 let build = next.map_or(IndexBuild::Complete, IndexBuild::Before);
-                let writes = keys.map(mark).chain([build_row(&build)]).collect();
+                let mut writes = Vec::new();
+                for (at, name) in page.iter().filter_map(|row| rows::parse_object_key(&row.key)) {
+                    writes.extend(orders.iter().map(|order| mark(order.row_key(at, &name))));
+                }
+                writes.extend(orders.iter().map(|order| build_row(*order, &build)));
                 counters.rows_indexed += page.len() as u64;
-                self.store_step(Step::Build(build), writes);
+                self.store_step(Step::Build(orders, build), writes);
             }
-            Some(Step::Purge(_)) => self.purge_page(page, next),
-            None => {}
+            Some(Step::Purge(Some((order, _)))) => self.purge_page(order, page, next),
+            Some(Step::Purge(None)) | None => {}
         }
     }
 
-    fn purge_page(&mut self, page: &[ScannedRow], mut next: Option<Bytes>) {
+    fn purge_page(&mut self, order: IndexOrder, page: &[ScannedRow], next: Option<Bytes>) {
+        let next_index = self.index.kept.get(order as usize + 1).copied().map(start_of);
+        let mut next = next.map(|key| (order, key)).or(next_index);
         // Such a partition has no records. If the node takes it again, later batches add its rows.
         let has_left = |row: &&ScannedRow| {
-            rows::parse_index_key(&row.key).is_some_and(|(position, _)| {
+            order.parse(&row.key).is_some_and(|(position, _)| {
                 let id = self.copies.partition_of(position);
                 !self.copies.own_partitions().contains(&id) && !self.copies.orphaned().contains(&id)
             })
@@ -241,7 +288,7 @@ impl Replica {
         let mut writes: Vec<_> =
             page.iter().filter(has_left).map(|row| delete(row.key.clone())).collect();
         if next.is_none() && core::mem::take(&mut self.index.purge_again) {
-            next = Some(rows::index_key_behind(None));
+            next = Some(start_of(IndexOrder::Ring));
         }
         // A copy that is still orphaned may be in the middle of its deletion, which needs the mark.
         if next.is_none() && self.copies.orphaned().is_empty() {
@@ -263,9 +310,11 @@ impl Replica {
     pub fn end_index_step(&mut self, step: u64, is_stored: bool) {
         let is_current = step == self.index.step_number;
         match self.index.step.take_if(|_| is_current) {
-            Some(Step::Build(build)) if is_stored => {
-                self.index.build = Some(build);
-                if self.is_indexed() {
+            Some(Step::Build(orders, build)) if is_stored => {
+                for order in orders {
+                    self.index.builds[order as usize] = Some(build.clone());
+                }
+                if build == IndexBuild::Complete {
                     self.uncache_all();
                 }
             }
@@ -277,13 +326,14 @@ impl Replica {
             }
             // The step may have been the one that starts the purge over.
             Some(Step::Purge(_)) => self.index.purge_again = true,
-            Some(Step::Build(_)) | None => {}
+            Some(Step::Build(..)) | None => {}
         }
     }
 
     /// Looks up some records that the scrub has read, and that no store has touched since.
     pub(super) fn check_index(&mut self, id: PartitionId, page: &[ScannedRow]) {
-        if !self.is_indexed() || !self.index.checks.is_empty() {
+        let orders = self.index.built_to(Some(&IndexBuild::Complete));
+        if orders.is_empty() || !self.index.checks.is_empty() {
             return;
         }
         let revision = self.copies.partition(id).revision();
@@ -292,28 +342,35 @@ impl Replica {
         let first = self.index.pages_checked % stride;
         let sample = page.iter().skip(first).step_by(stride).filter(|row| row.value.is_some());
         for (position, name) in sample.filter_map(|row| rows::parse_object_key(&row.key)) {
-            let load = self.loads.begin(LoadOwner::IndexCheck);
-            let key = rows::index_key(&name.bucket, position, &name.key);
-            self.index.checks.insert(load, (id, revision));
-            self.effects.push_back(ReplicaEffect::Load { load, column: Column::Meta, key });
+            for &order in &orders {
+                let load = self.loads.begin(LoadOwner::IndexCheck);
+                let key = order.row_key(position, &name);
+                self.index.checks.insert(load, (order, id, revision));
+                self.effects.push_back(ReplicaEffect::Load { load, column: Column::Meta, key });
+            }
         }
     }
 
     /// Takes the result of a lookup.
     pub fn index_checked(&mut self, load: LoadId, row: &LoadedRow, counters: &mut Counters) {
-        let (id, revision) = self.index.checks.remove(&load).expect("a lookup owns this load");
+        let (order, id, revision) =
+            self.index.checks.remove(&load).expect("a lookup owns this load");
         match row {
             LoadedRow::Found(_) => {}
             LoadedRow::Failed => counters.loads_failed += 1,
             // After a store, the record may be gone too.
             LoadedRow::Absent if self.copies.partition(id).revision() != revision => {}
-            LoadedRow::Absent | LoadedRow::Damaged => self.rebuild_index(None, counters),
+            LoadedRow::Absent | LoadedRow::Damaged => self.rebuild_index(order, None, counters),
         }
     }
 }
 
-fn build_row(build: &IndexBuild) -> StoreWrite {
-    put_meta(rows::index_build_key(), build.encode())
+fn start_of(order: IndexOrder) -> PurgeCursor {
+    (order, order.rows().start)
+}
+
+fn build_row(order: IndexOrder, build: &IndexBuild) -> StoreWrite {
+    put_meta(order.build_key(), build.encode())
 }
 
 fn mark(key: Bytes) -> StoreWrite {

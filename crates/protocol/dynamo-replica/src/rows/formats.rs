@@ -14,8 +14,8 @@ use dynamo_versioning::StoredRecord;
 use super::{
     BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
     LEFTOVER, LOG_END, LOG_ENTRIES, LOG_HEADER, LOST_VOTES, MEMBERS, NAMES, REGISTER, REPORT,
-    REVOCATIONS, SETTINGS_KNOWN, SETTINGS_KNOWN_FROM, TAIL, TIME, TimeRow, UNFINISHED,
-    WANTED_LAYOUT,
+    REVOCATIONS, SETTINGS_KNOWN, SETTINGS_KNOWN_FROM, SORTED_INDEX, SORTED_INDEX_FROM, TAIL, TIME,
+    TimeRow, UNFINISHED, WANTED_LAYOUT,
 };
 use crate::disk::Column;
 
@@ -81,6 +81,9 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
         Column::Meta if key == [FORGOTTEN_REMOVALS] => return Some(EXTRAS_FROM),
         Column::Meta if key.first() == Some(&BUCKET) => {
             return Some(BucketRow::decode(value).map_or(Format::FIRST, |row| row.format()));
+        }
+        Column::Meta if matches!(key, [SORTED_INDEX, ..] | [INDEX_STATE, SORTED_INDEX]) => {
+            return Some(SORTED_INDEX_FROM);
         }
         Column::Meta if matches!(key, [INDEX | INDEX_STATE, ..]) => return Some(INDEX_FROM),
         Column::Meta => key.first().is_some_and(|kind| META_1.contains(kind)),

@@ -1,6 +1,9 @@
-//! The rows of the index of names, and the two rows that say what state it is in.
+//! The rows of the two indexes of names, and the rows with their state.
+
+use core::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use dynamo_messages::range::{KeyRange, RANGES_FROM};
 use dynamo_types::{Bucket, Format, Key, ObjectName, Position};
 
 /// First byte of a row of the index. A node does not need these rows to start, so the shell should
@@ -10,6 +13,10 @@ pub const INDEX: u8 = b'i';
 pub const INDEX_STATE: u8 = b'x';
 /// The format that introduced the index.
 pub const INDEX_FROM: Format = Format(3);
+/// First byte of a row of the sorted index. Like those of [`INDEX`], these rows are not needed at the start.
+pub const SORTED_INDEX: u8 = b'k';
+/// The format that introduced the sorted index.
+pub const SORTED_INDEX_FROM: Format = RANGES_FROM;
 
 /// Ends a bucket's name. It sorts before every character of a name, so buckets sort by name.
 const NAME_END: u8 = 0;
@@ -73,6 +80,94 @@ pub fn index_purge_key() -> Bytes {
     Bytes::from_static(&[INDEX_STATE, b'p'])
 }
 
+/// The key of an object's row in the sorted index.
+#[must_use]
+pub fn sorted_index_key(bucket: &Bucket, key: &Key) -> Bytes {
+    sorted_key_of(bucket, NAME_END, key.as_bytes())
+}
+
+/// The rows of the sorted index that hold a range of keys; `None` if the range is empty.
+pub fn sorted_index_range(bucket: &Bucket, range: &KeyRange) -> Option<(Bytes, Option<Bytes>)> {
+    let (lower, upper) = range.bounds()?;
+    let end = match upper {
+        Some(upper) => sorted_key_of(bucket, NAME_END, &upper),
+        None => sorted_key_of(bucket, NAME_END + 1, &[]),
+    };
+    Some((sorted_key_of(bucket, NAME_END, &lower), Some(end)))
+}
+
+fn sorted_key_of(bucket: &Bucket, separator: u8, key: &[u8]) -> Bytes {
+    [&[SORTED_INDEX], &bucket.as_bytes()[..], &[separator], key].concat().into()
+}
+
+/// The name in a key of the sorted index, with its computed position; `None` for any other key.
+#[must_use]
+pub fn parse_sorted_index_key(row: &Bytes) -> Option<(Position, ObjectName)> {
+    let end = row.iter().position(|byte| *byte == NAME_END).filter(|_| row[0] == SORTED_INDEX)?;
+    let bucket = Bucket::decode(row.slice(1..end)).ok()?;
+    let name = ObjectName { bucket, key: Key::new(row.slice(end + 1..)).ok()? };
+    Some((Position::of_object(&name), name))
+}
+
+/// The key of the row with the [`IndexBuild`] of the sorted index.
+#[must_use]
+pub fn sorted_index_build_key() -> Bytes {
+    Bytes::from_static(&[INDEX_STATE, SORTED_INDEX])
+}
+
+/// Identifies one of the two indexes by the order of a bucket's rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum IndexOrder {
+    /// By position on the ring.
+    Ring,
+    /// By the bytes of the key.
+    Key,
+}
+
+impl IndexOrder {
+    /// The indexes that a format has.
+    pub(crate) fn kept_in(format: Format) -> &'static [Self] {
+        match format {
+            _ if format >= SORTED_INDEX_FROM => &[Self::Ring, Self::Key],
+            _ if format >= INDEX_FROM => &[Self::Ring],
+            _ => &[],
+        }
+    }
+
+    /// The position and name in a row's key; `None` if the key does not belong to this index.
+    pub fn parse(self, row: &Bytes) -> Option<(Position, ObjectName)> {
+        match self {
+            Self::Ring => parse_index_key(row),
+            Self::Key => parse_sorted_index_key(row),
+        }
+    }
+
+    pub(crate) fn row_key(self, position: Position, name: &ObjectName) -> Bytes {
+        match self {
+            Self::Ring => index_key(&name.bucket, position, &name.key),
+            Self::Key => sorted_index_key(&name.bucket, &name.key),
+        }
+    }
+
+    pub(crate) fn build_key(self) -> Bytes {
+        match self {
+            Self::Ring => index_build_key(),
+            Self::Key => sorted_index_build_key(),
+        }
+    }
+
+    /// The keys of all rows of this index.
+    pub(crate) fn rows(self) -> Range<Bytes> {
+        match self {
+            Self::Ring => index_key_behind(None)..index_end(),
+            Self::Key => {
+                Bytes::from_static(&[SORTED_INDEX])..Bytes::from_static(&[SORTED_INDEX + 1])
+            }
+        }
+    }
+}
+
 /// How many of a node's records the index is known to name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -107,6 +202,24 @@ impl IndexBuild {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_sorted_rows_of_a_bucket_exclude_those_of_its_neighbours() {
+        let bucket = Bucket::new("ab").unwrap();
+        let (from, to) = sorted_index_range(&bucket, &KeyRange::default()).unwrap();
+        let range = from..to.unwrap();
+        for other in ["a", "ab", "ab-", "ac"].map(|name| Bucket::new(name).unwrap()) {
+            for key in [&b"\0"[..], b"b\0b", b"\xff\xff"].map(|key| Key::new(key).unwrap()) {
+                let row = sorted_index_key(&other, &key);
+                assert_eq!(range.contains(&row), other == bucket);
+                let name = ObjectName { bucket: other.clone(), key };
+                assert_eq!(parse_sorted_index_key(&row), Some((Position::of_object(&name), name)));
+            }
+        }
+        for junk in [&b""[..], b"\0", b"ka\0", b"ia\0key", b"xk"] {
+            assert_eq!(parse_sorted_index_key(&Bytes::from_static(junk)), None);
+        }
+    }
 
     #[test]
     fn rows_read_back_and_sort_by_bucket_then_position() {

@@ -23,7 +23,7 @@ use dynamo_types::{Instant, Now};
 use tokio::sync::mpsc;
 
 use super::{Arrived, Sources, status};
-use crate::effect_executor::{EffectExecutor, Purpose, ScanRequest};
+use crate::effect_executor::{EffectExecutor, Purpose, ScanMode, ScanRequest};
 use crate::native;
 use crate::survey::{Shell, Survey, Viewer};
 use crate::waiters::{Waiter, is_long_poll};
@@ -298,11 +298,14 @@ impl<'a> Iteration<'a> {
                     Effect::Load { load, column, key } if node.loads_for_background(load) => {
                         executor.load(load, column, key, Purpose::Background)
                     }
-                    Effect::Scan { scan, column, from, to, rows_max, bytes_max }
-                        if node.scan_may_yield(scan) =>
-                    {
-                        executor
-                            .scan(ScanRequest { scan, column, from, to, rows_max, bytes_max }, true)
+                    Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
+                        let mode = match scan {
+                            _ if node.is_backward_scan(scan) => ScanMode::Backward,
+                            _ if node.scan_may_yield(scan) => ScanMode::Yielding,
+                            _ => ScanMode::Forward,
+                        };
+                        let request = ScanRequest { scan, column, from, to, rows_max, bytes_max };
+                        executor.scan(request, mode)
                     }
                     Effect::Store { store, .. } if node.is_late_sync(store) => {
                         executor.sync_late(store)

@@ -58,6 +58,7 @@ pub(super) fn collect(
         unsettled_partitions: node.unsettled_partitions(),
         leftover_partitions: node.leftover_partitions(),
         index_complete: node.is_indexed().into(),
+        sorted_index_complete: node.has_sorted_index().into(),
         own_status: node.members().get(own).map(|member| member.status),
         is_starting: node.is_starting(),
         has_caught_up: node.has_caught_up(),

@@ -144,8 +144,9 @@ async fn serve(settings: Settings, engine: Arc<dyn StorageEngine>, started: Send
         bind_quic(own.address.parse().unwrap(), identity, trust, &genesis, &settings).unwrap();
     let endpoint = Arc::new(endpoint);
     let disk = Disk { engine, acknowledge_recovery: Box::new(|| Ok(())), format };
+    let quic = (&endpoint, events);
     let runtime =
-        Runtime::start(node, (machine, queue), disk, (&endpoint, events), &settings, clock)
+        Runtime::start(node, (machine, queue), disk, quic, &settings, clock, crate::OnPanic::Abort)
             .unwrap();
     started.send(runtime.handle.clone()).unwrap();
     runtime.run().await;

@@ -63,6 +63,8 @@ node_status! {
         leftover_partitions: usize,
         /// 1 if the index of names covers all records. At 0, listings read all buckets.
         index_complete: u8,
+        /// 1 if the sorted index covers all records. At 0, other replicas must answer range reads.
+        sorted_index_complete: u8,
         /// Revoked certificates that this node knows.
         revocations: usize,
         /// The format that this node stores and sends.

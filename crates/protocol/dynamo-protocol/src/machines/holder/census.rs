@@ -6,18 +6,17 @@
 //!
 //! Without the index, the census reads all records, and answers only if that ends in time.
 
-mod sample;
-
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_coordination::census::sample::{OwnRing, STRATA, Sample};
 use dynamo_ledger::Version;
 use dynamo_messages::listing::BUCKET_SIZES_MAX;
 use dynamo_messages::{BucketSize, CensusReply, OperationId, PeerMessage};
 use dynamo_register::requests;
-use dynamo_replica::{PAGE_ROWS, index_end, index_key_behind, index_range};
+use dynamo_replica::{IndexOrder, PAGE_ROWS, index_end, index_key_behind, index_range};
 use dynamo_types::{Bucket, Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{Record, View};
 
@@ -28,7 +27,6 @@ use crate::effect::{Column, Lane, LoadId};
 use crate::event::LoadedRow;
 use crate::machines::base::Page;
 use crate::rows;
-use sample::{OwnRing, STRATA, Sample};
 
 /// A bucket with at most this many records on a node is counted.
 const COUNTED_MAX: u32 = 256;
@@ -163,9 +161,7 @@ impl Holder<'_> {
         if matches!(census.stage, Stage::Unindexed(_)) {
             return self.count_records(census, page);
         }
-        let names = records::names_of(self.base, page.rows);
-        let Some(mut names) = names.filter(|_| !page.failed && self.base.replica.is_indexed())
-        else {
+        let Some(mut names) = records::trusted_names(self.base, IndexOrder::Ring, page) else {
             // Rows may be missing. The records still tell the truth.
             census.sizes.retain(|bucket, _| Some(bucket) <= census.after.as_ref());
             census.stage = Stage::Unindexed(Bytes::new());

@@ -3,13 +3,13 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use dynamo_replica::LoadOwner;
+use dynamo_replica::{IndexOrder, LoadOwner};
 use dynamo_types::{ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
 use crate::effect::{Column, Effect, LoadId};
 use crate::event::{LoadedRow, ScannedRow};
-use crate::machines::base::Base;
+use crate::machines::base::{Base, Page};
 use crate::rows;
 
 /// Loads under way: enough to keep a disk busy, and a small part of the shell's queue for reads.
@@ -20,16 +20,21 @@ const LOADING_BYTES_MAX: usize = 4 << 20;
 /// An object's position and name.
 pub(super) type Named = (Position, ObjectName);
 
-/// The names of a page of the index. `None` if a row is damaged, which starts a rebuild.
-pub(super) fn names_of(base: &mut Base, page: &[ScannedRow]) -> Option<Vec<Named>> {
+/// The names in a page of an index, or `None` if some may be missing. A damaged row starts a rebuild.
+pub(super) fn trusted_names(
+    base: &mut Base,
+    order: IndexOrder,
+    page: Page<'_>,
+) -> Option<Vec<Named>> {
     let name = |row: &ScannedRow| {
-        let name = rows::parse_index_key(&row.key).filter(|_| row.value.is_some());
+        let name = order.parse(&row.key).filter(|_| row.value.is_some());
         if name.is_none() {
-            base.replica.found_damaged_name(row.key.clone(), &mut base.counters);
+            base.replica.found_damaged_name(order, row.key.clone(), &mut base.counters);
         }
         name
     };
-    page.iter().map(name).collect()
+    let names: Option<Vec<Named>> = page.rows.iter().map(name).collect();
+    names.filter(|_| !page.failed && base.replica.has_index(order))
 }
 
 /// The row of a record cannot be read now.

@@ -82,7 +82,8 @@ impl Holder<'_> {
             let versions = loaded.ok().and_then(|(ledger, _)| unpublished_versions(&ledger).ok());
             let values = versions.map(|versions| self.missing_values(id, versions));
             match &mut ledgers.walk {
-                Walk::Scan(scan) => self.scan_unpublished(scan, id, values),
+                Walk::Scan(scan) => scan.add_unpublished(id, values),
+                Walk::Range(range) => range.add_unpublished(id, values),
                 Walk::Census(census) => census.count_unpublished(id, values),
                 Walk::Ledgers(_) => unreachable!("ledgers are read for a scan or a census"),
             }

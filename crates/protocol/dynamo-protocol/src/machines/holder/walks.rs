@@ -5,15 +5,18 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_messages::range::RangeScanReply;
 use dynamo_messages::{BucketScanReply, CensusReply};
 
 use super::Holder;
 use super::census::CensusWalk;
+use super::ranges::RangeWalk;
 use super::scans::ScanWalk;
 use super::unpublished::{HeldWalk, LedgerWalk};
 use crate::effect::{Column, LoadId, ScanId};
 use crate::event::LoadedRow;
 use crate::machines::base::{Page, ScanOwner};
+use crate::rows;
 
 /// Beyond this many walks, the node refuses those of its peers, which then ask another replica. Each
 /// walk has a read in the shell's queue, which holds as many.
@@ -24,6 +27,7 @@ const PAGE_BYTES_MAX: u32 = 4 << 20;
 #[derive(Debug)]
 pub(super) enum Walk {
     Scan(Box<ScanWalk>),
+    Range(Box<RangeWalk>),
     Census(Box<CensusWalk>),
     Ledgers(Box<LedgerWalk>),
 }
@@ -33,13 +37,24 @@ pub(super) enum Walk {
 pub(super) enum Wait {
     /// At most this many rows of a range.
     Page(Column, (Bytes, Option<Bytes>), u32),
+    /// At most this many rows of the sorted index, from the end of a range.
+    BackwardPage((Bytes, Option<Bytes>), u32),
     /// These new loads, and the earlier ones.
     Loads(Vec<LoadId>),
+}
+
+impl Wait {
+    /// A read without rows. A coordinator cannot take its own answer while it asks, so even a walk that has
+    /// nothing to scan must wait for a read.
+    pub(super) fn nothing() -> Self {
+        Self::Page(Column::Objects, (rows::behind_all_objects(), None), 1)
+    }
 }
 
 /// The answer to a question that this node has asked of itself.
 pub(crate) enum OwnReply {
     Scan(BucketScanReply),
+    Range(RangeScanReply),
     Census(CensusReply),
 }
 
@@ -74,6 +89,7 @@ impl Holder<'_> {
         self.base.counters.loads_failed += u64::from(page.failed);
         match &mut walk {
             Walk::Scan(scan) => self.scan_page_read(scan, page),
+            Walk::Range(range) => self.range_page_read(range, page),
             Walk::Census(census) => self.census_page_read(census, page),
             Walk::Ledgers(_) => unreachable!("ledgers are loaded by name"),
         }
@@ -86,6 +102,7 @@ impl Holder<'_> {
         let mut walk = self.state.walks.walks.remove(&number)?;
         match &mut walk {
             Walk::Scan(scan) => self.scan_record_loaded(scan, load, row),
+            Walk::Range(range) => self.range_record_loaded(range, load, row),
             Walk::Census(census) => self.census_record_loaded(census, load, row),
             Walk::Ledgers(ledgers) => self.ledger_loaded(ledgers, load, row),
         }
@@ -95,6 +112,7 @@ impl Holder<'_> {
     fn continue_walk(&mut self, number: u64, mut walk: Walk) -> Option<OwnReply> {
         let next = match &mut walk {
             Walk::Scan(scan) => self.next_of_scan(scan),
+            Walk::Range(range) => self.next_of_range(range),
             Walk::Census(census) => self.next_of_census(census),
             Walk::Ledgers(ledgers) => {
                 (!ledgers.loads.is_empty()).then(|| Wait::Loads(ledgers.loads.begin(self.base)))
@@ -104,6 +122,7 @@ impl Holder<'_> {
             (Some(wait), walk) => self.wait(number, walk, wait),
             (None, Walk::Ledgers(ledgers)) => self.wait(number, ledgers.walk, ledgers.first),
             (None, Walk::Scan(scan)) => return self.answer_scan(*scan).map(OwnReply::Scan),
+            (None, Walk::Range(range)) => return self.answer_range(*range).map(OwnReply::Range),
             (None, Walk::Census(census)) => {
                 return self.answer_census(*census).map(OwnReply::Census);
             }
@@ -113,14 +132,16 @@ impl Holder<'_> {
 
     fn wait(&mut self, number: u64, walk: Walk, wait: Wait) {
         let walks = &mut self.state.walks;
-        match wait {
-            Wait::Page(column, range, rows) => {
-                let owner = ScanOwner::Holder;
-                let scan = self.base.start_scan_of(column, owner, range, rows, PAGE_BYTES_MAX);
-                walks.scans.insert(scan, number);
-            }
-            Wait::Loads(loads) => walks.loads.extend(loads.into_iter().map(|load| (load, number))),
-        }
         walks.walks.insert(number, walk);
+        let (column, is_backward, range, rows) = match wait {
+            Wait::Page(column, range, rows) => (column, false, range, rows),
+            Wait::BackwardPage(range, rows) => (Column::Meta, true, range, rows),
+            Wait::Loads(loads) => {
+                return walks.loads.extend(loads.into_iter().map(|load| (load, number)));
+            }
+        };
+        let owner = ScanOwner::Holder { is_backward };
+        let scan = self.base.start_scan_of(column, owner, range, rows, PAGE_BYTES_MAX);
+        walks.scans.insert(scan, number);
     }
 }

@@ -5,11 +5,11 @@ use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use dynamo_coordination::census::Census;
+use dynamo_coordination::listing::pacing::Backoff;
 use dynamo_messages::{CensusReply, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::{Bucket, BucketSettings, Instant, NodeId, Profile, Quorum};
 
 use super::lists::ListQuorum;
-use super::pacing::Backoff;
 use super::{Listings, Operation};
 use crate::effect::Lane;
 use crate::event::ClientId;

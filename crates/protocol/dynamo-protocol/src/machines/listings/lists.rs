@@ -6,9 +6,13 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_coordination::listing::{List, ListEffect, ListPlan, Question};
+use dynamo_coordination::listing::pacing::{Backoff, Pace};
+use dynamo_coordination::listing::{AnyList, List, ListEffect, ListPlan, Question, RangeList};
 use dynamo_datatypes::Kind;
 use dynamo_messages::listing::LISTING_FROM;
+use dynamo_messages::range::{
+    KeyRange, RANGES_FROM, RangePage, RangeRefusal, RangeRequest, RangeScan, RangeScanReply,
+};
 use dynamo_messages::{
     BucketScan, BucketScanReply, Failure, Invalid, ListPage, ListedKey, OperationId, Options,
     PeerMessage, ReplicaScan, ReplicaScanReply, Reply, ScannedKey,
@@ -19,7 +23,6 @@ use dynamo_types::{
 };
 use dynamo_versioning::Content;
 
-use super::pacing::{Backoff, Pace};
 use super::{Listings, Operation};
 use crate::effect::Lane;
 use crate::event::ClientId;
@@ -56,11 +59,13 @@ impl ListQuorum {
 }
 
 /// What becomes of a page.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) enum ListPurpose {
     Answer(ClientId),
     /// The client continues after a position, not after a key.
     AnswerWithPosition(ClientId),
+    /// The client wants these keys in sorted order. The listing has no position or prefix of its own.
+    AnswerRange(ClientId, KeyRange),
     /// This operation deletes the keys.
     Delete(OperationId),
 }
@@ -68,7 +73,7 @@ pub(crate) enum ListPurpose {
 /// A listing under way.
 #[derive(Debug)]
 pub(super) struct ListOperation {
-    machine: List,
+    machine: AnyList,
     listing: Listing,
     /// The configuration under which each partition's replicas and r were chosen. All questions carry
     /// this tag, so a quorum never combines answers from two configurations (protocol rule 8).
@@ -83,6 +88,11 @@ struct OpenQuestion {
     question: Question,
     asked_at: Instant,
     time_limit: Duration,
+}
+
+enum Answer {
+    Ring(BucketScanReply),
+    Range(RangeScanReply),
 }
 
 impl Listings<'_> {
@@ -114,6 +124,21 @@ impl Listings<'_> {
         Ok(())
     }
 
+    pub(crate) fn range_requested(
+        &mut self,
+        client: ClientId,
+        request: RangeRequest,
+    ) -> Result<(), Failure> {
+        let RangeRequest { bucket, range, limit, options, .. } = request;
+        self.membership.require(RANGES_FROM, "a sorted listing")?;
+        if !self.holder.can_scan(range.order) {
+            let detail = "descending order needs `NodeOptions::backward_scans`, which is not set";
+            return Err(invalid(Invalid::Unsupported, detail.into()));
+        }
+        let purpose = ListPurpose::AnswerRange(client, range);
+        self.list_requested(purpose, bucket, None, Bytes::new(), limit, options)
+    }
+
     pub(super) fn begin_list(&mut self, listing: Listing) {
         self.base.counters.lists_coordinated += 1;
         let count = self.registers.count();
@@ -140,7 +165,13 @@ impl Listings<'_> {
             wall: self.time.cluster_time().likely,
             deadline: listing.deadline,
         };
-        let machine = List::needing(plan, |id| listing.needed.of(self.registers.read_size(id)));
+        let r = |id| listing.needed.of(self.registers.read_size(id));
+        let machine = match &listing.purpose {
+            ListPurpose::AnswerRange(_, range) => {
+                AnyList::Range(RangeList::new(plan, range.clone(), r))
+            }
+            _ => AnyList::Ring(List::needing(plan, r)),
+        };
         let has_one_source = listing.needed.of(n) == 1 && n.get() > 1;
         let list = ListOperation {
             machine,
@@ -202,6 +233,7 @@ impl Listings<'_> {
             // The replica may have the older configuration. On this lane, the newer one arrives
             // before the next question.
             if node != self.base.here
+                && !list.machine.nodes_without_index().contains(&node)
                 && let Some(message) = self.registers.announcements(partitions.into_iter())
             {
                 self.base.send(node, Lane::Background, message);
@@ -239,7 +271,7 @@ impl Listings<'_> {
         let outcome = loop {
             match list.machine.poll_effect() {
                 None => {
-                    if list.machine.blocking_refusals().next().is_some() {
+                    if !list.machine.blocking_refusals().is_empty() {
                         list.retry.schedule(now);
                     }
                     return self.keep(id, Operation::List(list));
@@ -271,6 +303,10 @@ impl Listings<'_> {
                 let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| {
                     self.page_with_position(&list.listing.bucket, keys, next.as_ref())
                 });
+                self.base.reply(client, reply);
+            }
+            ListPurpose::AnswerRange(client, _) => {
+                let reply = range_page(outcome, list.machine.nodes_without_index().len());
                 self.base.reply(client, reply);
             }
             ListPurpose::Delete(deletion) => self.keys_to_delete_listed(deletion, outcome),
@@ -306,6 +342,11 @@ impl Listings<'_> {
         let tagged =
             question.partitions.iter().map(|&id| (id, list.chosen_under[usize::from(id.0)]));
         let partitions: Vec<_> = tagged.collect();
+        if let AnyList::Range(range) = &list.machine {
+            let keys = range.remaining();
+            let scan = RangeScan::new(operation, bucket, keys, partitions, limit, remaining_ms);
+            return self.holder().ask_for_range(node, scan);
+        }
         match partitions[..] {
             [(partition, register)] if !self.knows_listing(node) => {
                 // Older nodes go on behind the position whatever the key, and trust that the
@@ -341,17 +382,23 @@ impl Listings<'_> {
 
     /// A node, which may be this one, answered a question of a listing.
     pub(crate) fn bucket_scan_answered(&mut self, from: NodeId, reply: BucketScanReply) {
-        self.question_answered(from, reply.operation, |_| reply);
+        self.question_answered(from, reply.operation, |_| Answer::Ring(reply));
+    }
+
+    pub(crate) fn range_scan_answered(&mut self, from: NodeId, reply: RangeScanReply) {
+        self.question_answered(from, reply.operation, |_| Answer::Range(reply));
     }
 
     /// A node of an older release answered about one partition.
     pub(crate) fn scan_answered(&mut self, from: NodeId, reply: ReplicaScanReply) {
         let ReplicaScanReply { operation, keys, reached, complete } = reply;
-        self.question_answered(from, operation, |question| BucketScanReply {
-            operation,
-            keys,
-            reached: reached.map_or(Position(u128::MAX), |(position, _)| position),
-            refused: if complete { Vec::new() } else { question.partitions.clone() },
+        self.question_answered(from, operation, |question| {
+            Answer::Ring(BucketScanReply {
+                operation,
+                keys,
+                reached: reached.map_or(Position(u128::MAX), |(position, _)| position),
+                refused: if complete { Vec::new() } else { question.partitions.clone() },
+            })
         });
     }
 
@@ -359,7 +406,7 @@ impl Listings<'_> {
         &mut self,
         from: NodeId,
         operation: OperationId,
-        reply: impl FnOnce(&Question) -> BucketScanReply,
+        reply: impl FnOnce(&Question) -> Answer,
     ) {
         let Some(&Operation::ListQuestion { list: id, .. }) = self.state.operations.get(operation)
         else {
@@ -368,7 +415,9 @@ impl Listings<'_> {
         let Some(mut list) = self.take_list(id) else { return };
         if let Some(open) = list.questions.get(&operation).filter(|it| it.question.node == from) {
             let reply = reply(&open.question);
-            if reply.refused.len() < open.question.partitions.len() {
+            let (Answer::Ring(BucketScanReply { refused, .. })
+            | Answer::Range(RangeScanReply { refused, .. })) = &reply;
+            if refused.len() < open.question.partitions.len() {
                 list.pace.note_scan(from);
             }
             if !list.machine.is_slow(from) {
@@ -376,10 +425,16 @@ impl Listings<'_> {
                     .note_timely_answer(self.base.now.monotonic.saturating_since(open.asked_at));
             }
             // A replica with another configuration has sent it just before this refusal.
-            self.restart_reconfigured(&mut list, &reply.refused);
+            self.restart_reconfigured(&mut list, refused);
             let open = list.questions.remove(&operation).expect("a restart closes no question");
             self.end(operation);
-            list.machine.answered(&open.question, reply);
+            match (&mut list.machine, reply) {
+                (AnyList::Ring(ring), Answer::Ring(reply)) => ring.answered(&open.question, reply),
+                (AnyList::Range(range), Answer::Range(reply)) => {
+                    range.answered(&open.question, reply)
+                }
+                _ => return self.list_lost_peer(id, list, from),
+            }
         }
         self.drive_list(id, list);
     }
@@ -393,6 +448,23 @@ impl Listings<'_> {
         list.questions.retain(|_, open| open.question.node != node);
         list.machine.lost(node);
         self.drive_list(id, list);
+    }
+}
+
+/// `unindexed` counts the nodes that have refused because their sorted index is incomplete.
+fn range_page(outcome: Result<(Vec<ScannedKey>, Option<Key>), Failure>, unindexed: usize) -> Reply {
+    match outcome {
+        Ok((keys, next)) => {
+            Reply::Range(RangePage::new(keys.into_iter().map(|it| it.key).collect(), next))
+        }
+        Err(Failure::NotEnoughReplicas { reached, needed })
+            if usize::from(reached) + unindexed >= needed.into() =>
+        {
+            let detail = "too many replicas are still building their sorted index; retry when the \
+                          metric dynamo_sorted_index_complete is 1, or list without an order";
+            Reply::RangeRefused { reason: RangeRefusal::IndexBuilding, detail: detail.into() }
+        }
+        Err(failure) => Reply::Failed(failure),
     }
 }
 

@@ -129,6 +129,7 @@ impl Claim {
             | PeerMessage::ReadSince { .. }
             | PeerMessage::Scan(_)
             | PeerMessage::ScanBucket(_)
+            | PeerMessage::ScanRange(_)
             | PeerMessage::AskLog { .. }
             | PeerMessage::AskLogEnds
             | PeerMessage::AskCensus { .. } => Self::Data,

@@ -16,7 +16,7 @@ const PURGE_AFTER: Duration = Duration::from_secs(5);
 
 impl Upkeep<'_> {
     pub(crate) fn postpone_purge(&mut self) {
-        if self.base.replica.is_indexed() {
+        if !self.base.replica.is_building_index() {
             self.state.index_at = self.base.now.monotonic + PURGE_AFTER;
         }
     }

@@ -312,7 +312,7 @@ impl Replica {
         let (value, change) = match slot.place {
             Place::Own => {
                 let (old, new) = (&before.stored.record, &after.stored.record);
-                if let Some(write) = self.index.row_for(slot.position, &slot.name, old, new) {
+                for write in self.index.rows_for(slot.position, &slot.name, old, new) {
                     self.stores.add_write(write);
                 }
                 if slot.name.bucket.holds_ledgers()

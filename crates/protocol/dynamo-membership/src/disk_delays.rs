@@ -18,8 +18,9 @@ const SAMPLES_MIN: u8 = 3;
 /// How long a disk counts as slow after its last long delay.
 const PROBATION: Duration = Duration::from_secs(5);
 
+/// The recent write delays of all members.
 #[derive(Debug, Default)]
-pub(crate) struct Disks {
+pub struct Disks {
     /// At most one entry for each member.
     delays: BTreeMap<NodeId, Delay>,
     /// The number of this node's recent long delays, and when they are forgotten.
@@ -36,7 +37,8 @@ struct Delay {
 }
 
 impl Disks {
-    pub(super) fn note(&mut self, now: Instant, node: NodeId, current: Duration) {
+    /// Records how long a new write would currently wait at a member.
+    pub fn note(&mut self, now: Instant, node: NodeId, current: Duration) {
         if !current.is_zero() {
             let peak = self.recent(node, now).map_or(current, |delay| delay.peak.max(current));
             self.delays.insert(node, Delay { current, peak, expires_at: now + DELAY_LIFETIME });
@@ -46,18 +48,18 @@ impl Disks {
     }
 
     /// How long a new write would wait for a member's disk.
-    pub(crate) fn delay(&self, node: NodeId, now: Instant) -> Duration {
+    pub fn delay(&self, node: NodeId, now: Instant) -> Duration {
         self.recent(node, now).map_or(Duration::ZERO, |delay| delay.current)
     }
 
     /// Whether any member has recently reported a delay.
-    pub(crate) fn has_delays(&self, now: Instant) -> bool {
+    pub fn has_delays(&self, now: Instant) -> bool {
         self.delays.values().any(|delay| now < delay.expires_at)
     }
 
     /// Returns whether this delay shows that the node's own disk is slow. Most of its `peers` must be
     /// twice as fast. Otherwise the whole cluster is busy, and moving the primaries would gain nothing.
-    pub(super) fn judge_own(&mut self, now: Instant, delay: Duration, peers: &[NodeId]) -> bool {
+    pub fn judge_own(&mut self, now: Instant, delay: Duration, peers: &[NodeId]) -> bool {
         let is_faster = |node: &&NodeId| {
             let peak = self.recent(**node, now).map_or(Duration::ZERO, |delay| delay.peak);
             peak.saturating_add(MEASURED_EVERY) <= delay / 2
@@ -75,7 +77,7 @@ impl Disks {
     }
 
     /// `None` unless this node's disk counts as slow.
-    pub(super) fn own_slow_until(&self, now: Instant) -> Option<Instant> {
+    pub fn own_slow_until(&self, now: Instant) -> Option<Instant> {
         self.own_slow_until.filter(|until| now < *until)
     }
 

@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_merkle::NodePath;
-use dynamo_repair::anti_entropy::LeafItem;
 use dynamo_types::{Instant, ObjectName, PartitionId};
 use dynamo_versioning::Record;
+
+use crate::anti_entropy::LeafItem;
 
 /// One folded leaf for each of the transfers that a node drives at once.
 const BYTES_MAX: usize = 16 << 20;
@@ -18,10 +19,11 @@ const RECORD_OVERHEAD_BYTES: usize = 512;
 const KEPT_FOR: Duration = Duration::from_secs(2);
 
 /// A partition at one revision. The revision grows whenever a store of its records starts or ends.
-pub(super) type Revision = (PartitionId, u64);
+pub type Revision = (PartitionId, u64);
 
+/// A cache of scanned leaves, which holds at most 16 MiB for two seconds.
 #[derive(Debug, Default)]
-pub(super) struct KeptLeaves {
+pub struct KeptLeaves {
     partitions: BTreeMap<PartitionId, Kept>,
     bytes: usize,
 }
@@ -38,20 +40,22 @@ struct Kept {
 
 /// The records of a leaf that is being scanned.
 #[derive(Debug)]
-pub(super) struct LeafRecords {
+pub struct LeafRecords {
     /// When the scan began.
-    pub(super) revision: Revision,
+    pub revision: Revision,
     leaf: NodePath,
     records: Vec<(ObjectName, Record)>,
     bytes: usize,
 }
 
 impl LeafRecords {
-    pub(super) fn new(revision: Revision, leaf: NodePath) -> Self {
+    /// Takes the revision at the start of the scan.
+    pub fn new(revision: Revision, leaf: NodePath) -> Self {
         Self { revision, leaf, records: Vec::new(), bytes: 0 }
     }
 
-    pub(super) fn add(&mut self, name: ObjectName, record: Record, row_bytes: usize) {
+    /// `row_bytes` counts towards the size of the cache.
+    pub fn add(&mut self, name: ObjectName, record: Record, row_bytes: usize) {
         self.bytes += row_bytes + RECORD_OVERHEAD_BYTES;
         self.records.push((name, record));
     }
@@ -59,7 +63,7 @@ impl LeafRecords {
 
 impl KeptLeaves {
     /// Keeps a whole leaf of the partition's present revision, if there is room.
-    pub(super) fn keep(&mut self, now: Instant, scanned: LeafRecords, items: &[LeafItem]) {
+    pub fn keep(&mut self, now: Instant, scanned: LeafRecords, items: &[LeafItem]) {
         let LeafRecords { revision: (partition, revision), leaf, records, bytes } = scanned;
         self.drop_where(|id, kept| {
             kept.until <= now || id == partition && kept.revision != revision
@@ -81,20 +85,23 @@ impl KeptLeaves {
         self.bytes += bytes;
     }
 
-    pub(super) fn leaf(&mut self, revision: Revision, leaf: NodePath) -> Option<Vec<LeafItem>> {
+    /// The items of a leaf, if it was scanned at exactly this revision.
+    pub fn leaf(&mut self, revision: Revision, leaf: NodePath) -> Option<Vec<LeafItem>> {
         self.at(revision)?.leaves.get(&leaf).cloned()
     }
 
-    pub(super) fn take_record(&mut self, revision: Revision, name: &ObjectName) -> Option<Record> {
+    /// Removes a record of this revision, because each record is sent only once.
+    pub fn take_record(&mut self, revision: Revision, name: &ObjectName) -> Option<Record> {
         self.at(revision)?.records.remove(name)
     }
 
     /// Frees a partition's leaves, because its exchange has ended.
-    pub(super) fn forget(&mut self, partition: PartitionId) {
+    pub fn forget(&mut self, partition: PartitionId) {
         self.bytes -= self.partitions.remove(&partition).map_or(0, |kept| kept.bytes);
     }
 
-    pub(super) fn expire(&mut self, now: Instant) {
+    /// Frees the leaves that have been kept for too long.
+    pub fn expire(&mut self, now: Instant) {
         self.drop_where(|_, kept| kept.until <= now);
     }
 

@@ -6,7 +6,7 @@ use dynamo_messages::BucketSize;
 use dynamo_types::{PartitionCount, PartitionId, Position};
 
 /// The equal parts of a node's partitions, each of which is sampled on its own.
-pub(super) const STRATA: u32 = 8;
+pub const STRATA: u32 = 8;
 /// A sample begins no more loads after this many bytes.
 const SAMPLE_BYTES_MAX: usize = 2 << 20;
 /// Lengths on the ring drop this many bits, so that their products fit.
@@ -14,37 +14,41 @@ const DROPPED_BITS: u32 = 64;
 
 /// A node's partitions, laid end to end.
 #[derive(Debug)]
-pub(super) struct OwnRing {
+pub struct OwnRing {
     count: PartitionCount,
     /// In ascending order.
     partitions: Vec<PartitionId>,
 }
 
 impl OwnRing {
-    pub(super) fn new(count: PartitionCount, partitions: Vec<PartitionId>) -> Self {
+    /// The partitions must be in ascending order.
+    pub fn new(count: PartitionCount, partitions: Vec<PartitionId>) -> Self {
         Self { count, partitions }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Whether the node has no partition to count.
+    pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
-    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+    /// In ascending order.
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
         self.partitions.iter().copied()
     }
 
-    pub(super) fn contains(&self, position: Position) -> bool {
+    /// Whether the position is in one of the partitions.
+    pub fn contains(&self, position: Position) -> bool {
         self.partitions.binary_search(&self.count.partition_of(position)).is_ok()
     }
 
     /// The first position of a stratum, and that of the next one.
-    pub(super) fn stratum(&self, number: u32) -> (Position, Option<Position>) {
+    pub fn stratum(&self, number: u32) -> (Position, Option<Position>) {
         let start = |number: u32| self.position_at(self.stratum_length() * u128::from(number));
         (start(number).unwrap_or(Position(0)), start(number + 1))
     }
 
     /// Estimates the rows of a stratum that has `rows` of them up to the position `last`.
-    pub(super) fn extrapolate(&self, stratum: u32, rows: usize, last: Position) -> u64 {
+    pub fn extrapolate(&self, stratum: u32, rows: usize, last: Position) -> u64 {
         let length = self.stratum_length();
         let covered = self.length_before(last).saturating_sub(length * u128::from(stratum));
         u64::try_from(rows as u128 * length / covered.max(1)).unwrap_or(u64::MAX)
@@ -77,7 +81,7 @@ impl OwnRing {
 
 /// Some records that stand for a known or estimated number of them.
 #[derive(Debug, Default)]
-pub(super) struct Sample {
+pub struct Sample {
     records: u64,
     is_estimated: bool,
     loaded: u64,
@@ -88,27 +92,31 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    pub(super) fn counted(records: usize) -> Self {
+    /// An empty sample of exactly this many records.
+    pub fn counted(records: usize) -> Self {
         Self { records: records as u64, ..Self::default() }
     }
 
-    pub(super) fn estimated(records: u64) -> Self {
+    /// An empty sample of about this many records.
+    pub fn estimated(records: u64) -> Self {
         Self { records, is_estimated: true, ..Self::default() }
     }
 
     /// Adds a record. A deleted or expired one has no `visible_bytes`.
-    pub(super) fn add(&mut self, visible_bytes: Option<usize>, row_bytes: usize) {
+    pub fn add(&mut self, visible_bytes: Option<usize>, row_bytes: usize) {
         self.loaded += 1;
         self.loaded_bytes += row_bytes;
         self.keys += u64::from(visible_bytes.is_some());
         self.bytes += visible_bytes.unwrap_or(0) as u64;
     }
 
-    pub(super) fn is_large_enough(&self) -> bool {
+    /// Whether the sample has read enough bytes to begin no more loads.
+    pub fn is_large_enough(&self) -> bool {
         self.loaded_bytes >= SAMPLE_BYTES_MAX
     }
 
-    pub(super) fn add_to(self, size: &mut BucketSize) {
+    /// Scales the sample to all its records, and adds the result to a bucket's size.
+    pub fn add_to(self, size: &mut BucketSize) {
         let scaled = |part: u64| part.saturating_mul(self.records) / self.loaded.max(1);
         size.keys = size.keys.saturating_add(scaled(self.keys));
         size.bytes = size.bytes.saturating_add(scaled(self.bytes));

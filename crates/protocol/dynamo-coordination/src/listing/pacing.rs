@@ -20,7 +20,7 @@ const FOLLOW_UP_TIME: Duration = Duration::from_millis(400);
 
 /// The time limits of one listing's questions.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub struct Pace {
     began: Instant,
     is_linearizable: bool,
     /// Whether r is 1 and spares exist. No second replica then shows how long the scan should take.
@@ -32,7 +32,8 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn new(began: Instant, is_linearizable: bool, needs_progress_reports: bool) -> Self {
+    /// A listing needs progress reports if its r is 1 and spare replicas exist.
+    pub fn new(began: Instant, is_linearizable: bool, needs_progress_reports: bool) -> Self {
         Self {
             began,
             is_linearizable,
@@ -43,7 +44,7 @@ impl Pace {
     }
 
     /// The time limit to send with a question. The replica reports its progress after half of it.
-    pub(super) fn time_limit(&self, node: NodeId, now: Instant, deadline: Instant) -> Duration {
+    pub fn time_limit(&self, node: NodeId, now: Instant, deadline: Instant) -> Duration {
         let limit = match (self.is_linearizable, self.needs_progress_reports) {
             (true, _) if self.scanned.contains(&node) => FOLLOW_UP_TIME,
             // Each scan is as long as all earlier ones together, so there are few questions.
@@ -54,16 +55,17 @@ impl Pace {
     }
 
     /// Records an answer that was not a complete refusal.
-    pub(super) fn note_scan(&mut self, node: NodeId) {
+    pub fn note_scan(&mut self, node: NodeId) {
         self.scanned.insert(node);
     }
 
-    pub(super) fn note_timely_answer(&mut self, took: Duration) {
+    /// Records the duration of an answer that was not overdue.
+    pub fn note_timely_answer(&mut self, took: Duration) {
         self.slowest_answer = self.slowest_answer.max(Some(took));
     }
 
     /// How long a healthy node may work on a question. `is_last` means that all others have answered.
-    pub(super) fn work_allowed(&self, time_limit: Duration, is_last: bool) -> Duration {
+    pub fn work_allowed(&self, time_limit: Duration, is_last: bool) -> Duration {
         let compared = self.slowest_answer.filter(|_| is_last && !self.needs_progress_reports);
         let limits =
             [compared.map(|took| took * 2), self.is_linearizable.then_some(LINEARIZABLE_WORK_MAX)];
@@ -74,26 +76,27 @@ impl Pace {
 
 /// A retry timer with exponential backoff.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
+pub struct Backoff {
     pause: Duration,
     due_at: Option<Instant>,
 }
 
 impl Backoff {
     /// Starts the next pause, unless one is in progress.
-    pub(super) fn schedule(&mut self, now: Instant) {
+    pub fn schedule(&mut self, now: Instant) {
         if self.due_at.is_none() {
             self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
             self.due_at = Some(now + self.pause);
         }
     }
 
-    pub(super) fn due_at(&self) -> Option<Instant> {
+    /// `None` unless a pause is in progress.
+    pub fn due_at(&self) -> Option<Instant> {
         self.due_at
     }
 
     /// Returns true once for each pause that has ended.
-    pub(super) fn take_due(&mut self, now: Instant) -> bool {
+    pub fn take_due(&mut self, now: Instant) -> bool {
         self.due_at.take_if(|at| *at <= now).is_some()
     }
 }

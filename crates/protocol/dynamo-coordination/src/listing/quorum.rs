@@ -1,0 +1,95 @@
+//! Chooses the replicas that answer for one partition of a listing, in ring order or in key order.
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+
+use dynamo_types::{NodeId, PartitionId};
+
+/// The replicas of one partition, and their progress. `P` is a place in the listing's order.
+#[derive(Debug)]
+pub(super) struct PartitionScan<P> {
+    pub(super) partition: PartitionId,
+    pub(super) needed: u8,
+    /// The replicas that answer for the partition, and how far each has scanned it.
+    pub(super) sources: Vec<(NodeId, Option<P>)>,
+    /// A replica that has reached this place has finished the partition.
+    end: P,
+    /// The other replicas, best first.
+    spares: VecDeque<NodeId>,
+    /// Replicas that refused the partition, and wait for a retry.
+    refusers: Vec<NodeId>,
+}
+
+impl<P: Ord> PartitionScan<P> {
+    pub(super) fn new(partition: PartitionId, replicas: Vec<NodeId>, needed: u8, end: P) -> Self {
+        let spares = replicas.into();
+        Self { partition, needed, sources: Vec::new(), end, spares, refusers: Vec::new() }
+    }
+
+    /// The furthest place that r replicas have reached.
+    pub(super) fn frontier(&self) -> Option<&P> {
+        let progress = || self.sources.iter().filter_map(|(_, reached)| reached.as_ref());
+        let has_quorum =
+            |at: &&P| progress().filter(|other| other >= at).count() >= self.needed.into();
+        progress().filter(has_quorum).max()
+    }
+
+    /// How far a node has scanned, if it is one of the sources.
+    pub(super) fn progress_mut(&mut self, node: NodeId) -> Option<&mut Option<P>> {
+        self.sources.iter_mut().find(|(source, _)| *source == node).map(|(_, reached)| reached)
+    }
+
+    /// Makes the best spare a source if one is lacking, and returns it.
+    pub(super) fn add_source(&mut self, slow: &BTreeSet<NodeId>) -> Option<NodeId> {
+        if !self.lacks_source(slow) {
+            return None;
+        }
+        let spare = self.spares.pop_front()?;
+        self.sources.push((spare, None));
+        Some(spare)
+    }
+
+    /// Sets a replica aside until the next [`retry`](Self::retry).
+    pub(super) fn refused_by(&mut self, node: NodeId) {
+        self.sources.retain(|(source, _)| *source != node);
+        self.refusers.push(node);
+    }
+
+    pub(super) fn retry(&mut self) {
+        self.spares.extend(self.refusers.drain(..));
+    }
+
+    /// Removes an unreachable node, unless it has finished the partition.
+    pub(super) fn lost(&mut self, node: NodeId) {
+        self.sources.retain(|(source, at)| *source != node || at.as_ref() == Some(&self.end));
+        self.spares.retain(|spare| *spare != node);
+        self.refusers.retain(|refuser| *refuser != node);
+    }
+
+    /// The replicas that have refused, if the partition cannot do without them.
+    pub(super) fn blocking_refusals(
+        &self,
+        slow: &BTreeSet<NodeId>,
+    ) -> impl Iterator<Item = (PartitionId, NodeId)> {
+        self.refusers.iter().filter(|_| self.lacks_source(slow)).map(|node| (self.partition, *node))
+    }
+
+    /// Whether fewer than r replicas are reachable, so that no retry can help.
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.sources.len() + self.spares.len() + self.refusers.len() < self.needed.into()
+    }
+
+    /// The number of sources whose progress `counts`, for an error message. It is always below r.
+    pub(super) fn reached(&self, counts: fn(&Option<P>) -> bool) -> u8 {
+        let reached = self.sources.iter().filter(|(_, reached)| counts(reached)).count();
+        u8::try_from(reached).unwrap_or(u8::MAX).min(self.needed.saturating_sub(1))
+    }
+
+    /// Whether fewer than r replicas have finished the partition or are expected to finish it soon.
+    fn lacks_source(&self, slow: &BTreeSet<NodeId>) -> bool {
+        let is_reliable = |(node, at): &&(NodeId, Option<P>)| {
+            at.as_ref() == Some(&self.end) || !slow.contains(node)
+        };
+        self.sources.iter().filter(is_reliable).count() < self.needed.into()
+    }
+}

@@ -1,0 +1,158 @@
+//! Collects the answer to a listing's scan. Ring order and key order share its bounds and its refusals.
+
+use alloc::vec::Vec;
+
+use dynamo_ledger::Version;
+use dynamo_messages::ScannedKey;
+use dynamo_register::requests;
+use dynamo_types::{Instant, ObjectName, PartitionId, Position, RegisterTag};
+use dynamo_versioning::{Record, View};
+
+use super::records::Named;
+use super::{Asker, Holder};
+use crate::effect::Lane;
+
+/// Rows of one read: a few milliseconds of disk work.
+pub(super) const PAGE_ROWS: u32 = 1024;
+/// Keys of an answer, deleted ones included. The coordinator merges them in one event-loop iteration.
+const KEYS_MAX: usize = 4096;
+/// Keys that an answer takes from ledgers: those of several full entries. The longest keys then add
+/// about 2 MiB.
+const UNPUBLISHED_MAX: usize = 2048;
+/// About the length of an answer, which shares its lane with other messages.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the records that one answer may load. Their values are read although none is sent.
+const READ_BYTES_MAX: usize = 64 << 20;
+
+#[derive(Debug)]
+pub(super) struct ScanAnswer {
+    pub(super) asker: Asker,
+    /// The requested partitions that are not refused, in ascending order.
+    pub(super) partitions: Vec<(PartitionId, RegisterTag)>,
+    /// How many more keys with a value the coordinator wants.
+    pub(super) missing: u32,
+    /// Half of the coordinator's time has passed by then.
+    pub(super) stop_at: Instant,
+    /// Whether the scan has reached a bound or an unreadable row.
+    pub(super) is_over: bool,
+    refused: Vec<PartitionId>,
+    keys: Vec<ScannedKey>,
+    /// The keys that only ledgers hold, wherever they lie. At most [`UNPUBLISHED_MAX`].
+    unpublished: Vec<(Position, ScannedKey)>,
+    reply_bytes: usize,
+    read_bytes: usize,
+}
+
+impl ScanAnswer {
+    pub(super) fn covers(&self, partition: PartitionId) -> bool {
+        self.partitions.binary_search_by_key(&partition, |(id, _)| *id).is_ok()
+    }
+
+    pub(super) fn refuse(&mut self, is_refused: impl Fn(&(PartitionId, RegisterTag)) -> bool) {
+        self.refused.extend(self.partitions.extract_if(.., |it| is_refused(it)).map(|(id, _)| id));
+    }
+
+    /// Takes the unpublished values of a partition. It refuses the partition if they are unknown, or
+    /// too many.
+    pub(super) fn add_unpublished(
+        &mut self,
+        id: PartitionId,
+        values: Option<Vec<Version>>,
+        is_wanted: impl Fn(&Named) -> bool,
+    ) {
+        let wanted = |version: &Version| {
+            let named = (Position::of_object(version.name()), version.name().detached());
+            let record = version.record().without_values();
+            (self.covers(id) && is_wanted(&named))
+                .then_some((named.0, ScannedKey { key: named.1.key, record }))
+        };
+        let keys = values.map(|values| values.iter().filter_map(wanted).collect::<Vec<_>>());
+        match keys.filter(|keys| self.unpublished.len() + keys.len() <= UNPUBLISHED_MAX) {
+            Some(keys) => self.unpublished.extend(keys),
+            None => self.refuse(|(asked, _)| *asked == id),
+        }
+    }
+
+    /// Returns the keys and the refused partitions. Unpublished keys count only if the scan has passed
+    /// them. The coordinator sorts the keys, and merges the records of a key that appears twice.
+    pub(super) fn finish(
+        mut self,
+        is_passed: impl Fn(&(Position, ScannedKey)) -> bool,
+    ) -> (Vec<ScannedKey>, Vec<PartitionId>) {
+        self.keys.extend(self.unpublished.into_iter().filter(is_passed).map(|(_, key)| key));
+        self.refused.sort_unstable();
+        (self.keys, self.refused)
+    }
+}
+
+impl Holder<'_> {
+    pub(super) fn begin_answer(
+        &mut self,
+        asker: Asker,
+        mut partitions: Vec<(PartitionId, RegisterTag)>,
+        limit: u32,
+        remaining_ms: u32,
+    ) -> ScanAnswer {
+        partitions.sort_unstable();
+        let mut answer = ScanAnswer {
+            asker,
+            partitions,
+            missing: limit,
+            stop_at: self.base.deadline_in(remaining_ms / 2),
+            is_over: false,
+            refused: Vec::new(),
+            keys: Vec::new(),
+            unpublished: Vec::new(),
+            reply_bytes: 0,
+            read_bytes: 0,
+        };
+        self.refuse_unfit(&mut answer);
+        answer
+    }
+
+    /// Refuses the partitions for which this node cannot say that a key is missing. Call this again
+    /// after the scan, because a copy may have become incomplete during it.
+    pub(super) fn refuse_unfit(&mut self, answer: &mut ScanAnswer) {
+        let count = self.registers.count();
+        let is_stale = |(id, sent): &(PartitionId, RegisterTag)| {
+            count.contains(*id) && requests::is_stale(self.registers.tag(*id), *sent)
+        };
+        if let Asker::Peer(node) = answer.asker {
+            let stale = answer.partitions.iter().filter(|asked| is_stale(asked));
+            if let Some(message) = self.registers.announcements(stale.map(|(id, _)| *id)) {
+                self.base.send(node, Lane::Background, message);
+            }
+        }
+        answer.refuse(|it| !count.contains(it.0) || is_stale(it) || !self.can_answer_for(it.0));
+    }
+
+    /// Whether this node's copy is complete, and the node remembers its promises about it.
+    pub(super) fn can_answer_for(&self, id: PartitionId) -> bool {
+        self.registers.is_involved(id, self.base.here)
+            && self.registers.remembers_promises(id)
+            && self.base.replica.copies.is_complete(id)
+            && !self.may_be_set_back(id)
+    }
+
+    pub(super) fn add_record(
+        &self,
+        answer: &mut ScanAnswer,
+        name: ObjectName,
+        (record, row_bytes): (Record, usize),
+    ) {
+        if record.is_empty() {
+            return;
+        }
+        let reconciliation = self.buckets.get(&name.bucket).settings.reconciliation;
+        let view = View::of(&record, reconciliation, self.base.now.wall);
+        answer.missing = answer.missing.saturating_sub((!view.visible.is_empty()).into());
+        answer.read_bytes += row_bytes;
+        answer.reply_bytes +=
+            name.key.as_bytes().len() + row_bytes.saturating_sub(record.value_bytes());
+        answer.keys.push(ScannedKey { key: name.key, record: record.without_values() });
+        answer.is_over = answer.missing == 0
+            || answer.keys.len() >= KEYS_MAX
+            || answer.reply_bytes >= REPLY_BYTES_MAX
+            || answer.read_bytes >= READ_BYTES_MAX;
+    }
+}
