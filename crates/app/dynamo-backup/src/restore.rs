@@ -131,8 +131,9 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     reporter::note(&format!("{} {chain}", if options.dry_run { "comparing" } else { "restoring" }));
     if let Some((bucket, key)) = position {
         chain.skip_through(&bucket, key)?;
-        let left = counted(chain.objects(), "object");
-        reporter::note(&format!("resuming in {bucket}, with at most {left} left"));
+        let finished = resume_file.as_ref().map_or(0, |file| file.counts().selected);
+        let finished = counted(finished, "object");
+        reporter::note(&format!("resuming in {bucket}; earlier runs have processed {finished}"));
     }
     let objects = chain.objects();
     if options.salvage && chain.is_increment() {
