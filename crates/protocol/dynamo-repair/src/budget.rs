@@ -16,9 +16,9 @@
 //!   known, the share grows only in windows without requests.
 //! - **Least share.** The share never falls below 1: repair continues under any load.
 //! - **Floor for transfers.** Operators add nodes because requests are slow, and a partition that is being
-//!   refilled has one copy too few. So transfers and refills never get less than [`TRANSFER_SHARE_MIN`].
-//! - **Configured rates.** An operator can raise that floor, and cap the bytes that anti-entropy reads
-//!   and stores: see [`RepairRates`].
+//!   refilled has one copy too few. So by default, transfers and refills get at least [`TRANSFER_SHARE_MIN`].
+//! - **Configured rates.** An operator can raise or lower that floor, and cap the bytes that anti-entropy
+//!   reads and stores: see [`RepairRates`].
 
 use core::time::Duration;
 
@@ -87,7 +87,7 @@ pub enum Work {
     Upkeep,
 }
 
-/// The least share of [`Work::Transfer`], in percent (decision 13).
+/// The least share of [`Work::Transfer`], in percent, unless a minimum rate is configured (decision 13).
 pub const TRANSFER_SHARE_MIN: u8 = 50;
 
 /// Bytes of a record that cost one more unit.
@@ -99,12 +99,28 @@ pub fn part_of(most: usize, share: u8) -> usize {
     (most * usize::from(share.min(100))).div_ceil(100)
 }
 
+/// The rate that a kind of work gets at this share, including its floor. It is never zero.
+pub(crate) fn units_per_second(
+    config: &BudgetConfig,
+    rates: RepairRates,
+    work: Work,
+    share: u8,
+) -> u64 {
+    let at = |share: u8| u64::from(config.units_per_second) * u64::from(share) / 100;
+    let floor = match (work, rates.bytes_per_second_min) {
+        (Work::Transfer, Some(bytes)) => bytes / BYTES_PER_UNIT as u64,
+        (Work::Transfer, None) => at(TRANSFER_SHARE_MIN),
+        (Work::Exchange | Work::Upkeep, _) => 0,
+    };
+    at(share).max(floor).max(1)
+}
+
 /// Requests were slow in a window if more than one in this many took long.
 const LONG_ONE_IN: u32 = 20;
 /// A window with fewer samples never counts as slow.
 const SAMPLES_MIN: u32 = 8;
 /// The least share, in percent. If requests are slow even so, background work is not the cause.
-const SHARE_MIN: u8 = 1;
+pub(crate) const SHARE_MIN: u8 = 1;
 /// What a window adds to the share if its requests were not slow, in percent.
 const STEP: u8 = 1;
 /// How long unused allowance accumulates, so that small pieces of work need not wait for each
@@ -382,13 +398,7 @@ impl Budget {
 
     /// The rate, in parts of a unit a nanosecond.
     fn rate(&self, work: Work) -> u64 {
-        let at = |share: u8| u64::from(self.config.units_per_second) * u64::from(share) / 100;
-        let floor = match (work, self.rates.bytes_per_second_min) {
-            (Work::Transfer, Some(bytes)) => bytes / BYTES_PER_UNIT as u64,
-            (Work::Transfer, None) => at(TRANSFER_SHARE_MIN),
-            (Work::Exchange | Work::Upkeep, _) => 0,
-        };
-        at(self.share).max(floor).max(1)
+        units_per_second(&self.config, self.rates, work, self.share)
     }
 
     fn fill(&mut self, now: Instant) {

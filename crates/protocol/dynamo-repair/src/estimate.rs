@@ -1,6 +1,6 @@
 //! Estimates what transferring partition copies costs, in the units of the [budget](crate::budget).
 
-use crate::budget::{BYTES_PER_UNIT, BudgetConfig, RepairRates, TRANSFER_SHARE_MIN};
+use crate::budget::{BYTES_PER_UNIT, BudgetConfig, RepairRates, SHARE_MIN, Work, units_per_second};
 
 /// What even an empty copy costs its receiver: anti-entropy sessions with two other replicas.
 const UNITS_PER_COPY: u64 = 16;
@@ -16,14 +16,9 @@ pub fn units(copies: u64, records: u64, bytes: u64) -> u64 {
 /// transfers keep under load. An idle node is faster, unless the configured maximum limits it.
 #[must_use]
 pub fn seconds(units: u64, bytes: u64, config: &BudgetConfig, rates: RepairRates) -> u64 {
-    let at = |share: u8| u64::from(config.units_per_second) * u64::from(share) / 100;
-    let floor = match rates.bytes_per_second_min {
-        // The budget's share never falls below 1 percent, however low the configured minimum is.
-        Some(rate) => (rate / BYTES_PER_UNIT as u64).max(at(1)),
-        None => at(TRANSFER_SHARE_MIN),
-    };
+    let floor = units_per_second(config, rates, Work::Transfer, SHARE_MIN);
     let capped = rates.bytes_per_second_max.map_or(0, |rate| bytes.div_ceil(rate.max(1)));
-    units.div_ceil(floor.max(1)).max(capped)
+    units.div_ceil(floor).max(capped)
 }
 
 #[cfg(test)]
