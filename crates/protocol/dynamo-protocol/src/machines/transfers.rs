@@ -119,6 +119,8 @@ pub(crate) struct TransfersState {
     at: Instant,
     /// When the background budget has room for more of them.
     resume_at: Option<Instant>,
+    /// Whether this node needed a new epoch for any partition at the last review.
+    needs_epochs: bool,
 }
 
 pub(crate) struct Transfers<'a> {

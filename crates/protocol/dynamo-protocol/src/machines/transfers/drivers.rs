@@ -184,6 +184,7 @@ impl Transfers<'_> {
                 self.step(id, goal);
             }
         }
+        self.state.needs_epochs = self.facts().needs_any_epoch();
         self.begin_transfers();
     }
 
@@ -201,12 +202,14 @@ impl Transfers<'_> {
         if self.base.is_starting {
             return;
         }
-        // New epochs after a lost disk move no data, and every refill waits for one.
-        let least = if self.facts().needs_any_epoch() { DRIVERS_MAX } else { DRIVERS_MIN };
-        let allowed = self.base.share_of(DRIVERS_MAX).max(least);
-        let mut room = allowed.saturating_sub(self.transfers_under_way());
+        let under_way = self.transfers_under_way();
         // Reconfigurations that begin together share the turns and syncs of their votes.
-        if 2 * room < allowed {
+        let room_within =
+            |allowed: usize| if 2 * under_way <= allowed { allowed - under_way } else { 0 };
+        let transfer_room = room_within(self.base.share_of(DRIVERS_MAX).max(DRIVERS_MIN));
+        // New epochs with the same replicas move no data, and every refill waits for one.
+        let room = if self.state.needs_epochs { room_within(DRIVERS_MAX) } else { transfer_room };
+        if room == 0 {
             return;
         }
         // This node's own partitions come first, because their refill waits for the new epoch.
@@ -215,19 +218,21 @@ impl Transfers<'_> {
             .count()
             .partitions()
             .partition(|id| self.registers.is_involved(*id, self.base.here));
+        let mut begun = 0;
         for id in own.into_iter().chain(others) {
-            if room == 0 {
+            if begun == room {
                 return;
             }
             let goal = self.facts().goal(id);
-            if !self.is_yet_to_begin(id, goal) || !self.facts().drives(id) {
+            let keeps_set = goal == Goal::Move(self.registers.register(id).current);
+            let has_room = keeps_set || begun < transfer_room;
+            if !has_room || !self.is_yet_to_begin(id, goal) || !self.facts().drives(id) {
                 continue;
             }
             if !self.base.has_background_room(Work::Transfer) {
                 return self.resume_when_budget_allows(Work::Transfer);
             }
-            room -= 1;
-            let keeps_set = goal == Goal::Move(self.registers.register(id).current);
+            begun += 1;
             self.base
                 .spend(Work::Transfer, if keeps_set { EPOCH_UNITS } else { RECONFIGURATION_UNITS });
             self.base.counters.moves_begun += 1;
