@@ -120,10 +120,8 @@ impl CatchUp {
             }
             (CatchUpStep::Fill { leaves, records, from }, Stage::Idle) if !self.is_initiator => {
                 self.stage = Stage::Pushing { is_responder_done: false };
-                let is_wanted = lacks_most_of(&leaves, records, context.copy.records);
                 let from = from.map(|from| (context.copy.tree.leaf_of(from), from));
-                self.push =
-                    Some(if is_wanted { Push::leaves(leaves, from) } else { Push::Nothing });
+                self.push = Some(Push::fill(leaves, from, records, context.copy.records));
             }
             (CatchUpStep::Pushed, Stage::Pushing { is_responder_done }) => {
                 *is_responder_done = true
@@ -260,28 +258,5 @@ impl CatchUp {
 
     fn send(&mut self, step: CatchUpStep) {
         self.effects.push_back(CatchUpAction::Send(step));
-    }
-}
-
-/// Whether a copy with `theirs` records lacks at least half of the records that a copy with `ours` has in
-/// these leaves. Records are spread evenly over the leaves, and all other leaves are equal.
-fn lacks_most_of(leaves: &[NodePath], theirs: u64, ours: u64) -> bool {
-    let Some(leaf) = leaves.first() else { return false };
-    let in_leaves = (u128::from(ours) * leaves.len() as u128) >> (4 * leaf.depth());
-    ours > theirs && u128::from(ours - theirs) * 2 >= in_leaves
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leaves_are_streamed_only_to_a_copy_that_lacks_most_of_their_records() {
-        let leaves = |count| Vec::from_iter((0..count).filter_map(|index| NodePath::new(2, index)));
-        assert!(lacks_most_of(&leaves(256), 300, 256_000), "an empty disk with a few new writes");
-        assert!(lacks_most_of(&leaves(26), 230_000, 256_000), "a refill that broke off at 90%");
-        assert!(!lacks_most_of(&leaves(256), 250_000, 256_000), "a disk that is a little old");
-        assert!(!lacks_most_of(&leaves(1), 256_000, 256_000), "a write in flight");
-        assert!(!lacks_most_of(&[], 0, 256_000));
     }
 }

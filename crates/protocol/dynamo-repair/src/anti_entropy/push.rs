@@ -46,10 +46,19 @@ impl Push {
         Self::Writes { dots, cursor: 0, sent: BTreeSet::new() }
     }
 
+    /// Streams the leaves if the other copy, with `theirs` records against `ours`, lacks most of them.
     /// `from` is the position at which to begin, with the leaf of this side's tree that holds it.
-    pub(super) fn leaves(mut leaves: Vec<NodePath>, from: Option<(NodePath, Position)>) -> Self {
+    pub(super) fn fill(
+        mut leaves: Vec<NodePath>,
+        from: Option<(NodePath, Position)>,
+        theirs: u64,
+        ours: u64,
+    ) -> Self {
         let start = |depth: u8| from.map(|(leaf, _)| leaf.ancestor(depth.min(leaf.depth())));
         leaves.retain(|leaf| start(leaf.depth()).is_none_or(|start| *leaf >= start));
+        if !lacks_most_of(&leaves, theirs, ours) {
+            return Self::Nothing;
+        }
         leaves.sort_unstable_by_key(|leaf| leaf.index());
         let are_adjacent =
             |a: &NodePath, b: &NodePath| a.depth() == b.depth() && a.index() + 1 == b.index();
@@ -114,5 +123,38 @@ impl Push {
     /// Whether all records were sent, and the other side has answered for them.
     pub(super) fn is_done(&self, exchange: &Exchange) -> bool {
         matches!(self, Self::Nothing) && exchange.backlog() == 0
+    }
+}
+
+/// Whether a copy with `theirs` records lacks at least half of the records that a copy with `ours` has in
+/// these leaves. Records are spread evenly over the leaves, and all other leaves are equal.
+fn lacks_most_of(leaves: &[NodePath], theirs: u64, ours: u64) -> bool {
+    let Some(leaf) = leaves.first() else { return false };
+    let in_leaves = (u128::from(ours) * leaves.len() as u128) >> (4 * leaf.depth());
+    ours > theirs && u128::from(ours - theirs) * 2 >= in_leaves
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leaves_are_streamed_only_to_a_copy_that_lacks_most_of_their_records() {
+        let leaves = |count| Vec::from_iter((0..count).filter_map(|index| NodePath::new(2, index)));
+        assert!(lacks_most_of(&leaves(256), 300, 256_000), "an empty disk with a few new writes");
+        assert!(lacks_most_of(&leaves(26), 230_000, 256_000), "a refill that broke off at 90%");
+        assert!(!lacks_most_of(&leaves(256), 250_000, 256_000), "a disk that is a little old");
+        assert!(!lacks_most_of(&leaves(1), 256_000, 256_000), "a write in flight");
+        assert!(!lacks_most_of(&[], 0, 256_000));
+    }
+
+    #[test]
+    fn a_resumed_fill_streams_the_rest_although_missed_writes_have_changed_every_leaf() {
+        let leaf = |index| NodePath::new(2, index).unwrap();
+        let stopped = Some((leaf(230), Position(7)));
+        let push = Push::fill((0..256).map(leaf).collect(), stopped, 230_000, 256_000);
+        let Push::Leaves { runs, from, .. } = push else { panic!("nothing is streamed") };
+        assert_eq!(runs, [leaf(230)..=leaf(255)]);
+        assert_eq!(from, Some(Position(7)));
     }
 }
