@@ -107,6 +107,9 @@ impl DotSet {
             }
             return;
         }
+        if other.intervals.len() <= self.intervals.len() / 32 {
+            return self.union_with_shorter(other);
+        }
         if self.is_empty() {
             *self = other.clone();
             return;
@@ -129,6 +132,20 @@ impl DotSet {
             }
         }
         self.intervals = joined;
+    }
+
+    /// Copies the long stretches between the other set's intervals as blocks, without comparing them.
+    fn union_with_shorter(&mut self, other: &Self) {
+        let joined = Intervals::with_capacity(self.intervals.len() + other.intervals.len());
+        let before = core::mem::replace(&mut self.intervals, joined);
+        let mut rest = &before[..];
+        for new in &other.intervals {
+            let reached = rest.partition_point(|i| (i.actor, i.lo) <= (new.actor, new.hi));
+            self.intervals.extend_from_slice(&rest[..reached]);
+            self.insert_interval(new.actor, new.lo, new.hi);
+            rest = &rest[reached..];
+        }
+        self.intervals.extend_from_slice(rest);
     }
 
     /// The dots that are in both sets.
@@ -282,6 +299,21 @@ mod tests {
         let mut dots = set(&[(A, 1, 2), (A, 4, 5), (A, 7, 9), (B, 3, 4)]);
         dots.insert_interval(A, 1, 8);
         assert_eq!(dots, set(&[(A, 1, 9), (B, 3, 4)]));
+    }
+
+    #[test]
+    fn a_union_with_a_much_shorter_set_equals_inserting_its_intervals() {
+        let spaced = |count: u64, step: u64, length: u64| {
+            let of = |actor| (0..count).map(move |n| (actor, n * step, n * step + length));
+            of(A).chain(of(B)).collect::<Vec<_>>()
+        };
+        let long = spaced(400, 7, 3);
+        for (step, length) in [(2, 1), (8, 1), (15, 4), (50, 30), (400, 2)] {
+            let short = spaced(10, step, length);
+            let mut joined = set(&long);
+            joined.union_with(&set(&short));
+            assert_eq!(joined, set(&[&long[..], &short[..]].concat()), "step {step}");
+        }
     }
 
     #[test]

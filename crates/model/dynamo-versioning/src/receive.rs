@@ -69,21 +69,25 @@ pub fn receive_state(
     clock: &DotClock,
     sender: &DotClock,
 ) -> Received {
+    let (mut received, collected) = examine(stored, incoming, clock);
+    // Comparing the clocks may copy a whole horizon, and matters only for collected versions.
+    if !collected.is_empty() && !knows_all_collected(sender, clock) {
+        return receive_delayed(stored, incoming, clock);
+    }
+    received.changed = stored.join(incoming);
+    received
+}
+
+fn knows_all_collected(sender: &DotClock, clock: &DotClock) -> bool {
+    if planted(PlantedBug::StateWithoutHorizonTest) {
+        return true;
+    }
     // A member that was incomplete may know some dots only from its horizon.
-    let mut knows_all_collected = clock.horizon.is_subset_of(&sender.dots) || {
+    clock.horizon.is_subset_of(&sender.dots) || {
         let mut known = sender.dots.clone();
         known.union_with(&sender.horizon);
         clock.horizon.is_subset_of(&known)
-    };
-    if planted(PlantedBug::StateWithoutHorizonTest) {
-        knows_all_collected = true;
     }
-    if !knows_all_collected {
-        return receive_delayed(stored, incoming, clock);
-    }
-    let (mut received, _) = examine(stored, incoming, clock);
-    received.changed = stored.join(incoming);
-    received
 }
 
 /// Drops versions that another member refused as collected, as if this replica had never known
