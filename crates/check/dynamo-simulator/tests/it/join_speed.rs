@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::Reply;
+use dynamo_protocol::RepairRates;
 use dynamo_simulator::disk::Crash;
 use dynamo_simulator::script::{Script, join};
 
@@ -50,6 +51,23 @@ fn transfers_have_sessions_of_their_own() -> Result<(), String> {
     let mut script = Script::overloaded(128);
     script.slow_disk(NEW, 50);
     joins_within(&mut script, 400, milliseconds(3_000))
+}
+
+/// The cap makes copying the data take much longer than the new epochs, as it does on a large node.
+#[test]
+fn a_refill_completes_each_partition_soon_after_its_data_has_arrived() {
+    let (mut script, lost) = (Script::overloaded(128), MEMBERS[2]);
+    put_all(&mut script, &MEMBERS, &keys("key", 400));
+    let mut rates = RepairRates::default();
+    rates.bytes_per_second_max = Some(4_000);
+    for source in &MEMBERS[..2] {
+        script.call(*source, |node, now| node.set_repair_rates(now, rates));
+    }
+    script.lose_disks(&[lost]);
+    assert!(script.object_rows(lost) < 300, "the refill is too fast to observe");
+    assert!(script.wait_for(AT_REST, milliseconds(50), |s| s.object_rows(lost) >= 300));
+    let incomplete = script.incomplete_partitions(lost);
+    assert!(incomplete <= 64, "{incomplete} partitions are incomplete with 75% of the data");
 }
 
 fn joins_within(script: &mut Script, records: usize, limit: Duration) -> Result<(), String> {

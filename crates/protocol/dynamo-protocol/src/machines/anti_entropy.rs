@@ -291,11 +291,9 @@ impl AntiEntropy<'_> {
                 AntiEntropyEffect::Met { partition, with, incomplete, known } => {
                     // Only the openings of transfers wait for the budget. The debt for a thousand others would
                     // hold back the reads of the last sessions until those time out.
-                    let is_refill = incomplete || !self.base.replica.copies.is_complete(partition);
-                    let work = work_for(self.registers, partition, is_refill);
-                    if self.registers.is_in_transfer(partition)
-                        || self.base.has_background_room(work)
-                    {
+                    // A refill's openings must not use up the rate floor that its epochs and records wait for.
+                    let work = work_for(self.registers, partition, false);
+                    if work == Work::Transfer || self.base.has_background_room(work) {
                         self.base.spend(work, SESSION_UNITS);
                     }
                     self.reports().exchange_began(partition, with, incomplete, &known);

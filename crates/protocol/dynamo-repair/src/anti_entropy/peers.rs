@@ -227,18 +227,14 @@ impl Peers {
         self.queue(cause).next().map(|(at, ..)| at)
     }
 
-    /// The pairs for which a session is due by now and not under way, each with when it was last
-    /// verified.
+    /// The pairs for which a session is due by now and not under way.
     pub(super) fn due(
         &self,
         cause: Cause,
         now: Instant,
-    ) -> impl Iterator<Item = (NodeId, PartitionId, Option<Instant>)> {
+    ) -> impl Iterator<Item = (NodeId, PartitionId, &Link)> {
         let due = self.queue(cause).take_while(move |(at, ..)| *at <= now);
-        due.map(|(_, node, partition)| {
-            let verified = self.link(node, partition).and_then(|link| link.verified);
-            (node, partition, verified)
-        })
+        due.filter_map(|(_, node, partition)| Some((node, partition, self.link(node, partition)?)))
     }
 
     /// The scheduled sessions of one cause, earliest first.

@@ -9,9 +9,10 @@ use dynamo_messages::{KnownBy, RepairMessage};
 use dynamo_types::{Instant, NodeId, PartitionId};
 use rand_core::Rng;
 
+use super::sources::SETBACKS_MAX;
 use super::{AntiEntropy, Local};
 use crate::anti_entropy::event::{AntiEntropyEffect, PartitionState};
-use crate::anti_entropy::peers::Cause;
+use crate::anti_entropy::peers::{Cause, Link};
 use crate::anti_entropy::session::{Session, SessionKey};
 use crate::budget::part_of;
 
@@ -22,27 +23,48 @@ const FOLDED_RECORDS_MAX: u64 = 256;
 /// Bytes in an average leaf of a folded tree. The peer hears nothing while the node reads a leaf.
 const FOLDED_BYTES_MAX: u64 = 1 << 20;
 
+/// The order in which due sessions open. The lowest rank comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_complete: bool,
+    verified: Option<Instant>,
+    /// Retries with a failing peer must not occupy all sessions of a refill.
+    has_failed: bool,
+    /// A filled copy is confirmed with the remaining peers before the next copy is filled. Until then it
+    /// does not count in reads, and its dot clock may need one interval for each record.
+    is_unfilled: bool,
+}
+
+impl Rank {
+    fn of(local: Local<'_>, partition: PartitionId, link: &Link) -> Self {
+        let incomplete = local.partitions.state(partition).filter(|state| state.incomplete);
+        Self {
+            is_complete: incomplete.is_none(),
+            verified: link.verified,
+            has_failed: incomplete.is_some() && link.setbacks >= SETBACKS_MAX,
+            is_unfilled: incomplete.is_some_and(|state| state.one_at_a_time),
+        }
+    }
+}
+
 impl AntiEntropy {
-    /// Opens the sessions that are due, as many as the budget allows: incomplete partitions first,
-    /// then those verified longest ago.
+    /// Opens the sessions that are due, as many as the budget allows, in the order of their [`Rank`].
     pub(super) fn begin_sessions(&mut self, local: Local<'_>, cause: Cause) {
         let room = self.room_to_open(cause);
         if room == 0 {
             return;
         }
-        let mut due: Vec<(bool, Option<Instant>, NodeId, PartitionId)> = self
+        let mut due: Vec<(Rank, NodeId, PartitionId)> = self
             .peers
             .due(cause, local.now)
-            .map(|(node, partition, verified)| {
-                (!local.is_incomplete(partition), verified, node, partition)
-            })
+            .map(|(node, partition, link)| (Rank::of(local, partition, link), node, partition))
             .collect();
         // Transfers keep their order of arrival, so that each ends soon after it has begun.
         if cause != Cause::Transfer {
             due.sort_unstable();
         }
         let mut begun = 0;
-        for (_, _, node, partition) in due {
+        for (_, node, partition) in due {
             if begun == room {
                 break;
             }
