@@ -1,5 +1,6 @@
 //! Sorted range reads: the client's request, and the scan that its coordinator requests from each node.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
@@ -96,8 +97,8 @@ fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
 pub struct RangeRequest {
     /// The bucket to list.
     pub bucket: Bucket,
-    /// The keys to list.
-    pub range: KeyRange,
+    /// The keys to list. The box keeps every [`Request`](crate::Request) small.
+    pub range: Box<KeyRange>,
     /// The maximum number of keys, from 1 to 1,000.
     pub limit: u32,
     /// Only r and the timeout apply.
@@ -108,7 +109,7 @@ impl RangeRequest {
     /// A request with the bucket's r and the default timeout.
     #[must_use]
     pub fn new(bucket: Bucket, range: KeyRange, limit: u32) -> Self {
-        Self { bucket, range, limit, options: Options::default() }
+        Self { bucket, range: Box::new(range), limit, options: Options::default() }
     }
 }
 

@@ -1,5 +1,7 @@
 //! The parts of the messages of range reads.
 
+use alloc::boxed::Box;
+
 use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX};
 use dynamo_types::{Bucket, Key, PartitionId, RegisterTag};
 use rkyv::Archived;
@@ -21,7 +23,7 @@ structures! {
         below: Option<Key>,
         after: Option<Key>,
     }
-    RangeRequest { bucket: Bucket, range: KeyRange, limit: u32, options: Options }
+    RangeRequest { bucket: Bucket, range: Box<KeyRange>, limit: u32, options: Options }
     RangePage { keys: List<Key, { LIST_LIMIT_MAX as usize }>, next: Option<Key> }
     RangeScan {
         operation: OperationId,
@@ -37,5 +39,18 @@ structures! {
         stopped_at: Option<Key>,
         refused: List<PartitionId, SCANNED_PARTITIONS_MAX>,
         lacks_index: bool,
+    }
+}
+
+impl Codec for Box<KeyRange> {
+    type Value = Self;
+    type Flat = <KeyRange as Codec>::Flat;
+
+    fn write(range: &Self) -> Self::Flat {
+        KeyRange::write(range)
+    }
+
+    fn read(range: &Archived<Self::Flat>, field: Field<'_>) -> Read<Self> {
+        KeyRange::read(range, field).map(Self::new)
     }
 }

@@ -146,7 +146,7 @@ async fn serve(settings: Settings, engine: Arc<dyn StorageEngine>, started: Send
     let disk = Disk { engine, acknowledge_recovery: Box::new(|| Ok(())), format };
     let quic = (&endpoint, events);
     let runtime =
-        Runtime::start(node, (machine, queue), disk, quic, &settings, clock, crate::OnPanic::Abort)
+        Runtime::start(node, (machine, queue), disk, quic, &settings, clock, OnPanic::Abort)
             .unwrap();
     started.send(runtime.handle.clone()).unwrap();
     runtime.run().await;

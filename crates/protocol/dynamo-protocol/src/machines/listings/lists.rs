@@ -135,7 +135,7 @@ impl Listings<'_> {
             let detail = "descending order needs `NodeOptions::backward_scans`, which is not set";
             return Err(invalid(Invalid::Unsupported, detail.into()));
         }
-        let purpose = ListPurpose::AnswerRange(client, range);
+        let purpose = ListPurpose::AnswerRange(client, *range);
         self.list_requested(purpose, bucket, None, Bytes::new(), limit, options)
     }
 
