@@ -23,6 +23,9 @@ use super::{ListEffect, ListPlan, Question};
 /// The memory for records beyond the frontier. Each node can send a megabyte of tombstones, so a large
 /// cluster would otherwise need hundreds of megabytes for one page.
 const AHEAD_BYTES_MAX: usize = 8 << 20;
+/// After this many refusals for an incomplete index, a page stops waiting for the node. The retries take
+/// about half a second, which is enough for a new node. The build on a large node takes far longer than any timeout.
+const INDEX_REFUSALS_MAX: u8 = 8;
 
 /// A place in the listing. In both directions, a later place is greater.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +57,8 @@ struct NodeWork {
     open_questions: usize,
     /// The number of keys that the node was asked for in its last successful scan.
     last_limit: u32,
-    lacks_index: bool,
+    /// How many consecutive answers said that the sorted index is incomplete.
+    index_refusals: u8,
 }
 
 /// The state machine of one range read. Its owner drives it through [`AnyList`](super::AnyList).
@@ -118,7 +122,12 @@ impl RangeList {
     pub fn answered(&mut self, question: &Question, mut reply: RangeScanReply) {
         let Some(work) = self.nodes.get_mut(&question.node) else { return };
         work.open_questions = work.open_questions.saturating_sub(1);
-        work.lacks_index = reply.lacks_index;
+        work.index_refusals =
+            if reply.lacks_index { work.index_refusals.saturating_add(1) } else { 0 };
+        if work.index_refusals >= INDEX_REFUSALS_MAX {
+            self.scans.iter_mut().for_each(|scan| scan.lost(question.node));
+            return self.advance();
+        }
         if !reply.keys.is_empty() {
             work.last_limit = question.limit;
         }
@@ -147,7 +156,7 @@ impl RangeList {
 
     /// The nodes whose last answer said that their sorted index is incomplete.
     pub fn nodes_without_index(&self) -> impl Iterator<Item = NodeId> {
-        self.nodes.iter().filter(|(_, work)| work.lacks_index).map(|(node, _)| *node)
+        self.nodes.iter().filter(|(_, work)| work.index_refusals > 0).map(|(node, _)| *node)
     }
 
     pub(super) fn lost(&mut self, node: NodeId) {

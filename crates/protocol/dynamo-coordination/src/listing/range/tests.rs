@@ -143,6 +143,26 @@ fn a_page_without_a_quorum_fails() {
 }
 
 #[test]
+fn a_page_fails_before_its_deadline_while_all_indexes_are_being_built() {
+    let mut list = ascending(10);
+    for _ in 0..100 {
+        match list.poll_effect() {
+            Some(ListEffect::Ask(question)) => {
+                let mut reply = reply(vec![], None);
+                (reply.refused, reply.lacks_index) = (question.partitions.clone(), true);
+                list.answered(&question, reply);
+            }
+            Some(ListEffect::Failed { .. }) => {
+                return assert_eq!(list.nodes_without_index().count(), 3);
+            }
+            Some(page) => panic!("{page:?}"),
+            None => list.retry(),
+        }
+    }
+    panic!("the page keeps retrying");
+}
+
+#[test]
 fn contradictory_bounds_give_an_empty_last_page_without_asking() {
     let mut range = KeyRange::new(Order::Descending);
     (range.from, range.below) = (Some(name(2)), Some(name(2)));

@@ -4,7 +4,7 @@
 //! records of all buckets if most of them are wanted, or without an index that it can trust. It ends at the coordinator's limit,
 //! at its own bounds, or after half of the coordinator's time, and says how far it has come.
 //!
-//! A scan with a prefix first tries the sorted index, where the keys of a prefix are adjacent.
+//! A scan with a rare prefix tries the sorted index, where the keys of a prefix are adjacent.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -90,8 +90,7 @@ impl Holder<'_> {
         let mut scan = ScanWalk {
             is_of_one_partition,
             answer: self.begin_answer(asker, partitions, question.limit, question.remaining_ms),
-            tries_prefix: !question.prefix.is_empty()
-                && self.base.replica.has_index(IndexOrder::Key),
+            tries_prefix: false,
             uses_index: self.base.replica.is_indexed(),
             is_dense: false,
             loads: RecordLoads::default(),
@@ -107,7 +106,7 @@ impl Holder<'_> {
             }
             (Some(first), _) => self.begin_walk(Walk::Scan(Box::new(scan)), first),
             (None, _) => {
-                (scan.uses_index, scan.tries_prefix) = (false, false);
+                scan.uses_index = false;
                 self.begin_walk(Walk::Scan(Box::new(scan)), Wait::nothing());
             }
         }
@@ -156,6 +155,11 @@ impl Holder<'_> {
                 scan.uses_index = false;
                 return;
             };
+            // The first page is a sample. If the prefix is common in it, ring order is cheap enough.
+            let matching = names.iter().filter(|(_, name)| matches(&scan.question, name));
+            scan.tries_prefix = scan.page_end.is_none()
+                && 2 * matching.count() < names.len()
+                && self.base.replica.has_index(IndexOrder::Key);
             scan.page_end = end.or(names.last().map(|(position, _)| *position));
             let wanted: Vec<Named> =
                 names.into_iter().filter(|n| self.is_wanted(scan, n)).collect();
