@@ -47,8 +47,13 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
         query.setdefault("expiry_ms", 60_000)
     if case.path == "/v1/buckets" and query.keys() - {"all"}:
         query["all"] = "true"
+    if query.keys() & {"from", "below"}:
+        query.setdefault("order", "asc")
     case.query = query
     if isinstance(case.body, dict):
+        if "keys" in case.body:
+            empty = ("", {"base64": ""})
+            case.body["keys"] = ["k" if key in empty else key for key in case.body["keys"]]
         if "certificate" in case.body:
             case.body["certificate"] = CERTIFICATE.read_text()
         for command in case.body.get("commands", []):
@@ -72,7 +77,7 @@ def is_linearizable(case: Any) -> bool:
 def drop_quorums(case: Any, query: dict[str, Any]) -> None:
     """A majority decides in a linearizable bucket, so only its listings choose a quorum."""
     query.pop("w", None)
-    if case.path.endswith("{key}"):
+    if case.path.endswith("{key}") or case.path == "/v1/get/{bucket}":
         query.pop("r", None)
     if query.get("quorum") == "local":
         del query["quorum"]

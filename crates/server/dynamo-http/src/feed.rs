@@ -96,7 +96,7 @@ fn parse(uri: &Uri) -> Result<FeedRequest, Problem> {
     let cursor = query.take("cursor").map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let mut request = FeedRequest::new(bucket, cursor);
     request.filter.prefix = query.prefix()?;
-    request.filter.key = query.key()?;
+    request.filter.key = query.key("key")?;
     request.limit = query.limit()?;
     request.wait_ms = query.wait_ms()?;
     request.options.timeout_ms = query.timeout_ms()?;

@@ -10,6 +10,10 @@ const RETRY_AFTER_MS: u32 = 50;
 /// Requests for feeds in progress: the 256 that the state machine lets wait, and as many that do not wait.
 pub(crate) const FOLLOWERS_MAX: usize = 512;
 
+/// Concurrent gets of all multi-gets and listings with values, beyond one for each request. Objects of up
+/// to 64 KiB count in no memory budget, so this bounds them to 32 MiB for each replica that answers.
+pub(crate) const BATCHED_GETS_MAX: usize = 512;
+
 impl From<NoRoom> for Problem {
     fn from(full: NoRoom) -> Self {
         let (what, setting) = match full {

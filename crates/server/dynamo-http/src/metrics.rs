@@ -19,6 +19,9 @@ pub(crate) fn route_of(method: &Method, path: &str) -> Route {
             _ => Route::List,
         };
     }
+    if path.starts_with(target::MULTI_GET) {
+        return Route::MultiGet;
+    }
     if path.starts_with("/v1/buckets") {
         return Route::Buckets;
     }

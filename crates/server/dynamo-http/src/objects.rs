@@ -1,5 +1,12 @@
-//! Objects: get, put, renew, delete, and pages of keys. `typed` serves typed buckets.
+//! Objects: get, put, renew, and delete. `typed` serves typed buckets.
+//!
+//! `listing` and `multi_get` serve many keys. They read values with `batches`, and encode them with
+//! `objects_body`.
 
+mod batches;
+pub(crate) mod listing;
+pub(crate) mod multi_get;
+mod objects_body;
 pub(crate) mod typed;
 
 use std::sync::Arc;
@@ -7,24 +14,22 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
-use dynamo_json::{KeyBody, timestamp};
+use dynamo_json::timestamp;
 use dynamo_messages::{
-    ListPage, Mutation, ObjectReply, Receipt, Reply, ReplyExtras, Request as StoreRequest,
+    Mutation, ObjectReply, Receipt, Reply, ReplyExtras, Request as StoreRequest,
     RequestExtras,
 };
 use dynamo_service::problem::describe_linearizable;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
-use dynamo_types::{Key, ObjectName, QuorumMet, RequestId, WallTime};
+use dynamo_types::{ObjectName, QuorumMet, RequestId, WallTime};
 use dynamo_versioning::Content;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::openapi::parameters::{
-    AfterKey, Expiry, InBucket, InPlainBucket, ObjectQuorum, OfKey, PageOfKeys, QuorumSizes,
-    ReadConditions, Replaces, Retries, StrictQuorum, Timeout, WriteConditions,
+    Expiry, InBucket, InPlainBucket, ObjectQuorum, OfKey, QuorumSizes,
+    ReadConditions, Replaces, Retries, Timeout, WriteConditions,
 };
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json_response, unexpected};
@@ -96,7 +101,11 @@ pub(crate) async fn get(
 /// Asks the node about one key. The refusals of a linearizable bucket become problems here.
 async fn ask(state: &HttpState, request: StoreRequest) -> Result<(Reply, ReplyExtras), Problem> {
     let is_linearizable = request.linearizable_bucket().is_some();
-    match state.ask(request).await?.into_parts() {
+    split_reply(state.ask(request).await?, is_linearizable)
+}
+
+fn split_reply(reply: Reply, is_linearizable: bool) -> Result<(Reply, ReplyExtras), Problem> {
+    match reply.into_parts() {
         (Reply::ConditionFailed { current }, _) => Err(conditions::failed(current)),
         (Reply::Failed(failure), _) if is_linearizable => {
             Err(Problem { detail: describe_linearizable(&failure), ..Problem::of_failure(failure) })
@@ -436,64 +445,9 @@ fn random_request_id() -> Result<RequestId, Problem> {
     Ok(RequestId(u128::from_be_bytes(id)))
 }
 
-/// List keys
-///
-/// Keys are ordered by their position on the ring. Only `more` says whether the listing has ended.
-#[utoipa::path(
-    get, path = "/v1/kv/{bucket}", operation_id = "list_keys",
-    params(InBucket, PageOfKeys, AfterKey, QuorumSizes, StrictQuorum, Timeout),
-    responses((status = 200, description = "A page of keys.", body = PageBody<'_>)),
-)]
-pub(crate) async fn list(
-    State(state): State<Arc<HttpState>>,
-    uri: Uri,
-) -> Result<Response<Body>, Problem> {
-    let bucket = target::bucket(uri.path(), target::OBJECTS)?;
-    let mut query = Query::parse(uri.query())?;
-    let limit = query.limit()?;
-    let prefix = query.prefix()?;
-    let after = query.after(Key::new)?;
-    let options = query.options(state.replication())?;
-    query.finish()?;
-    let asked = StoreRequest::List { bucket, after, prefix, limit, options };
-    let body = match state.ask(asked).await? {
-        Reply::Page(ListPage { keys, more }) => {
-            page_body(&keys, more, keys.last().filter(|_| more))
-        }
-        Reply::EmptyPage { next } => page_body(&[], true, Some(&next)),
-        other => return Err(unexpected(other)),
-    };
-    Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = PageOfKeys)]
-struct PageBody<'a> {
-    keys: Vec<KeyBody<'a>>,
-    more: bool,
-    /// The `after` parameter of the next page, percent-encoded.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<String>,
-}
-
-fn page_body(keys: &[Key], more: bool, next: Option<&Key>) -> Bytes {
-    let (keys, next) = (keys.iter().map(KeyBody::of).collect(), next.map(target::encoded));
-    let body = serde_json::to_vec(&PageBody { keys, more, next });
-    // Give spare capacity back, because a response counts by its length.
-    body.expect("strings can be written").into_boxed_slice().into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_page_shows_text_as_text_and_bytes_as_base64() {
-        let key = |bytes: &'static [u8]| Key::new(bytes).unwrap();
-        let keys = [key(b"a b"), key(b"\xff/")];
-        let expected = r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF%2F"}"#;
-        assert_eq!(page_body(&keys, true, keys.last()), expected);
-    }
 
     #[test]
     fn only_a_single_attempt_header_of_1_rules_out_an_earlier_attempt() {

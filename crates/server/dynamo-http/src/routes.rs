@@ -43,7 +43,8 @@ macro_rules! routes {
 // A path with `{bucket}` also needs a token that may use this bucket. A handler that shows several
 // buckets leaves out the others by itself.
 routes! {
-    objects::list => Some(Read),
+    objects::listing::list => Some(Read),
+    objects::multi_get::get => Some(Read),
     objects::get => Some(Read),
     objects::put => Some(Write),
     objects::renew => Some(Write),

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::io::Write as _;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -12,7 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_json::timestamp;
-use dynamo_messages::ObjectReply;
+use dynamo_messages::{ObjectReply, SiblingReply};
 use dynamo_service::Door;
 use dynamo_service::quota::Share;
 use hyper::body::{Body, Frame, SizeHint};
@@ -36,7 +37,7 @@ pub(crate) struct Siblings {
 
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "it only describes the JSON that `SiblingsBody` writes")]
-struct Sibling {
+pub(crate) struct Sibling {
     #[schema(content_encoding = "base64")]
     value: String,
     content_type: String,
@@ -46,6 +47,22 @@ struct Sibling {
     written_at: String,
     #[schema(format = DateTime, nullable = false)]
     expires_at: Option<String>,
+}
+
+/// Writes the end of a [`Sibling`], from the closing quote of its value.
+pub(crate) fn write_after_value(json: &mut Vec<u8>, sibling: &SiblingReply) {
+    let SiblingReply { content_type, dot, written_at, expires_at, .. } = sibling;
+    json.extend(br#"","content_type":"#);
+    serde_json::to_writer(&mut *json, &String::from_utf8_lossy(content_type))
+        .expect("a string can be written to memory");
+    write!(json, r#","dot":"{}:{}","written_at":""#, dot.actor, dot.counter)
+        .expect("numbers can be written to memory");
+    json.extend(timestamp(*written_at).as_bytes());
+    if let Some(expires_at) = expires_at {
+        json.extend(br#"","expires_at":""#);
+        json.extend(timestamp(*expires_at).as_bytes());
+    }
+    json.extend(br#""}"#);
 }
 
 /// The rest of a body.
@@ -64,16 +81,9 @@ impl SiblingsBody {
         for sibling in &object.siblings {
             text += if parts.is_empty() { r#"{"value":""# } else { r#",{"value":""# };
             parts.push_back((text, sibling.value.clone()));
-            let expiry =
-                sibling.expires_at.map(|at| format!(r#","expires_at":"{}""#, timestamp(at)));
-            text = format!(
-                r#"","content_type":{},"dot":"{}:{}","written_at":"{}"{}}}"#,
-                json!(String::from_utf8_lossy(&sibling.content_type)),
-                sibling.dot.actor,
-                sibling.dot.counter,
-                timestamp(sibling.written_at),
-                expiry.unwrap_or_default(),
-            );
+            let mut rest = Vec::new();
+            write_after_value(&mut rest, sibling);
+            text = String::from_utf8(rest).expect("JSON is UTF-8");
         }
         parts.push_back((text + "]}", Bytes::new()));
         // Base64 turns three bytes into four.
@@ -120,7 +130,6 @@ impl Body for SiblingsBody {
 
 #[cfg(test)]
 mod tests {
-    use dynamo_messages::SiblingReply;
     use dynamo_service::clock::Clock;
     use dynamo_service::input::NodeHandle;
     use dynamo_service::metrics::Protocol;

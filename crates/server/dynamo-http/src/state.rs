@@ -20,7 +20,7 @@ use dynamo_types::{Limits, NodeId, Replication};
 use tokio::sync::watch;
 
 use crate::audit;
-use crate::limits::FOLLOWERS_MAX;
+use crate::limits::{BATCHED_GETS_MAX, FOLLOWERS_MAX};
 use crate::metrics::HttpMetrics;
 use crate::page::LastCensus;
 use crate::problem::Problem;
@@ -54,6 +54,8 @@ pub struct HttpState {
     pub(crate) places: Quota,
     /// Requests for feeds have their own places, because they may wait for most of a minute.
     pub(crate) followers: Quota,
+    /// The permits of [`BATCHED_GETS_MAX`].
+    pub(crate) batched_gets: Quota,
     pub(crate) settings: Settings,
     pub(crate) metrics: HttpMetrics,
     pub(crate) sources: NodeSources,
@@ -100,6 +102,7 @@ impl HttpState {
             tls: OnceLock::new(),
             places: Quota::new(settings.http.requests_max),
             followers: Quota::new(FOLLOWERS_MAX),
+            batched_gets: Quota::new(BATCHED_GETS_MAX),
             metrics: HttpMetrics::default(),
             sources,
             last_census: LastCensus::default(),

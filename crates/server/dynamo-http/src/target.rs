@@ -24,6 +24,8 @@ const BROKEN_ESCAPE: &str = "`%` needs two hexadecimal digits; write a percent s
 
 /// Path prefix of objects.
 pub(crate) const OBJECTS: &str = "/v1/kv/";
+/// Path prefix of multi-gets.
+pub(crate) const MULTI_GET: &str = "/v1/get/";
 /// Path prefix of explanations, which show what each replica of an object holds.
 pub(crate) const EXPLAIN: &str = "/v1/explain/";
 /// Path prefix of the feeds of changed keys.
@@ -172,9 +174,9 @@ impl Query {
         Ok(prefix)
     }
 
-    /// The only key that a follower wants.
-    pub(crate) fn key(&mut self) -> Result<Option<Key>, Problem> {
-        self.take("key").map(Key::new).transpose().map_err(|why| invalid(format!("`key`: {why}")))
+    /// A parameter whose value is a key.
+    pub(crate) fn key(&mut self, name: &str) -> Result<Option<Key>, Problem> {
+        self.take(name).map(Key::new).transpose().map_err(|why| invalid(format!("`{name}`: {why}")))
     }
 
     /// How long a follower waits for a first key.

@@ -14,9 +14,10 @@ use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
 
 use crate::values::timestamp;
-use elements::{BytesBody, FieldsBody, ScoreBody, ScoresBody, decode_all};
+use elements::{FieldsBody, ScoresBody, decode_all};
 
 pub use commands::{CommandBody, UpdateBody};
+pub use elements::{BytesBody, ScoreBody};
 
 /// A whole value with its kind and its deadline.
 #[derive(Debug, Serialize)]

@@ -52,6 +52,7 @@ pub enum Route {
     Explain,
     Health,
     Other,
+    MultiGet,
 }
 
 impl Route {
@@ -64,7 +65,7 @@ impl Route {
             Request::Mutate(_) | Request::Renew { .. } => Self::Put,
             Request::Update(update) if update.is_read() => Self::Get,
             Request::Update(_) => Self::Put,
-            Request::List { .. } | Request::ListFrom { .. } => Self::List,
+            Request::List { .. } | Request::ListFrom { .. } | Request::ListRange(_) => Self::List,
             Request::Changes(_) => Self::Changes,
             _ => Self::Other,
         }
@@ -83,6 +84,7 @@ impl Route {
             Self::Explain => "explain",
             Self::Health => "health",
             Self::Other => "other",
+            Self::MultiGet => "multi_get",
         }
     }
 }

@@ -36,6 +36,7 @@ operations! {
     Read "Get": Request::Get { .. },
     Read "List": Request::List { .. },
     Read "ListFrom": Request::ListFrom { .. },
+    Read "ListRange": Request::ListRange(_),
     Read "Changes": Request::Changes(_),
     Read "Explain": Request::Explain { .. },
     Write "Mutate": Request::Mutate(_),

@@ -41,7 +41,7 @@ macro_rules! problems {
 }
 
 problems! {
-    /// Not HTTP, or a body that broke off.
+    /// Not HTTP, a body that broke off, or a multi-get without a list of keys.
     MalformedRequest = BAD_REQUEST, "malformed-request", "The request is malformed";
     /// A bucket name outside its alphabet or length.
     InvalidBucket = BAD_REQUEST, "invalid-bucket", "The bucket name is invalid";
@@ -121,6 +121,8 @@ problems! {
     NotReady = SERVICE_UNAVAILABLE, "not-ready", "The node is not ready";
     /// The node is stopping; this request was not applied.
     Stopping = SERVICE_UNAVAILABLE, "stopping", "The node is stopping";
+    /// Too few replicas have a complete sorted index for a range read.
+    IndexBuilding = SERVICE_UNAVAILABLE, "index-building", "The sorted index is still being built";
     /// It is not known whether the put takes effect.
     OutcomeUnknown = GATEWAY_TIMEOUT, "outcome-unknown", "The outcome is unknown";
     /// A disk, or the space for hints, is full; nothing was applied.

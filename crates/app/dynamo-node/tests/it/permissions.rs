@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use dynamo_messages::datatypes::Command;
 use dynamo_messages::feed::FeedRequest;
+use dynamo_messages::range::{KeyRange, RangeRequest};
 use dynamo_messages::{Failure, Options, Reply, Request, Update};
 use dynamo_service::permissions::Operation;
 use dynamo_types::{Bucket, Expiry, ObjectName, RequestId};
@@ -144,6 +145,7 @@ fn samples() -> Vec<Request> {
             limit: 1,
             options,
         },
+        Request::ListRange(RangeRequest::new(bucket(), KeyRange::default(), 1)),
         Request::Changes(FeedRequest::new(bucket(), None)),
         Request::Explain { name: name("k"), timeout_ms: None },
         put("k"),

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use dynamo_messages::datatypes::{Command, Kind, Script};
 use dynamo_messages::feed::FeedRequest;
+use dynamo_messages::range::{KeyRange, Order, RangeRequest};
 use dynamo_messages::{ClusterChange, Mutation, Options, Request, Update};
 use dynamo_types::{BucketSettings, Expiry, Profile, Replication, RequestId};
 use dynamo_versioning::Content;
@@ -191,6 +192,11 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (ANY, "explain_key", "GET /v1/explain/BUCKET/KEY", ""),
     (ANY, "list_keys", "GET /v1/kv/BUCKET", ""),
     (&[Value::ManyKeys], "list_keys", "GET /v1/kv/BUCKET", ""),
+    (ANY, "list_keys", "GET /v1/kv/BUCKET?order=asc&from=KEY&values=true", ""),
+    (&[Value::ManyKeys], "list_keys", "GET /v1/kv/BUCKET?order=desc&limit=1000&values=true", ""),
+    (ANY, "get_objects", "POST /v1/get/BUCKET", "KEYS"),
+    (SMALL_OBJECT, "get_objects", "POST /v1/get/BUCKET", "KEYS"),
+    (&[Value::Object, Value::SmallObject], "get_objects", "POST /v1/get/BUCKET", "LATE_KEYS"),
     (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&limit=1000", ""),
     (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&key=none&wait_ms=1", ""),
     (HASH, "delete_bucket", "DELETE /v1/buckets/BUCKET", ""),
@@ -236,6 +242,7 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
     (ANY, "Explain", |to, _| Request::Explain { name: to.name.clone(), timeout_ms: None }),
     (OBJECT, "List", |to, _| Request::List { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
     (LISTED, "ListFrom", |to, _| Request::ListFrom { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
+    (&[Value::Object, Value::ManyKeys], "ListRange", |to, _| Request::ListRange(RangeRequest::new(to.name.bucket.clone(), KeyRange::new(Order::Descending), 1000))),
     (&[Value::ManyKeys], "Changes", |to, _| Request::Changes(FeedRequest::new(to.name.bucket.clone(), to.cursor.clone()))),
     (HASH, "BucketSizes", |_, _| Request::BucketSizes { after: None, options: Options::default() }),
     (HASH, "DeleteKeys", |to, _| Request::DeleteKeys { bucket: to.name.bucket.clone(), after: None, options: Options::default() }),

@@ -243,7 +243,15 @@ fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Vec<u
         Vec::from_iter(target.members.iter().map(|it| format!("\"{}\"", it.escape_ascii())))
             .join(",")
     };
+    let multi_get = |absent| {
+        let mut keys = vec!["absent".to_owned(); absent];
+        keys.resize(1000, target.name.key.to_string());
+        serde_json::json!({ "keys": keys }).to_string().into_bytes()
+    };
     let body = match body {
+        "KEYS" => multi_get(0),
+        // After absent keys, the node expects small objects, and reads many concurrently.
+        "LATE_KEYS" => multi_get(8),
         "VALUE" => target.value.to_vec(),
         _ if body.contains("MEMBERS") => body.replace("MEMBERS", &members()).into_bytes(),
         _ => body.into(),

@@ -39,7 +39,7 @@ const BODY_MARGIN_BYTES: usize = 64 << 10;
 const JSON_VALUES_MAX: usize = 250_000;
 
 /// A longer body is parsed beside the listeners, like a list of more than `SHORT_ELEMENTS_MAX`.
-const SHORT_TEXT_BYTES_MAX: usize = 16 << 10;
+pub(super) const SHORT_TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// Run commands on a typed value
 ///
@@ -231,7 +231,7 @@ fn in_one_buffer(commands: Vec<Command>) -> Vec<Command> {
 }
 
 /// Counts the commas outside of strings.
-fn count_commas(json: &str) -> usize {
+pub(super) fn count_commas(json: &str) -> usize {
     let (mut commas, mut in_string, mut bytes) = (0, false, json.bytes());
     while let Some(byte) = bytes.next() {
         match byte {
@@ -281,7 +281,13 @@ async fn run(
         }
         other => return Err(unexpected(other)),
     };
-    let Some((index, error)) = updated.first_failure() else { return Ok((updated, extras)) };
+    check_commands(&updated, is_retry)?;
+    Ok((updated, extras))
+}
+
+/// Reports the first command that failed.
+pub(super) fn check_commands(updated: &Updated, is_retry: bool) -> Result<(), Problem> {
+    let Some((index, error)) = updated.first_failure() else { return Ok(()) };
     let kind = match error {
         CommandError::Unavailable if is_retry => ProblemKind::OutcomeUnknown,
         CommandError::Unavailable => ProblemKind::NotEnoughReplicas,

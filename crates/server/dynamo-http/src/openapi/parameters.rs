@@ -55,7 +55,18 @@ groups! {
         Query "quorum": one_of(&["strict"]), "Counts no fallbacks.";
     }
     AfterKey {
-        Query "after": key(), "Begin after this key: the `next` of the page before.";
+        Query "after": key(),
+            "Begin after this key: the `next` of the previous page. `next` is percent-encoded, so \
+             decode it first if your client encodes parameters.";
+    }
+    SortedRange {
+        Query "order": one_of(&["asc", "desc"]), "Sort the keys as unsigned bytes.";
+        Query "from": key(), "The inclusive lower bound, in both directions. It requires `order`.";
+        Query "below": key(), "The exclusive upper bound, in both directions. It requires `order`.";
+    }
+    WithValues {
+        Query "values": ObjectBuilder::new().schema_type(Type::Boolean),
+            "Also return the keys' values, in `objects`.";
     }
     PageOfKeys {
         Query "prefix": text().max_length(Some(KEY_BYTES_MAX)), "Only keys that begin with it.";

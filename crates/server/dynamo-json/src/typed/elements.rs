@@ -9,7 +9,7 @@ use dynamo_types::Bytes;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A string, a member, a field or its value: text, or any bytes in base64.
+/// A key, a string, a member, a field or its value: text, or any bytes in base64.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(untagged, deny_unknown_fields)]
 #[serde(expecting = r#"expected a string, or bytes as {"base64": "…"}"#)]
@@ -79,7 +79,8 @@ impl BytesBody {
         }
     }
 
-    pub(super) fn decode(self) -> Result<Bytes, String> {
+    /// Fails if the base64 is invalid.
+    pub fn decode(self) -> Result<Bytes, String> {
         match self {
             Self::Text(text) => Ok(text.into()),
             Self::Binary { base64 } => (STANDARD.decode(base64).map(Bytes::from))

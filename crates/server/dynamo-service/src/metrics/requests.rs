@@ -13,7 +13,7 @@ use crate::problem::ProblemKind;
 use crate::sla::Meters;
 
 /// The routes that read or write objects.
-const OPERATIONS: [Route; 4] = [Route::Get, Route::Put, Route::Delete, Route::List];
+const OPERATIONS: [Route; 5] = [Route::Get, Route::Put, Route::Delete, Route::List, Route::MultiGet];
 
 /// How a client reaches the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,7 +74,7 @@ impl Outcome {
 /// The requests that one histogram counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Series {
-    /// `get`, `put`, `delete` or `list`.
+    /// `get`, `put`, `delete`, `list` or `multi_get`.
     pub operation: &'static str,
     /// `http`, `native` or `redis`.
     pub protocol: &'static str,
@@ -144,7 +144,8 @@ impl RequestMetrics {
             for outcome in
                 [Outcome::Ok, Outcome::Invalid, Outcome::Failed].into_iter().chain(unknown)
             {
-                for protocol in Protocol::ALL {
+                let serves = |it: &Protocol| route != Route::MultiGet || *it == Protocol::Http;
+                for protocol in Protocol::ALL.into_iter().filter(serves) {
                     by_outcome
                         .insert((route.name(), protocol.name(), outcome), Histogram::default());
                 }

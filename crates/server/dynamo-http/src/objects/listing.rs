@@ -1,0 +1,137 @@
+//! Pages of keys, in ring order or sorted, and optionally with their values.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use bytes::Bytes;
+use dynamo_json::KeyBody;
+use dynamo_messages::range::{KeyRange, Order, RangePage, RangeRequest};
+use dynamo_messages::{ListPage, Options, Reply, Request, RequestExtras};
+use dynamo_types::{Bucket, Key};
+use http::{Response, Uri};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::batches::{Deadline, Reads, milliseconds};
+use super::objects_body::{KeyedObject, ObjectsWriter};
+use crate::openapi::parameters::{
+    AfterKey, InBucket, PageOfKeys, QuorumSizes, SortedRange, StrictQuorum, Timeout, WithValues,
+};
+use crate::problem::{Problem, ProblemKind};
+use crate::router::{json_response, unexpected};
+use crate::state::HttpState;
+use crate::target::{self, Query};
+
+/// Building an index takes seconds to hours, so faster retries would only add load.
+const INDEX_RETRY_AFTER_MS: u32 = 1000;
+
+/// List keys
+///
+/// Without `order`, keys are ordered by their position on the ring. Only `more` says whether the
+/// listing has ended.
+#[utoipa::path(
+    get, path = "/v1/kv/{bucket}", operation_id = "list_keys",
+    params(InBucket, PageOfKeys, AfterKey, QuorumSizes, StrictQuorum, Timeout, SortedRange,
+        WithValues),
+    responses(
+        (status = 200, description = "A page of keys.", body = PageBody<'_>),
+        (status = 413, description = "The value of the first key is too large to read."),
+        (status = 501, description = "The cluster's format is too old for this listing."),
+    ),
+)]
+pub(crate) async fn list(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let bucket = target::bucket(uri.path(), target::OBJECTS)?;
+    let mut query = Query::parse(uri.query())?;
+    let mut options = query.options(state.replication())?;
+    let values_by = query.flag("values")?.then(|| Deadline::new(&state, options));
+    if let Some(deadline) = values_by {
+        // A slow listing returns a partial page at its timeout, and the gets need the other half.
+        options.timeout_ms = Some(milliseconds(deadline.timeout / 2));
+    }
+    let (keys, next) = match state.ask(request_of(query, bucket.clone(), options)?).await? {
+        Reply::Page(ListPage { keys, more }) => {
+            let next = keys.last().filter(|_| more).cloned();
+            (keys, next)
+        }
+        Reply::EmptyPage { next } => (Vec::new(), Some(next)),
+        Reply::Range(RangePage { keys, next, .. }) => (keys, next),
+        Reply::RangeRefused { detail, .. } => {
+            return Err(Problem::retry(ProblemKind::IndexBuilding, detail, INDEX_RETRY_AFTER_MS));
+        }
+        other => return Err(unexpected(other)),
+    };
+    let Some(deadline) = values_by else {
+        let body = page_body(&keys, next.as_ref());
+        return Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()));
+    };
+    // A local or degraded get could miss the value of a listed key, which would drop the key.
+    let options = match bucket.is_linearizable() {
+        true => Options::default(),
+        false => Options { strict: true, ..options },
+    };
+    let reads = Reads { bucket, options, extras: RequestExtras::default(), deadline };
+    let writer = reads.run(&state, &keys, ObjectsWriter::for_listing()).await?;
+    let (handled, unread) = keys.split_at(writer.handled());
+    let next = if unread.is_empty() { next.as_ref() } else { handled.last() };
+    Ok(json_response(writer.finish(next.is_some(), next)))
+}
+
+/// Consumes the parameters that select the keys.
+fn request_of(mut query: Query, bucket: Bucket, options: Options) -> Result<Request, Problem> {
+    let (limit, prefix, after) = (query.limit()?, query.prefix()?, query.after(Key::new)?);
+    let (order, from, below) = (query.take("order"), query.key("from")?, query.key("below")?);
+    query.finish()?;
+    let mut range = KeyRange::new(match order.as_deref() {
+        Some(b"asc") => Order::Ascending,
+        Some(b"desc") => Order::Descending,
+        Some(_) => return Err(target::invalid("`order` must be `asc` or `desc`".to_owned())),
+        None if from.is_some() || below.is_some() => {
+            let detail = "`from` and `below` need sorted keys; add `order=asc` or `order=desc`";
+            return Err(target::invalid(detail.to_owned()));
+        }
+        None => return Ok(Request::List { bucket, after, prefix, limit, options }),
+    });
+    (range.prefix, range.from, range.below, range.after) = (prefix, from, below, after);
+    let mut request = RangeRequest::new(bucket, range, limit);
+    request.options = options;
+    Ok(Request::ListRange(request))
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = PageOfKeys)]
+struct PageBody<'a> {
+    keys: Vec<KeyBody<'a>>,
+    more: bool,
+    /// The `after` parameter of the next page, percent-encoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+    /// With `values=true`: one object for each of `keys`, in the same order.
+    // Only for the schema, because `ObjectsWriter` encodes the pages that have values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<KeyedObject<'a>>>, nullable = false)]
+    objects: Option<()>,
+}
+
+fn page_body(keys: &[Key], next: Option<&Key>) -> Bytes {
+    let (keys, next) = (keys.iter().map(KeyBody::of).collect(), next.map(target::encoded));
+    let body = serde_json::to_vec(&PageBody { keys, more: next.is_some(), next, objects: None });
+    // Give spare capacity back, because a response counts by its length.
+    body.expect("strings can be written").into_boxed_slice().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_shows_text_as_text_and_bytes_as_base64() {
+        let key = |bytes: &'static [u8]| Key::new(bytes).unwrap();
+        let keys = [key(b"a b"), key(b"\xff/")];
+        let expected = r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF%2F"}"#;
+        assert_eq!(page_body(&keys, keys.last()), expected);
+    }
+}

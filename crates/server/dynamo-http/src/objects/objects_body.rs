@@ -1,0 +1,255 @@
+//! The JSON of a response with many objects. It reserves reply memory as it grows.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io::{self, Write as _};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use base64::engine::general_purpose::STANDARD;
+use base64::write::EncoderWriter;
+use bytes::Bytes;
+use dynamo_json::typed::SnapshotBody;
+use dynamo_json::{KeyBody, version_text};
+use dynamo_messages::datatypes::Outcome;
+use dynamo_messages::{ObjectReply, ReplyExtras, SiblingReply};
+use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
+use dynamo_service::{Door, NoRoom};
+use dynamo_types::{Key, QuorumMet};
+use dynamo_versioning::Dot;
+use hyper::body::{Body, Frame, SizeHint};
+use utoipa::ToSchema;
+
+use crate::siblings::{self, Sibling};
+use crate::target;
+
+/// About the size of a sibling's JSON without its value and content type.
+const SIBLING_OVERHEAD_BYTES: usize = 128;
+
+/// The objects of the requested keys, in the order of the request.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "it only describes the JSON that `ObjectsWriter` writes")]
+pub(super) struct Objects<'a> {
+    objects: Vec<KeyedObject<'a>>,
+    /// Whether the objects cover only the first keys of the request.
+    more: bool,
+}
+
+/// A key with `context` and `siblings`, or in a typed bucket with `type`, `value` and `expires_at`.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "it only describes the JSON that `ObjectsWriter` writes")]
+pub(super) struct KeyedObject<'a> {
+    key: KeyBody<'a>,
+    /// Send it with the next write of this key.
+    #[schema(nullable = false)]
+    context: Option<String>,
+    /// Empty if the key has no value.
+    #[schema(nullable = false)]
+    siblings: Option<Vec<Sibling>>,
+    /// Null if the key has no value.
+    r#type: Option<String>,
+    value: Option<serde_json::Value>,
+    #[schema(format = DateTime)]
+    expires_at: Option<String>,
+    /// The value's ETag with its quotes, in a linearizable bucket.
+    #[schema(nullable = false)]
+    etag: Option<String>,
+    /// `local` or `degraded`, if the get used such a quorum.
+    #[schema(nullable = false)]
+    quorum: Option<String>,
+}
+
+pub(super) enum Value {
+    Plain(ObjectReply),
+    /// Always an [`Outcome::Snapshot`].
+    Typed(Outcome),
+}
+
+/// The result of one successful get.
+pub(super) struct Found {
+    key: Key,
+    value: Value,
+    version: Option<Dot>,
+    quorum: QuorumMet,
+    /// The size before encoding. It includes the key and metadata, so empty values count too.
+    pub(super) bytes: usize,
+}
+
+impl Found {
+    pub(super) fn new(key: Key, value: Value, extras: &ReplyExtras) -> Self {
+        let size =
+            |it: &SiblingReply| it.value.len() + it.content_type.len() + SIBLING_OVERHEAD_BYTES;
+        let value_bytes = match &value {
+            Value::Plain(it) => it.context.len() + it.siblings.iter().map(size).sum::<usize>(),
+            Value::Typed(outcome) => outcome.size(),
+        };
+        let bytes = key.as_bytes().len() + value_bytes;
+        Self { key, value, version: extras.version, quorum: extras.quorum, bytes }
+    }
+
+    pub(super) fn element_count(&self) -> usize {
+        match &self.value {
+            Value::Plain(object) => object.siblings.len(),
+            Value::Typed(outcome) => outcome.element_count(),
+        }
+    }
+
+    fn has_value(&self) -> bool {
+        match &self.value {
+            Value::Plain(object) => !object.siblings.is_empty(),
+            Value::Typed(outcome) => matches!(outcome, Outcome::Snapshot(Some(_))),
+        }
+    }
+
+    fn write_key(&self, json: &mut Vec<u8>) -> io::Result<()> {
+        Ok(serde_json::to_writer(json, &KeyBody::of(&self.key))?)
+    }
+
+    fn write(&self, json: &mut Vec<u8>) -> io::Result<()> {
+        // Base64 turns three bytes into four.
+        json.reserve(self.bytes / 3 * 4);
+        json.extend(br#"{"key":"#);
+        self.write_key(json)?;
+        if let Some(version) = self.version {
+            write!(json, r#","etag":"\"{}\"""#, version_text(version))?;
+        }
+        if self.quorum != QuorumMet::Regular {
+            write!(json, r#","quorum":"{}""#, self.quorum.name())?;
+        }
+        match &self.value {
+            Value::Plain(object) => {
+                json.extend(br#","context":"#);
+                serde_json::to_writer(&mut *json, &object.context)?;
+                json.extend(br#","siblings":["#);
+                for (index, sibling) in object.siblings.iter().enumerate() {
+                    json.extend((index > 0).then_some(b','));
+                    json.extend(br#"{"value":""#);
+                    let mut encoder = EncoderWriter::new(&mut *json, &STANDARD);
+                    encoder.write_all(&sibling.value)?;
+                    siblings::write_after_value(encoder.finish()?, sibling);
+                }
+                json.extend(b"]}");
+            }
+            Value::Typed(Outcome::Snapshot(Some(snapshot))) => {
+                // The snapshot's fields continue this object, so its opening brace becomes a comma.
+                let brace = json.len();
+                serde_json::to_writer(&mut *json, &SnapshotBody::new(snapshot))?;
+                json[brace] = b',';
+            }
+            Value::Typed(_) => json.extend(br#","type":null}"#),
+        }
+        Ok(())
+    }
+}
+
+/// Builds the response. The default writer is for a multi-get.
+#[derive(Default)]
+pub(super) struct ObjectsWriter {
+    is_listing: bool,
+    keys: Elements,
+    objects: Elements,
+    handled: usize,
+}
+
+impl ObjectsWriter {
+    /// A writer that also writes `keys`, and omits the keys that have no value.
+    pub(super) fn for_listing() -> Self {
+        Self { is_listing: true, ..Self::default() }
+    }
+
+    /// The number of keys that were written or omitted.
+    pub(super) fn handled(&self) -> usize {
+        self.handled
+    }
+
+    /// Adds an object. If there is no memory for it, the response stays unchanged.
+    pub(super) fn push(&mut self, door: &Door, found: &Found) -> Result<(), NoRoom> {
+        if !self.is_listing || found.has_value() {
+            let lengths = [self.keys.tail.len(), self.objects.tail.len()];
+            if self.is_listing {
+                self.keys.append(|json| found.write_key(json));
+            }
+            self.objects.append(|json| found.write(json));
+            let mut arrays = [&mut self.keys, &mut self.objects];
+            let [Ok(keys), Ok(objects)] =
+                arrays.each_ref().map(|array| door.reserve_reply(array.tail.len()))
+            else {
+                for (array, length) in arrays.iter_mut().zip(lengths) {
+                    array.tail.truncate(length);
+                    array.tail.shrink_to_fit();
+                }
+                return Err(NoRoom::ReplyBytes);
+            };
+            self.keys.seal_if_large(keys);
+            self.objects.seal_if_large(objects);
+        }
+        self.handled += 1;
+        Ok(())
+    }
+
+    pub(super) fn finish(self, more: bool, next: Option<&Key>) -> axum::body::Body {
+        let mut chunks = VecDeque::new();
+        if self.is_listing {
+            chunks.extend(self.keys.into_chunks(r#"{"keys":["#));
+            chunks.extend(self.objects.into_chunks(r#"],"objects":["#));
+        } else {
+            chunks.extend(self.objects.into_chunks(r#"{"objects":["#));
+        }
+        let next = next.map(|key| format!(r#","next":"{}""#, target::encoded(key)));
+        chunks.push_back(format!(r#"],"more":{more}{}}}"#, next.unwrap_or_default()).into());
+        axum::body::Body::new(Chunks(chunks))
+    }
+}
+
+/// The elements of a JSON array, separated by commas.
+#[derive(Default)]
+struct Elements {
+    /// Each chunk holds its share of the reply memory until the client has read it.
+    chunks: Vec<Bytes>,
+    /// Between two objects, this is too short to need a share.
+    tail: Vec<u8>,
+}
+
+impl Elements {
+    fn append(&mut self, write: impl FnOnce(&mut Vec<u8>) -> io::Result<()>) {
+        if !(self.chunks.is_empty() && self.tail.is_empty()) {
+            self.tail.push(b',');
+        }
+        write(&mut self.tail).expect("strings and finite numbers can be written to memory");
+    }
+
+    fn seal_if_large(&mut self, share: Share) {
+        if self.tail.len() > SMALL_BYTES_MAX {
+            // Give spare capacity back, because the share covers only the length.
+            let chunk = std::mem::take(&mut self.tail).into_boxed_slice();
+            self.chunks.push(share.tie_to(chunk.into()));
+        }
+    }
+
+    fn into_chunks(self, opening: &'static str) -> impl Iterator<Item = Bytes> {
+        [opening.into()].into_iter().chain(self.chunks).chain([self.tail.into()])
+    }
+}
+
+/// A body of known length.
+struct Chunks(VecDeque<Bytes>);
+
+impl Body for Chunks {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        Poll::Ready(self.0.pop_front().map(|chunk| Ok(Frame::data(chunk))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.0.iter().map(|chunk| chunk.len() as u64).sum())
+    }
+}
