@@ -16,7 +16,7 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use dynamo_bench::BenchArguments;
 use dynamo_client::{
-    Bucket, Degraded, Durability, FeedSetting, Key, Profile, QuorumScope, Reconciliation,
+    Bucket, Degraded, Durability, FeedSetting, Key, Order, Profile, QuorumScope, Reconciliation,
     Replication,
 };
 
@@ -83,7 +83,7 @@ pub enum Command {
     /// Changes counters, sets, hashes and sorted sets.
     #[command(flatten)]
     Typed(TypedCommand),
-    /// Prints the keys of a bucket, in ring (hash) order.
+    /// Prints the keys of a bucket, in ring (hash) order or sorted with --order.
     List(ListArguments),
     /// Prints the keys of a bucket that have changed since a cursor.
     ///
@@ -283,7 +283,16 @@ pub struct ListArguments {
     /// Prints only keys that begin with this text.
     #[arg(long, default_value = "")]
     pub prefix: String,
-    /// Starts after this key.
+    /// Sorts the keys by their bytes, so `10` comes before `9` in ascending order.
+    #[arg(long, value_parser = keys::order())]
+    pub order: Option<Order>,
+    /// The inclusive lower bound, in both orders.
+    #[arg(long, value_name = "KEY", requires = "order", value_parser = keys::bound)]
+    pub from: Option<Key>,
+    /// The exclusive upper bound, in both orders.
+    #[arg(long, value_name = "KEY", requires = "order", value_parser = keys::bound)]
+    pub below: Option<Key>,
+    /// Starts after this key, in the order of the listing.
     #[arg(long, value_name = "KEY")]
     pub after: Option<String>,
     /// Prints at most this many keys.

@@ -22,7 +22,7 @@ use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
 use crate::operation::{
-    AllBuckets, Changes, Delete, DeleteBucket, Get, List, Modify, PlannedChange, Put, Renew,
+    AllBuckets, Changes, Delete, DeleteBucket, Get, GetMany, List, Modify, PlannedChange, Put, Renew,
     TypedKey,
 };
 use crate::outcome::{AttemptError, Failed};
@@ -162,6 +162,13 @@ impl Client {
         Get::new(self, name(bucket, key))
     }
 
+    /// Reads many objects with up to 64 concurrent gets, and returns them in the order of the keys. An
+    /// absent key has no siblings. Each key is read separately, so the result is not a snapshot.
+    /// Like [`get`](Self::get), this does not read typed buckets.
+    pub fn get_many(&self, bucket: &Bucket, keys: impl IntoIterator<Item = Key>) -> GetMany {
+        GetMany::new(self, bucket.clone(), keys.into_iter().collect())
+    }
+
     /// Writes a value. It replaces only the versions that the given contexts cover. In a linearizable
     /// bucket, it replaces any value unless a context or a [condition](Put::only_if) forbids that.
     pub fn put(&self, bucket: &Bucket, key: &Key, value: impl Into<bytes::Bytes>) -> Put {
@@ -208,7 +215,18 @@ impl Client {
         TypedKey::new(self, name(bucket, key))
     }
 
-    /// Lists the keys of a bucket, in the order of the ring, page by page.
+    /// Lists the keys of a bucket page by page, in ring order or [sorted](List::order).
+    ///
+    /// ```no_run
+    /// # use dynamo_client::{Bucket, Client, Order};
+    /// # async fn latest(client: Client, orders: Bucket) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut newest = client.list(&orders).prefix("alice/").order(Order::Descending).page_size(20);
+    /// while let Some(keys) = newest.next_page().await? {
+    ///     let objects = client.get_many(&orders, keys).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn list(&self, bucket: &Bucket) -> List {
         List::new(self, bucket.clone())

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_messages::range::RANGES_FROM;
 use dynamo_messages::{
     ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM,
     RESIZING_FROM, Reply, Request, decode_client, encode_client,
@@ -219,6 +220,9 @@ impl NodeLink {
     /// The request in a form that the node can read. An older node would close the link on a form
     /// that it does not know.
     fn readable(&self, request: Request) -> Result<Request, AttemptError> {
+        if self.format < RANGES_FROM && matches!(request.plain(), Request::ListRange(_)) {
+            return Err(self.too_old("a sorted listing", RANGES_FROM));
+        }
         if self.format >= ATTEMPTS_FROM {
             return Ok(request);
         }
@@ -251,11 +255,15 @@ impl NodeLink {
         } else {
             ("the request", EXTRAS_FROM)
         };
+        Err(self.too_old(subject, needed))
+    }
+
+    fn too_old(&self, subject: &str, needed: Format) -> AttemptError {
         let detail = format!(
             "{subject} needs {needed}, and node {} knows only {}; upgrade all nodes",
             self.node, self.format
         );
-        Err(AttemptError::Refused(Failure::Invalid { reason: Invalid::Unsupported, detail }))
+        AttemptError::Refused(Failure::Invalid { reason: Invalid::Unsupported, detail })
     }
 
     fn note_size(&self, frame: &Bytes) {
@@ -335,6 +343,7 @@ fn lane_of(request: &Request) -> Lane {
         | Request::RemoveBucket { .. }
         | Request::ListBuckets
         | Request::ListFrom { .. }
+        | Request::ListRange(_)
         | Request::Cluster
         | Request::Ring
         | Request::Overview
@@ -511,6 +520,7 @@ fn is_of_format_2(request: &Request) -> bool {
         | Request::Measurements { .. }
         | Request::Update(_)
         | Request::ListFrom { .. }
+        | Request::ListRange(_)
         | Request::Changes(_)
         | Request::Extended { .. } => false,
     }

@@ -136,7 +136,13 @@ reading_error! {
 }
 reading_error! {
     /// Why a page of a listing could not be read.
-    ListError
+    ListError, and
+    /// Too many replicas are still building the index that sorted listings need. Try again later.
+    #[error("{detail}")]
+    IndexBuilding {
+        /// An explanation for people.
+        detail: String,
+    },
 }
 reading_error! {
     /// Why a page of a bucket's changed keys could not be read.

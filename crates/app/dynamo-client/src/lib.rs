@@ -78,7 +78,7 @@ pub use error::{
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Changes, Context, Delete,
-    DeleteBucket, Get, List, Modified, Modify, Object, PlannedChange, Put, Renew, Renewed, Stored,
+    DeleteBucket, Get, GetMany, List, Modified, Modify, Object, PlannedChange, Put, Renew, Renewed, Stored,
     TypedKey, Update,
 };
 pub use version::{Condition, ParseVersionError, Version};
@@ -87,6 +87,7 @@ pub use dynamo_datatypes::{
     self as datatypes, Command, CommandError, Contents, Kind, Outcome, Score, Snapshot,
 };
 pub use dynamo_messages::feed::{FeedPage, FeedSetting};
+pub use dynamo_messages::range::Order;
 pub use dynamo_messages::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, HintView, Invalid, LeftOverView,
     LinkView, MemberView, PlanView, PlannedNodeView, Receipt, ReplicaState, ReplicaView,

@@ -5,6 +5,7 @@
 mod changes;
 mod contents;
 mod get;
+mod get_many;
 mod list;
 mod modify;
 mod options;
@@ -22,6 +23,7 @@ use crate::version::Version;
 pub use changes::Changes;
 pub use contents::{AllBuckets, BucketUsage, DeleteBucket};
 pub use get::Get;
+pub use get_many::GetMany;
 pub use list::List;
 pub use modify::{Modified, Modify};
 pub use put::{Delete, Put};

@@ -1,10 +1,11 @@
-//! The arguments of `changes`, and how it and `list` print keys.
+//! The arguments of `changes`, and how it and `list` select and print keys.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args};
-use dynamo_client::{Bucket, FeedSetting, Retention};
+use dynamo_client::{Bucket, FeedSetting, Key, KeyError, Order, Retention};
 
 use super::{bucket, path};
 
@@ -60,6 +61,17 @@ pub struct ChangesArguments {
 /// An unset shell variable gives an empty command, which would succeed and discard every key.
 fn shell_command(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() { Err("the command is empty") } else { Ok(text.to_owned()) }
+}
+
+/// Parses `--order`.
+pub(super) fn order() -> impl TypedValueParser<Value = Order> {
+    PossibleValuesParser::new(["asc", "desc"])
+        .map(|name| if name == "asc" { Order::Ascending } else { Order::Descending })
+}
+
+/// Parses `--from` and `--below`.
+pub(super) fn bound(text: &str) -> Result<Key, KeyError> {
+    Key::new(text.to_owned())
 }
 
 /// Parses `--changes-seconds`.

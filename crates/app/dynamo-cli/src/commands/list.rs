@@ -13,6 +13,15 @@ pub(super) async fn list(client: &Client, arguments: ListArguments) -> anyhow::R
     let after = arguments.after.clone().map(Key::new).transpose()?;
     let mut list = listing(client, &arguments.bucket, after, arguments.read.r)
         .prefix(arguments.prefix.clone());
+    if let Some(order) = arguments.order {
+        list = list.order(order);
+    }
+    if let Some(key) = arguments.from {
+        list = list.from(key);
+    }
+    if let Some(key) = arguments.below {
+        list = list.below(key);
+    }
     let mut left = arguments.limit.unwrap_or(usize::MAX);
     if let Ok(few) = u32::try_from(left) {
         list = list.page_size(few);

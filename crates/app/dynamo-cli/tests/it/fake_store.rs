@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use dynamo_messages::datatypes::Replica;
 use dynamo_messages::feed::FeedSetting;
+use dynamo_messages::range::{RangePage, RangeRequest};
 use dynamo_messages::{
     ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView, LinkView,
     ListPage, MemberView, Mutation, ObjectReply, PlanView, PlannedNodeView, Receipt, ReplicaState,
@@ -439,6 +440,13 @@ impl Store {
                 let keys = keys.into_iter().take(limit as usize).collect();
                 self.admit_latecomer();
                 Reply::Page(ListPage { keys, more })
+            }
+            Request::ListRange(RangeRequest { bucket, range, .. }) => {
+                let names = self.objects.keys().filter(|name| name.bucket == bucket);
+                let mut keys: Vec<Key> = names.map(|name| name.key.clone()).collect();
+                keys.retain(|key| range.contains(key));
+                keys.sort_by(|a, b| range.order.compare(a, b));
+                Reply::Range(RangePage::new(keys, None))
             }
             Request::GetBucket { bucket } => {
                 let default = BucketSettings::of_profile(Profile::default(), replication);

@@ -154,6 +154,20 @@ fn keys_are_listed_up_to_the_limit() {
 }
 
 #[test]
+fn a_range_has_the_same_bounds_in_both_orders() {
+    let store = FakeStore::start(1);
+    for key in [b"a", b"b", b"c", b"d"] {
+        store.add("carts", key, "v", "text/plain");
+    }
+    for (order, keys) in [("asc", "b\nc\n"), ("desc", "c\nb\n")] {
+        let list = ["list", "carts", "--from=b", "--below=d", "--order", order];
+        assert_eq!(text(&store.dynamo(&list).stdout), keys);
+    }
+    assert_says(&store.dynamo(&["list", "carts", "--from=b"]), 2, "--order");
+    assert_says(&store.dynamo(&["list", "carts", "--order=asc", "--below="]), 2, "--below");
+}
+
+#[test]
 fn bucket_settings_without_an_option_stay_unchanged() {
     let store = FakeStore::start(1);
     store.must(&["bucket", "set", "s", "--profile", "timestamp"]);

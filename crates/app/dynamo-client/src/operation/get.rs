@@ -17,9 +17,9 @@ use crate::error::GetError;
 pub struct Get {
     client: Client,
     name: ObjectName,
-    options: Options,
-    extras: RequestExtras,
-    call: CallOptions,
+    pub(super) options: Options,
+    pub(super) extras: RequestExtras,
+    pub(super) call: CallOptions,
 }
 
 impl Get {

@@ -1,22 +1,24 @@
 //! Listing the keys of a bucket.
 
 use bytes::Bytes;
-use dynamo_messages::{ListPage, Options, Reply, Request};
-use dynamo_types::limits::LIST_LIMIT_MAX;
+use dynamo_messages::range::{KeyRange, Order, RangePage, RangeRequest};
+use dynamo_messages::{Invalid, ListPage, Options, Reply, Request};
+use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX};
 use dynamo_types::{Bucket, Key};
 
 use super::options::request_options;
 use crate::client::{Attempt, CallOptions, Client, unexpected};
 use crate::error::ListError;
 
-/// A listing of a bucket: pages of keys in the order of the ring, each key once. Keys that are
-/// written or deleted meanwhile may or may not be in it.
+/// A listing of a bucket: pages of keys in ring order or [sorted](Self::order), each key once. Keys
+/// that are written or deleted meanwhile may or may not be in it.
 #[derive(Debug, Clone)]
 pub struct List {
     client: Client,
     bucket: Bucket,
-    after: Option<Key>,
-    prefix: Bytes,
+    /// A listing in ring order uses only `prefix` and `after`.
+    range: KeyRange,
+    is_sorted: bool,
     limit: u32,
     options: Options,
     call: CallOptions,
@@ -28,8 +30,8 @@ impl List {
         Self {
             client: client.clone(),
             bucket,
-            after: None,
-            prefix: Bytes::new(),
+            range: KeyRange::default(),
+            is_sorted: false,
             limit: LIST_LIMIT_MAX,
             options: Options::default(),
             call: CallOptions::default(),
@@ -40,14 +42,36 @@ impl List {
     /// Lists only keys that begin with these bytes.
     #[must_use]
     pub fn prefix(mut self, prefix: impl Into<Bytes>) -> Self {
-        self.prefix = prefix.into();
+        self.range.prefix = prefix.into();
         self
     }
 
-    /// Starts after this key. The key itself need not exist.
+    /// Sorts the keys as unsigned bytes. Each page contacts most nodes of the cluster. The listing is
+    /// refused as [`Invalid::Unsupported`] until the cluster uses format 6.
+    #[must_use]
+    pub fn order(mut self, order: Order) -> Self {
+        (self.range.order, self.is_sorted) = (order, true);
+        self
+    }
+
+    /// Sets the inclusive lower bound, in both orders. Without [`order`](Self::order), the keys ascend.
+    #[must_use]
+    pub fn from(mut self, key: Key) -> Self {
+        (self.range.from, self.is_sorted) = (Some(key), true);
+        self
+    }
+
+    /// Sets the exclusive upper bound, in both orders. Without [`order`](Self::order), the keys ascend.
+    #[must_use]
+    pub fn below(mut self, key: Key) -> Self {
+        (self.range.below, self.is_sorted) = (Some(key), true);
+        self
+    }
+
+    /// Starts after this key, in the order of the listing. The key itself need not exist.
     #[must_use]
     pub fn after(mut self, key: Key) -> Self {
-        self.after = Some(key);
+        self.range.after = Some(key);
         self
     }
 
@@ -75,26 +99,44 @@ impl List {
     /// # Errors
     /// See [`ListError`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<Key>>, ListError> {
+        // A node's decoder would reject the request, and close the link.
+        if self.range.prefix.len() > KEY_BYTES_MAX {
+            let detail = format!("a prefix has at most {KEY_BYTES_MAX} bytes");
+            return Err(ListError::Invalid { reason: Invalid::Option, detail });
+        }
         while !self.ended {
-            let request = |attempt: Attempt| Request::List {
-                bucket: self.bucket.clone(),
-                after: self.after.clone(),
-                prefix: self.prefix.clone(),
-                limit: self.limit,
-                options: Options { timeout_ms: Some(attempt.timeout_ms), ..self.options },
-            };
+            let request = |attempt| self.request(attempt);
             match self.client.call(self.call.clone(), request).await?.1 {
-                Reply::EmptyPage { next } => self.after = Some(next),
+                Reply::EmptyPage { next } => self.range.after = Some(next),
                 Reply::Page(ListPage { keys, more }) => {
                     self.ended = !more || keys.is_empty();
                     if let Some(last) = keys.last() {
-                        self.after = Some(last.clone());
+                        self.range.after = Some(last.clone());
                         return Ok(Some(keys));
                     }
                 }
+                Reply::Range(RangePage { keys, next, .. }) => {
+                    (self.ended, self.range.after) = (next.is_none(), next);
+                    if !keys.is_empty() {
+                        return Ok(Some(keys));
+                    }
+                }
+                Reply::RangeRefused { detail, .. } => return Err(ListError::IndexBuilding { detail }),
                 _ => return Err(unexpected().into()),
             }
         }
         Ok(None)
+    }
+
+    fn request(&self, attempt: Attempt) -> Request {
+        let (bucket, range, limit) = (self.bucket.clone(), self.range.clone(), self.limit);
+        let options = Options { timeout_ms: Some(attempt.timeout_ms), ..self.options };
+        if !self.is_sorted {
+            let KeyRange { after, prefix, .. } = range;
+            return Request::List { bucket, after, prefix, limit, options };
+        }
+        let mut request = RangeRequest::new(bucket, range, limit);
+        request.options = options;
+        Request::ListRange(request)
     }
 }

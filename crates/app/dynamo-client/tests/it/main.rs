@@ -10,6 +10,7 @@ mod feeds;
 mod large;
 mod linearizable;
 mod outcomes;
+mod ranges;
 mod repeated_calls;
 mod routing;
 mod timeouts;

@@ -29,7 +29,7 @@ fn expect(cluster: &Cluster, code: u8, lines: &[&str]) {
     }
 }
 
-fn with_client<T>(cluster: &Cluster, work: impl AsyncFnOnce(&Client) -> T) -> T {
+pub(crate) fn with_client<T>(cluster: &Cluster, work: impl AsyncFnOnce(&Client) -> T) -> T {
     let mut config = dynamo_cli::client_file::load(&cluster.path("client/client.toml")).unwrap();
     // Longer than a node accepts for one attempt.
     config.timeout = Duration::from_secs(90);

@@ -43,6 +43,7 @@ mod overview;
 mod paths;
 mod permissions;
 mod policies;
+mod ranges;
 mod redis;
 mod released_data;
 mod reloading;
