@@ -12,6 +12,7 @@ TIMEOUT_MS_MIN = 10_000
 WAIT_MS_MAX = 50_000
 # Only an authority can make a certificate. schemathesis runs in the directory of the cluster.
 CERTIFICATE = Path("client/identity/certificate.pem")
+LIMITS = {"value_bytes_max": 1 << 20, "siblings_max": 100}
 
 
 def before_call(_context: Any, case: Any, _options: Any) -> None:
@@ -49,8 +50,10 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
         query["all"] = "true"
     if query.keys() & {"from", "below"}:
         query.setdefault("order", "asc")
+    fit_to_node(query)
     case.query = query
     if isinstance(case.body, dict):
+        fit_to_node(case.body)
         if "keys" in case.body:
             empty = ("", {"base64": ""})
             case.body["keys"] = ["k" if key in empty else key for key in case.body["keys"]]
@@ -64,6 +67,13 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
         if case.method == "PUT" and case.path == "/v1/buckets/{bucket}" and is_typed(case):
             for setting in ("profile", "reconciliation", "expiry_ms"):
                 case.body.pop(setting, None)
+
+
+def fit_to_node(fields: dict[str, Any]) -> None:
+    """The description suits every cluster, but this one has N = 1 and the default limits."""
+    for name, value in {"n": 1, "r": 1, "w": 1, "limits": LIMITS}.items():
+        if fields.get(name) is not None:
+            fields[name] = value
 
 
 def is_typed(case: Any) -> bool:

@@ -23,7 +23,7 @@ use crate::access::Client;
 use crate::body;
 use crate::openapi::parameters::{AllBuckets, InBucket, QuorumSizes, StrictQuorum, Timeout};
 use crate::openapi::schemas::{
-    OwnLimits, OwnReplication, QuorumSize, optional_retention, optional_u64,
+    QuorumSize, optional_retention, optional_u64,
 };
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, json_response, unexpected};
@@ -148,11 +148,12 @@ struct ChangeBody {
     #[serde(default, deserialize_with = "fields::bucket")]
     #[schema(read_only)]
     bucket: Option<String>,
+    /// If given, it must equal the cluster's N.
     #[serde(default, deserialize_with = "fields::n")]
-    #[schema(value_type = Option<OwnReplication>)]
+    #[schema(value_type = Option<QuorumSize>)]
     n: Option<u8>,
+    /// If given, they must equal the node's limits.
     #[serde(default, deserialize_with = "fields::limits")]
-    #[schema(value_type = Option<OwnLimits>)]
     limits: Option<LimitsBody>,
     /// The cluster numbers the versions, so that saved settings can be restored at any time.
     #[serde(rename = "version", default, deserialize_with = "fields::version")]

@@ -31,6 +31,7 @@ use crate::openapi::parameters::{
     Expiry, InBucket, InPlainBucket, ObjectQuorum, OfKey, QuorumSizes,
     ReadConditions, Replaces, Retries, Timeout, WriteConditions,
 };
+use crate::openapi::schemas::Binary;
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json_response, unexpected};
 use crate::siblings::{Siblings, SiblingsBody};
@@ -60,7 +61,8 @@ const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/
     params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, ReadConditions),
     responses(
         (status = 200, description = "The value, with the content type of its put.",
-            content(("*/*")),
+            // Code generators use the first content type, and need its schema.
+            content((inline(Binary) = "application/octet-stream"), ("*/*")),
             headers(
                 ("Dynamo-Context" = String, description = "Send it with the next write."),
                 ("Dynamo-Siblings" = u32, description = "The number of values."),
@@ -165,7 +167,8 @@ fn context_value(context: String) -> Result<HeaderValue, Problem> {
     put, path = "/v1/kv/{bucket}/{key}", operation_id = "put_object",
     params(InPlainBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, Replaces, Retries,
         WriteConditions),
-    request_body(content(("*/*")), description = "Any bytes, or none."),
+    request_body(content((inline(Binary) = "application/octet-stream")),
+        description = "Any bytes, or none. Any other Content-Type is accepted too, and is stored."),
     responses(
         (status = 204, description = "The value is stored.",
             headers(

@@ -6,11 +6,11 @@
 mod commands;
 pub(crate) mod parameters;
 pub(crate) mod schemas;
+mod variants;
 
-use std::sync::Arc;
+use std::sync::LazyLock;
 
 use axum::body::Body;
-use axum::extract::State;
 use dynamo_config::access::Permission;
 use http::Response;
 use utoipa::openapi::path::Operation;
@@ -23,7 +23,6 @@ use utoipa::{ToSchema, openapi};
 use crate::problem::{Problem, ProblemBody, ProblemKind};
 use crate::router::json_response;
 use crate::routes::{self, Route};
-use crate::state::{HttpFacts, HttpState};
 use crate::target::Query;
 
 /// The content type of all problems.
@@ -38,32 +37,26 @@ const WRITE_PROBLEMS: [u16; 5] = [413, 415, 501, 504, 507];
 
 /// Describe this API
 ///
-/// The description is in OpenAPI 3.1, and holds the limits of the answering node.
+/// The description is in OpenAPI 3.1, and is the same for every cluster of this release.
 #[utoipa::path(
     get, path = "/v1/openapi.json", operation_id = "get_description",
     responses((status = 200, description = "This document.", body = Object)),
 )]
-pub(crate) async fn description(
-    State(state): State<Arc<HttpState>>,
-    uri: http::Uri,
-) -> Result<Response<Body>, Problem> {
+pub(crate) async fn description(uri: http::Uri) -> Result<Response<Body>, Problem> {
+    static JSON: LazyLock<String> =
+        LazyLock::new(|| describe().to_json().expect("a description is plain data"));
     Query::parse(uri.query())?.finish()?;
-    let facts = state.present_facts();
-    let json = || describe(&facts).to_json().expect("a description is plain data").into();
-    let json =
-        state.descriptions[usize::from(facts.replication.get() - 1)].get_or_init(json).clone();
-    std::future::ready(Ok(json_response(json.into()))).await
+    std::future::ready(Ok(json_response(JSON.as_str().into()))).await
 }
 
-fn describe(facts: &HttpFacts) -> OpenApi {
+fn describe() -> OpenApi {
     let mut api = OpenApi::new(Info::new("Dynamo", env!("CARGO_PKG_VERSION")), Paths::new());
     let about = "A leaderless, replicated key-value store. Any node accepts any request.";
     api.info.description = Some(about.to_owned());
     let components = ComponentsBuilder::new()
         .schema_from::<ProblemBody<'_>>()
         .security_scheme(TOKEN, SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)));
-    // Merging keeps the first schema of each name, so these replace their placeholders.
-    api.components = Some(components.schemas_from_iter(schemas::of_node(facts)).build());
+    api.components = Some(components.build());
     for Route { mut description, needs, .. } in routes::all() {
         for item in description.paths.paths.values_mut() {
             let writes = [&mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
@@ -81,6 +74,7 @@ fn describe(facts: &HttpFacts) -> OpenApi {
     api.components.iter_mut().for_each(commands::tighten);
     let all_schemas = api.components.iter_mut().flat_map(|parts| parts.schemas.values_mut());
     all_schemas.for_each(schemas::close_variants);
+    api.components.iter_mut().for_each(variants::name_all);
     api
 }
 
@@ -148,6 +142,21 @@ mod tests {
     use std::collections::BTreeMap;
 
     use crate::routes;
+
+    #[test]
+    fn the_description_suits_code_generators() {
+        let text = super::describe().to_json().unwrap();
+        assert!(!text.contains(r#""items":false"#));
+        let api: serde_json::Value = serde_json::from_str(&text).unwrap();
+        let object = &api["paths"]["/v1/kv/{bucket}/{key}"];
+        for body in [&object["put"]["requestBody"], &object["get"]["responses"]["200"]] {
+            assert_eq!(body["content"]["application/octet-stream"]["schema"]["format"], "binary");
+        }
+        for (name, schema) in api["components"]["schemas"].as_object().unwrap() {
+            let variants = schema["oneOf"].to_string();
+            assert!(!variants.contains(r#""properties""#), "{name} has an unnamed variant");
+        }
+    }
 
     /// Merging would silently describe both by the first.
     #[test]

@@ -3,7 +3,6 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
 use dynamo_config::access::{AccessTable, Credential, LastTokenRemoved, Permission};
 use dynamo_config::identity_files::ClusterSecret;
 use dynamo_config::settings::Settings;
@@ -60,8 +59,6 @@ pub struct HttpState {
     pub(crate) metrics: HttpMetrics,
     pub(crate) sources: NodeSources,
     pub(crate) last_census: LastCensus,
-    /// The OpenAPI description for each N from 1 on, once a client has asked for it.
-    pub(crate) descriptions: [OnceLock<Bytes>; Replication::MAX as usize],
     /// Set by the first `/readyz` that found every member connected or judged down.
     pub(crate) was_ready: AtomicBool,
     /// Set by the first `/readyz` that found the node ready and caught up.
@@ -106,7 +103,6 @@ impl HttpState {
             metrics: HttpMetrics::default(),
             sources,
             last_census: LastCensus::default(),
-            descriptions: Default::default(),
             facts,
             settings: settings.clone(),
             was_ready: AtomicBool::new(false),

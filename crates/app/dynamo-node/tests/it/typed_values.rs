@@ -173,6 +173,6 @@ fn a_token_that_only_reads_may_send_only_reading_commands_to_its_buckets() {
         assert_eq!(response.status, status, "{bucket} {body}");
     }
     let description = get(node.address, "/v1/openapi.json").json();
-    let read = &description["components"]["schemas"]["Command"]["oneOf"][0];
+    let read = &description["components"]["schemas"]["ReadCommand"];
     assert_eq!(read["additionalProperties"], false, "{read}");
 }

@@ -1,7 +1,9 @@
 //! Makes the derived schemas of commands as strict as their parser.
 
-use utoipa::openapi::schema::{AdditionalProperties, ArrayItems};
-use utoipa::openapi::{Components, RefOr, Schema};
+use dynamo_json::typed::{BytesBody, ScoreBody};
+use utoipa::openapi::schema::{AdditionalProperties, ArrayItems, SchemaType};
+use utoipa::openapi::{AllOfBuilder, Components, ObjectBuilder, Ref, RefOr, Schema};
+use utoipa::ToSchema;
 
 use super::parameters::EXPIRES_AT;
 
@@ -34,10 +36,22 @@ fn tighten_schema(schema: &mut Schema) {
         Schema::Array(array) => match &mut array.items {
             ArrayItems::RefOrSchema(element) => tighten_part(element),
             ArrayItems::False => {
-                array.min_items = Some(array.prefix_items.len());
-                array.prefix_items.iter_mut().for_each(tighten_schema);
+                // Code generators reject `items: false`. A fixed length has the same meaning.
+                let length = Some(array.prefix_items.len());
+                (array.min_items, array.max_items) = (length, length);
+                array.items = RefOr::from(ObjectBuilder::new().schema_type(SchemaType::AnyValue)).into();
+                array.prefix_items.iter_mut().for_each(refer_by_name);
             }
         },
         _ => {}
     }
+}
+
+/// The derived schema of a pair contains unnamed copies of its elements' schemas.
+fn refer_by_name(element: &mut Schema) {
+    fn name_if<T: ToSchema>(element: &Schema) -> Option<Ref> {
+        (T::schema() == RefOr::T(element.clone())).then(|| Ref::from_schema_name(T::name()))
+    }
+    let name = name_if::<BytesBody>(element).or_else(|| name_if::<ScoreBody>(element));
+    *element = AllOfBuilder::new().item(name.expect("pairs hold bytes and scores")).build().into();
 }

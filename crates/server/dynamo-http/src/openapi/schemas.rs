@@ -1,39 +1,31 @@
 //! Schemas that no type of a body can derive.
 
-use dynamo_types::Retention;
-use serde_json::json;
+use dynamo_types::{Replication, Retention};
 use utoipa::openapi::schema::{AdditionalProperties, SchemaType};
-use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
+use utoipa::openapi::{KnownFormat, ObjectBuilder, RefOr, Schema, SchemaFormat, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::state::HttpFacts;
+/// N, r or w. The maximum is that of any cluster, so that a generated client works with all of them.
+pub(crate) struct QuorumSize;
 
-/// Declares names for schemas that depend on the node. [`of_node`] has their contents.
-macro_rules! placeholders {
-    ($($name:ident),*) => {$(
-        pub(crate) struct $name;
+impl ToSchema for QuorumSize {}
 
-        impl ToSchema for $name {}
-
-        impl PartialSchema for $name {
-            fn schema() -> RefOr<Schema> {
-                ObjectBuilder::new().into()
-            }
-        }
-    )*};
+impl PartialSchema for QuorumSize {
+    fn schema() -> RefOr<Schema> {
+        let about = "A number of replicas. The node rejects a number above the cluster's N.";
+        number(1, Replication::MAX.into()).description(Some(about)).into()
+    }
 }
 
-placeholders!(QuorumSize, OwnReplication, OwnLimits);
+/// A stored value as a request or response body.
+pub(crate) struct Binary;
 
-pub(super) fn of_node(facts: &HttpFacts) -> [(String, ObjectBuilder); 3] {
-    let (n, limits) = (u64::from(facts.replication.get()), facts.limits);
-    let limits =
-        json!({"value_bytes_max": limits.value_bytes_max, "siblings_max": limits.siblings_max});
-    [
-        (QuorumSize::name().into(), number(1, n)),
-        (OwnReplication::name().into(), number(n, n)),
-        (OwnLimits::name().into(), ObjectBuilder::new().enum_values(Some([limits]))),
-    ]
+impl ToSchema for Binary {}
+
+impl PartialSchema for Binary {
+    fn schema() -> RefOr<Schema> {
+        text().format(Some(SchemaFormat::KnownFormat(KnownFormat::Binary))).into()
+    }
 }
 
 /// A `u64` or null. The derived schema would end at the largest `i64`.
