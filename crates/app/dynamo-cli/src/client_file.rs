@@ -1,18 +1,9 @@
-//! The file that says how to reach a cluster.
-//!
-//! ```toml
-//! seeds = ["127.0.0.1:7101", "127.0.0.1:7102"]
-//! certificate = "identity/certificate.pem"   # paths are relative to this file
-//! key = "identity/key.pem"
-//! ca = "../ca/certificate.pem"
-//! zone = "paris"                             # optional: where the command runs
-//! ```
+//! Finds the [`ClientFile`], which says how to reach a cluster.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow, ensure};
-use dynamo_client::{ClientConfig, Identity, Trust};
-use serde::Deserialize;
+use anyhow::Context as _;
+use dynamo_client::{ClientConfig, ClientFile};
 
 /// The file of a local cluster, from the top of the source tree.
 const LOCAL: &str = "target/cluster/client/client.toml";
@@ -20,16 +11,6 @@ const LOCAL: &str = "target/cluster/client/client.toml";
 const PERSONAL: &str = ".config/dynamo/client.toml";
 /// The file of all users of a machine.
 const SYSTEM: &str = "/etc/dynamo/client.toml";
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct File {
-    seeds: Vec<String>,
-    certificate: PathBuf,
-    key: PathBuf,
-    ca: PathBuf,
-    zone: Option<String>,
-}
 
 /// Finds the file: `given`, else that of a local cluster in `current` or above, else that of the
 /// user, else that of the machine.
@@ -74,56 +55,7 @@ In Dynamo's source tree, `cargo xtask cluster up` starts one that dynamo finds b
 /// # Errors
 /// A file cannot be read or is not what it should be; the message names it.
 pub fn load(path: &Path) -> anyhow::Result<ClientConfig> {
-    load_with_zone(path).map(|(config, _)| config)
-}
-
-/// Like [`load`], and also returns the zone that the file names.
-pub(crate) fn load_with_zone(path: &Path) -> anyhow::Result<(ClientConfig, Option<String>)> {
-    let file = parse(path)?;
-    let folder = path.parent().unwrap_or(Path::new("."));
-    let (certificate, key) = (folder.join(file.certificate), folder.join(file.key));
-    let identity = Identity::from_pem(read(&certificate)?.as_bytes(), read(&key)?.as_bytes())
-        .with_context(|| format!("cannot use {} with {}", certificate.display(), key.display()))?;
-    let ca = folder.join(file.ca);
-    let trust = Trust::from_pem(read(&ca)?.as_bytes())
-        .with_context(|| format!("cannot use {}", ca.display()))?;
-    Ok((ClientConfig::new(file.seeds, identity, trust), file.zone))
-}
-
-/// The authorities that the file names, as PEM.
-pub(crate) fn authorities(path: &Path) -> anyhow::Result<String> {
-    read(&path.with_file_name("").join(parse(path)?.ca))
-}
-
-fn read(path: &Path) -> anyhow::Result<String> {
-    dynamo_text::read_pem(path).with_context(|| format!("cannot read {}", path.display()))
-}
-
-fn parse(path: &Path) -> anyhow::Result<File> {
-    let text =
-        dynamo_text::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let file: File = toml::from_str(&text).map_err(|error| {
-        let line = error.span().and_then(|span| {
-            let number = text.get(..span.start)?.matches('\n').count();
-            text.lines().nth(number)
-        });
-        let cause = line.and_then(dynamo_text::pasting_mistake).unwrap_or_default();
-        anyhow!("cannot use {}: {error}{cause}", path.display())
-    })?;
-    for seed in &file.seeds {
-        let port = seed.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-        ensure!(
-            port.is_some() && !seed.contains(['/', ',', ' ']),
-            "cannot use {}: the seed {seed:?} is not HOST:PORT; use the QUIC address of one node, \
-             such as \"10.0.0.1:7100\"",
-            path.display()
-        );
-    }
-    for (name, value) in [("certificate", &file.certificate), ("key", &file.key), ("ca", &file.ca)]
-    {
-        ensure!(value != "", "cannot use {}: `{name}` is empty; name a PEM file", path.display());
-    }
-    Ok(file)
+    Ok(ClientFile::load(path)?.config)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use dynamo_bench::{BenchArguments, HttpAccess};
-use dynamo_client::{Client, ClientConfig, ConnectError, SeedError};
+use dynamo_client::{ClientFile, Client, ClientConfig, ConnectError, SeedError};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 
 use crate::arguments::{Arguments, Command};
@@ -64,7 +64,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     let home = std::env::var_os("HOME").map(PathBuf::from);
     let current = std::env::current_dir().context("there is no current directory")?;
     let path = client_file::find(arguments.config.as_deref(), &current, home.as_deref())?;
-    let (mut config, zone) = client_file::load_with_zone(&path)?;
+    let ClientFile { mut config, zone, .. } = ClientFile::load(&path)?;
     if let Command::Bench(arguments) = arguments.command {
         return bench(arguments, config, &path).await;
     }
@@ -156,7 +156,7 @@ async fn bench(
     file: &Path,
 ) -> anyhow::Result<ExitCode> {
     let as_json = arguments.json;
-    let mut authorities = client_file::authorities(file)?;
+    let mut authorities = ClientFile::load(file)?.ca_pem;
     if let Some(others) = std::env::var_os("SSL_CERT_FILE").filter(|_| arguments.http) {
         authorities.push('\n');
         authorities +=

@@ -2,6 +2,8 @@
 
 mod attempts;
 mod buckets;
+#[cfg(feature = "serde")]
+mod json;
 mod revocations;
 
 use std::sync::{Arc, Mutex};
@@ -22,7 +24,7 @@ use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
 use crate::operation::{
-    AllBuckets, Changes, Delete, DeleteBucket, Get, GetMany, List, Modify, PlannedChange, Put, Renew,
+    AllBuckets, Changes, Codec, Delete, DeleteBucket, Edit, Get, GetMany, List, Modify, PlannedChange, Put, Renew,
     TypedKey,
 };
 use crate::outcome::{AttemptError, Failed};
@@ -194,6 +196,25 @@ impl Client {
         F: FnMut(Option<&bytes::Bytes>) -> Option<bytes::Bytes>,
     {
         Modify::new(self, name(bucket, key), change)
+    }
+
+    /// Reads an object, combines its siblings pairwise with `merge`, and writes the result of `change`.
+    /// `change` receives `None` for an absent key, and can return `None` to write nothing.
+    ///
+    /// - In a plain bucket, the put carries the context of the read. Concurrent edits become siblings,
+    ///   which the next edit merges. `merge` must therefore be commutative, associative and idempotent,
+    ///   like a set union. A last-write-wins bucket keeps only one of several concurrent edits.
+    /// - In a linearizable bucket, this is a compare-and-set loop like [`modify`](Self::modify).
+    ///   `change` runs again after each conflict, and `merge` is never called.
+    ///
+    /// The change is never applied to its own result. If the put is not confirmed, the call fails with
+    /// [`OutcomeUnknown`](crate::PutError::OutcomeUnknown) instead of reading the key again.
+    pub fn edit<F, M>(&self, bucket: &Bucket, key: &Key, change: F, merge: M) -> Edit<bytes::Bytes, F, M>
+    where
+        F: FnMut(Option<bytes::Bytes>) -> Option<bytes::Bytes>,
+        M: FnMut(bytes::Bytes, bytes::Bytes) -> bytes::Bytes,
+    {
+        Edit::new(self, name(bucket, key), Codec::RAW, change, merge)
     }
 
     /// Lets the only value of an object live at least until `expiry`, without writing it again. A

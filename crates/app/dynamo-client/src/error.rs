@@ -381,7 +381,8 @@ impl UpdateError {
     }
 }
 
-/// Why [`Client::modify`](crate::Client::modify) failed, or was not confirmed.
+/// Why [`Client::modify`](crate::Client::modify) or [`Client::edit`](crate::Client::edit) failed, or
+/// was not confirmed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ModifyError {
@@ -401,6 +402,12 @@ pub enum ModifyError {
     /// [unknown outcome](PutError::OutcomeUnknown), another call may apply the change a second time.
     #[error(transparent)]
     Write(#[from] PutError),
+    /// Not applied. A stored value does not match the application's type.
+    #[error("not applied: cannot decode the stored value: {0}")]
+    Decode(String),
+    /// Not applied. The new value cannot be serialised.
+    #[error("not applied: cannot encode the new value: {0}")]
+    Encode(String),
 }
 
 /// Why the deletion of a bucket stopped. What it has deleted stays deleted.

@@ -52,11 +52,13 @@
 //!   reconnects.
 //!
 //! # What it does not do
-//! The client does not merge siblings, because only the application knows how; the values of a
+//! The client merges siblings only with a function that you pass to [`Client::edit`]; the values of a
 //! [`TypedKey`] merge in the cluster. The client caches no values,
 //! leaves the reconciliation of reads to the replicas, and does not speak HTTP.
 
 pub mod client;
+#[cfg(feature = "config-file")]
+mod client_file;
 mod clock;
 pub mod config;
 mod connections;
@@ -70,6 +72,8 @@ mod upkeep;
 mod version;
 
 pub use client::{Client, Revocable, Revoked};
+#[cfg(feature = "config-file")]
+pub use client_file::{ClientFile, ClientFileError};
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ChangesError, ConnectError, DeleteBucketError, DeleteError, DescribeError,
@@ -78,7 +82,7 @@ pub use error::{
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Changes, Context, Delete,
-    DeleteBucket, Get, GetMany, List, Modified, Modify, Object, PlannedChange, Put, Renew, Renewed, Stored,
+    DeleteBucket, Edit, Get, GetMany, List, Modified, Modify, Object, PlannedChange, Put, Renew, Renewed, Stored,
     TypedKey, Update,
 };
 pub use version::{Condition, ParseVersionError, Version};

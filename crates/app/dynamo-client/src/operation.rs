@@ -4,6 +4,7 @@
 
 mod changes;
 mod contents;
+mod edit;
 mod get;
 mod get_many;
 mod list;
@@ -22,6 +23,8 @@ use crate::version::Version;
 
 pub use changes::Changes;
 pub use contents::{AllBuckets, BucketUsage, DeleteBucket};
+pub(crate) use edit::Codec;
+pub use edit::Edit;
 pub use get::Get;
 pub use get_many::GetMany;
 pub use list::List;

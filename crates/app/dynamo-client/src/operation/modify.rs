@@ -1,4 +1,4 @@
-//! The compare-and-set loop for an object of a linearizable bucket.
+//! The read-modify-write loop, which uses compare-and-set in a linearizable bucket.
 
 use std::fmt;
 use std::future::{Future, IntoFuture};
@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_messages::SiblingReply;
 use dynamo_types::{Expiry, ObjectName};
 use tokio::time::sleep_until;
 
@@ -22,14 +23,51 @@ const ATTEMPTS_DEFAULT: u32 = 25;
 /// A read-modify-write under construction: see [`Client::modify`]. Await it to run it.
 #[must_use = "nothing is read or written until it is awaited"]
 pub struct Modify<F> {
-    client: Client,
-    name: ObjectName,
+    rewrite: Rewrite,
     change: F,
-    content_type: Option<Bytes>,
-    expiry: Option<Expiry>,
-    timeout: Option<Duration>,
-    attempts_max: u32,
 }
+
+/// Reads a key, and replaces exactly what it has read.
+pub(super) struct Rewrite {
+    client: Client,
+    pub(super) name: ObjectName,
+    pub(super) content_type: Option<Bytes>,
+    pub(super) expiry: Option<Expiry>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) attempts_max: u32,
+}
+
+/// Defines the setters of a request that has the field `rewrite`.
+macro_rules! rewrite_options {
+    () => {
+        /// Sets the content type, instead of that of the value that was read.
+        pub fn content_type(mut self, content_type: impl Into<Bytes>) -> Self {
+            self.rewrite.content_type = Some(content_type.into());
+            self
+        }
+
+        /// Sets when the new value expires. By default, it keeps the latest expiry among the values
+        /// that were read, and a key's first value gets the bucket's expiry.
+        pub fn expiry(mut self, expiry: Expiry) -> Self {
+            self.rewrite.expiry = Some(expiry);
+            self
+        }
+
+        /// Sets how long all reads and writes together may take, instead of the client's timeout.
+        pub fn timeout(mut self, timeout: Duration) -> Self {
+            self.rewrite.timeout = Some(timeout);
+            self
+        }
+
+        /// Sets how often to read and write at most, instead of 25 times. 0 counts as 1.
+        pub fn attempts_max(mut self, attempts: u32) -> Self {
+            self.rewrite.attempts_max = attempts;
+            self
+        }
+    };
+}
+
+pub(super) use rewrite_options;
 
 /// What a key holds after a [`Modify`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,51 +83,43 @@ pub struct Modified {
 
 impl<F: FnMut(Option<&Bytes>) -> Option<Bytes>> Modify<F> {
     pub(crate) fn new(client: &Client, name: ObjectName, change: F) -> Self {
-        let (content_type, expiry, timeout) = Default::default();
-        let (client, attempts_max) = (client.clone(), ATTEMPTS_DEFAULT);
-        Self { client, name, change, content_type, expiry, timeout, attempts_max }
+        Self { rewrite: Rewrite::new(client, name), change }
     }
 
-    /// Sets the content type, instead of that of the value that was read.
-    pub fn content_type(mut self, content_type: impl Into<Bytes>) -> Self {
-        self.content_type = Some(content_type.into());
-        self
-    }
-
-    /// Sets when the new value expires. By default, it keeps the deadline of the value that was
-    /// read, and a key's first value gets the bucket's expiry.
-    pub fn expiry(mut self, expiry: Expiry) -> Self {
-        self.expiry = Some(expiry);
-        self
-    }
-
-    /// Sets how long all reads and writes together may take, instead of the client's timeout.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = Some(timeout);
-        self
-    }
-
-    /// Sets how often to read and write at most, instead of 25 times. 0 counts as 1.
-    pub fn attempts_max(mut self, attempts: u32) -> Self {
-        self.attempts_max = attempts;
-        self
-    }
+    rewrite_options!();
 
     /// Runs the loop. Only a failed condition repeats it, so the change takes effect at most once.
     ///
     /// # Errors
     /// See [`ModifyError`].
-    pub async fn send(mut self) -> Result<Modified, ModifyError> {
-        if !self.name.bucket.is_linearizable() {
-            return Err(ModifyError::NotLinearizable(self.name.bucket));
+    pub async fn send(self) -> Result<Modified, ModifyError> {
+        let Self { rewrite, mut change } = self;
+        if !rewrite.name.bucket.is_linearizable() {
+            return Err(ModifyError::NotLinearizable(rewrite.name.bucket));
         }
+        rewrite.run(|siblings| Ok(change(siblings.first().map(|old| &old.value)))).await
+    }
+}
+
+impl Rewrite {
+    pub(super) fn new(client: &Client, name: ObjectName) -> Self {
+        let (content_type, expiry, timeout) = Default::default();
+        let (client, attempts_max) = (client.clone(), ATTEMPTS_DEFAULT);
+        Self { client, name, content_type, expiry, timeout, attempts_max }
+    }
+
+    /// Calls `change` again only after a failed condition, which proves that nothing was written.
+    pub(super) async fn run(
+        self,
+        mut change: impl FnMut(&[SiblingReply]) -> Result<Option<Bytes>, ModifyError>,
+    ) -> Result<Modified, ModifyError> {
         let deadline = self.client.deadline(self.timeout);
         let left = || deadline.saturating_duration_since(clock::now());
         let mut attempts = 0;
         loop {
             attempts += 1;
             let began = clock::now();
-            match self.attempt(left).await {
+            match self.attempt(left, &mut change).await {
                 Err(ModifyError::Write(PutError::ConditionFailed { .. })) => {}
                 outcome => return outcome,
             }
@@ -104,11 +134,14 @@ impl<F: FnMut(Option<&Bytes>) -> Option<Bytes>> Modify<F> {
         }
     }
 
-    async fn attempt(&mut self, left: impl Fn() -> Duration) -> Result<Modified, ModifyError> {
+    async fn attempt(&self, left: impl Fn() -> Duration, change: impl FnOnce(&[SiblingReply]) -> Result<Option<Bytes>, ModifyError>) -> Result<Modified, ModifyError> {
         let get = Get::new(&self.client, self.name.clone()).timeout(left());
         let read = get.answer().await.map_err(ModifyError::Read)?;
-        let old = read.result.siblings.into_iter().next();
-        let Some(value) = (self.change)(old.as_ref().map(|old| &old.value)) else {
+        let changed = change(&read.result.siblings)?;
+        // The new value contains every sibling's data, so it must live as long as any of them.
+        let lifetime = |old: &SiblingReply| (old.expires_at.is_none(), old.expires_at);
+        let old = read.result.siblings.into_iter().max_by_key(lifetime);
+        let Some(value) = changed else {
             let value = old.map(|old| old.value);
             return Ok(Modified { value, version: read.version, is_written: false });
         };
@@ -120,14 +153,18 @@ impl<F: FnMut(Option<&Bytes>) -> Option<Bytes>> Modify<F> {
         if let Some(content_type) = self.content_type.clone().or(old.map(|old| old.content_type)) {
             put = put.content_type(content_type);
         }
-        let put = put.only_if(Condition::unchanged(read.version)).timeout(left());
+        let put = match self.name.bucket.is_linearizable() {
+            true => put.only_if(Condition::unchanged(read.version)),
+            false => put.context(read.result.context),
+        };
+        let put = put.timeout(left());
         Ok(Modified { value: Some(value), version: put.answer().await?.version, is_written: true })
     }
 }
 
 impl<F> fmt::Debug for Modify<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Modify").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Modify").field("name", &self.rewrite.name).finish_non_exhaustive()
     }
 }
 

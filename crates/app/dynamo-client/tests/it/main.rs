@@ -4,6 +4,7 @@
 
 mod bad_node;
 mod changes;
+mod edits;
 mod fake_cluster;
 mod fake_node;
 mod feeds;

@@ -18,6 +18,7 @@ mod collections;
 mod commands;
 mod copies;
 mod costs;
+mod edits;
 mod environment;
 mod feeds;
 mod full_disks;
