@@ -1,0 +1,230 @@
+"""Buckets of objects, both always-writable and linearizable."""
+
+from base64 import b64decode
+from collections.abc import Callable, Iterable
+from copy import deepcopy
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, Generic, Literal, TypeVar
+
+from ._cluster import Backoff, Cluster, Kind, Query, Request
+from ._encoding import JSON, Codec, Duration, Key, from_json, milliseconds, to_json
+from ._errors import ConditionFailed, Conflict, NotFound
+from ._keyspace import Keyspace, Order, range_query
+from ._steps import Async, Steps, Stream, Sync, operation, stream
+
+T = TypeVar("T")
+Merge = Callable[[list[T]], T]
+
+BATCH_KEYS = 300  # Even the longest keys, fully escaped, then fit into a request of 2 MiB.
+
+
+@dataclass(frozen=True)
+class Version:
+    """The state of a key after a read or write."""
+
+    context: str = field(repr=False)
+    """Pass it to the next write, to replace what was seen. Empty after a renewal."""
+    etag: str | None
+    """Set if the bucket is linearizable and the key has a value."""
+
+    @property
+    def fencing_token(self) -> int:
+        """Increases with every write of the key."""
+        if self.etag is None:
+            raise ValueError("only a value in a linearizable bucket has a fencing token")
+        return int(self.etag.strip('"').partition("-")[0])
+
+
+Condition = Version | Literal["absent", "present"]
+
+
+@dataclass(frozen=True)
+class Entry(Version, Generic[T]):
+    """The result of a read. It is false if the key has no value."""
+
+    key: str
+    siblings: list[T]
+    expires_at: datetime | None
+    """When the last sibling expires."""
+    _merge: Merge[T] | None = field(repr=False, compare=False)
+
+    def __bool__(self) -> bool:
+        return bool(self.siblings)
+
+    @property
+    def value(self) -> T | None:
+        """The value, or None. Siblings are merged with the bucket's function; without one, they raise `Conflict`."""
+        return self._merged(self._merge) if self else None
+
+    def _merged(self, merge: Merge[T] | None) -> T:
+        if len(self.siblings) == 1:
+            return self.siblings[0]
+        if merge is None:
+            raise Conflict(f"{self.key!r} has {len(self.siblings)} siblings; pass a merge function")
+        return merge(self.siblings)
+
+
+class BaseBucket(Keyspace, Generic[T]):
+    def __init__(
+        self, http: Any, cluster: Cluster, name: str, quorum: Query, codec: Codec[T], merge: Merge[T] | None
+    ) -> None:
+        if name.startswith("@"):
+            raise ValueError(f"{name} holds typed values; open it with typed()")
+        super().__init__(http, cluster, name, quorum)
+        self._codec = codec
+        self._merge = merge
+        self._is_linearizable = name.startswith(":")
+
+    @operation
+    def get(self, key: Key) -> Steps[Entry[T]]:
+        """Reads a key. Even the entry of an absent key has a context for the next write."""
+        return self._get(key)
+
+    @operation
+    def get_many(self, keys: Iterable[Key]) -> Steps[list[Entry[T]]]:
+        """Returns one entry for each key, in the same order. The entries are not a snapshot."""
+        if isinstance(keys, str | bytes):
+            raise TypeError("get_many takes a list of keys")
+        wanted = [to_json(key) for key in keys]
+        entries: list[Entry[T]] = []
+        while batch := wanted[len(entries) : len(entries) + BATCH_KEYS]:
+            headers, body = {"Content-Type": JSON.content_type}, JSON.encode({"keys": batch})
+            request = Request("read", "POST", f"/v1/get/{self._segment}", self._quorum, "objects", headers, body)
+            entries += map(self._listed, (yield from self._cluster.send(request)).json["objects"])
+        return entries
+
+    @stream
+    def entries(
+        self,
+        prefix: Key = "",
+        *,
+        start: Key | None = None,
+        below: Key | None = None,
+        order: Order = "asc",
+        limit: int | None = None,
+    ) -> Stream[Entry[T]]:
+        """Like `keys`, but with the values."""
+        query = {**range_query(prefix, start, below, order), "values": "true"}
+        return self._list(query, limit, "objects", self._listed)
+
+    @operation
+    def put(
+        self,
+        key: Key,
+        value: T,
+        *,
+        context: str | None = None,
+        only_if: Condition | None = None,
+        ttl: Duration | None = None,
+    ) -> Steps[Version]:
+        """Replaces the values that `context` covers. By default, a bucket keeps all others as siblings."""
+        return self._write("PUT", key, self._codec.encode(value), context=context, only_if=only_if, ttl=ttl)
+
+    @operation
+    def delete(self, key: Key, *, context: str | None = None, only_if: Condition | None = None) -> Steps[Version]:
+        """Deletes the values that `context` covers, or else all that the node finds."""
+        return self._write("DELETE", key, context=context, only_if=only_if)
+
+    @operation
+    def renew(self, key: Key, ttl: Duration, *, only_if: Condition | None = None) -> Steps[Version]:
+        """Keeps the value for at least `ttl` from now. Raises `NotFound` if there is none."""
+        return self._write("PATCH", key, only_if=only_if, ttl=ttl)
+
+    @operation
+    def update(
+        self,
+        key: Key,
+        change: Callable[[T], T],
+        merge: Merge[T] | None = None,
+        *,
+        default: T | None = None,
+        ttl: Duration | None = None,
+    ) -> Steps[T]:
+        """Reads the key, merges its siblings, and stores and returns `change(value)`.
+
+        An absent key starts from `default`, or else raises `NotFound`. In a linearizable bucket, the write is a
+        compare-and-set, and `change` runs again only if its previous result was certainly not stored.
+        """
+        backoff = Backoff(self._cluster.retry_for)
+        while True:
+            entry = yield from self._get(key)
+            if entry:
+                value = change(entry._merged(merge or self._merge))
+            elif default is not None:
+                value = change(deepcopy(default))
+            else:
+                raise NotFound(f"{key!r} has no value; pass a default to create it")
+            if value is None:  # As in `lambda cart: cart.append(item)`, which would erase the cart.
+                raise TypeError("the change function returned None; it must return the new value")
+            context, only_if = (None, entry) if self._is_linearizable else (entry.context, None)
+            try:
+                yield from self._write("PUT", key, self._codec.encode(value), context=context, only_if=only_if, ttl=ttl)
+                return value
+            except ConditionFailed:
+                if not (yield from backoff.pause()):
+                    raise
+
+    def _get(self, key: Key) -> Steps[Entry[T]]:
+        reply = yield from self._cluster.send(Request("read", "GET", self._path(key), self._quorum, "Dynamo-Context"))
+        status, headers = reply.http.status_code, reply.http.headers
+        if status == 300:
+            return self._listed({**reply.json, "key": to_json(key)})
+        siblings = [self._codec.decode(reply.http.content)] if status == 200 else []
+        name, expiry = from_json(to_json(key)), _latest([headers.get("Dynamo-Expires-At")])
+        return Entry(headers["Dynamo-Context"], headers.get("ETag"), name, siblings, expiry, self._merge)
+
+    def _listed(self, found: dict[str, Any]) -> Entry[T]:
+        siblings = [self._codec.decode(b64decode(sibling["value"])) for sibling in found["siblings"]]
+        expiry = _latest([sibling.get("expires_at") for sibling in found["siblings"]])
+        return Entry(found["context"], found.get("etag"), from_json(found["key"]), siblings, expiry, self._merge)
+
+    def _write(
+        self,
+        method: str,
+        key: Key,
+        body: bytes | None = None,
+        *,
+        context: str | None = None,
+        only_if: Condition | None = None,
+        ttl: Duration | None = None,
+    ) -> Steps[Version]:
+        headers = _condition_headers(only_if)
+        if context is not None:
+            headers["Dynamo-Context"] = context
+        if body is not None:
+            headers["Content-Type"] = self._codec.content_type
+        # An ETag can match only once. Any other condition can become true again between two attempts.
+        has_etag = isinstance(only_if, Version) and only_if.etag is not None
+        kind: Kind = "repeatable write" if has_etag or not self._is_linearizable else "one-time write"
+        query = {**self._quorum, "expiry_ms": None if ttl is None else milliseconds(ttl)}
+        request = Request(kind, method, self._path(key), query, "Dynamo-Receipt", headers, body)
+        stored = (yield from self._cluster.send(request)).http.headers
+        return Version(stored.get("Dynamo-Context", ""), stored.get("ETag"))
+
+
+class Bucket(BaseBucket[T], Sync):
+    """A bucket of objects. `Client.bucket` opens it."""
+
+
+class AsyncBucket(BaseBucket[T], Async):
+    """A bucket of objects. `AsyncClient.bucket` opens it."""
+
+
+def _condition_headers(condition: Condition | None) -> dict[str, str]:
+    match condition:
+        case None:
+            return {}
+        case Version(etag=str(etag)):
+            return {"If-Match": etag}
+        case "absent" | Version():
+            return {"If-None-Match": "*"}
+        case "present":
+            return {"If-Match": "*"}
+    raise ValueError('only_if must be "absent", "present", or the result of a read or write')
+
+
+def _latest(expiries: list[Any]) -> datetime | None:
+    if None in expiries:
+        return None
+    return max((datetime.fromisoformat(time.replace("Z", "+00:00")) for time in expiries), default=None)

@@ -1,0 +1,156 @@
+"""A lock is an expiring key in a linearizable bucket, whose value identifies the write that created it.
+
+Each step reads the key and then writes on condition that it is unchanged. The next read therefore resolves any
+unknown outcome.
+"""
+
+import asyncio
+import logging
+import math
+import threading
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from time import monotonic
+from uuid import uuid4
+
+from ._bucket import BaseBucket
+from ._cluster import Backoff
+from ._encoding import Duration, Key, seconds
+from ._errors import ConditionFailed, DynamoError, LockLost, LockTimeout, NotApplied, OutcomeUnknown
+from ._steps import Async, Steps, Sync
+
+log = logging.getLogger("dynamo_client")
+
+
+class Lock:
+    """A lock that is renewed in the background until its `with` block ends."""
+
+    fencing_token: int
+    """Higher than that of every earlier holder. The protected resource must reject lower tokens than it has seen."""
+
+    def __init__(self, bucket: BaseBucket[bytes], key: Key, ttl: Duration, renew_every: Duration | None) -> None:
+        self._bucket = bucket
+        self._key = key
+        self._ttl = seconds(ttl)
+        self._interval = self._ttl / 3 if renew_every is None else seconds(renew_every)
+        self._value = b""
+        self._expires = -math.inf
+        self._renew_at = -math.inf
+        self._failure: DynamoError | None = None
+        if not bucket._is_linearizable:
+            raise ValueError(f"a lock needs a linearizable bucket, such as :{bucket.name}")
+        if not (self._ttl >= 1 and 0 < self._interval < self._ttl):
+            raise ValueError("a lock's ttl must be at least one second, and renew_every between 0 and ttl")
+
+    @property
+    def held(self) -> bool:
+        """False once the lock was found removed, or a whole TTL has passed without a confirmed renewal."""
+        return monotonic() < self._expires
+
+    def check(self) -> None:
+        """Raises `LockLost` unless the lock is held."""
+        if not self.held:
+            raise self._lost() from self._failure
+
+    def _lost(self) -> LockLost:
+        return LockLost(f"the lock {self._key!r} was lost, so another client may have acquired it")
+
+    def _acquire(self, wait: Duration | None) -> Steps[None]:
+        owner, backoff = uuid4().hex.encode(), Backoff(math.inf if wait is None else seconds(wait))
+        failure: DynamoError = LockTimeout(f"the lock {self._key!r} is held by another client")
+        while True:
+            try:
+                entry = yield from self._bucket._get(self._key)
+                if not entry or entry.siblings[0].startswith(owner):
+                    # Each attempt has its own value, so a delayed attempt cannot pass for a lock that was never lost.
+                    self._value, sent = owner + uuid4().hex.encode(), monotonic()
+                    stored = yield from self._bucket._write("PUT", self._key, self._value, only_if=entry, ttl=self._ttl)
+                    self.fencing_token = stored.fencing_token
+                    self._extend(sent)
+                    if self.held:
+                        return
+                    failure = self._lost()
+            except ConditionFailed:
+                pass  # Another client was faster.
+            except OutcomeUnknown as error:
+                failure = error
+            except NotApplied as error:
+                if isinstance(failure, LockTimeout):
+                    raise
+                raise failure from error  # An earlier attempt may have left the key behind.
+            if not (yield from backoff.pause()):
+                raise failure
+
+    def _extend(self, sent: float) -> None:
+        """The TTL counts from before the request, so it ends here no later than in the cluster."""
+        self._expires, self._renew_at, self._failure = sent + self._ttl, sent + self._interval, None
+
+    def _renew(self) -> Steps[None]:
+        try:
+            entry = yield from self._bucket._get(self._key)
+            if entry.value != self._value:
+                self._expires = -math.inf
+                return
+            sent = monotonic()
+            yield from self._bucket._write("PATCH", self._key, only_if=entry, ttl=self._ttl)
+            if self.held:
+                self._extend(sent)
+        except DynamoError as error:
+            self._failure, self._renew_at = error, monotonic() + self._interval / 4
+
+    def _release(self) -> Steps[bool]:
+        """Returns False if the lock turns out to be lost."""
+        self._expires = -math.inf
+        try:
+            while (entry := (yield from self._bucket._get(self._key))).value == self._value:
+                try:
+                    yield from self._bucket._write("DELETE", self._key, only_if=entry)
+                    return True
+                except ConditionFailed:
+                    continue  # One of our last renewals arrived late.
+            return False
+        except DynamoError as error:
+            # Raising `NotApplied` here would suggest that the block's work was not done.
+            log.warning("cannot release the lock %r, so it will expire instead: %s", self._key, error)
+            return True
+
+
+@contextmanager
+def hold(driver: Sync, lock: Lock, wait: Duration | None) -> Iterator[Lock]:
+    def keep() -> None:
+        while lock.held and not done.wait(lock._renew_at - monotonic()):
+            driver._run(lock._renew())
+
+    driver._run(lock._acquire(wait))
+    done = threading.Event()
+    keeper = threading.Thread(target=keep, name="dynamo-lock", daemon=True)
+    keeper.start()
+    try:
+        yield lock
+        lock.check()
+    finally:
+        done.set()
+        keeper.join()
+        was_ours = driver._run(lock._release())
+    if not was_ours:
+        raise lock._lost()
+
+
+@asynccontextmanager
+async def hold_async(driver: Async, lock: Lock, wait: Duration | None) -> AsyncIterator[Lock]:
+    async def keep() -> None:
+        while lock.held:
+            await asyncio.sleep(lock._renew_at - monotonic())
+            await driver._run(lock._renew())
+
+    await driver._run(lock._acquire(wait))
+    keeper = asyncio.create_task(keep())
+    try:
+        yield lock
+        lock.check()
+    finally:
+        keeper.cancel()
+        was_ours = await driver._run(lock._release())
+        await asyncio.wait([keeper])
+    if not was_ours:
+        raise lock._lost()

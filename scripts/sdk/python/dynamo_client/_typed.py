@@ -1,0 +1,242 @@
+"""Counters, sets, hashes and sorted sets, whose concurrent changes the cluster merges."""
+
+import math
+from collections.abc import Mapping
+from typing import Any
+
+from ._cluster import Cluster, Kind, Query, Request
+from ._encoding import JSON, Duration, Key, from_json, milliseconds, to_json
+from ._keyspace import Keyspace
+from ._steps import Async, Steps, Sync, operation
+
+READS = {"read", "describe", "length", "get", "has-members", "get-fields", "get-scores", "rank", "range"}
+
+
+class BaseTypedBucket(Keyspace):
+    def __init__(self, http: Any, cluster: Cluster, name: str, quorum: Query) -> None:
+        if not name.startswith("@"):
+            raise ValueError(f"the name of a typed bucket begins with @, such as @{name}")
+        super().__init__(http, cluster, name, quorum)
+
+    @operation
+    def run(self, key: Key, *commands: dict[str, Any]) -> Steps[list[Any]]:
+        """Runs commands of the HTTP API atomically, such as `{"op": "increment"}`, and returns their JSON results."""
+        return self._commands(key, *commands)
+
+    def _commands(self, key: Key, *commands: dict[str, Any]) -> Steps[list[Any]]:
+        # An Idempotency-Key is not enough: if the replicas that know it are unreachable, a retry counts twice.
+        kind: Kind = "read" if all(command.get("op") in READS for command in commands) else "one-time write"
+        headers, body = {"Content-Type": JSON.content_type}, JSON.encode({"commands": commands})
+        request = Request(kind, "POST", self._path(key), self._quorum, "results", headers, body)
+        return list((yield from self._cluster.send(request)).json["results"])
+
+
+class TypedValue:
+    def __init__(self, bucket: BaseTypedBucket, key: Key) -> None:
+        self._bucket = bucket
+        self._http = bucket._http
+        self._key = key
+
+    @operation
+    def expire(self, ttl: Duration) -> Steps[bool]:
+        """Sets the key's TTL, and returns whether the key exists."""
+        return self._command("expire", expiry_ms=milliseconds(ttl))
+
+    @operation
+    def clear(self) -> Steps[bool]:
+        """Deletes the whole value, and returns whether it existed."""
+        return self._command("delete")
+
+    def _command(self, op: str, **fields: object) -> Steps[Any]:
+        given = {name: value for name, value in fields.items() if value is not None}
+        return (yield from self._bucket._commands(self._key, {"op": op, **given}))[0]
+
+
+class Collection(TypedValue):
+    _type: str
+
+    @operation
+    def size(self) -> Steps[int]:
+        return self._command("length", type=self._type)
+
+    def _read(self) -> Steps[Any]:
+        # `length` makes the node reject a value of another type.
+        _, found = yield from self._bucket._commands(self._key, {"op": "length", "type": self._type}, {"op": "read"})
+        return found["value"] if found else []
+
+
+class BaseCounter(TypedValue):
+    @operation
+    def get(self) -> Steps[int]:
+        """Returns the count, which is 0 for an absent key."""
+        return int((yield from self._command("get")) or 0)
+
+    @operation
+    def increment(self, by: int = 1) -> Steps[int]:
+        """Returns the new count."""
+        return self._command("increment", by=by)
+
+
+class BaseSet(Collection):
+    _type = "set"
+
+    @operation
+    def members(self) -> Steps[set[str]]:
+        return set(map(from_json, (yield from self._read())))
+
+    @operation
+    def contains(self, member: Key) -> Steps[bool]:
+        return all((yield from self._command("has-members", members=[to_json(member)])))
+
+    @operation
+    def add(self, *members: Key) -> Steps[int]:
+        """Returns how many of the members are new."""
+        return self._command("add-members", members=[*map(to_json, members)])
+
+    @operation
+    def remove(self, *members: Key) -> Steps[int]:
+        """Returns how many of the members existed."""
+        return self._command("remove-members", members=[*map(to_json, members)])
+
+
+class BaseHash(Collection):
+    _type = "hash"
+
+    @operation
+    def fields(self) -> Steps[dict[str, str]]:
+        found = yield from self._read()
+        pairs = found.items() if isinstance(found, dict) else found
+        return {from_json(name): from_json(value) for name, value in pairs}
+
+    @operation
+    def get(self, field: Key) -> Steps[str | None]:
+        [value] = yield from self._command("get-fields", fields=[to_json(field)])
+        return None if value is None else from_json(value)
+
+    @operation
+    def set(self, fields: Mapping[str, str | bytes]) -> Steps[int]:
+        """Sets these fields, keeps the others, and returns how many are new."""
+        return self._command("set-fields", fields=[[to_json(name), to_json(value)] for name, value in fields.items()])
+
+    @operation
+    def increment(self, field: Key, by: int = 1) -> Steps[int]:
+        """Returns the field's new count."""
+        return self._command("increment-field", field=to_json(field), by=by)
+
+    @operation
+    def remove(self, *fields: Key) -> Steps[int]:
+        """Returns how many of the fields existed."""
+        return self._command("remove-fields", fields=[*map(to_json, fields)])
+
+
+class BaseSortedSet(Collection):
+    _type = "sorted-set"
+
+    @operation
+    def range(
+        self,
+        min: float = -math.inf,
+        max: float = math.inf,
+        *,
+        reverse: bool = False,
+        offset: int = 0,
+        limit: int | None = None,
+    ) -> Steps[list[tuple[str, float]]]:
+        """Returns the members with `min <= score <= max` and their scores, lowest first."""
+        pairs = yield from self._command(
+            "range", min=_score(min), max=_score(max), reverse=reverse, offset=offset, limit=limit
+        )
+        return [(from_json(member), float(score)) for member, score in pairs]
+
+    @operation
+    def score(self, member: Key) -> Steps[float | None]:
+        [score] = yield from self._command("get-scores", members=[to_json(member)])
+        return None if score is None else float(score)
+
+    @operation
+    def rank(self, member: Key, *, reverse: bool = False) -> Steps[int | None]:
+        """Returns the member's position, counted from 0."""
+        return self._command("rank", member=to_json(member), reverse=reverse)
+
+    @operation
+    def add(self, scores: Mapping[str, float]) -> Steps[int]:
+        """Sets the scores of these members, and returns how many members are new."""
+        return self._command("set-scores", members=[[to_json(name), _score(score)] for name, score in scores.items()])
+
+    @operation
+    def increment(self, member: Key, by: float = 1) -> Steps[float]:
+        """Returns the new score. Unlike a counter, a score can lose a concurrent increment during a fault."""
+        return float((yield from self._command("increment-score", member=to_json(member), by=_score(by))))
+
+    @operation
+    def remove(self, *members: Key) -> Steps[int]:
+        """Returns how many of the members existed."""
+        return self._command("remove-scores", members=[*map(to_json, members)])
+
+
+def _score(score: float) -> float | str:
+    return str(score) if math.isinf(score) else score
+
+
+class Counter(BaseCounter, Sync):
+    """A signed 64-bit counter."""
+
+
+class AsyncCounter(BaseCounter, Async):
+    """A signed 64-bit counter."""
+
+
+class Set(BaseSet, Sync):
+    """A set of strings."""
+
+
+class AsyncSet(BaseSet, Async):
+    """A set of strings."""
+
+
+class Hash(BaseHash, Sync):
+    """Named fields, each a string or a counter."""
+
+
+class AsyncHash(BaseHash, Async):
+    """Named fields, each a string or a counter."""
+
+
+class SortedSet(BaseSortedSet, Sync):
+    """Distinct members, ordered by their scores."""
+
+
+class AsyncSortedSet(BaseSortedSet, Async):
+    """Distinct members, ordered by their scores."""
+
+
+class TypedBucket(BaseTypedBucket, Sync):
+    """A bucket of typed values. An absent key behaves like an empty value of any type."""
+
+    def counter(self, key: Key) -> Counter:
+        return Counter(self, key)
+
+    def set(self, key: Key) -> Set:
+        return Set(self, key)
+
+    def hash(self, key: Key) -> Hash:
+        return Hash(self, key)
+
+    def sorted_set(self, key: Key) -> SortedSet:
+        return SortedSet(self, key)
+
+
+class AsyncTypedBucket(BaseTypedBucket, Async):
+    """A bucket of typed values. An absent key behaves like an empty value of any type."""
+
+    def counter(self, key: Key) -> AsyncCounter:
+        return AsyncCounter(self, key)
+
+    def set(self, key: Key) -> AsyncSet:
+        return AsyncSet(self, key)
+
+    def hash(self, key: Key) -> AsyncHash:
+        return AsyncHash(self, key)
+
+    def sorted_set(self, key: Key) -> AsyncSortedSet:
+        return AsyncSortedSet(self, key)

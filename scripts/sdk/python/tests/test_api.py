@@ -1,0 +1,256 @@
+"""Every feature, on healthy nodes."""
+
+import asyncio
+import math
+import ssl
+import time
+import unittest
+from contextlib import suppress
+from datetime import timedelta
+from unittest.mock import patch
+
+import dynamo_client as dynamo
+import httpx
+from dynamo_client import BYTES, JSON, TEXT, AsyncClient, Client
+from real_nodes import CA, NODES, PATIENT, TOKEN, union, until
+from typing_extensions import assert_type
+
+TLS = ssl.create_default_context(cafile=CA)
+ODD_KEYS = ["a/../b", "b", ".", "..", "%2F", "/", "a b+c?d#e&f", "ключ 💀", "\0\n", "\udcff"]
+db = Client([f"{node}/" for node in NODES], **PATIENT)
+tearDownModule = db.close
+
+
+class FaultyNetwork(httpx.HTTPTransport):
+    is_down = False
+    renewals = 0
+    lose_response_to = ""
+
+    def handle_request(self, request: httpx.Request) -> httpx.Response:
+        if self.is_down:
+            raise httpx.ConnectError("the network is down")
+        response = super().handle_request(request)
+        if request.method == self.lose_response_to and response.is_success:
+            self.lose_response_to = ""
+            response.close()
+            raise httpx.ReadError("the response is lost")
+        self.renewals += request.method == "PATCH" and response.is_success
+        return response
+
+
+class Objects(unittest.TestCase):
+    def test_odd_keys_and_binary_values_round_trip(self) -> None:
+        bucket = db.bucket("py-keys", BYTES, strict=True)
+        values = {key: bytes(range(256)) * index for index, key in enumerate(ODD_KEYS)}
+        for key, value in values.items():
+            bucket.put(key, value)
+        self.assertEqual({key: bucket.get(key).value for key in bucket.keys(order="ring")}, values)
+        self.assertEqual(assert_type(bucket.get(b"\xff").value, bytes | None), values["\udcff"])
+        self.assertEqual({entry.key: entry.value for entry in bucket.get_many(ODD_KEYS)}, values)
+
+    def test_update_merges_siblings(self) -> None:
+        carts = db.bucket("py-carts", JSON, strict=True)
+        carts.put("ada", ["tea"])
+        carts.put("ada", ["milk"])
+        self.assertRaises(dynamo.Conflict, lambda: carts.get("ada").value)
+        self.assertRaises(dynamo.Conflict, carts.update, "ada", list)
+        self.assertRaises(TypeError, carts.update, "ada", lambda cart: cart.append("jam"), union)
+        self.assertRaises(dynamo.NotFound, carts.update, "bob", list)
+        self.assertEqual(db.bucket("py-carts", JSON, merge=union, strict=True).get("ada").value, ["milk", "tea"])
+        carts.update("ada", lambda cart: [*cart, "jam"], union)
+        self.assertEqual(carts.get("ada").siblings, [["milk", "tea", "jam"]])
+
+    def test_renew_and_delete(self) -> None:
+        logins = db.bucket("py-logins", TEXT, strict=True)
+        logins.put("ada", "ü", ttl=3600)
+        before = logins.get("ada")
+        logins.renew("ada", timedelta(hours=3))
+        after = logins.get("ada")
+        assert before.expires_at and after.expires_at
+        self.assertEqual((after.value, round((after.expires_at - before.expires_at) / timedelta(hours=1))), ("ü", 2))
+        logins.delete("ada", context=after.context)
+        self.assertFalse(logins.get("ada"))
+        self.assertRaises(dynamo.NotFound, logins.renew, "ada", 1)
+
+    def test_conditions(self) -> None:
+        names = db.bucket(":py-names", TEXT)
+        absent = names.get("ada")
+        self.assertRaises(dynamo.ConditionFailed, names.put, "ada", "0", only_if="present")
+        first = names.put("ada", "1", only_if="absent")
+        self.assertGreater(names.put("ada", "2", only_if=first).fencing_token, first.fencing_token)
+        for stale in (absent, first):
+            self.assertRaises(dynamo.ConditionFailed, names.put, "ada", "3", only_if=stale)
+        names.delete("ada", only_if=names.get_many(["ada"])[0])
+        self.assertFalse(names.get("ada"))
+
+    def test_ranges_and_multi_get(self) -> None:
+        orders = db.bucket("py-orders", TEXT, strict=True)
+        for key in ("a/2", "b/1", "a/1", "a/3"):
+            orders.put(key, key.upper())
+        self.assertEqual([assert_type(key, str) for key in orders.keys(start="a/2", below="b/1")], ["a/2", "a/3"])
+        self.assertEqual([entry.value for entry in orders.entries("a/", order="desc", limit=2)], ["A/3", "A/2"])
+        self.assertEqual([entry.value for entry in orders.get_many(["b/1", "c"] * 151)], ["B/1", None] * 151)
+
+    def test_the_feed_reports_changes_and_its_own_loss(self) -> None:
+        def retain(milliseconds: int | None) -> None:
+            with httpx.Client(verify=TLS, headers={"Authorization": f"Bearer {TOKEN}"}, trust_env=False) as http:
+                url, settings = "/v1/buckets/py-feed", {"changes_ms": milliseconds}
+                until(lambda: http.put(NODES[0] + url, json=settings, timeout=60).is_success)
+                until(lambda: len({http.get(node + url, timeout=60).text for node in NODES}) == 1)
+
+        feed = db.bucket("py-feed", TEXT, strict=True)
+        retain(3_600_000)
+        cursor = feed.cursor()
+        feed.put("a", "")
+        feed.put("b", "")
+        until(lambda: {key for page in feed.changes(cursor, follow=False) for key in page.keys} == {"a", "b"})
+        until(lambda: set(next(feed.changes(cursor, prefix="b")).keys) == {"b"})
+        retain(None)
+        retain(3_600_000)
+        self.assertRaises(dynamo.ChangesLost, next, feed.changes(cursor))
+
+    def test_a_wrong_path_token_or_ca_is_an_error(self) -> None:
+        with Client(f"{NODES[0]}/v1", **PATIENT) as wrong, self.assertRaisesRegex(dynamo.NotApplied, "not-found"):
+            wrong.bucket("b", TEXT).get("k")
+        with Client(NODES, token="x", ca=CA, timeout=60) as wrong, self.assertRaises(dynamo.NotApplied) as raised:
+            wrong.bucket("b", TEXT).put("k", "v")
+        self.assertEqual(raised.exception.code, "unauthorized")
+        with Client(NODES, timeout=60, retry_for=0) as wrong, self.assertRaisesRegex(dynamo.Unavailable, "CERTIFICATE"):
+            wrong.bucket("b", TEXT).put("k", "v")
+
+    def test_bad_arguments_are_rejected(self) -> None:
+        for nodes in ([], [""], ["ftp://a"], ["a:port"], ["a?b"]):
+            self.assertRaises(ValueError, Client, nodes)
+        self.assertRaises(ValueError, Client, "a:1", ca=CA)
+        self.assertRaises(ValueError, db.bucket, "@b", TEXT)
+        self.assertRaises(ValueError, db.typed, "b")
+        self.assertRaises(ValueError, db.lock, "b", "k")
+        self.assertRaises(ValueError, db.bucket("b", TEXT).delete, "")
+        self.assertRaises(ValueError, db.bucket("b", TEXT).put, "k", "v", context="a\nb")
+        with self.assertRaises(TypeError):
+            db.bucket("b", BYTES).put("k", 5)  # type: ignore[arg-type]
+
+    def test_a_lost_response_applies_nothing_twice(self) -> None:
+        network = FaultyNetwork(TLS)
+        with Client(NODES, transport=network, **PATIENT) as lossy:
+            counter = lossy.typed("@py-lost", strict=True).counter("k")
+            network.lose_response_to = "POST"
+            self.assertRaises(dynamo.OutcomeUnknown, counter.increment)
+            self.assertEqual(counter.get(), 1)
+            for name in ("py-lost", ":py-lost"):
+                bucket = lossy.bucket(name, JSON, strict=True)
+                for expected in (1, 2):
+                    network.lose_response_to = "PUT"
+                    with suppress(dynamo.OutcomeUnknown):
+                        bucket.update("k", lambda count: count + 1, max, default=0)
+                    self.assertEqual(set(bucket.get("k").siblings), {expected})
+
+
+class TypedValues(unittest.TestCase):
+    shop = db.typed("@py-shop", strict=True)
+
+    def test_counter(self) -> None:
+        visits = self.shop.counter("visits")
+        self.assertEqual([visits.get(), visits.increment(), visits.increment(2**60)], [0, 1, 2**60 + 1])
+        self.assertRaisesRegex(dynamo.NotApplied, "command-refused", self.shop.set("visits").members)
+        self.assertEqual([visits.expire(3600), visits.clear(), visits.clear()], [True, True, False])
+        self.assertEqual(self.shop.run("visits", {"op": "increment"}, {"op": "get"}), [1, "1"])
+
+    def test_set(self) -> None:
+        tags = self.shop.set("tags")
+        self.assertEqual([tags.members(), tags.add("a", "b", b"\xff"), tags.remove("b", "c")], [set(), 3, 1])
+        self.assertEqual([tags.members(), tags.size()], [{"a", "\udcff"}, 2])
+        self.assertEqual([tags.contains("a"), tags.contains("b")], [True, False])
+
+    def test_hash(self) -> None:
+        user = self.shop.hash("user")
+        self.assertEqual([user.set({"base64": "Ada", "\udcff": ""}), user.increment("visits", 3)], [2, 3])
+        self.assertEqual(user.fields(), {"base64": "Ada", "\udcff": "", "visits": "3"})
+        self.assertEqual([user.remove("\udcff", "visits"), user.fields()], [2, {"base64": "Ada"}])
+        self.assertEqual([user.get("base64"), user.get("visits")], ["Ada", None])
+
+    def test_sorted_set(self) -> None:
+        board = self.shop.sorted_set("board")
+        self.assertEqual([board.add({"a": 1, "b": 2, "c": math.inf}), board.increment("a", 1.5)], [3, 2.5])
+        self.assertEqual(board.range(reverse=True, limit=2), [("c", math.inf), ("a", 2.5)])
+        self.assertEqual([board.range(0, 2), board.rank("a"), board.score("a")], [[("b", 2)], 1, 2.5])
+        self.assertEqual([board.remove("a"), board.rank("a"), board.score("a")], [1, None, None])
+
+
+class Locks(unittest.TestCase):
+    keys = db.bucket(":py-locks", TEXT)
+
+    def test_a_lock_excludes_renews_and_releases_despite_lost_responses(self) -> None:
+        network = FaultyNetwork(TLS)
+        network.lose_response_to = "PUT"
+        lossy = Client(NODES, transport=network, **PATIENT)
+        skipped = 0
+        clock = patch("dynamo_client._lock.monotonic", lambda: time.monotonic() + skipped)
+
+        def await_renewals() -> None:
+            """Of three renewals, the second has both started and ended during the wait."""
+            goal = network.renewals + 3
+            until(lambda: network.renewals >= goal)
+
+        with clock, lossy, lossy.lock(":py-locks", "a", ttl=600, wait=120, renew_every=0.05) as lock:
+            with self.assertRaises(dynamo.LockTimeout), db.lock(":py-locks", "a", wait=0):
+                self.fail("two holders")
+            network.lose_response_to = "PATCH"
+            await_renewals()
+            for _ in range(2):  # The holder's clock passes the first TTL.
+                skipped += 400
+                await_renewals()
+        self.assertFalse(lock.held or self.keys.get("a"))
+        with self.assertRaises(KeyError), db.lock(":py-locks", "a"):
+            raise KeyError
+        self.assertFalse(self.keys.get("a"))
+
+    def test_fencing_rejects_a_former_holder(self) -> None:
+        resource = db.bucket(":py-resource", JSON)
+
+        def write(lock: dynamo.Lock) -> bool:
+            highest: int = resource.update("k", lambda seen: max(seen, lock.fencing_token), default=0)
+            return highest == lock.fencing_token
+
+        network = FaultyNetwork(TLS)
+        isolated = Client(NODES, transport=network, **PATIENT)
+        with isolated, self.assertRaises(dynamo.LockLost), isolated.lock(":py-locks", "b", ttl=1) as former:
+            network.is_down = True
+            accepted = [write(former)]
+            with db.lock(":py-locks", "b", ttl=600) as current:
+                until(lambda: not former.held)
+                network.is_down = False
+                accepted += [write(current), write(former)]
+        self.assertEqual(accepted, [True, True, False])
+
+    def test_a_replaced_lock_is_reported_and_left_alone(self) -> None:
+        with self.assertRaises(dynamo.LockLost), db.lock(":py-locks", "c", ttl=600, renew_every=0.05) as lock:
+            self.keys.put("c", "other")
+            until(lambda: not lock.held)
+        with self.assertRaises(dynamo.LockLost), db.lock(":py-locks", "d", ttl=600):
+            self.keys.put("d", "other")
+        self.assertEqual([self.keys.get(key).value for key in "cd"], ["other", "other"])
+
+
+class Asyncio(unittest.IsolatedAsyncioTestCase):
+    async def test_concurrent_updates_iterators_and_typed_values(self) -> None:
+        async with AsyncClient(NODES, **PATIENT) as client:
+            bucket = client.bucket(":py-async", TEXT)
+            await asyncio.gather(*(bucket.update("k", lambda text: text + "x", default="") for _ in range(5)))
+            self.assertEqual(assert_type((await bucket.get("k")).value, str | None), "xxxxx")
+            typed = client.typed("@py-async", strict=True)
+            self.assertEqual(assert_type(await typed.counter("k").increment(), int), 1)
+            self.assertEqual([key async for key in typed.keys(order="ring")], ["k"])
+
+    async def test_a_lock_is_renewed_and_cancellation_releases_it(self) -> None:
+        async def work() -> None:
+            async with client.lock(":py-locks", "e", ttl=600, renew_every=0.05) as lock:
+                await asyncio.to_thread(until, lambda: Locks.keys.get("e").fencing_token > lock.fencing_token)
+                task.cancel()
+                await asyncio.Future()
+
+        async with AsyncClient(NODES, **PATIENT) as client:
+            task = asyncio.create_task(work())
+            with self.assertRaises(asyncio.CancelledError):
+                await task
+        self.assertFalse(Locks.keys.get("e"))

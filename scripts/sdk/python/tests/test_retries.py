@@ -1,0 +1,110 @@
+"""Responses that real nodes cannot be made to give on demand."""
+
+import json
+import threading
+import unittest
+from collections.abc import Callable
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+import httpx
+from dynamo_client import TEXT, Client, DynamoError, OutcomeUnknown, Unavailable
+
+CALLS: dict[str, Callable[[Client], object]] = {
+    "get": lambda db: db.bucket("b", TEXT).get("k"),
+    "put": lambda db: db.bucket("b", TEXT).put("k", "v"),
+    "count": lambda db: db.typed("@b").counter("k").get(),
+    "increment": lambda db: db.typed("@b").counter("k").increment(),
+    "overwrite": lambda db: db.bucket(":b", TEXT).put("k", "v"),
+    "create": lambda db: db.bucket(":b", TEXT).put("k", "v", only_if="absent"),
+    "update": lambda db: db.bucket(":b", TEXT).update("k", str.upper),
+}
+
+
+def response_for(step: str) -> bytes:
+    if step in ("drop", "truncate"):
+        return b"" if step == "drop" else response_for("ok")[:-1]
+    status, _, code = {"ok": "200", "busy": "503 overloaded"}.get(step, step).partition(" ")
+    headers, body = "Location: /", "<html>"
+    if step == "ok":
+        headers, body = 'Dynamo-Context: c\r\nDynamo-Receipt: r\r\nETag: "1-a"', '{"results": [1]}'
+    elif code:
+        body = json.dumps({"type": f"urn:dynamo:problem:{code}", "retry_after_ms": 10**6 if step == "busy" else 0})
+    return f"HTTP/1.0 {status} X\r\n{headers}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
+
+
+class Retries(unittest.TestCase):
+    def test_the_shared_cases(self) -> None:
+        script: list[str] = []
+        seen: list[tuple[int, str]] = []
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                step = "ok"
+                if self.path != "/healthz":
+                    seen.append((int(self.headers.get("Dynamo-Attempt", 0)), self.headers["Idempotency-Key"]))
+                    step = script.pop(0) if script else "ok"
+                self.wfile.write(response_for(step))
+
+            do_PUT = do_POST = do_GET
+
+        server = HTTPServer(("127.0.0.1", 0), Handler)
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        db = Client(f"127.0.0.1:{server.server_port}", timeout=60, retry_for=60)
+        for cleanup in (server.server_close, server.shutdown, db.close):
+            self.addCleanup(cleanup)
+        for case in json.loads((Path(__file__).parents[2] / "retries.json").read_text()):
+            with self.subTest(case):
+                script[:], seen[:], outcome = case["responses"], [], "ok"
+                try:
+                    CALLS[case["call"]](db)
+                except DynamoError as error:
+                    outcome = type(error).__name__
+                self.assertEqual((outcome, [attempt for attempt, _ in seen]), (case["outcome"], case["attempts"]))
+                self.assertEqual(len({key for attempt, key in seen if attempt}), case["attempts"].count(1))
+
+    def test_requests_rotate_and_a_silent_node_gets_no_second_write(self) -> None:
+        writes: list[str] = []
+        silent: set[str] = set()
+
+        def respond(request: httpx.Request) -> httpx.Response:
+            if request.method == "POST":
+                writes.append(request.url.host)
+            if request.url.host in silent:
+                raise httpx.ReadTimeout("paused")
+            return httpx.Response(200, json={"results": [1]})
+
+        with Client(["a", "b"], retry_for=0, transport=httpx.MockTransport(respond)) as db:
+            counter = db.typed("@b").counter("k")
+            counter.increment()
+            counter.increment()
+            silent.update("ab")
+            for error in (OutcomeUnknown, OutcomeUnknown, Unavailable, Unavailable):
+                self.assertRaises(error, counter.increment)
+            self.assertIn("".join(writes), ("abab", "baba"))
+            silent.clear()
+            self.assertEqual(counter.increment(), 1)
+
+    def test_short_and_incomplete_pages_are_not_the_end(self) -> None:
+        pages: list[Any] = [
+            {"keys": [], "more": True, "next": "%FF%2F"},
+            {"keys": ["z"], "more": False},
+            *({"objects": [{"key": key, "context": "c", "siblings": []}], "more": key == "x"} for key in "xy"),
+            {"keys": [], "cursor": "c", "more": False, "missing": 2},
+            {"keys": ["k"], "cursor": "d", "more": False, "missing": 1},
+        ]
+        requests: list[httpx.Request] = []
+
+        def respond(request: httpx.Request) -> httpx.Response:
+            requests.append(request)
+            return httpx.Response(200, json=pages.pop(0))
+
+        with Client(["a", "b"], transport=httpx.MockTransport(respond)) as db:
+            bucket = db.bucket("b", TEXT)
+            self.assertEqual(list(bucket.keys()), ["z"])
+            self.assertIn(b"after=%FF%2F", requests[-1].url.query)
+            self.assertEqual([entry.key for entry in bucket.get_many(["x", "y"])], ["x", "y"])
+            self.assertEqual(json.loads(requests[-1].content), {"keys": ["y"]})
+            self.assertEqual([page.keys for page in bucket.changes("c", follow=False)], [["k"]])

@@ -1,0 +1,43 @@
+import { Bucket, type BucketOptions } from "./bucket.js";
+import { type ClientOptions, Cluster } from "./cluster.js";
+import { type Codec, type Key, text } from "./encoding.js";
+import type { Quorum } from "./keyspace.js";
+import { Lease, type Lock, type LockOptions } from "./lock.js";
+import { TypedBucket } from "./typed.js";
+
+/** Keep one client for the life of the process, because it remembers which nodes have failed. */
+export class Client {
+  readonly #cluster: Cluster;
+
+  /** @param nodes Addresses such as `10.0.0.1:8100` or `https://db.example:8100`. */
+  constructor(nodes: string | readonly string[], options: ClientOptions = {}) {
+    this.#cluster = new Cluster([nodes].flat(), options);
+  }
+
+  /** Opens a bucket of `bytes`, `text` or `json()`. A name with a leading `:` is linearizable. */
+  bucket<T>(name: string, codec: Codec<T>, options: BucketOptions<T> = {}): Bucket<T> {
+    return new Bucket(this.#cluster, name, codec, options);
+  }
+
+  /** Opens a bucket of counters, sets, hashes and sorted sets. Its name begins with `@`. */
+  typed(name: string, quorum: Quorum = {}): TypedBucket {
+    if (!name.startsWith("@")) {
+      throw new TypeError(`the name of a typed bucket begins with @, such as @${name}`);
+    }
+    return new TypedBucket(this.#cluster, name, quorum);
+  }
+
+  /**
+   * Holds and renews a lock while `work` runs, and returns the result of `work`.
+   *
+   * Throws `LockTimeoutError` after `waitMs`, or `LockLostError` if `work` outlasted the lock.
+   */
+  async lock<T>(
+    bucket: string,
+    key: Key,
+    work: (lock: Lock) => T | Promise<T>,
+    options: LockOptions = {},
+  ): Promise<T> {
+    return new Lease(this.bucket(bucket, text), key, options).hold(work);
+  }
+}

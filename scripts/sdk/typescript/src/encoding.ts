@@ -1,0 +1,101 @@
+// How values and keys are written in requests.
+
+import { Buffer, isUtf8 } from "node:buffer";
+
+export type Key = string | Uint8Array;
+export type JsonString = string | { base64: string };
+
+/** Converts between an application's values and stored bytes. */
+export interface Codec<T> {
+  contentType: string;
+  encode(value: T): Uint8Array;
+  decode(stored: Uint8Array): T;
+}
+
+const LONE_SURROGATE = /\p{Surrogate}/u;
+const ESCAPED_BYTE = /([\udc80-\udcff])/u;
+const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+export const bytes: Codec<Uint8Array> = {
+  contentType: "application/octet-stream",
+  encode(value) {
+    if (!(value instanceof Uint8Array)) throw new TypeError("expected a Uint8Array");
+    return new Uint8Array(value); // A retry must send the same bytes, even if the caller reuses them.
+  },
+  decode: (stored) => new Uint8Array(stored),
+};
+
+export const text: Codec<string> = {
+  contentType: "text/plain; charset=utf-8",
+  encode(value) {
+    if (typeof value !== "string" || LONE_SURROGATE.test(value)) {
+      throw new TypeError("expected a well-formed string");
+    }
+    return Buffer.from(value);
+  },
+  decode: (stored) => decoder.decode(stored),
+};
+
+/** Stored values are assumed to be of type `T`. To validate them, write your own codec. */
+export function json<T = unknown>(): Codec<T> {
+  return {
+    contentType: "application/json",
+    encode(value) {
+      if (value === undefined) throw new TypeError("undefined cannot be stored as JSON");
+      return text.encode(JSON.stringify(value, rejectLossy));
+    },
+    decode: (stored) => JSON.parse(text.decode(stored)),
+  };
+}
+
+/** `JSON.stringify` would silently turn these into `{}` or `null`. */
+function rejectLossy(_: string, value: unknown): unknown {
+  const isLossy =
+    typeof value === "number"
+      ? !Number.isFinite(value)
+      : value instanceof Set || value instanceof Map;
+  if (isLossy) throw new TypeError(`${value} cannot be stored as JSON`);
+  return value;
+}
+
+function toBytes(key: Key): Buffer {
+  if (key instanceof Uint8Array) return Buffer.from(key);
+  if (typeof key !== "string") throw new TypeError("expected a string or a Uint8Array");
+  const encode = (part: string) =>
+    ESCAPED_BYTE.test(part) ? Uint8Array.of(part.charCodeAt(0) - 0xdc00) : text.encode(part);
+  return Buffer.concat(key.split(ESCAPED_BYTE).map(encode));
+}
+
+export function percentEncode(key: Key): string {
+  const encode = (byte: string) => `%${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
+  return toBytes(key)
+    .toString("latin1")
+    .replace(/[^\w.~-]/g, encode);
+}
+
+export function percentDecode(encoded: string): Uint8Array {
+  const decode = (_: string, hex: string) => String.fromCharCode(Number.parseInt(hex, 16));
+  return Buffer.from(encoded.replace(/%(..)/g, decode), "latin1");
+}
+
+export function toSegment(name: Key): string {
+  const segment = percentEncode(name);
+  if (["", ".", ".."].includes(segment)) {
+    throw new TypeError(
+      `"${segment}" cannot be a key or bucket name, because a URL cannot contain it`,
+    );
+  }
+  return segment;
+}
+
+export function toJson(key: Key): JsonString {
+  const raw = toBytes(key);
+  return isUtf8(raw) ? raw.toString() : { base64: raw.toString("base64") };
+}
+
+/** In a string that is not UTF-8, bytes above 127 become U+DC80 to U+DCFF, so it can be sent back. */
+export function fromJson(found: JsonString): string {
+  if (typeof found === "string") return found;
+  const escaped = (byte: string) => String.fromCharCode(0xdc00 + byte.charCodeAt(0));
+  return atob(found.base64).replace(/[\x80-\xff]/g, escaped);
+}

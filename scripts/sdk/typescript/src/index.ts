@@ -1,0 +1,24 @@
+export type {
+  Bucket,
+  BucketOptions,
+  Condition,
+  Entry,
+  Merge,
+  Version,
+  WriteOptions,
+} from "./bucket.js";
+export { Client } from "./client.js";
+export type { ClientOptions } from "./cluster.js";
+export { bytes, type Codec, json, type Key, text } from "./encoding.js";
+export * from "./errors.js";
+export type { Changes, ChangesOptions, Quorum, Range } from "./keyspace.js";
+export type { Lock, LockOptions } from "./lock.js";
+export type {
+  Command,
+  Counter,
+  Hash,
+  ScoreRange,
+  SortedSet,
+  StringSet,
+  TypedBucket,
+} from "./typed.js";

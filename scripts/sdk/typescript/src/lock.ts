@@ -1,0 +1,163 @@
+// A lock is an expiring key in a linearizable bucket, whose value identifies the write that created
+// it. Each step reads the key and then writes on condition that it is unchanged. The next read
+// therefore resolves any unknown outcome.
+
+import { randomUUID } from "node:crypto";
+import type { Bucket } from "./bucket.js";
+import { Backoff } from "./cluster.js";
+import type { Key } from "./encoding.js";
+import {
+  ConditionFailedError,
+  LockLostError,
+  LockTimeoutError,
+  OutcomeUnknownError,
+} from "./errors.js";
+
+export interface LockOptions {
+  /** How long the lock outlives its last renewal. The default is 30,000. */
+  ttlMs?: number;
+  /** How long to wait for another holder. By default, there is no limit. */
+  waitMs?: number;
+  /** The default is a third of `ttlMs`. */
+  renewEveryMs?: number;
+}
+
+export interface Lock {
+  /** Higher than that of every earlier holder. The protected resource must reject lower ones. */
+  readonly fencingToken: bigint;
+  /** Aborts once the lock was found removed, or a whole TTL has passed without a renewal. */
+  readonly signal: AbortSignal;
+}
+
+/** A longer timer would fire immediately. */
+const TTL_MS_MAX = 2 ** 31 - 1;
+
+export class Lease {
+  readonly #ended = new AbortController();
+  readonly #ttlMs: number;
+  readonly #intervalMs: number;
+  readonly #waitMs: number;
+  #value = "";
+  #expires = 0;
+  #failure: unknown;
+  #expiryTimer: NodeJS.Timeout | undefined;
+  #renewalTimer: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly bucket: Bucket<string>,
+    private readonly key: Key,
+    { ttlMs = 30_000, renewEveryMs = ttlMs / 3, waitMs = Infinity }: LockOptions,
+  ) {
+    if (!bucket.isLinearizable) {
+      throw new TypeError(`a lock needs a linearizable bucket, such as :${bucket.name}`);
+    }
+    if (!(ttlMs >= 1000 && ttlMs <= TTL_MS_MAX && renewEveryMs > 0 && renewEveryMs < ttlMs)) {
+      throw new RangeError("ttlMs must be one second to 24 days, and renewEveryMs 1 to ttlMs");
+    }
+    this.#ttlMs = ttlMs;
+    this.#intervalMs = renewEveryMs;
+    this.#waitMs = waitMs;
+  }
+
+  async hold<T>(work: (lock: Lock) => T | Promise<T>): Promise<T> {
+    const fencingToken = await this.#acquire();
+    let result: T;
+    let wasOurs: boolean;
+    try {
+      result = await work({ fencingToken, signal: this.#ended.signal });
+      if (!this.#isHeld) throw this.#lost();
+    } finally {
+      wasOurs = await this.#release();
+    }
+    if (!wasOurs) throw this.#lost();
+    return result;
+  }
+
+  /** Also reads the clock, because timers do not fire while the event loop is blocked. */
+  get #isHeld(): boolean {
+    return !this.#ended.signal.aborted && performance.now() < this.#expires;
+  }
+
+  #lost(): LockLostError {
+    const message = `the lock ${this.key} was lost, so another client may have acquired it`;
+    return new LockLostError(message, { cause: this.#failure });
+  }
+
+  async #acquire(): Promise<bigint> {
+    const owner = randomUUID();
+    const backoff = new Backoff(this.#waitMs);
+    let failure: Error = new LockTimeoutError(`the lock ${this.key} is held by another client`);
+    do {
+      try {
+        const entry = await this.bucket.get(this.key);
+        if (entry.value !== undefined && !entry.value.startsWith(owner)) continue;
+        // With a new value for each attempt, a delayed one cannot pass for a lock that is still held.
+        this.#value = `${owner}/${randomUUID()}`;
+        const sent = performance.now();
+        const options = { onlyIf: entry, ttlMs: this.#ttlMs };
+        const { fencingToken } = await this.bucket.put(this.key, this.#value, options);
+        if (performance.now() < sent + this.#ttlMs) {
+          this.#extend(sent);
+          return fencingToken;
+        }
+        failure = this.#lost();
+      } catch (error) {
+        if (error instanceof OutcomeUnknownError) failure = error;
+        else if (!(error instanceof ConditionFailedError)) {
+          // An earlier attempt may have left the key behind.
+          throw failure instanceof LockTimeoutError ? error : failure;
+        }
+      }
+    } while (await backoff.pause());
+    throw failure;
+  }
+
+  /** The TTL counts from before the request, so it ends here no later than in the cluster. */
+  #extend(sent: number): void {
+    this.#expires = sent + this.#ttlMs;
+    this.#failure = undefined;
+    clearTimeout(this.#expiryTimer);
+    this.#expiryTimer = at(this.#expires, () => this.#end(this.#lost()));
+    this.#renewalTimer = at(sent + this.#intervalMs, () => this.#renew());
+  }
+
+  async #renew(): Promise<void> {
+    try {
+      const entry = await this.bucket.get(this.key);
+      if (!this.#isHeld || entry.value !== this.#value) return this.#end(this.#lost());
+      const sent = performance.now();
+      await this.bucket.renew(this.key, this.#ttlMs, { onlyIf: entry });
+      if (this.#isHeld) this.#extend(sent);
+    } catch (error) {
+      this.#failure = error;
+      if (this.#isHeld) this.#renewalTimer = setTimeout(() => this.#renew(), this.#intervalMs / 4);
+    }
+  }
+
+  #end(reason?: Error): void {
+    clearTimeout(this.#expiryTimer);
+    clearTimeout(this.#renewalTimer);
+    this.#ended.abort(reason);
+  }
+
+  /** Returns false if the lock turns out to be lost. */
+  async #release(): Promise<boolean> {
+    this.#end();
+    for (;;) {
+      try {
+        const entry = await this.bucket.get(this.key);
+        if (entry.value !== this.#value) return false;
+        await this.bucket.delete(this.key, { onlyIf: entry });
+      } catch (error) {
+        if (error instanceof ConditionFailedError) continue; // One of our renewals arrived late.
+        // Throwing `NotAppliedError` here would suggest that the work was not done.
+        process.emitWarning(`cannot release the lock ${this.key}, so it will expire: ${error}`);
+      }
+      return true;
+    }
+  }
+}
+
+function at(time: number, action: () => void): NodeJS.Timeout {
+  return setTimeout(action, Math.max(0, time - performance.now()));
+}

@@ -1,0 +1,269 @@
+// Every feature, on healthy nodes.
+
+import { deepEqual, equal, fail, ok, rejects, throws } from "node:assert/strict";
+import { test } from "node:test";
+import * as dynamo from "dynamo-client";
+import { bytes, Client, json, text } from "dynamo-client";
+import { all, nodes, patient, run, strict, token, union, until } from "./real-nodes.js";
+
+const HOUR = 3_600_000;
+const db = new Client(
+  nodes.map((node) => `${node}/`),
+  patient,
+);
+const shop = db.typed("@ts-shop", strict);
+const locks = db.bucket(":ts-locks", text);
+const values = <T>(entries: dynamo.Entry<T>[]) => entries.map((entry) => entry.value);
+
+class FaultyNetwork {
+  isDown = false;
+  renewals = 0;
+  loseResponseTo = "";
+  readonly db = new Client(nodes, { ...patient, fetch: (url, init) => this.#fetch(url, init) });
+
+  async #fetch(url: string, init: RequestInit): Promise<Response> {
+    if (this.isDown) throw new Error("the network is down");
+    const response = await fetch(url, init);
+    if (init.method === "PATCH" && response.ok) this.renewals++;
+    if (init.method !== this.loseResponseTo || !response.ok) return response;
+    this.loseResponseTo = "";
+    throw new Error("the response is lost");
+  }
+}
+
+test("odd keys and binary values round-trip", async () => {
+  const bucket = db.bucket("ts-keys", bytes, strict);
+  const keys = ["a/../b", "b", "%2e", "%2F", "/", "a b+c?d#e&f", "ключ 💀", "\0\n", "\udcff"];
+  const stored = keys.map((_, index) => new Uint8Array(256 * index).map((_, at) => at));
+  await Promise.all(keys.map((key, index) => bucket.put(key, stored[index] ?? fail())));
+  deepEqual(values(await Promise.all(keys.map((key) => bucket.get(key)))), stored);
+  deepEqual(new Set(await all(bucket.keys({ order: "ring", prefix: "" }))), new Set(keys));
+  deepEqual((await bucket.get(Uint8Array.of(255))).value, stored.at(-1));
+  for (const key of ["", ".", ".."]) await rejects(bucket.delete(key), /cannot be a key/);
+  deepEqual(values(await bucket.getMany(keys)), stored);
+});
+
+test("update merges siblings", async () => {
+  const carts = db.bucket("ts-carts", json<string[]>(), strict);
+  const addJam = (cart: string[] = []) => [...cart, "jam"];
+  await carts.put("ada", ["tea"]);
+  await carts.put("ada", ["milk"]);
+  await rejects(async () => (await carts.get("ada")).value, dynamo.ConflictError);
+  await rejects(carts.update("ada", addJam), dynamo.ConflictError);
+  const merging = db.bucket("ts-carts", json<string[]>(), { ...strict, merge: union });
+  deepEqual((await merging.get("ada")).value, ["milk", "tea"]);
+  await carts.update("ada", addJam, union);
+  deepEqual((await carts.get("ada")).siblings, [["milk", "tea", "jam"]]);
+});
+
+test("renew and delete", async () => {
+  const logins = db.bucket("ts-logins", text, strict);
+  await logins.put("ada", "\ufeffü", { ttlMs: HOUR });
+  const before = await logins.get("ada");
+  await logins.renew("ada", 3 * HOUR);
+  const { value, expiresAt, context } = await logins.get("ada");
+  equal(value, "\ufeffü");
+  equal(Math.round((Number(expiresAt) - Number(before.expiresAt)) / HOUR), 2);
+  await logins.delete("ada", { context });
+  equal((await logins.get("ada")).value, undefined);
+  await rejects(logins.renew("ada", 1000), dynamo.NotFoundError);
+});
+
+test("conditions and concurrent updates", async () => {
+  const names = db.bucket(":ts-names", text);
+  const absent = await names.get("ada");
+  await rejects(names.put("ada", "0", { onlyIf: "present" }), dynamo.ConditionFailedError);
+  const first = await names.put("ada", "1", { onlyIf: "absent" });
+  ok((await names.put("ada", "2", { onlyIf: first })).fencingToken > first.fencingToken);
+  for (const onlyIf of [absent, first]) {
+    await rejects(names.put("ada", "3", { onlyIf }), dynamo.ConditionFailedError);
+  }
+  await names.delete("ada", { onlyIf: (await names.getMany(["ada"]))[0] ?? fail() });
+  await Promise.all([..."xxxxx"].map((x) => names.update("ada", async (old = "") => old + x)));
+  equal((await names.get("ada")).value, "xxxxx");
+});
+
+test("ranges and multi-get", async () => {
+  const orders = db.bucket("ts-orders", text, strict);
+  for (const key of ["a/2", "b/1", "a/1", "a/3"]) await orders.put(key, key.toUpperCase());
+  deepEqual(await all(orders.keys({ from: "a/2", below: "b/1" })), ["a/2", "a/3"]);
+  const latest = await all(orders.entries({ prefix: "a/", order: "desc", limit: 2 }));
+  deepEqual(values(latest), ["A/3", "A/2"]);
+  const many = await orders.getMany(Array(151).fill(["b/1", "c"]).flat());
+  deepEqual(values(many), Array(151).fill(["B/1", undefined]).flat());
+});
+
+test("the feed reports changes and its own loss", async () => {
+  const headers = { Authorization: `Bearer ${token}` };
+  const settings = (node: string, init = {}) =>
+    fetch(`${node}/v1/buckets/ts-feed`, { ...init, headers });
+  async function retain(changes_ms: number | null) {
+    const put = { method: "PUT", body: JSON.stringify({ changes_ms }) };
+    await until(async () => (await settings(nodes[0], put)).ok);
+    const read = async (node: string) => (await settings(node)).text();
+    await until(async () => new Set(await Promise.all(nodes.map(read))).size === 1);
+  }
+  const feed = db.bucket("ts-feed", text, strict);
+  await retain(HOUR);
+  const cursor = await feed.cursor();
+  await feed.put("a", "");
+  await feed.put("b", "");
+  await until(async () => {
+    const pages = await all(feed.changes(cursor, { follow: false }));
+    return union(pages.map((page) => page.keys)).join() === "a,b";
+  });
+  await until(
+    async () => (await feed.changes(cursor, { prefix: "b" }).next()).value?.keys[0] === "b",
+  );
+  const signal = AbortSignal.timeout(50);
+  await rejects(all(feed.changes(cursor, { signal })), (error) => error === signal.reason);
+  await retain(null);
+  await retain(HOUR);
+  await rejects(feed.changes(cursor).next(), dynamo.ChangesLostError);
+});
+
+test("a wrong path, token or CA is an error", async () => {
+  const wrongPath = new Client(`${nodes[0]}/v1`, patient).bucket("b", text);
+  await rejects(wrongPath.get("k"), { name: "NotAppliedError", code: "not-found" });
+  const wrongToken = new Client(nodes, { ...patient, token: "x" }).bucket("b", text);
+  await rejects(wrongToken.put("k", "v"), { name: "NotAppliedError", code: "unauthorized" });
+  const program = `import("dynamo-client").then(({ Client, text }) =>
+    new Client("${nodes[0]}", { timeoutMs: 60000, retryForMs: 0 }).bucket("b", text).put("k", "v"))`;
+  await rejects(
+    run(process.execPath, ["-e", program], { env: {} }),
+    /UnavailableError: .*certificate/,
+  );
+});
+
+test("bad arguments are rejected", async () => {
+  for (const bad of [[], "", "ftp://a", "a:port", "a?b"]) throws(() => new Client(bad), TypeError);
+  throws(() => db.bucket("@b", text), TypeError);
+  throws(() => db.typed("b"), TypeError);
+  await rejects(
+    db.lock("b", "k", () => fail()),
+    TypeError,
+  );
+  await rejects(db.bucket("b", text).put("\ud800", "v"), TypeError);
+  await rejects(db.bucket("b", text).put("k", "v", { context: "a\nb" }), TypeError);
+  for (const lossy of [undefined, NaN, [new Set([1])]]) {
+    await rejects(db.bucket("b", json()).put("k", lossy), TypeError);
+  }
+  // @ts-expect-error: the codec decides the type of the values.
+  await rejects(db.bucket("b", bytes).put("k", 5), TypeError);
+});
+
+test("a lost response applies nothing twice", async () => {
+  const network = new FaultyNetwork();
+  const counter = network.db.typed("@ts-lost", strict).counter("k");
+  network.loseResponseTo = "POST";
+  await rejects(counter.increment(), dynamo.OutcomeUnknownError);
+  equal(await counter.get(), 1);
+  for (const name of ["ts-lost", ":ts-lost"]) {
+    const merge = (counts: number[]) => Math.max(...counts);
+    const bucket = network.db.bucket(name, json<number>(), { ...strict, merge });
+    for (const expected of [1, 2]) {
+      network.loseResponseTo = "PUT";
+      await bucket
+        .update("k", (count = 0) => count + 1)
+        .catch((error) => ok(error instanceof dynamo.OutcomeUnknownError, error));
+      deepEqual(new Set((await bucket.get("k")).siblings), new Set([expected]));
+    }
+  }
+});
+
+test("counter", async () => {
+  const visits = shop.counter("visits");
+  deepEqual([await visits.get(), await visits.increment(), await visits.increment(-3)], [0, 1, -2]);
+  await rejects(visits.increment(2 ** 60), /succeeded, but the count is not a safe integer/);
+  await rejects(shop.set("visits").members(), { code: "command-refused" });
+  ok(await visits.expire(HOUR));
+  deepEqual([await visits.clear(), await visits.clear()], [true, false]);
+  deepEqual(await shop.run("visits", { op: "increment" }, { op: "get" }), [1, "1"]);
+});
+
+test("set", async () => {
+  const tags = shop.set("tags");
+  deepEqual(await tags.members(), new Set());
+  deepEqual([await tags.add("a", "b", Uint8Array.of(255)), await tags.remove("b", "c")], [3, 1]);
+  deepEqual(await tags.members(), new Set(["a", "\udcff"]));
+  deepEqual([await tags.size(), await tags.has("a"), await tags.has("b")], [2, true, false]);
+});
+
+test("hash", async () => {
+  const user = shop.hash("user");
+  equal(await user.set({ base64: "Ada", "\udcff": "" }), 2);
+  equal(await user.increment("visits", 3), 3);
+  deepEqual(Object.fromEntries(await user.fields()), { base64: "Ada", "\udcff": "", visits: "3" });
+  equal(await user.remove("\udcff", "visits"), 2);
+  deepEqual(await user.fields(), new Map([["base64", "Ada"]]));
+  deepEqual([await user.get("base64"), await user.get("visits")], ["Ada", undefined]);
+});
+
+test("sorted set", async () => {
+  const board = shop.sortedSet("board");
+  equal(await board.add({ a: 1, b: 2, c: Infinity }), 3);
+  equal(await board.increment("a", 1.5), 2.5);
+  deepEqual((await board.range({ reverse: true, limit: 2 })).flat(), ["c", Infinity, "a", 2.5]);
+  deepEqual(await board.range({ min: 0, max: 2 }), [["b", 2]]);
+  deepEqual([await board.rank("a"), await board.score("a"), await board.remove("a")], [1, 2.5, 1]);
+  deepEqual([await board.rank("a"), await board.score("a")], [undefined, undefined]);
+});
+
+test("a lock excludes, renews and releases despite lost responses", async (t) => {
+  const network = new FaultyNetwork();
+  const now = performance.now.bind(performance);
+  let skipped = 0;
+  t.mock.method(performance, "now", () => now() + skipped);
+  const broken = () => Promise.reject(new Error("the work failed"));
+  async function work() {
+    await rejects(db.lock(":ts-locks", "a", broken, { waitMs: 0 }), dynamo.LockTimeoutError);
+    network.loseResponseTo = "PATCH";
+    for (skipped of [0, 0.7 * HOUR, 1.4 * HOUR]) {
+      // Of three renewals, the second has both started and ended during the wait.
+      const goal = network.renewals + 3;
+      await until(() => network.renewals >= goal);
+    }
+    return "result";
+  }
+  network.loseResponseTo = "PUT";
+  const options = { ttlMs: HOUR, waitMs: 120_000, renewEveryMs: 50 };
+  equal(await network.db.lock(":ts-locks", "a", work, options), "result");
+  await rejects(db.lock(":ts-locks", "a", broken, { waitMs: 0 }), /the work failed/);
+  equal((await locks.get("a")).value, undefined);
+});
+
+test("fencing rejects a former holder", async () => {
+  const network = new FaultyNetwork();
+  const resource = db.bucket(":ts-resource", json<number>());
+  const accepted: boolean[] = [];
+  async function write(lock: dynamo.Lock) {
+    const own = Number(lock.fencingToken);
+    accepted.push(own === (await resource.update("k", (seen = 0) => Math.max(seen, own))));
+  }
+  async function work(former: dynamo.Lock) {
+    network.isDown = true;
+    await write(former);
+    await db.lock(":ts-locks", "b", async (current) => {
+      await until(() => former.signal.reason instanceof dynamo.LockLostError);
+      network.isDown = false;
+      await write(current);
+      await write(former);
+    });
+  }
+  await rejects(network.db.lock(":ts-locks", "b", work, { ttlMs: 1000 }), dynamo.LockLostError);
+  deepEqual(accepted, [true, true, false]);
+});
+
+test("a replaced lock is reported and left alone", async () => {
+  async function work({ signal }: dynamo.Lock) {
+    await locks.put("c", "other");
+    await until(() => signal.aborted);
+  }
+  const options = { ttlMs: HOUR, renewEveryMs: 50 };
+  await rejects(db.lock(":ts-locks", "c", work, options), dynamo.LockLostError);
+  await rejects(
+    db.lock(":ts-locks", "d", () => locks.put("d", "other")),
+    dynamo.LockLostError,
+  );
+  deepEqual(values([await locks.get("c"), await locks.get("d")]), ["other", "other"]);
+});

@@ -1,0 +1,106 @@
+// Responses that real nodes cannot be made to give on demand.
+
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { test } from "node:test";
+import { Client, OutcomeUnknownError, text, UnavailableError } from "dynamo-client";
+import { all } from "./real-nodes.js";
+
+const calls = {
+  get: (db: Client) => db.bucket("b", text).get("k"),
+  put: (db: Client) => db.bucket("b", text).put("k", "v"),
+  count: (db: Client) => db.typed("@b").counter("k").get(),
+  increment: (db: Client) => db.typed("@b").counter("k").increment(),
+  overwrite: (db: Client) => db.bucket(":b", text).put("k", "v"),
+  create: (db: Client) => db.bucket(":b", text).put("k", "v", { onlyIf: "absent" }),
+  update: (db: Client) => db.bucket(":b", text).update("k", () => "v"),
+};
+
+type Case = { call: keyof typeof calls; responses: string[]; attempts: number[]; outcome: string };
+
+function responseFor(step: string): string {
+  if (step === "drop") return "";
+  if (step === "truncate") return responseFor("ok").slice(0, -1);
+  const [status, code] = ({ ok: "200", busy: "503 overloaded" }[step] ?? step).split(" ");
+  let [headers, body] = ["Location: /", "<html>"];
+  if (step === "ok") {
+    [headers, body] = ['Dynamo-Context: c\r\nDynamo-Receipt: r\r\nETag: "1-a"', '{"results": [1]}'];
+  } else if (code) {
+    const type = `urn:dynamo:problem:${code}`;
+    body = JSON.stringify({ type, retry_after_ms: step === "busy" ? 1e6 : 0 });
+  }
+  return `HTTP/1.0 ${status} X\r\n${headers}\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+}
+
+test("the shared cases", async (t) => {
+  let script: string[] = [];
+  let attempts: number[] = [];
+  let keys = new Set();
+  const server = createServer((request) => {
+    let step = "ok";
+    if (request.url !== "/healthz") {
+      attempts.push(Number(request.headers["dynamo-attempt"] ?? 0));
+      if (attempts.at(-1)) keys.add(request.headers["idempotency-key"]);
+      step = script.shift() ?? "ok";
+    }
+    request.resume().on("end", () => request.socket.end(responseFor(step)));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const { port } = server.address() as AddressInfo;
+  const db = new Client(`127.0.0.1:${port}`, { timeoutMs: 60_000, retryForMs: 60_000 });
+  for (const expected of JSON.parse(readFileSync("retries.json", "utf8")) as Case[]) {
+    [script, attempts, keys] = [[...expected.responses], [], new Set()];
+    const outcome = await calls[expected.call](db).then(
+      () => "ok",
+      (error) => error.name.replace("Error", ""),
+    );
+    deepEqual({ ...expected, attempts, outcome }, expected);
+    equal(keys.size, attempts.filter((attempt) => attempt === 1).length);
+  }
+});
+
+test("requests rotate, and a silent node gets no second write", async () => {
+  let [writes, isSilent] = ["", false];
+  const fetch = async (url: string, { method }: RequestInit) => {
+    if (method === "POST") writes += new URL(url).host;
+    if (isSilent) throw new Error("paused");
+    return Response.json({ results: [1] });
+  };
+  const counter = new Client(["a", "b"], { retryForMs: 0, fetch }).typed("@b").counter("k");
+  await counter.increment();
+  await counter.increment();
+  isSilent = true;
+  for (const error of [OutcomeUnknownError, UnavailableError]) {
+    await rejects(counter.increment(), error);
+    await rejects(counter.increment(), error);
+  }
+  match(writes, /^(abab|baba)$/);
+  isSilent = false;
+  equal(await counter.increment(), 1);
+});
+
+test("short and incomplete pages are not the end", async () => {
+  const pages = [
+    { keys: [], more: true, next: "%FF%2F" },
+    { keys: ["z"], more: false },
+    { objects: [{ key: "x", context: "c", siblings: [] }], more: true },
+    { objects: [{ key: "y", context: "c", siblings: [] }], more: false },
+    { keys: [], cursor: "c", more: false, missing: 2 },
+    { keys: ["k"], cursor: "d", more: false, missing: 1 },
+  ];
+  let last = "";
+  const fetch = async (url: string, { body }: RequestInit) => {
+    last = `${url} ${body}`;
+    return Response.json(pages.shift());
+  };
+  const bucket = new Client(["a", "b"], { fetch }).bucket("b", text);
+  deepEqual(await all(bucket.keys()), ["z"]);
+  match(last, /after=%FF%2F/i);
+  equal((await bucket.getMany(["x", "y"])).map((entry) => entry.key).join(), "x,y");
+  match(last, /"keys":\["y"\]/);
+  deepEqual((await all(bucket.changes("c", { follow: false })))[0]?.keys, ["k"]);
+});
