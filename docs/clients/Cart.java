@@ -12,9 +12,11 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.FileInputStream;
 import java.io.IOException;
+import java.net.ConnectException;
 import java.net.URI;
 import java.net.URLEncoder;
 import java.net.http.HttpClient;
+import java.net.http.HttpConnectTimeoutException;
 import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse;
@@ -33,6 +35,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLHandshakeException;
 import javax.net.ssl.TrustManagerFactory;
 
 final class Cart {
@@ -100,7 +103,19 @@ final class Cart {
     }
 }
 
-/** Reads and writes the text values of one bucket, through any of the nodes. */
+/** A put may have been applied. After any other IOException, it was not. */
+final class OutcomeUnknownException extends IOException {
+    private static final long serialVersionUID = 1;
+
+    OutcomeUnknownException(IOException last) {
+        super("outcome unknown; last attempt: " + last, last);
+    }
+}
+
+/**
+ * Reads and writes the text values of one bucket, through any of the nodes. Its retries are not
+ * safe for linearizable buckets.
+ */
 final class Bucket {
     private static final int ATTEMPTS = 6;
     /** A node answers within 2 seconds, if only to say that it failed. */
@@ -117,7 +132,9 @@ final class Bucket {
 
     Bucket(String name, List<String> nodes) {
         this.name = name;
-        this.nodes = nodes.stream().map(it -> it.contains("://") ? it : "http://" + it).toList();
+        this.nodes = nodes.stream()
+                .map(it -> (it.contains("://") ? it : "http://" + it).replaceAll("/+$", ""))
+                .toList();
     }
 
     /** Trusts the authorities in the PEM file that SSL_CERT_FILE names, or else those of Java. */
@@ -156,21 +173,17 @@ final class Bucket {
             default -> throw new IOException(
                     "cannot get " + key + ": " + answer.statusCode() + " " + answer.body());
         };
-        return new Found(versions, answer.headers().firstValue("Dynamo-Context").orElse(""));
+        return new Found(versions, answer.headers().firstValue("Dynamo-Context").orElseThrow());
     }
 
     /** Replaces the versions that the context covers, and no others. */
     void put(String key, String value, String context) throws IOException, InterruptedException {
         // All attempts carry the same Idempotency-Key, so that they write one version.
-        var answer = send(key, HttpRequest.newBuilder()
+        send(key, HttpRequest.newBuilder()
                 .PUT(BodyPublishers.ofString(value))
                 .header("Content-Type", "text/plain; charset=utf-8")
                 .header("Dynamo-Context", context)
                 .header("Idempotency-Key", UUID.randomUUID().toString()));
-        if (answer.statusCode() != 204) {
-            throw new IOException(
-                    "cannot put " + key + ": " + answer.statusCode() + " " + answer.body());
-        }
     }
 
     /** Asks one node after another, with growing pauses, until one of them can answer. */
@@ -181,22 +194,38 @@ final class Bucket {
         if (token != null) {
             request.header("Authorization", "Bearer " + token);
         }
+        int inDoubt = 0; // Attempts that may have been applied. No later rejection rules that out.
         for (int attempt = 1; ; attempt++) {
             int failed = failures.get();
             var node = nodes.get(Math.floorMod(failed, nodes.size()));
             request.uri(URI.create(node + path)).timeout(TIMEOUT);
             // The node need not look for earlier attempts of a first one.
-            request.setHeader("Dynamo-Attempt", Integer.toString(attempt));
+            request.setHeader("Dynamo-Attempt", Integer.toString(inDoubt + 1));
+            var built = request.build();
+            IOException failure;
+            boolean temporary = true;
             try {
-                var answer = client.send(request.build(), BodyHandlers.ofString());
-                boolean answered = answer.statusCode() != 503 && answer.statusCode() != 504;
-                if (answered || attempt == ATTEMPTS) {
+                var answer = client.send(built, BodyHandlers.ofString());
+                // The 404 for an absent key has a context, unlike the 404 for a wrong path.
+                if (answer.headers().firstValue("Dynamo-Context").isPresent()) {
                     return answer;
                 }
-            } catch (IOException error) {
-                if (attempt == ATTEMPTS) {
-                    throw error;
+                int status = answer.statusCode();
+                boolean fromNode = answer.body().contains("urn:dynamo:problem:");
+                if (!fromNode || status == 500 || status == 504) {
+                    inDoubt++;
                 }
+                temporary = status >= 502 && status <= 504;
+                failure = new IOException(built + ": " + status + " " + answer.body());
+            } catch (ConnectException | HttpConnectTimeoutException | SSLHandshakeException unsent) {
+                failure = unsent;
+            } catch (IOException error) {
+                inDoubt++;
+                failure = error;
+            }
+            if (!temporary || attempt == ATTEMPTS) {
+                boolean unknown = inDoubt > 0 && !built.method().equals("GET");
+                throw unknown ? new OutcomeUnknownException(failure) : failure;
             }
             failures.compareAndSet(failed, failed + 1);
             Thread.sleep(ThreadLocalRandom.current().nextInt(50 << attempt));

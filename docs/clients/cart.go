@@ -11,12 +11,15 @@ package main
 
 import (
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"maps"
 	mathrand "math/rand/v2"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -113,10 +116,14 @@ func itemOf(line string) string {
 
 const attempts = 6
 
+// errOutcomeUnknown marks a put that may have been applied. After any other error, it was not.
+var errOutcomeUnknown = errors.New("outcome unknown")
+
 // A node answers within 2 seconds, if only to say that it failed.
 var client = http.Client{Timeout: 5 * time.Second}
 
-// bucket reads and writes the text values of one bucket, through any of the nodes.
+// bucket reads and writes the text values of one bucket, through any of the nodes. Its retries are
+// not safe for linearizable buckets.
 type bucket struct {
 	name   string
 	nodes  []string
@@ -142,9 +149,6 @@ func (b *bucket) get(key string) (versions []string, context string, err error) 
 		for _, sibling := range several.Siblings {
 			versions = append(versions, string(sibling.Value))
 		}
-	case http.StatusNotFound:
-	default:
-		return nil, "", fmt.Errorf("cannot get %s: %s %s", key, response.Status, body)
 	}
 	return versions, response.Header.Get("Dynamo-Context"), nil
 }
@@ -157,32 +161,54 @@ func (b *bucket) put(key, value, context string) error {
 		"Dynamo-Context":  context,
 		"Idempotency-Key": rand.Text(),
 	}
-	response, body, err := b.request(http.MethodPut, key, value, headers)
-	if err == nil && response.StatusCode != http.StatusNoContent {
-		err = fmt.Errorf("cannot put %s: %s %s", key, response.Status, body)
-	}
+	_, _, err := b.request(http.MethodPut, key, value, headers)
 	return err
 }
 
 // request asks one node after another, with growing pauses, until one of them can answer.
 func (b *bucket) request(
 	method, key, value string, headers map[string]string,
-) (response *http.Response, body []byte, err error) {
+) (*http.Response, []byte, error) {
+	inDoubt := 0 // Attempts that may have been applied. No later rejection can rule that out.
 	for attempt := 1; ; attempt++ {
 		failed := b.failed.Load()
-		node := b.nodes[int(failed%uint32(len(b.nodes)))]
+		node := strings.TrimRight(b.nodes[int(failed%uint32(len(b.nodes)))], "/")
 		if !strings.Contains(node, "://") {
 			node = "http://" + node
 		}
 		address := node + "/v1/kv/" + b.name + "/" + url.PathEscape(key)
-		response, body, err = send(method, address, value, headers, attempt)
-		answered := err == nil && response.StatusCode != 503 && response.StatusCode != 504
-		if answered || attempt == attempts {
-			return response, body, err
+		response, body, err := send(method, address, value, headers, inDoubt+1)
+		// The 404 for an absent key has a context, unlike the 404 for a wrong path.
+		if err == nil && response.Header.Get("Dynamo-Context") != "" {
+			return response, body, nil
+		}
+		if method != http.MethodGet && mayHaveApplied(response, body, err) {
+			inDoubt++
+		}
+		temporary := err != nil || response.StatusCode >= 502 && response.StatusCode <= 504
+		if !temporary || attempt == attempts {
+			if err == nil {
+				err = fmt.Errorf("%s %s: %s %s", method, address, response.Status, body)
+			}
+			if inDoubt > 0 {
+				err = fmt.Errorf("%w; last attempt: %w", errOutcomeUnknown, err)
+			}
+			return nil, nil, err
 		}
 		b.failed.CompareAndSwap(failed, failed+1)
 		time.Sleep(mathrand.N(50 * time.Millisecond << attempt))
 	}
+}
+
+// mayHaveApplied is false if a failed attempt was never sent, or if a node rejected it.
+func mayHaveApplied(response *http.Response, body []byte, err error) bool {
+	if err != nil {
+		var network *net.OpError
+		var untrusted *tls.CertificateVerificationError
+		return !(errors.As(err, &network) && network.Op == "dial" || errors.As(err, &untrusted))
+	}
+	fromNode := strings.Contains(string(body), "urn:dynamo:problem:")
+	return !fromNode || response.StatusCode == 500 || response.StatusCode == 504
 }
 
 func send(
@@ -196,9 +222,11 @@ func send(
 		request.Header.Set(name, value)
 	}
 	// The node need not look for earlier attempts of a first one. So net/http must not repeat a put
-	// by itself, as it does if it can get the body again.
+	// by itself, as it does if the body is empty or can be read again.
 	request.Header.Set("Dynamo-Attempt", fmt.Sprint(attempt))
-	request.GetBody = nil
+	if method != http.MethodGet {
+		request.Body, request.GetBody = io.NopCloser(strings.NewReader(value)), nil
+	}
 	if token := os.Getenv("DYNAMO_TOKEN"); token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}

@@ -61,7 +61,7 @@ class Bucket:
 
     def __init__(self, name: str, nodes: list[str]) -> None:
         self.name = name
-        self.nodes = nodes
+        self.nodes = [node.rstrip("/") for node in nodes]
 
     def changes(self, cursor: str | None, wait_ms: int = 0) -> Page:
         """Returns the keys that have changed since the cursor. Without one, the feed begins now."""
@@ -110,7 +110,8 @@ class Bucket:
             except (OSError, HTTPException) as error:
                 reason = str(error)
             else:
-                if status in expected:
+                # A 404 without a context means a wrong path, not an absent key.
+                if status in expected and (status != 404 or "Dynamo-Context" in headers):
                     return status, headers, body
                 if status == 410:
                     raise ChangesLost(json.loads(body)["detail"])
