@@ -12,6 +12,7 @@ mod error;
 mod machine;
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,12 +25,16 @@ use dynamo_http::{HttpFacts, HttpServer, HttpState};
 use dynamo_protocol::{Node, NodeConfig};
 use dynamo_redis::{LuaInterpreter, RedisServer};
 use dynamo_runtime::formats::DataFormat;
-use dynamo_runtime::{Disk, InputQueue, Runtime, Threads, bind_quic, database, node_options};
+use dynamo_runtime::{
+    Disk, InputQueue, OnPanic, Runtime, Threads, bind_quic, database, node_options,
+};
+use dynamo_service::SharedExpiries;
 use dynamo_service::clock::Clock;
+use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::NodeSources;
 use dynamo_storage::{Durability, StorageEngine};
 use dynamo_tls::Acceptor;
-use dynamo_transport::Endpoint;
+use dynamo_transport::{Endpoint, Events};
 use dynamo_types::Format;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -61,7 +66,6 @@ pub fn run_with_reload(
     settings: Settings,
     load: impl Fn() -> anyhow::Result<Settings> + Send + Sync + 'static,
 ) -> Result<(), RunError> {
-    processor::check()?;
     file_modes::create_private_files();
     let host = Host::detect().map_err(system("read the limits on memory and open files"))?;
     let threads =
@@ -78,13 +82,73 @@ async fn serve_until_stopped(
     load: LoadSettings,
     threads: &Threads,
 ) -> Result<(), RunError> {
-    let clock = Clock::start();
     let hangups = signal(SignalKind::hangup()).map_err(system("catch signals"))?;
     let settings = at_start.fitted_to(&host);
     let files = Files::of(&settings);
     // This may wait for DNS and changes nothing, so SIGTERM still ends the process at once.
     let checked = read_files(&settings)?;
     let mut signals = StopSignals::catch().map_err(system("catch signals"))?;
+    let (ca_fingerprint, secret) = (checked.genesis.ca_fingerprint, checked.secret);
+    let http_address = checked.http;
+    let supervise = |listening, background: &mut JoinSet<()>| {
+        let Listening { node, endpoint, tokens, expiries, tls, .. } = listening;
+        let reloader = Reloader {
+            load,
+            at_start,
+            host,
+            node,
+            files,
+            ca_fingerprint,
+            secret,
+            endpoint,
+            tokens,
+            expiries,
+            tls,
+            http_address,
+        };
+        background.spawn(reloader.run(hangups));
+        background.spawn(logging::keep_reporting_repeats());
+        service_manager::ready();
+        async move {
+            let signal = signals.next().await;
+            tracing::info!(signal, "stopping");
+            service_manager::stopping();
+        }
+    };
+    Box::pin(serve(settings, checked, threads, None, OnPanic::Abort, supervise)).await?;
+    logging::report_repeats();
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// A node whose sockets are open. Internal: it may change in any release.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Listening {
+    pub node: NodeHandle,
+    pub redis: Option<SocketAddr>,
+    endpoint: Arc<Endpoint>,
+    tokens: AccessTable,
+    expiries: SharedExpiries,
+    tls: Option<Acceptor>,
+}
+
+/// Runs a node within [`Threads::block_on`], and leaves signals, limits and logging to the caller.
+/// Internal: it may change in any release.
+///
+/// `bound` is the QUIC endpoint, if the caller has already bound it to learn its port. `supervise` can add
+/// tasks that end with the node, and returns a future whose completion stops the node.
+#[doc(hidden)]
+pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
+    settings: Settings,
+    checked: Checked,
+    threads: &Threads,
+    bound: Option<(Endpoint, Events)>,
+    on_panic: OnPanic,
+    supervise: impl FnOnce(Listening, &mut JoinSet<()>) -> Stop,
+) -> Result<(), RunError> {
+    processor::check()?;
+    let clock = Clock::start();
     let Checked { node, cluster, has_run, secret, http, ref marker, ref genesis, .. } = checked;
     tracing::info!(%node, %cluster, has_run, threads = threads.count(), "starting");
     // Start anyway: the clock of a machine that has just booted may soon be set.
@@ -133,16 +197,16 @@ async fn serve_until_stopped(
     }
     drop(recovered);
 
-    let (endpoint, events) =
-        bind_quic(checked.quic, checked.identity, checked.trust, genesis, &settings)?;
+    let bind = || bind_quic(checked.quic, checked.identity, checked.trust, genesis, &settings);
+    let (endpoint, events) = bound.map_or_else(bind, Ok)?;
     let endpoint = Arc::new(endpoint);
     let database = Arc::clone(&engine);
     let acknowledge_recovery = Box::new(move || database.acknowledge_recovery());
     let engine: Arc<dyn StorageEngine> = engine;
     let disk = Disk { engine: Arc::clone(&engine), acknowledge_recovery, format };
-    let runtime =
-        Runtime::start(node, (machine, queue), disk, (&endpoint, events), &settings, clock)
-            .map_err(system("start the storage threads"))?;
+    let quic = (&endpoint, events);
+    let runtime = Runtime::start(node, (machine, queue), disk, quic, &settings, clock, on_panic)
+        .map_err(system("start the storage threads"))?;
 
     runtime.expiries.set(checked.expiries);
     let handle = runtime.handle.clone();
@@ -166,32 +230,16 @@ async fn serve_until_stopped(
             .map_err(|source| RunError::Redis { address, source })
     });
     let redis = redis.transpose()?.map(|redis| redis.with_tls(tls.clone()));
-    announce(&endpoint, &server, redis.as_ref(), &settings)
+    let redis_address = announce(&endpoint, &server, redis.as_ref(), &settings)
         .map_err(system("write the ready file"))?;
 
     let mut background = JoinSet::new();
-    background.spawn(logging::keep_reporting_repeats());
     let audit = handle.audit();
     background.spawn(audit.clone().keep_periods());
     let refusals = audit.clone();
     endpoint.report_barred_peers(move |peer, address, reason| {
         refusals.refuse_link(&peer.dns_name(), address, reason);
     });
-    let reloader = Reloader {
-        load,
-        at_start,
-        host,
-        node: handle.clone(),
-        files,
-        ca_fingerprint: genesis.ca_fingerprint,
-        secret,
-        endpoint: Arc::clone(&endpoint),
-        tokens,
-        expiries: runtime.expiries.clone(),
-        tls,
-        http_address: http,
-    };
-    background.spawn(reloader.run(hangups));
 
     let (stop, stopped) = watch::channel(false);
     let mut listeners = JoinSet::new();
@@ -199,11 +247,11 @@ async fn serve_until_stopped(
         listeners.spawn(redis.run(stopped.clone()));
     }
     listeners.spawn(server.run(stopped));
-    service_manager::ready();
+    let (node, redis, expiries) = (handle.clone(), redis_address, runtime.expiries.clone());
+    let listening = Listening { node, redis, endpoint: endpoint.clone(), tokens, expiries, tls };
+    let stop_requested = supervise(listening, &mut background);
     let stopping = tokio::spawn(async move {
-        let signal = signals.next().await;
-        tracing::info!(signal, "stopping");
-        service_manager::stopping();
+        stop_requested.await;
         let by = clock.monotonic() + settings.shutdown_grace;
         state.begin_stopping();
         stop.send_replace(true);
@@ -222,9 +270,7 @@ async fn serve_until_stopped(
     background.shutdown().await;
     endpoint.shutdown().await;
     drop(events);
-    logging::report_repeats();
     audit.end_period();
-    tracing::info!("stopped");
     Ok(())
 }
 
@@ -245,25 +291,25 @@ fn node_config(checked: &Checked, settings: &Settings, in_use: Format) -> NodeCo
 }
 
 /// Reports the addresses on which the node listens: in the log, and in the ready file if one is
-/// set.
+/// set. Returns the Redis address.
 fn announce(
     endpoint: &Endpoint,
     server: &HttpServer,
     redis: Option<&RedisServer>,
     settings: &Settings,
-) -> io::Result<()> {
+) -> io::Result<Option<SocketAddr>> {
     let (quic, http) = (endpoint.local_address()?, server.local_address()?);
     let redis = redis.map(RedisServer::local_address).transpose()?;
     let https = settings.http.tls.is_on();
     tracing::info!(%quic, %http, https, redis = redis.map(tracing::field::display), "listening");
     if settings.ready_file.as_os_str().is_empty() {
-        return Ok(());
+        return Ok(redis);
     }
     // Write another file and rename it, so that nobody ever reads a part of the ready file.
     let draft: &Path = &settings.ready_file.with_extension("new");
-    let redis = redis.map(|address| format!("redis = \"{address}\"\n")).unwrap_or_default();
-    std::fs::write(draft, format!("quic = \"{quic}\"\nhttp = \"{http}\"\n{redis}"))?;
+    let last = redis.map(|address| format!("redis = \"{address}\"\n")).unwrap_or_default();
+    std::fs::write(draft, format!("quic = \"{quic}\"\nhttp = \"{http}\"\n{last}"))?;
     // The program that waits for the file may run as another user.
     std::fs::set_permissions(draft, std::fs::Permissions::from_mode(0o644))?;
-    std::fs::rename(draft, &settings.ready_file)
+    std::fs::rename(draft, &settings.ready_file).map(|()| redis)
 }
