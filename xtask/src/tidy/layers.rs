@@ -49,7 +49,7 @@ const JSON: &[&str] = &["dynamo-json"];
 const LUA: &[&str] = &["dynamo-lua"];
 const CONFIG: &[&str] = &["dynamo-config"];
 const OVERVIEW: &[&str] = &["dynamo-overview"];
-/// The crates that only `dynamo-node` brings together.
+/// The crates that `dynamo-node` brings together.
 const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http", "dynamo-redis"];
 /// What the runtime and the listeners share.
 const SEAM: &[&str] = &["dynamo-membership", "dynamo-config", "dynamo-overview", "dynamo-service"];
@@ -74,11 +74,12 @@ const ALL: &[&[&str]] = &[
     WIRED,
     BENCH,
     BULK,
-    &["dynamo-advice", "dynamo-page", "dynamo-node", "dynamo-cli", "dynamo-testbed"],
+    &["dynamo-advice", "dynamo-page", "dynamo-node", "dynamo-cli"],
+    &["dynamo-test-node", "dynamo-testbed"],
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments", "dynamo-perf"],
 ];
 
-const TABLE: [Row; 43] = [
+const TABLE: [Row; 44] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -122,6 +123,11 @@ const TABLE: [Row; 43] = [
     // The testbed starts nodes as processes, so it can also run those of another release.
     row("app", "dynamo-testbed", &[MODEL, CLIENT, BENCH]),
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
+    row(
+        "app",
+        "dynamo-test-node",
+        &[TYPES, CLIENT, CONFIG, &["dynamo-init", "dynamo-runtime", "dynamo-node"]],
+    ),
     row("app", "dynamo-bulk", &[TYPES, CLIENT, JSON]),
     row("app", "dynamo-backup", &[TYPES, TEXT, TLS, CLIENT, JSON, &["dynamo-bulk"]]),
     row("app", "dynamo-import", &[TYPES, TEXT, TLS, CLIENT, &["dynamo-bulk"]]),
