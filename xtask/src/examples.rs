@@ -1,11 +1,12 @@
 //! `cargo xtask examples`: runs the programs of docs/use/clients.md against a cluster of their own.
 //!
-//! One of the three nodes is dead, and every program asks that one first: so each must fail over
+//! One of the three nodes is dead, and every program is given that one first: so each must fail over
 //! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS. Two more
 //! clusters play the examples of docs/operate/sites.md and docs/use/tune.md. Those of
 //! docs/getting-started.md, docs/use/conditions.md, docs/use/keys.md and docs/use/changes.md run on
 //! the first cluster, before its node dies.
 
+mod libraries;
 mod pages;
 mod sites;
 mod tuning;
@@ -21,8 +22,10 @@ use crate::console::{progress, say};
 use crate::npm::NPM;
 use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
+use crate::sdk;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, output_of, written};
+pub(crate) use libraries::{PYTHON_PAGE, TYPESCRIPT_PAGE};
 pub(crate) use pages::{CHANGES_PAGE, CONDITIONS_PAGE, KEYS_PAGE, TUTORIAL_PAGE};
 pub(crate) use tuning::PAGE as TUNING_PAGE;
 
@@ -46,17 +49,18 @@ const JAVA: Need = Need {
     is_there: || find_program("javac").is_some(),
 };
 
-pub(crate) fn provide_tools() -> Result<()> {
-    provide(&[GO, JAVA, NPM])
+pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {
+    provide(&[GO, JAVA, NPM])?;
+    sdk::provide_tools(workspace)
 }
 
-/// One program of docs/clients. The source's path follows each of its command lines.
+/// One program of docs/clients. Its command lines end with the source's path.
 struct Program {
     language: &'static str,
     file: &'static str,
     /// The programs that must be on the `PATH`.
     needs: &'static [&'static str],
-    run: &'static [&'static str],
+    run: fn(&Workspace, &Path) -> Result<Command>,
     /// The variable that names a file of trusted authorities.
     trusts: &'static str,
     /// Linters and type checkers that come with the language.
@@ -68,7 +72,11 @@ const PROGRAMS: [Program; 4] = [
         language: "Python",
         file: "cart.py",
         needs: &["python3"],
-        run: &["python3"],
+        run: |workspace, source| {
+            let mut python = sdk::python(workspace)?;
+            python.arg(source);
+            Ok(python)
+        },
         trusts: "SSL_CERT_FILE",
         // `cargo xtask scripts` checks all Python files.
         checks: &[],
@@ -77,7 +85,7 @@ const PROGRAMS: [Program; 4] = [
         language: "Go",
         file: "cart.go",
         needs: &["go"],
-        run: &["go", "run"],
+        run: |_, source| Ok(command(&["go", "run"], source)),
         trusts: "SSL_CERT_FILE",
         checks: &[&["go", "vet"]],
     },
@@ -86,7 +94,7 @@ const PROGRAMS: [Program; 4] = [
         file: "Cart.java",
         needs: &["java", "javac"],
         // Programs that run once start in half the time without the optimising compiler.
-        run: &["java", "-XX:TieredStopAtLevel=1"],
+        run: |_, source| Ok(command(&["java", "-XX:TieredStopAtLevel=1"], source)),
         trusts: "SSL_CERT_FILE",
         checks: &[&[
             "javac",
@@ -100,15 +108,20 @@ const PROGRAMS: [Program; 4] = [
     Program {
         language: "JavaScript",
         file: "cart.mjs",
-        needs: &["node"],
-        run: &["node"],
+        needs: &["node", "npm"],
+        run: |workspace, source| {
+            let copy = sdk::build_typescript(workspace)?.join("build/cart.mjs");
+            fs_err::copy(source, &copy)?;
+            Ok(command(&["node"], &copy))
+        },
         trusts: "NODE_EXTRA_CA_CERTS",
-        checks: &[&["node", "--check"]],
+        // `cargo xtask sdk` checks its style and types.
+        checks: &[],
     },
 ];
 
 /// What each of [`PROGRAMS`] prints. Expected lines are sorted, because siblings come in any order.
-const CART_PRINTED: [&str; 3] =
+pub(crate) const CART_PRINTED: [&str; 3] =
     ["merged: bread eggs", "side by side: bread eggs milk", "side by side: eggs"];
 
 /// What each of them leaves in the bucket `carts`, without the random ids.
@@ -156,6 +169,14 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
             say("Keys: the time series and the secondary index work");
         }
         run_carts(workspace, &programs, cluster, &installed, Scheme::Http)?;
+        if find_program("python3").is_some() {
+            libraries::run_python(workspace, cluster)?;
+            say("Python: the library's page prints what it shows");
+        }
+        if find_program("npm").is_some() {
+            libraries::run_typescript(workspace, cluster)?;
+            say("TypeScript: the library's page prints what it shows");
+        }
         run_rust(&examples, cluster)
     })?;
     Cluster::with(workspace, &programs, &["--nodes=3", "--https"], |cluster| {
@@ -186,22 +207,19 @@ fn run_carts(
     cluster.run(&["kill", "1"])?;
     for program in installed {
         let source = workspace.root().join("docs/clients").join(program.file);
-        let command = |words: &[&str]| {
-            let mut command = Command::new(words[0]);
-            // What compilers write goes into the cluster's directory, and is removed with it.
-            command.args(&words[1..]).arg(&source).current_dir(&cluster.directory);
-            command
-        };
-        let mut run = command(program.run);
+        let mut run = (program.run)(workspace, &source)?;
+        // What compilers write goes into the cluster's directory, and is removed with it.
+        run.current_dir(&cluster.directory);
         match scheme {
             Scheme::Http => {
                 for check in program.checks {
-                    output_of(&mut command(check))?;
+                    output_of(command(check, &source).current_dir(&cluster.directory))?;
                 }
                 run.args(NODES.map(|node| cluster.http(node)));
             }
             Scheme::Https => {
-                run.args(NODES.map(|node| format!("https://{}", cluster.http(node))));
+                // A trailing slash must not change the path of a request.
+                run.args(NODES.map(|node| format!("https://{}/", cluster.http(node))));
                 run.env(program.trusts, cluster.authority());
             }
         }
@@ -214,6 +232,12 @@ fn run_carts(
         bail!("{} programs left these carts in the store: {carts:?}", installed.len());
     }
     Ok(())
+}
+
+fn command(words: &[&str], source: &Path) -> Command {
+    let mut command = Command::new(words[0]);
+    command.args(&words[1..]).arg(source);
+    command
 }
 
 fn run_rust(examples: &Path, cluster: &Cluster) -> Result<()> {
@@ -246,7 +270,7 @@ fn stored_carts(cluster: &Cluster, programs: &Path) -> Result<Vec<Vec<String>>> 
 }
 
 /// Runs a program that must print these lines in any order.
-fn must_print(command: &mut Command, expected: &[&str]) -> Result<()> {
+pub(crate) fn must_print(command: &mut Command, expected: &[&str]) -> Result<()> {
     let (text, _) = output_of(command)?;
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();

@@ -5,7 +5,7 @@
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
 //! [`fuzz`], [`soak`], [`sweep`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
-//! [`image`], [`deploy`], [`optimise`].
+//! [`image`], [`deploy`], [`optimise`], [`sdk`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs,
@@ -45,6 +45,7 @@ mod release;
 mod s3;
 mod scratch_cluster;
 mod scripts;
+mod sdk;
 mod semver;
 mod setup;
 mod shared_cache;
@@ -113,6 +114,8 @@ enum Task {
     /// Run the programs of docs/use/clients.md, in every language that is installed, and the
     /// example of docs/operate/sites.md.
     Examples(examples::Options),
+    /// Lint the Python and TypeScript libraries, and test them on three nodes under faults.
+    Sdk(sdk::Options),
     /// Check the OpenAPI description against a real node, with schemathesis.
     Openapi(openapi::Options),
     /// Run Redis client libraries against three nodes, also while nodes are killed.
@@ -170,6 +173,7 @@ fn main() -> ExitCode {
         Task::Bench(passed) => bench::run(&workspace, passed),
         Task::Browser(options) => browser::run(&workspace, &options),
         Task::Examples(options) => examples::run(&workspace, &options),
+        Task::Sdk(options) => sdk::run(&workspace, &options),
         Task::Openapi(options) => openapi::run(&workspace, &options),
         Task::Clients(options) => clients::run(&workspace, &options),
         Task::S3(options) => s3::run(&workspace, &options),

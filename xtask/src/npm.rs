@@ -20,13 +20,7 @@ pub(crate) const NPM: Need = Need {
 /// Copies the files of a folder, and installs the packages of its lock file beside the copies.
 pub(crate) fn install(sources: &Path, copy: &Path) -> Result<()> {
     provide(&[NPM])?;
-    fs::create_dir_all(copy)?;
-    for file in fs::read_dir(sources)? {
-        let file = file?;
-        if file.file_type()?.is_file() {
-            fs::copy(file.path(), copy.join(file.file_name()))?;
-        }
-    }
+    copy_files(sources, copy)?;
     // The lock file of the last complete installation.
     let (lock, installed) = (copy.join("package-lock.json"), copy.join("node_modules/.installed"));
     if fs::read(&installed).ok() == Some(fs::read(&lock)?) {
@@ -35,6 +29,18 @@ pub(crate) fn install(sources: &Path, copy: &Path) -> Result<()> {
     let install = ["ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"];
     must_succeed(Command::new("npm").args(install).current_dir(copy))?;
     Ok(fs::copy(lock, installed).map(drop)?)
+}
+
+/// Copies the files of a folder, without its subfolders.
+pub(crate) fn copy_files(sources: &Path, copy: &Path) -> Result<()> {
+    fs::create_dir_all(copy)?;
+    for file in fs::read_dir(sources)? {
+        let file = file?;
+        if file.file_type()?.is_file() {
+            fs::copy(file.path(), copy.join(file.file_name()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Checks the format and style of these folders of the tree, and the types of the copy.

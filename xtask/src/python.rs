@@ -28,9 +28,9 @@ pub(crate) fn with(packages: &[(&str, &str)]) -> Result<PathBuf> {
     environment(&names.join("-"), &pinned, &modules.join(", "))
 }
 
-/// Returns an interpreter that has the packages of a file with a `name==version` on each line.
-pub(crate) fn with_requirements(file: &Path) -> Result<PathBuf> {
-    let text = fs_err::read_to_string(file)?;
+/// Returns an interpreter that has the packages of files with a `name==version` on each line.
+pub(crate) fn with_requirements(files: &[PathBuf]) -> Result<PathBuf> {
+    let text = files.iter().map(fs_err::read_to_string).collect::<Result<String, _>>()?;
     let pinned: Vec<_> = text.lines().filter(|it| !it.starts_with('#')).map(String::from).collect();
     let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(&pinned);
     environment(&format!("requirements-{digest:016x}"), &pinned, "pip")

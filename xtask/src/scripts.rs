@@ -20,7 +20,7 @@ const FOLDERS: [&str; 2] = ["scripts", "docs/clients"];
 pub(crate) struct Options {
     /// Format the files and apply what ruff can repair, then check them.
     #[arg(long)]
-    fix: bool,
+    pub(crate) fix: bool,
 }
 
 pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {
@@ -47,7 +47,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     call(&["ruff", "format", "--check", "--config"])
         .context("some Python files are not formatted: run `cargo xtask scripts --fix`")?;
     call(&["ruff", "check", "--config"])?;
-    // mypy takes the types of Flask and redis-py from the environment in which they run.
+    // mypy takes the types of Flask, redis-py and httpx from the environment in which they run.
     let libraries = format!("--python-executable={}", libraries::python(workspace)?.display());
     call(&["mypy", &libraries, "--config-file"])
 }

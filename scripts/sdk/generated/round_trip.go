@@ -14,7 +14,7 @@ import (
 func main() {
 	config := openapi.NewConfiguration()
 	config.Servers = openapi.ServerConfigurations{{URL: os.Args[1]}}
-	api, ctx := openapi.NewAPIClient(config).DefaultAPI, context.Background()
+	api, ctx := openapi.NewAPIClient(config).ObjectsAPI, context.Background()
 	value := make([]byte, 256)
 	for index := range value {
 		value[index] = byte(index)
@@ -25,7 +25,7 @@ func main() {
 	check(err)
 	_, err = api.PutObject(ctx, "generated", "go/key").Body(file).W(2).TimeoutMs(30000).Execute()
 	check(err)
-	file, _, err = api.GetObject(ctx, "generated", "go/key").R(2).TimeoutMs(30000).Execute()
+	file, _, err = api.GetObject(ctx, "generated", "go/key").ReadQuorum(2).TimeoutMs(30000).Execute()
 	check(err)
 	found, err := io.ReadAll(file)
 	check(err)

@@ -2,9 +2,9 @@
 
 import sys
 
-from openapi_client import ApiClient, Configuration, DefaultApi
+from openapi_client import ApiClient, Configuration, ObjectsApi
 
-api = DefaultApi(ApiClient(Configuration(host=sys.argv[1])))
+api = ObjectsApi(ApiClient(Configuration(host=sys.argv[1])))
 value = bytes(range(256))
 api.put_object("generated", "python/key", body=value, w=2, timeout_ms=30_000)
 found = api.get_object("generated", "python/key", r=2, timeout_ms=30_000)

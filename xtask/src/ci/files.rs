@@ -38,7 +38,8 @@ pub(super) fn list(root: &Path) -> Result<Stamps> {
             let name = entry.file_name().to_string_lossy().into_owned();
             if entry.file_type().with_context(unreadable)?.is_dir() {
                 let is_ours = !folder.is_empty() || FOLDERS.contains(&name.as_str());
-                if is_ours && name != "__pycache__" && !entry.path().join("CACHEDIR.TAG").exists() {
+                let is_cache = name == "__pycache__" || name == "node_modules";
+                if is_ours && !is_cache && !entry.path().join("CACHEDIR.TAG").exists() {
                     folders.push(format!("{folder}{name}/"));
                 }
                 continue;

@@ -15,7 +15,7 @@ use crate::simulate::SIMULATOR;
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clients, crates, drill, examples, image, model, openapi, package,
-    paper, release, s3, scripts, semver, setup, shop, simulate, soak, sweep, test, tidy,
+    paper, release, s3, scripts, sdk, semver, setup, shop, simulate, soak, sweep, test, tidy,
 };
 
 /// Seeds from this one on include consumers of change feeds.
@@ -96,6 +96,8 @@ fn gate() -> Vec<Check> {
         examples::CONDITIONS_PAGE,
         examples::CHANGES_PAGE,
         examples::KEYS_PAGE,
+        examples::PYTHON_PAGE,
+        examples::TYPESCRIPT_PAGE,
     ];
     vec![
         check(Lints, "format", format).reads(&["crates", "xtask", "rustfmt.toml"]),
@@ -112,10 +114,14 @@ fn gate() -> Vec<Check> {
             .after(&[Build::Tests]),
         check(Programs, "examples", |it| examples::run(it, &examples::Options::FOR_CI))
             .runs(&[NODE, COMMAND, CHAOS])
-            .reads(&["docs/clients"])
+            .reads(&["docs/clients", sdk::SOURCES])
             .reads(&pages)
-            .needs(|_| examples::provide_tools())
+            .needs(examples::provide_tools)
             .after(&[Build::Programs, Build::Examples]),
+        check(Programs, "sdk", |it| sdk::run(it, &sdk::Options::default()))
+            .runs(&[NODE])
+            .reads(&["scripts", "docs/clients"])
+            .needs(sdk::provide_tools),
         check(Programs, "openapi", |it| openapi::run(it, &openapi::Options::FOR_CI))
             .runs(&[NODE])
             .reads(&[openapi::CONFIGURATION, openapi::HOOKS])
@@ -208,6 +214,8 @@ fn release_group(workspace: &Workspace) -> Result<Vec<Check>> {
     });
     // Optimised programs would take many minutes to build, and test the packaging no better.
     let packaging = package::Options { check: true, profile: DEV.to_owned() };
+    let sdk_packages = sdk::Options { packages: true, ..sdk::Options::default() };
+    let sdk_generated = sdk::Options { generated: true, ..sdk::Options::default() };
     Ok(vec![
         scenario("upgrade", "upgrade")
             .needs(release::require_commit)
@@ -217,6 +225,17 @@ fn release_group(workspace: &Workspace) -> Result<Vec<Check>> {
             .runs(&[NODE, COMMAND])
             .reads(&[s3::TRIAL, s3::SERVERS])
             .needs(|_| s3::minio().map(drop)),
+        // The carts are not inputs, because the gate runs them after each change.
+        check(Programs, "sdk", move |it| sdk::run(it, &sdk_packages))
+            .named("sdk packages".to_owned())
+            .runs(&[NODE])
+            .reads(&[sdk::SOURCES])
+            .needs(sdk::provide_tools),
+        check(Programs, "sdk", move |it| sdk::run(it, &sdk_generated))
+            .named("generated clients".to_owned())
+            .runs(&[NODE])
+            .reads(&[sdk::SOURCES])
+            .needs(|it| sdk::generated::provide_tools(it).map(drop)),
         check(Programs, "storage", |it| test::storage_on_archive(it, &[]))
             .with_inputs([Input::tests(test::STORAGE)])
             .needs(|_| test::provide_tools())

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use super::php;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed, output_of};
-use crate::{npm, python};
+use crate::{npm, python, sdk};
 
 const SOURCES: &str = "scripts/clients";
 const PYTHON: [&str; 5] = ["redis-py", "django", "django-redis", "flask-session", "flask-limiter"];
@@ -34,9 +34,10 @@ pub(super) fn names() -> Vec<&'static str> {
     [&PYTHON[..], &JAVASCRIPT, &[GO_REDIS], &PHP].concat()
 }
 
-/// An interpreter that has the Python libraries.
+/// An interpreter that has the Python libraries, and the dependencies of our own library.
 pub(crate) fn python(workspace: &Workspace) -> Result<PathBuf> {
-    python::with_requirements(&workspace.root().join(SOURCES).join("requirements.txt"))
+    let file = |folder| workspace.root().join(folder).join("requirements.txt");
+    python::with_requirements(&[SOURCES, sdk::PYTHON].map(file))
 }
 
 pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {

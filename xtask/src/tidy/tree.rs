@@ -41,7 +41,7 @@ impl Tree {
         for name in entries(&root.join(folder))? {
             let path = format!("{folder}/{name}");
             if root.join(&path).is_dir() {
-                if name != "target" {
+                if name != "target" && name != "node_modules" {
                     self.read_folder(root, &path)?;
                 }
             } else {
