@@ -73,7 +73,10 @@ fn describe() -> OpenApi {
     }
     api.components.iter_mut().for_each(commands::tighten);
     let all_schemas = api.components.iter_mut().flat_map(|parts| parts.schemas.values_mut());
-    all_schemas.for_each(schemas::close_variants);
+    for schema in all_schemas {
+        schemas::close_variants(schema);
+        schemas::remove_object_defaults(schema);
+    }
     api.components.iter_mut().for_each(variants::name_all);
     api
 }
@@ -146,7 +149,7 @@ mod tests {
     #[test]
     fn the_description_suits_code_generators() {
         let text = super::describe().to_json().unwrap();
-        assert!(!text.contains(r#""items":false"#));
+        assert!(!text.contains(r#""items":false"#) && !text.contains(r#""default":{"#));
         let api: serde_json::Value = serde_json::from_str(&text).unwrap();
         let object = &api["paths"]["/v1/kv/{bucket}/{key}"];
         for body in [&object["put"]["requestBody"], &object["get"]["responses"]["200"]] {

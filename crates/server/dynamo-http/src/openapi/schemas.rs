@@ -58,6 +58,17 @@ pub(super) fn close_variants(schema: &mut RefOr<Schema>) {
     }
 }
 
+/// `#[serde(default)]` gives nested objects a default value, for which some code generators drop the whole
+/// schema. Only responses have such fields.
+pub(super) fn remove_object_defaults(schema: &mut RefOr<Schema>) {
+    let RefOr::T(Schema::Object(object)) = schema else { return };
+    for field in object.properties.values_mut() {
+        if let RefOr::T(Schema::OneOf(field)) = field {
+            field.default.take_if(|value| value.is_object());
+        }
+    }
+}
+
 pub(super) fn text() -> ObjectBuilder {
     ObjectBuilder::new().schema_type(Type::String)
 }
