@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_messages::Receipt;
-use dynamo_types::{Durability, Instant, WallTime};
+use dynamo_types::{Durability, Instant, ObjectName, WallTime};
 use dynamo_versioning::{Dot, Hlc};
 
 use crate::causality::Ancestry;
@@ -240,6 +240,10 @@ pub struct Evidence {
     pub times_to_live: BTreeMap<KeyIndex, Duration>,
     /// The histories of typed values.
     pub typed_keys: Vec<crate::typed::TypedKey>,
+    /// The keys of linearizable buckets, each with its calls in the order of their requests.
+    pub linearizable_keys: Vec<(ObjectName, Vec<crate::linearizability::Call>)>,
+    /// The pages of listings. Those of typed and linearizable buckets must have read a majority.
+    pub pages: Vec<crate::pages::Page>,
     /// The acknowledged puts of a bucket whose settings change.
     pub puts_under_changing_settings: Vec<AcknowledgedPut>,
     /// Commands that all nodes were sent at once, in the healed cluster.

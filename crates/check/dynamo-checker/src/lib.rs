@@ -13,6 +13,7 @@
 //! - [`causality`]: the true order of the writes. [`evidence`]: all that the checks may look at.
 //! - [`typed`]: the history of a typed value.
 //! - [`linearizability`]: the history of a key in a linearizable bucket, and its check.
+//! - [`pages`]: the pages of listings, and their check.
 //! - [`single_client`]: the history of a plain key with one client, and its check.
 //! - [`availability`], [`sequential`]: checks for runs with one fault, from requests and replies alone.
 //! - [`invariants`]: what must hold, one file per promise. [`excuses`]: the exceptions.
@@ -28,6 +29,7 @@ pub mod excuses;
 pub mod history;
 pub mod invariants;
 pub mod linearizability;
+pub mod pages;
 pub mod sequential;
 pub mod single_client;
 pub mod typed;

@@ -19,6 +19,8 @@ pub struct TypedKey {
     pub settling_period: Duration,
     /// The clients' updates that write.
     pub updates: BTreeMap<RequestId, ClientUpdate>,
+    /// When the client learned that a majority of the replicas had synced an update.
+    pub on_majority_at: BTreeMap<RequestId, Instant>,
     /// What the nodes have done, in order.
     pub steps: Vec<Step>,
     /// The versions in each row that a replica has stored, in order, with the time.
@@ -48,6 +50,7 @@ impl TypedKey {
             name,
             settling_period,
             updates,
+            on_majority_at: BTreeMap::new(),
             steps,
             rows,
             merges,

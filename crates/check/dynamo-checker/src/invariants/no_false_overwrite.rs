@@ -86,7 +86,7 @@ fn check_reads(evidence: &Evidence, key: KeyIndex) -> Result<u64, Violation> {
 }
 
 /// The deletes of a key that may have been applied.
-pub(super) fn deletes_of(evidence: &Evidence, key: KeyIndex) -> Vec<WriteId> {
+pub(crate) fn deletes_of(evidence: &Evidence, key: KeyIndex) -> Vec<WriteId> {
     evidence
         .history
         .writes_to(key)
@@ -96,7 +96,7 @@ pub(super) fn deletes_of(evidence: &Evidence, key: KeyIndex) -> Vec<WriteId> {
 }
 
 /// Whether a read shows a write or a descendant, or may miss it because of a delete that covers it.
-pub(super) fn shows(evidence: &Evidence, read: &Read, write: WriteId, deletes: &[WriteId]) -> bool {
+pub(crate) fn shows(evidence: &Evidence, read: &Read, write: WriteId, deletes: &[WriteId]) -> bool {
     let has_expired_winner = |(id, other)| {
         evidence.may_win_against(id, write) && evidence.may_have_expired(other, read.ended)
     };
