@@ -23,6 +23,7 @@ mod membership;
 pub mod one_bad_node;
 mod quorums;
 mod races;
+mod ranges;
 mod renewals;
 mod resizes;
 mod shells;
@@ -216,6 +217,7 @@ pub struct PendingScan {
     from: Bytes,
     to: Option<Bytes>,
     limits: (usize, usize),
+    is_backward: bool,
 }
 
 /// A request that a client, an operator or the audit has sent to a node.
@@ -328,6 +330,7 @@ pub struct Cluster {
     changing: Option<changing::Changing>,
     linearizable: linearizable::Linearizable,
     followers: followers::Followers,
+    range_reader: ranges::RangeReader,
     healed_at: Instant,
     /// The node whose `meta` rows were damaged.
     meta_damaged_at: Option<HostIndex>,
@@ -459,10 +462,7 @@ impl Cluster {
             }
             Happening::Scanned { host, process, scan } => {
                 if self.is_current(host, process) {
-                    let disk = &self.hosts[host.index()].disk;
-                    let (rows, end) =
-                        disk.scan(scan.column, &scan.from, scan.to.as_ref(), scan.limits);
-                    let event = Event::Scanned { scan: scan.scan, rows, end, failed: None };
+                    let event = self.scan(host, &scan);
                     self.deliver_page(host, process, event);
                 }
             }

@@ -264,14 +264,42 @@ impl Disk {
         column: Column,
         from: &Bytes,
         to: Option<&Bytes>,
+        limits: (usize, usize),
+    ) -> (Vec<ScannedRow>, bool) {
+        self.read_rows(self.range(column, from, to), limits)
+    }
+
+    /// Like [`Disk::scan`], in descending order.
+    #[must_use]
+    pub fn scan_backward(
+        &self,
+        column: Column,
+        from: &Bytes,
+        to: Option<&Bytes>,
+        limits: (usize, usize),
+    ) -> (Vec<ScannedRow>, bool) {
+        let ascending: Vec<_> = self.range(column, from, to).collect();
+        self.read_rows(ascending.into_iter().rev(), limits)
+    }
+
+    fn range(
+        &self,
+        column: Column,
+        from: &Bytes,
+        to: Option<&Bytes>,
+    ) -> impl Iterator<Item = (&RowKey, &Bytes)> {
+        let rest = self.visible.range((column, from.clone())..);
+        rest.take_while(move |(row, _)| row.0 == column && to.is_none_or(|to| row.1 < *to))
+    }
+
+    fn read_rows<'a>(
+        &self,
+        range: impl Iterator<Item = (&'a RowKey, &'a Bytes)>,
         (rows_max, bytes_max): (usize, usize),
     ) -> (Vec<ScannedRow>, bool) {
         let mut rows = Vec::new();
         let mut bytes = 0;
-        for (row, value) in self.visible.range((column, from.clone())..) {
-            if row.0 != column || to.is_some_and(|to| row.1 >= *to) {
-                break;
-            }
+        for (row, value) in range {
             if rows.len() >= rows_max || bytes >= bytes_max {
                 return (rows, false);
             }

@@ -194,6 +194,26 @@ markers! {
     ReadAsPatch = "read as patch", at_least 20;
     /// A listing was answered.
     Listed = "listing", at_least 200;
+    /// A listing in ring order had a prefix.
+    ListedByPrefix = "listing with a prefix", at_least 2000;
+    /// A page of an ascending range was answered.
+    AscendingPage = "ascending page", at_least 2000;
+    /// A page of a descending range was answered.
+    DescendingPage = "descending page", at_least 2000;
+    /// A sorted page continued from a cursor.
+    RangeContinued = "sorted page after a cursor", at_least 1000;
+    /// A node answered with a sorted page while it knew of a transfer.
+    RangeDuringTransfer = "sorted page during a transfer", at_least 20;
+    /// A range was refused because sorted indexes were incomplete.
+    IndexBuilding = "range refused during an index build", at_least 0;
+    /// A row of a sorted index was damaged.
+    SortedIndexDamaged = "damaged sorted index", at_least 20;
+    /// A page had to reflect a write to a plain key.
+    PlainKeyPaged = "plain key checked in a page", at_least 5000;
+    /// A page had to reflect an update of a typed key.
+    TypedKeyPaged = "typed key checked in a page", at_least 100;
+    /// A coordinator stalled right after running a forwarded update.
+    CoordinatorStalled = "coordinator stalled after an update", at_least 50;
     /// A request waited for its turn.
     WaitedForAdmission = "wait for admission", at_least 200;
     /// Admission refused a request that found no room in time.
@@ -242,6 +262,8 @@ markers! {
     AnsweredAfterTransfer = "linearizable: answer after a transfer", at_least 200;
     /// A client was answered while a copy of its partition was incomplete.
     AnsweredBesideRefill = "linearizable: answer beside an incomplete copy", at_least 200;
+    /// A page had to list a key.
+    LinearizableKeyPaged = "linearizable: key checked in a page", at_least 1000;
     /// A ledger was damaged.
     LedgerDamaged = "linearizable: damaged ledger", at_least 50;
     /// The row of a linearizable key was damaged.

@@ -148,6 +148,10 @@ pub struct WorkloadKnobs {
     pub updates_per_mille: u32,
     /// Whether a further client puts values into a bucket whose settings all change.
     pub changes_settings: bool,
+    /// Whether listings page through random ranges. Otherwise they read one page in ring order.
+    pub reads_ranges: bool,
+    /// Forwarded updates in a thousand whose coordinator stalls right after running them.
+    pub stalls_per_mille: u32,
 }
 
 /// Values that expire, and one node whose wall clock is wrong during the whole run.
@@ -350,6 +354,8 @@ impl SeedOptions {
                 renewals_per_mille: 150,
                 updates_per_mille: 0,
                 changes_settings: false,
+                reads_ranges: true,
+                stalls_per_mille: 0,
             },
             faults,
             fault_pause_max: milliseconds(random.magnitude(400, 6_400)),

@@ -6,11 +6,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use dynamo_checker::invariants::{self, Violation};
+use dynamo_checker::evidence::Evidence;
+use dynamo_checker::invariants::{self, Invariant, Violation};
+use dynamo_checker::pages;
 use dynamo_types::Instant;
 
 use crate::cluster::{Cluster, OperationCounts};
-use crate::markers::Markers;
+use crate::markers::{Marker, Markers};
 use crate::options::SeedOptions;
 use crate::reverts;
 use crate::theme::Theme;
@@ -105,25 +107,38 @@ pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
         Ok(checked) => report.checked = checked,
         Err(failure) => return SeedReport { failure: Some(failure), ..report },
     }
-    for invariant in invariants {
-        match (invariant.check)(&evidence) {
-            Ok(checked) => *report.checked.entry(invariant.name).or_default() += checked,
-            Err(violation) => {
-                let mut history = violation.describe(&evidence.history);
-                for stray in &evidence.strays {
-                    history.push_str(&format!("\n  at the end: {stray}"));
-                }
-                let Violation { invariant, detail, .. } = violation;
-                report.failure = Some(Failure { invariant, detail, history });
-                break;
-            }
+    if let Err(violation) = check(invariants, &evidence, &mut report) {
+        let mut history = violation.describe(&evidence.history);
+        for stray in &evidence.strays {
+            history.push_str(&format!("\n  at the end: {stray}"));
         }
+        let Violation { invariant, detail, .. } = violation;
+        report.failure = Some(Failure { invariant, detail, history });
     }
     report.checked.extend(evidence.excuses.counts());
     if has_followers && report.failure.is_none() {
         revert_all_disks(&mut report);
     }
     report
+}
+
+/// Checks the invariants and the pages, and adds their counts to the report.
+fn check(
+    invariants: &[Invariant],
+    evidence: &Evidence,
+    report: &mut SeedReport,
+) -> Result<(), Violation> {
+    for invariant in invariants {
+        *report.checked.entry(invariant.name).or_default() += (invariant.check)(evidence)?;
+    }
+    if !evidence.pages.is_empty() {
+        let keys = pages::check(evidence)?;
+        report.checked.insert(pages::NAME, evidence.pages.len() as u64);
+        report.markers.hit_times(Marker::PlainKeyPaged, keys.plain);
+        report.markers.hit_times(Marker::TypedKeyPaged, keys.typed);
+        report.markers.hit_times(Marker::LinearizableKeyPaged, keys.linearizable);
+    }
+    Ok(())
 }
 
 fn revert_all_disks(report: &mut SeedReport) {

@@ -163,6 +163,7 @@ impl Theme {
                     Self::Sites.arrange(options);
                 }
                 use_typed_values(options, &mut random);
+                options.workload.stalls_per_mille = 25;
             }
             Self::RaisedQuorums => {
                 // A node that lost its disk applies the default quorums until it learns the

@@ -440,6 +440,7 @@ impl Cluster {
             |key: &KeyIndex| transferred.contains(&self.keys[usize::from(key.0)].2);
         self.evidence.moved_keys = keys.filter(was_transferred).collect();
         self.evidence.resized = resized;
+        self.evidence.linearizable_keys = self.linearizable.take_histories();
         self.evidence.minted = observer.minted;
         let unlisted =
             observer.listed_when_replaced.into_iter().filter(|(_, is_listed)| !is_listed);

@@ -148,6 +148,10 @@ impl Cluster {
     }
 
     fn begin_list(&mut self, client: usize, key: KeyIndex) {
+        if self.options.workload.reads_ranges {
+            self.maybe_list_around(&self.history.key(key).name.clone(), 500);
+            return self.schedule_next_operation(client);
+        }
         let (_, bucket, _) = &self.keys[usize::from(key.0)];
         let request = Request::List {
             bucket: self.buckets[*bucket].bucket.clone(),
@@ -412,6 +416,7 @@ impl Cluster {
             self.changing_put_answered(attempt, &answer);
             self.linearizable_call_answered(attempt, &answer);
             self.follower_answered(attempt, &answer);
+            self.page_answered(attempt, &answer);
             self.audit_answers.insert(attempt, answer);
             return;
         }
@@ -571,6 +576,9 @@ impl Cluster {
                 }
                 let memory = self.clients[client].memory.entry(key).or_default();
                 memory.put = Some(Known { context, parents });
+                if self.history.write(id).kind != WriteKind::Value {
+                    self.maybe_list_around(&self.history.key(key).name.clone(), 300);
+                }
                 self.schedule_next_operation(client);
             }
             (goal @ Goal::Update { .. }, reply) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
-use dynamo_protocol::{CollectionSettings, Column, Node, NodeOptions, Recovered};
+use dynamo_protocol::{CollectionSettings, Column, Node, NodeOptions, Recovered, rows};
 use dynamo_types::{Format, Instant};
 
 use super::admission::Gate;
@@ -191,7 +191,10 @@ impl Cluster {
             FaultClass::OperatorSetsBucket => self.operator_sets_bucket(host),
             FaultClass::DamagedHint => self.damage_hint(host),
             FaultClass::VanishedRow => self.vanish_row(host),
-            FaultClass::DamagedMeta => self.damage_meta(host),
+            FaultClass::DamagedMeta => {
+                self.damage_meta(host);
+                self.maybe_damage_sorted_index(host);
+            }
             FaultClass::LostDisk => {
                 self.disk_to_lose(host).into_iter().for_each(|it| self.lose_disk(it))
             }
@@ -232,6 +235,24 @@ impl Cluster {
                     self.end_after(duration, FaultEnd::Unclog(from, to));
                 }
             }
+        }
+    }
+
+    /// Sometimes holds back all messages of a node that has just run a forwarded update, for longer than
+    /// the sender waits. The next replica then tries to take over an update that must not run again.
+    /// Independent faults rarely begin within that round trip.
+    pub(super) fn maybe_stall_coordinator(&mut self, host: HostIndex) {
+        let per_mille = self.options.workload.stalls_per_mille;
+        if !self.storm || per_mille == 0 || !self.fault_random.chance(per_mille) {
+            return;
+        }
+        self.markers.hit(Marker::CoordinatorStalled);
+        self.trace.line(self.now, || format!("FAULT {host} stalls after running an update"));
+        let hop = self.options.timing.hop_timeout;
+        let duration = self.fault_random.duration(hop, 3 * hop);
+        for other in self.host_indices().filter(|other| *other != host) {
+            self.network.clog((host, other));
+            self.end_after(duration, FaultEnd::Unclog(host, other));
         }
     }
 
@@ -377,6 +398,7 @@ impl Cluster {
             self.options.long_work_time.map(|_| super::long_work::settings(is_linearizable));
         options.interpreter = Some(Arc::new(ToyInterpreter));
         options.trace_types = true;
+        options.backward_scans = true;
         options.recent_writes_bytes = Some(self.options.recent_writes_bytes);
         options.large_message_bytes = self.options.large_message_bytes.and_then(NonZeroUsize::new);
         options
@@ -400,10 +422,7 @@ impl Cluster {
         state.addresses.clear();
         state.monotonic_base = monotonic_base;
         let meta = state.disk.rows(Column::Meta).filter(|(key, _)| {
-            !matches!(
-                key[..],
-                [dynamo_protocol::rows::INDEX | dynamo_protocol::rows::LOG_ENTRIES, ..]
-            )
+            !matches!(key[..], [rows::INDEX | rows::SORTED_INDEX | rows::LOG_ENTRIES, ..])
         });
         let meta = meta.map(|(key, value)| (key.clone(), value.cloned())).collect();
         if state.disk_lost || state.has_lost_marker {

@@ -49,6 +49,14 @@ impl Cluster {
         formats
     }
 
+    /// Makes every later start use the newest program, as after healing.
+    pub(crate) fn install_new_program(&mut self) {
+        let Programs::Old(old) = self.options.programs else {
+            panic!("the nodes run no old release")
+        };
+        (self.options.programs, self.healed_at) = (Programs::Mixed(old), self.now);
+    }
+
     fn is_healing(&self) -> bool {
         self.healed_at > Instant::ZERO
     }

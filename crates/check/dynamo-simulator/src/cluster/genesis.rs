@@ -14,6 +14,7 @@ use dynamo_versioning::ContextKey;
 
 use super::changing::Changing;
 use super::lockstep::Lockstep;
+use super::ranges::RangeReader;
 use super::{Cluster, Host, OperationCounts};
 use crate::disk::Disk;
 use crate::markers::{Marker, Markers};
@@ -100,6 +101,7 @@ impl Cluster {
                 .then(|| Changing::new(seed, options.possible_sizes())),
             linearizable: Default::default(),
             followers: Default::default(),
+            range_reader: RangeReader::new(seed),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,
             rows_damaged_in: BTreeMap::new(),

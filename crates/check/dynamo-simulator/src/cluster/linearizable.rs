@@ -91,6 +91,10 @@ impl Linearizable {
         self.keys.iter().map(|key| key.name.clone())
     }
 
+    pub(super) fn take_histories(&mut self) -> Vec<(ObjectName, Vec<Call>)> {
+        self.keys.drain(..).map(|key| (key.name, key.calls)).collect()
+    }
+
     pub(super) fn is_of_client(&self, attempt: u64) -> bool {
         self.pending.get(&attempt).is_some_and(|pending| pending.client.is_some())
     }

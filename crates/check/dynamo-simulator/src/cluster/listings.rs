@@ -1,9 +1,11 @@
 //! Checks the index of names, and the listings that rest on it, against the records.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
+use dynamo_messages::range::{KeyRange, Order, RangeRequest};
 use dynamo_messages::{Options, Reply, Request};
 use dynamo_protocol::rows::{self, IndexBuild};
 use dynamo_protocol::{Column, StoreWrite};
@@ -17,13 +19,28 @@ use crate::options::Programs;
 const PAGE_KEYS: u32 = 3;
 /// How long a node may take for a page.
 const TIMEOUT_MS: u32 = 5_000;
+/// How long a node may take to rebuild a sorted index whose damage the audit discovers.
+const REBUILD_WITHIN: Duration = Duration::from_secs(60);
 
 impl Cluster {
     /// Reports a record among these writes that an index lacks although it counts as complete. The
     /// scrub would mend that, so the audit alone might not see it.
     pub(super) fn check_index(&mut self, host: HostIndex, applied: &[StoreWrite]) {
+        self.check_index_rows(host, applied, &rows::index_build_key(), rows::index_key);
+        self.check_index_rows(host, applied, &rows::sorted_index_build_key(), |bucket, _, key| {
+            rows::sorted_index_key(bucket, key)
+        });
+    }
+
+    fn check_index_rows(
+        &mut self,
+        host: HostIndex,
+        applied: &[StoreWrite],
+        build_key: &Bytes,
+        row_of: fn(&Bucket, Position, &Key) -> Bytes,
+    ) {
         let disk = &self.hosts[host.index()].disk;
-        let build = disk.peek(Column::Meta, &rows::index_build_key());
+        let build = disk.peek(Column::Meta, build_key);
         if build.and_then(IndexBuild::decode) != Some(IndexBuild::Complete) {
             return;
         }
@@ -31,7 +48,7 @@ impl Cluster {
         for write in applied {
             match write {
                 StoreWrite::Put { column: Column::Objects, key, .. } => written.push(key),
-                StoreWrite::Put { key, .. } if *key == rows::index_build_key() => {
+                StoreWrite::Put { key, .. } if key == build_key => {
                     written.extend(disk.rows(Column::Objects).map(|(row, _)| row));
                 }
                 _ => {}
@@ -39,11 +56,11 @@ impl Cluster {
         }
         let held = written.into_iter().filter(|row| disk.has(Column::Objects, row));
         let unnamed = held.filter_map(rows::parse_object_key).find(|(position, name)| {
-            let row = rows::index_key(&name.bucket, *position, &name.key);
+            let row = row_of(&name.bucket, *position, &name.key);
             disk.peek(Column::Meta, &row).is_none() && !disk.is_damaged(Column::Meta, &row)
         });
         if let Some((_, name)) = unnamed {
-            self.report_anomaly(format!("the index of {host} lacks {name}"));
+            self.report_anomaly(format!("the index {build_key:?} of {host} lacks {name}"));
         }
     }
 
@@ -54,7 +71,8 @@ impl Cluster {
             let failure = match self.list_all(host, bucket) {
                 Ok(listed) => self
                     .wrong_listing(bucket, &listed)
-                    .or_else(|| self.wrong_size(host, bucket, listed.len())),
+                    .or_else(|| self.wrong_size(host, bucket, listed.len()))
+                    .or_else(|| self.wrong_range(host, bucket)),
                 Err(reply) => Some(format!("the answer is {reply:?}")),
             };
             let failure = failure.map(|why| format!("{host} lists {bucket}, but {why}"));
@@ -85,6 +103,36 @@ impl Cluster {
                     }
                 }
                 other => return Err(Box::new(other)),
+            }
+        }
+    }
+
+    /// Reads a whole bucket in sorted order from all replicas, and compares the keys with the disks.
+    fn wrong_range(&mut self, host: HostIndex, bucket: &Bucket) -> Option<String> {
+        if !self.options.workload.reads_ranges || !self.supports_ranges(host) {
+            return None;
+        }
+        let order = *self.random.pick(&[Order::Ascending, Order::Descending]);
+        let mut request = RangeRequest::new(bucket.clone(), KeyRange::new(order), 100);
+        request.options.r = Some(self.shown_replication().get());
+        request.options.timeout_ms = Some(TIMEOUT_MS);
+        let until = self.now + REBUILD_WITHIN;
+        loop {
+            self.evidence.requests_after_healing += 1;
+            match self.ask_one(host, Request::ListRange(request.clone())) {
+                Some(Reply::RangeRefused { .. }) if self.now < until => {
+                    self.advance_to(self.now + Duration::from_secs(1));
+                }
+                Some(Reply::Range(mut page))
+                    if page.next.is_none()
+                        && page.keys.is_sorted_by(|a, b| order.compare(a, b).is_lt()) =>
+                {
+                    page.keys.sort_by_key(|key| Position::of(bucket, key));
+                    return self
+                        .wrong_listing(bucket, &page.keys)
+                        .map(|why| format!("the range {why}"));
+                }
+                other => return Some(format!("it answers {request:?} with {other:?}")),
             }
         }
     }

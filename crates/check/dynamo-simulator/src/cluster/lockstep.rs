@@ -13,6 +13,7 @@ use dynamo_types::{Durability, NodeId, Now};
 
 use super::Cluster;
 use crate::disk::Crash;
+use crate::options::Programs;
 use crate::script::Traffic;
 
 /// The longest datagram that fits a QUIC packet on every path.
@@ -66,6 +67,8 @@ pub struct Seen {
     pub told: BTreeMap<(HostIndex, NodeId), Member>,
     /// For each read of a single record, whether it served background work.
     pub loads_in_background: Vec<bool>,
+    /// The number of rows that all scans have returned.
+    pub rows_scanned: usize,
     /// The node and the durability of each store, including refused and held ones.
     pub stores: Vec<(HostIndex, Durability)>,
 }
@@ -211,7 +214,10 @@ impl Cluster {
             Effect::Store { durability, .. } => self.lockstep.seen.stores.push((host, *durability)),
             Effect::Datagram { bytes, .. } => assert!(bytes.len() <= DATAGRAM_BYTES_MAX),
             Effect::IncompletenessRecorded => assert!(state.disk_lost, "{host} has lost nothing"),
-            Effect::FormatRaised { format } => panic!("no node knows {format}"),
+            Effect::FormatRaised { format } => {
+                let is_upgrade = matches!(self.options.programs, Programs::Mixed(_));
+                assert!(is_upgrade, "no node knows {format}");
+            }
             Effect::LivenessChanged { .. }
             | Effect::Reply { .. }
             | Effect::Scan { .. }

@@ -293,7 +293,9 @@ impl Cluster {
             return;
         }
         let is_damaged = |partition: PartitionId| {
-            state.disk.rows(Column::Meta).filter(|(_, value)| value.is_none()).any(|(row, _)| {
+            let meta =
+                state.disk.rows(Column::Meta).filter(|(row, _)| row[0] != rows::SORTED_INDEX);
+            meta.filter(|(_, value)| value.is_none()).any(|(row, _)| {
                 let of_report = || Some(rows::parse_report_key(row)?.0);
                 // A journal row may be about any partition.
                 rows::parse_checkpoint_key(row).or_else(of_report).is_none_or(|of| of == partition)

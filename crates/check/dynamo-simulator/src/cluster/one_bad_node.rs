@@ -28,7 +28,7 @@ use crate::queue::EventQueue;
 use crate::random::Stream;
 use injection::DiskWatch;
 use load::{Pending, Session};
-use requests::{Action, FIXED_KEYS, Target};
+use requests::{Action, Target, fixed_keys};
 
 pub use report::{Check, Finding, Report, Table};
 pub use scenario::{Fault, Scenario};
@@ -129,9 +129,9 @@ impl Run<'_> {
         let retention = Retention::new(24 * 3600 * SECOND).expect("a day is a valid retention");
         extras.feed = Some(FeedSetting::new(Some(retention)));
         self.prepare(Request::PutBucket { bucket: bucket.clone(), settings }.with(extras));
-        for number in 0..FIXED_KEYS {
+        for key in fixed_keys() {
             let put = Action::plain(Target::Listed, Operation::Set(0, None));
-            let request = put.request(&format!("fixed{number}"), None, &mut self.random);
+            let request = put.request(&key, None, &mut self.random);
             self.prepare(request);
         }
         self.cluster.advance_to(LOAD_BEGINS - SECOND);

@@ -15,7 +15,7 @@ use dynamo_versioning::{Record, StoredRecord};
 use super::admission::Gate;
 use super::lockstep::without_batch;
 use super::{Answer, Cluster, Happening, PendingScan};
-use crate::disk::{Committed, Crash};
+use crate::disk::{Committed, Crash, Disk};
 use crate::markers::Marker;
 use crate::wire;
 
@@ -202,7 +202,9 @@ impl Cluster {
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
                 let limits = (index(rows_max), index(bytes_max));
                 let delay = self.host(host).disk.load_delay().unwrap_or_default();
-                let scan = PendingScan { scan, column, from, to, limits };
+                let node = self.host(host).machine.as_ref();
+                let is_backward = node.is_some_and(|node| node.is_backward_scan(scan));
+                let scan = PendingScan { scan, column, from, to, limits, is_backward };
                 self.schedule(delay, Happening::Scanned { host, process, scan });
             }
         }
@@ -285,6 +287,14 @@ impl Cluster {
             gate.refused_reads += u64::from(row == LoadedRow::Failed);
         }
         row
+    }
+
+    pub(super) fn scan(&mut self, host: HostIndex, pending: &PendingScan) -> Event {
+        let &PendingScan { scan, column, ref from, ref to, limits, is_backward } = pending;
+        let read = if is_backward { Disk::scan_backward } else { Disk::scan };
+        let (rows, end) = read(&self.host(host).disk, column, from, to.as_ref(), limits);
+        self.lockstep.seen.rows_scanned += rows.len();
+        Event::Scanned { scan, rows, end, failed: None }
     }
 
     pub(super) fn end_late_sync(&mut self, host: HostIndex, process: u64, store: StoreId) {

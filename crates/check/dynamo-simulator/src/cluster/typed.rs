@@ -111,6 +111,15 @@ impl Cluster {
         } else {
             Marker::Updated
         });
+        if let Goal::Update { key, request: Some(request) } = *goal {
+            let majority = self.greatest_replication() / 2 + 1;
+            let key = &mut self.evidence.typed_keys[key];
+            if updated.receipt.is_some_and(|it| it.synced.saturating_sub(it.hints) >= majority) {
+                key.on_majority_at.insert(request, self.now);
+            }
+            let name = key.name.clone();
+            self.maybe_list_around(&name, 30);
+        }
         if let Some(update) = self.client_update(goal) {
             update.end = End::Answered(updated);
         }
@@ -136,6 +145,9 @@ impl Cluster {
                     version,
                 },
             );
+            if run.as_ref().is_some_and(|run| self.is_forwarded_write(host, &name, run)) {
+                self.maybe_stall_coordinator(host);
+            }
             let partition = self.options.partitions.partition_of(Position::of_object(&name));
             let made = run.as_ref().and_then(|run| Some(run.version.as_ref()?.0));
             let made = made.filter(|_| self.has_outdated_copy_in_service(partition));
@@ -145,6 +157,18 @@ impl Cluster {
                 key.steps.push(Step { at: self.now, wall, base, settled, is_complete, run });
             }
         }
+    }
+
+    /// Whether the run makes a version for a client that first asked another node.
+    fn is_forwarded_write(&self, host: HostIndex, name: &ObjectName, run: &Run) -> bool {
+        let mut operations = self.clients.iter().filter_map(|client| client.current.as_ref());
+        run.version.is_some()
+            && operations.any(|operation| {
+                let Request::Update(update) = &operation.request else { return false };
+                operation.first_host != host
+                    && Some(update.request) == run.request
+                    && update.name == *name
+            })
     }
 
     /// Notes a replica's new row, if it is that of a typed key.

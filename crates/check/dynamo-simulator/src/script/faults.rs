@@ -5,7 +5,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_protocol::{Column, rows};
-use dynamo_types::ObjectName;
+use dynamo_types::{Format, ObjectName};
 
 use super::{Script, name};
 use crate::disk::Crash;
@@ -60,6 +60,24 @@ impl Script {
     pub fn restart(&mut self, host: HostIndex) {
         self.crash(host, Crash::Process);
         self.start(host);
+    }
+
+    /// Restarts all nodes with the newest program, and waits until they use its format.
+    ///
+    /// # Panics
+    /// If the nodes do not run an old release, or if the format does not rise.
+    pub fn upgrade(&mut self) {
+        self.cluster.install_new_program();
+        let hosts = self.hosts();
+        hosts.iter().for_each(|host| self.restart(*host));
+        let second = Duration::from_secs(1);
+        let has_risen =
+            |script: &Self| hosts.iter().all(|host| script.disk(*host).format == Format::NEWEST);
+        assert!(self.wait_for(
+            self.cluster.options.timing.return_window + 60 * second,
+            second,
+            has_risen
+        ));
     }
 
     /// Lets time pass until a node that lacks some peers has stopped waiting for them.

@@ -240,6 +240,8 @@ pub(crate) fn calm(nodes: u8) -> SeedOptions {
             renewals_per_mille: 0,
             updates_per_mille: 0,
             changes_settings: false,
+            reads_ranges: false,
+            stalls_per_mille: 0,
         },
         faults: Vec::new(),
         fault_pause_max: Duration::ZERO,

@@ -29,6 +29,7 @@ mod old_disks;
 pub(crate) mod old_settings;
 mod outcomes;
 mod puts;
+mod ranges;
 mod record_cache;
 mod refills;
 mod renewals;

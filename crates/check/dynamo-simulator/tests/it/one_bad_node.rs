@@ -3,18 +3,26 @@
 use dynamo_simulator::cluster::one_bad_node::{Fault, Scenario};
 
 fn assert_unnoticed(fault: Fault) {
-    assert_seeds_pass(fault, &[(1, 3), (2, 5)]);
+    for (seed, nodes) in [(1, 3), (2, 5)] {
+        assert_passes(&Scenario::new(seed, Some(fault), Some(nodes)));
+    }
 }
 
+/// These seeds found their bugs without range reads, which would shift their schedules.
 fn assert_seeds_pass(fault: Fault, seeds_and_sizes: &[(u64, u8)]) {
     for &(seed, nodes) in seeds_and_sizes {
-        let scenario = Scenario::new(seed, Some(fault), Some(nodes));
-        let report = scenario.run(false);
-        let findings: Vec<String> = report.findings.iter().map(ToString::to_string).collect();
-        assert!(findings.is_empty(), "{scenario}\n{}", findings.join("\n"));
-        assert!(report.compared >= 300, "{scenario}: only {} replies compared", report.compared);
-        assert!(report.has_collected, "{scenario}: tombstones remain");
+        let mut scenario = Scenario::new(seed, Some(fault), Some(nodes));
+        scenario.reads_ranges = false;
+        assert_passes(&scenario);
     }
+}
+
+fn assert_passes(scenario: &Scenario) {
+    let report = scenario.run(false);
+    let findings: Vec<String> = report.findings.iter().map(ToString::to_string).collect();
+    assert!(findings.is_empty(), "{scenario}\n{}", findings.join("\n"));
+    assert!(report.compared >= 300, "{scenario}: only {} replies compared", report.compared);
+    assert!(report.has_collected, "{scenario}: tombstones remain");
 }
 
 #[test]

@@ -9,10 +9,22 @@ use dynamo_simulator::run::run_seed;
 use dynamo_simulator::theme::Theme;
 use dynamo_types::Format;
 
-/// Runs a seed with the options that it draws today, except that N stays.
+const STORM: Duration = Duration::from_secs(60);
+
+/// These seeds found their bugs without range reads and stalled coordinators, which would shift their
+/// schedules.
+fn without_later_load(mut options: SeedOptions) -> SeedOptions {
+    (options.workload.reads_ranges, options.workload.stalls_per_mille) = (false, 0);
+    options
+}
+
+fn drawn(seed: u64) -> SeedOptions {
+    without_later_load(SeedOptions::of_seed(seed, STORM))
+}
+
+/// Runs a seed with the options of [`drawn`], except that N stays.
 fn holds_as_drawn(seed: u64) {
-    let options =
-        SeedOptions { resizes: None, ..SeedOptions::of_seed(seed, Duration::from_secs(60)) };
+    let options = SeedOptions { resizes: None, ..drawn(seed) };
     let report = run_seed(options, false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
@@ -21,9 +33,9 @@ fn holds_as_drawn(seed: u64) {
 /// and it has no caches, no SLAs, no admission, no linearizable buckets and one N: these seeds found
 /// their bugs that way.
 fn holds(seed: u64) {
-    let mut options = SeedOptions::of_seed(seed, Duration::from_secs(60));
+    let mut options = drawn(seed);
     if matches!(options.theme, Some(Theme::Linearizable | Theme::Growth)) {
-        options = SeedOptions::with_theme(seed, Duration::from_secs(60), None);
+        options = without_later_load(SeedOptions::with_theme(seed, STORM, None));
     }
     (options.record_cache_bytes, options.collection_cache_bytes) = (0, None);
     (options.has_slas, options.admission, options.resizes) = (false, None, None);
@@ -248,7 +260,8 @@ fn seed_1099_a_starting_node_may_hold_a_deleted_typed_value() {
 /// A node ends its leave while the audit begins. The audit must not count its refusals as failures.
 #[test]
 fn seed_6365_the_audit_waits_for_a_node_that_sees_its_clients_off() {
-    let options = SeedOptions::with_theme(6365, Duration::from_secs(60), Some(Theme::Linearizable));
+    let options =
+        without_later_load(SeedOptions::with_theme(6365, STORM, Some(Theme::Linearizable)));
     let report = run_seed(options, false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
@@ -289,7 +302,7 @@ fn seed_8280_a_delayed_attempt_in_doubt_leaves_the_delete_of_its_twin() {
 #[test]
 fn seed_5766_a_message_for_a_former_link_does_not_reach_an_older_program() {
     holds_as_drawn(5766);
-    let mut options = SeedOptions::of_seed(5766, Duration::from_secs(60));
+    let mut options = drawn(5766);
     options.drain_each_event = false;
     let report = run_seed(options, false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
@@ -298,7 +311,7 @@ fn seed_5766_a_message_for_a_former_link_does_not_reach_an_older_program() {
 /// A retry names a w above the N of a node that has not heard of the growth, after its first attempt was stored.
 #[test]
 fn a_node_that_has_missed_a_growth_refuses_no_retry_for_certain() {
-    let report = run_seed(SeedOptions::of_seed(4701, Duration::from_secs(60)), false);
+    let report = run_seed(drawn(4701), false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
@@ -312,7 +325,7 @@ fn a_write_does_not_live_on_beside_the_write_that_replaced_it() {
 #[test]
 fn seeds_1000231_and_1000898_a_joiner_keeps_its_log() {
     for seed in [1_000_231, 1_000_898] {
-        let report = run_seed(SeedOptions::of_seed(seed, Duration::from_secs(60)), false);
+        let report = run_seed(drawn(seed), false);
         assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
     }
 }
@@ -320,13 +333,13 @@ fn seeds_1000231_and_1000898_a_joiner_keeps_its_log() {
 /// A single node has lost the feed's settings with its disk, so it reports that the feed is off.
 #[test]
 fn seed_1002892_a_single_node_without_settings_reports_no_loss() {
-    let report = run_seed(SeedOptions::of_seed(1_002_892, Duration::from_secs(60)), false);
+    let report = run_seed(drawn(1_002_892), false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
 /// A new node's inquiry holds its briefing back. It then learns of its partitions just before the feeds.
 #[test]
 fn seed_1005844_a_joiner_that_hears_of_a_feed_late_has_a_whole_log() {
-    let report = run_seed(SeedOptions::of_seed(1_005_844, Duration::from_secs(60)), false);
+    let report = run_seed(drawn(1_005_844), false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }

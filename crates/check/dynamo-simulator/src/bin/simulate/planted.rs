@@ -14,6 +14,7 @@ use crate::arguments::Arguments;
 const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
     (PlantedBug::TwinSurvives, 78),
     (PlantedBug::CancelsAnswered, 90),
+    (PlantedBug::RangeResumesAtFrontier, 66),
     (PlantedBug::DelayedFilterKeepsContext, 20),
     (PlantedBug::DamageLeavesComplete, 11),
     (PlantedBug::DownStaysDown, 10),

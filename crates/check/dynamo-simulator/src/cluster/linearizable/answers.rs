@@ -48,6 +48,9 @@ impl Cluster {
             End::Unknown if call.action != Action::Read => self.operations.unknown += 1,
             _ => self.operations.failed += 1,
         }
+        if matches!(call.action, Action::Put(..)) && call.answer().is_some_and(|it| it.has_held) {
+            self.maybe_list_around(&self.linearizable.keys[pending.key].name.clone(), 200);
+        }
         let state = &mut self.linearizable.clients[client];
         let think = state.random.duration(Duration::from_micros(100), state.think_max);
         // Clients often hurry, so that their requests meet a version that is not published yet.

@@ -13,6 +13,7 @@ use dynamo_checker::sequential::Operation::{
 };
 use dynamo_checker::sequential::{self, Call, Operation, Output, Rules, UNKNOWN_WRITES_MAX};
 use dynamo_messages::Reply;
+use dynamo_messages::range::{Order, RANGES_FROM};
 use dynamo_types::{Instant, Position, QuorumMet};
 
 use super::requests::Action;
@@ -106,7 +107,10 @@ enum Route {
 impl Run<'_> {
     pub(super) fn schedule_load(&mut self) {
         let (interval, began) = (self.scenario.interval, self.window.began);
-        for action in FIXED_RATE_ACTIONS {
+        let reads_ranges = self.scenario.reads_ranges && self.scenario.format >= RANGES_FROM;
+        let ranges =
+            reads_ranges.then_some([Order::Ascending, Order::Descending].map(Action::Range));
+        for action in FIXED_RATE_ACTIONS.into_iter().chain(ranges.into_iter().flatten()) {
             let offset = self.random.duration(Duration::ZERO, interval);
             self.tasks.push(LOAD_BEGINS + offset, Task::SendAtFixedRate(action));
         }
@@ -231,7 +235,7 @@ impl Run<'_> {
                 let prefix = format!("hot{}", self.random.below(HOT_KEYS));
                 self.draw_key(target, &prefix)
             }
-            Action::List | Action::Scan | Action::Feed => "*".to_owned(),
+            Action::List | Action::Range(_) | Action::Scan | Action::Feed => "*".to_owned(),
         };
         let cursor = if action == Action::Feed { self.cursor.clone() } else { None };
         self.send(action, key, cursor, Route::Random, None);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use dynamo_checker::sequential::{Operation, Output};
 use dynamo_datatypes::{Command, CommandError, Outcome, Presence};
 use dynamo_messages::feed::FeedRequest;
+use dynamo_messages::range::{KeyRange, Order, RangeRequest};
 use dynamo_messages::{
     Failure, Mutation, Options, Precondition, Reply, Request, RequestExtras, Update,
 };
@@ -13,7 +14,14 @@ use dynamo_versioning::Content;
 use crate::random::Stream;
 
 /// The number of keys in the bucket that is listed.
-pub(super) const FIXED_KEYS: usize = 8;
+const FIXED_KEYS: usize = 8;
+/// The limit of a range read, which is below the number of keys.
+const RANGE_KEYS: u32 = 5;
+
+/// The keys of the bucket that is listed, in ascending order.
+pub(super) fn fixed_keys() -> impl Iterator<Item = String> {
+    (0..FIXED_KEYS).map(|number| format!("fixed{number}"))
+}
 
 /// A bucket of the run. All except the timestamp bucket have their default settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +62,7 @@ pub(super) enum Action {
         has_idempotency_key: bool,
     },
     List,
+    Range(Order),
     /// The listing behind `KEYS` and `SCAN`.
     Scan,
     Feed,
@@ -76,6 +85,7 @@ impl Action {
                 (target, operation, has_idempotency_key)
             }
             Self::List => return "list".to_owned(),
+            Self::Range(_) => return "range".to_owned(),
             Self::Scan => return "SCAN".to_owned(),
             Self::Feed => return "feed".to_owned(),
         };
@@ -112,6 +122,10 @@ impl Action {
                 let bucket = Target::Listed.bucket();
                 Request::List { bucket, after: None, prefix: Bytes::new(), limit, options }
             }
+            Self::Range(order) => {
+                let (bucket, range) = (Target::Listed.bucket(), KeyRange::new(order));
+                Request::ListRange(RangeRequest::new(bucket, range, RANGE_KEYS))
+            }
             Self::Scan => {
                 let bucket = Target::Redis.bucket();
                 Request::ListFrom { bucket, after: None, prefix: Bytes::new(), limit: 10, options }
@@ -142,15 +156,23 @@ impl Action {
     pub(super) fn output(self, reply: &Reply) -> Option<Output> {
         match (self, reply) {
             (_, Reply::Failed(Failure::OutcomeUnknown { .. })) => Some(Output::Unknown),
-            (_, Reply::Failed(_) | Reply::ChangesRefused { .. }) => Some(Output::Failed),
+            (_, Reply::Failed(_) | Reply::ChangesRefused { .. } | Reply::RangeRefused { .. }) => {
+                Some(Output::Failed)
+            }
             (Self::List, Reply::Page(page)) => {
                 (page.more || page.keys.len() == FIXED_KEYS).then_some(Output::Done)
+            }
+            (Self::Range(order), Reply::Range(page)) => {
+                let mut all: Vec<Key> =
+                    fixed_keys().map(|key| Target::Listed.object(&key).key).collect();
+                all.sort_by(|a, b| order.compare(a, b));
+                (page.keys == all[..RANGE_KEYS as usize]).then_some(Output::Done)
             }
             (Self::List, Reply::EmptyPage { .. })
             | (Self::Scan, Reply::Listed { .. })
             | (Self::Feed, Reply::Changes(_)) => Some(Output::Done),
             (Self::Object { operation, .. }, reply) => object_output(operation, reply),
-            (Self::List | Self::Scan | Self::Feed, _) => None,
+            (Self::List | Self::Range(_) | Self::Scan | Self::Feed, _) => None,
         }
     }
 }

@@ -63,6 +63,8 @@ pub struct Scenario {
     pub nodes: u8,
     /// The cluster's format, at least 5.
     pub format: Format,
+    /// Whether clients also read sorted ranges, if the format supports them.
+    pub reads_ranges: bool,
     pub(super) bad: HostIndex,
     /// A healthy node, which is the other end of a partial partition.
     pub(super) peer: HostIndex,
@@ -112,6 +114,7 @@ impl Scenario {
             fault,
             nodes,
             format,
+            reads_ranges: true,
             bad,
             peer,
             warm_up,

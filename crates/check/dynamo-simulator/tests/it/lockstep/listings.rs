@@ -24,14 +24,15 @@ use crate::steps::{committed, keys, milliseconds};
 pub(super) const LATENCY_MAX: Duration = Duration::from_millis(300);
 
 /// A cluster whose nodes have their index.
-fn indexed(nodes: u8, n: u8) -> Script {
+pub(super) fn indexed(nodes: u8, n: u8) -> Script {
     let mut script = Script::lockstep_with(nodes, n, |options| options.requests_max = 1000);
     script.wait(SECOND);
     assert!(script.hosts().iter().all(|host| script.node(*host).is_indexed()));
+    assert!(script.hosts().iter().all(|host| script.node(*host).has_sorted_index()));
     script
 }
 
-fn fill(script: &mut Script, bucket: &'static str, keys: &[String]) {
+pub(super) fn fill(script: &mut Script, bucket: &'static str, keys: &[String]) {
     for key in keys {
         let mut put = script.mutation(key, Some("value"), &[]);
         put.name = ObjectName { bucket: Bucket::parse(bucket).unwrap(), ..put.name };
@@ -43,18 +44,18 @@ fn list(script: &mut Script, at: HostIndex, r: Option<u8>) -> BTreeSet<String> {
     listed(script.request(at, listing("plain", "", r)))
 }
 
-fn listing(bucket: &'static str, prefix: &'static str, r: Option<u8>) -> Request {
+pub(super) fn listing(bucket: &'static str, prefix: &'static str, r: Option<u8>) -> Request {
     let (bucket, options) = (Bucket::parse(bucket).unwrap(), Options { r, ..Options::default() });
     Request::List { bucket, after: None, prefix: Bytes::from(prefix), limit: 1000, options }
 }
 
-fn listed(reply: Reply) -> BTreeSet<String> {
+pub(super) fn listed(reply: Reply) -> BTreeSet<String> {
     let Reply::Page(page) = reply else { panic!("not a page: {reply:?}") };
     assert!(!page.more);
     page.keys.iter().map(|key| String::from_utf8(key.as_bytes().to_vec()).unwrap()).collect()
 }
 
-fn set_of(keys: &[String]) -> BTreeSet<String> {
+pub(super) fn set_of(keys: &[String]) -> BTreeSet<String> {
     keys.iter().cloned().collect()
 }
 
@@ -74,8 +75,12 @@ fn delete_page(script: &mut Script, after: Option<Key>) -> Reply {
         .request(node(1), Request::DeleteKeys { bucket: bucket(), after, options: <_>::default() })
 }
 
+/// The number of rows in each of the two indexes, which must be equal.
 fn index_rows(script: &Script, at: HostIndex) -> usize {
-    row_keys(script, at, Column::Meta).iter().filter_map(rows::parse_index_key).count()
+    let meta = row_keys(script, at, Column::Meta);
+    let count = meta.iter().filter_map(rows::parse_index_key).count();
+    assert_eq!(meta.iter().filter_map(rows::parse_sorted_index_key).count(), count, "{at}");
+    count
 }
 
 /// Sends a request to node 1, which must answer within `limit`.
@@ -458,7 +463,7 @@ fn a_replica_that_refused_is_asked_again_while_the_spare_is_silent() {
 }
 
 /// Calls `check` at every founder in turn, for as long as two nodes take to join.
-fn during_joins(all: &[String], check: impl Fn(&mut Script, HostIndex)) {
+pub(super) fn during_joins(all: &[String], check: impl Fn(&mut Script, HostIndex)) {
     let mut script = Script::with_spares(3, 2);
     fill(&mut script, "plain", all);
     for joiner in [4, 5] {

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use dynamo_messages::range::{KeyRange, Order, RangeRequest};
 use dynamo_simulator::script::Traffic::Writes;
 use dynamo_types::{BucketSettings, Profile};
 
 use super::*;
+use crate::lockstep::ranges::read_range;
 use crate::lockstep::settings_of;
 use crate::steps::keys;
 
@@ -49,6 +51,25 @@ fn a_listing_shows_a_key_whose_publication_never_comes() -> Verdict {
         BTreeSet::from_iter(listed(&rig.send(c, list(bucket())))),
         both,
     )
+}
+
+#[test]
+fn a_range_shows_an_unpublished_key_once_and_in_its_place() {
+    let (mut rig, [a, b, c]) = Rig::new();
+    rig.write(a, put("last", "v"));
+    rig.decide_unpublished(a, c);
+    rig.script.isolate(a, true);
+    let [first, k, last] = ["first", "k", "last"].map(|key| name(key).key);
+    for (order, below, expected) in [
+        (Order::Ascending, None, vec![&first, &k, &last]),
+        (Order::Descending, None, vec![&last, &k, &first]),
+        (Order::Descending, Some(k.clone()), vec![&first]),
+    ] {
+        let mut request = RangeRequest::new(bucket(), KeyRange::new(order), 1);
+        request.range.below = below;
+        assert_eq!(Vec::from_iter(&read_range(request, |it| rig.send(b, it))), expected);
+    }
+    assert_eq!(rig.holders("k"), [a], "the key is still unpublished");
 }
 
 #[test]
