@@ -31,7 +31,7 @@ const INDEX_RETRY_AFTER_MS: u32 = 1000;
 /// Without `order`, keys are ordered by their position on the ring. Only `more` says whether the
 /// listing has ended.
 #[utoipa::path(
-    get, path = "/v1/kv/{bucket}", operation_id = "list_keys",
+    get, path = "/v1/kv/{bucket}", operation_id = "list_keys", tag = "objects",
     params(InBucket, PageOfKeys, AfterKey, QuorumSizes, StrictQuorum, Timeout, SortedRange,
         WithValues),
     responses(

@@ -41,7 +41,7 @@ struct WantedKeys {
 /// Each key is read separately, so the result is not a snapshot. If `more` is true, the objects
 /// cover only the first keys; send another request for the remaining keys.
 #[utoipa::path(
-    post, path = "/v1/get/{bucket}", operation_id = "get_objects",
+    post, path = "/v1/get/{bucket}", operation_id = "get_objects", tag = "objects",
     params(InBucket, QuorumSizes, ObjectQuorum, Timeout),
     request_body(content = WantedKeys, example = json!({"keys": ["alice", "bob"]})),
     responses((status = 200, description = "At least the first object.", body = Objects<'_>)),
