@@ -84,7 +84,8 @@ pub(crate) fn record(
 /// A path up to its bucket, because keys such as session ids are secrets. A mistyped path may hold a
 /// key anywhere, so none of it shows.
 fn without_key(path: &str) -> String {
-    let prefixes = [target::OBJECTS, target::MULTI_GET, target::EXPLAIN, target::CHANGES, "/v1/buckets/"];
+    let prefixes =
+        [target::OBJECTS, target::MULTI_GET, target::EXPLAIN, target::CHANGES, "/v1/buckets/"];
     if !prefixes.iter().any(|prefix| path.starts_with(prefix)) {
         return if routes::exists(path) { path } else { "{unknown}" }.to_owned();
     }

@@ -22,9 +22,7 @@ use utoipa::{PartialSchema as _, ToSchema};
 use crate::access::Client;
 use crate::body;
 use crate::openapi::parameters::{AllBuckets, InBucket, QuorumSizes, StrictQuorum, Timeout};
-use crate::openapi::schemas::{
-    QuorumSize, optional_retention, optional_u64,
-};
+use crate::openapi::schemas::{QuorumSize, optional_retention, optional_u64};
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, json_response, unexpected};
 use crate::state::{HttpFacts, HttpState};

@@ -16,8 +16,7 @@ use axum::extract::State;
 use bytes::Bytes;
 use dynamo_json::timestamp;
 use dynamo_messages::{
-    Mutation, ObjectReply, Receipt, Reply, ReplyExtras, Request as StoreRequest,
-    RequestExtras,
+    Mutation, ObjectReply, Receipt, Reply, ReplyExtras, Request as StoreRequest, RequestExtras,
 };
 use dynamo_service::problem::describe_linearizable;
 use dynamo_service::quota::SMALL_BYTES_MAX;
@@ -28,8 +27,8 @@ use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
 
 use crate::openapi::parameters::{
-    Expiry, InBucket, InPlainBucket, ObjectQuorum, OfKey, QuorumSizes,
-    ReadConditions, Replaces, Retries, Timeout, WriteConditions,
+    Expiry, InBucket, InPlainBucket, ObjectQuorum, OfKey, QuorumSizes, ReadConditions, Replaces,
+    Retries, Timeout, WriteConditions,
 };
 use crate::openapi::schemas::Binary;
 use crate::problem::{Problem, ProblemKind};

@@ -78,6 +78,7 @@ fn describe() -> OpenApi {
         schemas::remove_object_defaults(schema);
     }
     api.components.iter_mut().for_each(variants::name_all);
+    api.components.iter_mut().for_each(variants::use_any_of);
     api
 }
 

@@ -133,7 +133,8 @@ impl Reads {
         }
         replies.sort_unstable_by_key(|(index, _)| *index);
         let results = replies.into_iter().map(|(index, result)| {
-            let reply = state.node.explain(result).map_err(|error| Problem::of_ask(error, false))?;
+            let reply =
+                state.node.explain(result).map_err(|error| Problem::of_ask(error, false))?;
             let (reply, extras) = split_reply(reply, self.bucket.is_linearizable())?;
             Ok(Found::new(keys[index].clone(), value_of(reply)?, &extras))
         });

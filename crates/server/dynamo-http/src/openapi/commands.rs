@@ -1,9 +1,9 @@
 //! Makes the derived schemas of commands as strict as their parser.
 
 use dynamo_json::typed::{BytesBody, ScoreBody};
+use utoipa::ToSchema;
 use utoipa::openapi::schema::{AdditionalProperties, ArrayItems, SchemaType};
 use utoipa::openapi::{AllOfBuilder, Components, ObjectBuilder, Ref, RefOr, Schema};
-use utoipa::ToSchema;
 
 use super::parameters::EXPIRES_AT;
 
@@ -39,7 +39,8 @@ fn tighten_schema(schema: &mut Schema) {
                 // Code generators reject `items: false`. A fixed length has the same meaning.
                 let length = Some(array.prefix_items.len());
                 (array.min_items, array.max_items) = (length, length);
-                array.items = RefOr::from(ObjectBuilder::new().schema_type(SchemaType::AnyValue)).into();
+                array.items =
+                    RefOr::from(ObjectBuilder::new().schema_type(SchemaType::AnyValue)).into();
                 array.prefix_items.iter_mut().for_each(refer_by_name);
             }
         },

@@ -1,12 +1,13 @@
-//! Gives each object in a `oneOf` a named schema. Code generators would otherwise number them.
+//! Rewrites `oneOf` schemas into equivalent forms that code generators can handle.
 
-use utoipa::openapi::schema::Discriminator;
+use utoipa::openapi::schema::{AnyOf, Discriminator};
 use utoipa::openapi::{Components, Object, Ref, RefOr, Schema};
 
 /// The field that identifies a command.
 const TAG: &str = "op";
 
 /// Names a variant after its tag or its first field, as in `AddMembersCommand` and `Base64Key`.
+/// Generators would otherwise number the variants.
 pub(super) fn name_all(components: &mut Components) {
     let mut named = Vec::new();
     for (parent, schema) in &mut components.schemas {
@@ -26,6 +27,20 @@ pub(super) fn name_all(components: &mut Components) {
     for (name, schema) in named {
         assert!(!components.schemas.contains_key(&name), "two schemas have the name {name}");
         components.schemas.insert(name, schema);
+    }
+}
+
+/// Generators emit invalid code for a `oneOf` of these schemas' variants. The variants have
+/// different JSON types, so `anyOf` accepts exactly the same values.
+pub(super) fn use_any_of(components: &mut Components) {
+    for name in ["Fields", "Scores", "Score"] {
+        let schema = components.schemas.get_mut(name).expect("the body with commands uses it");
+        if let RefOr::T(Schema::OneOf(variants)) = schema {
+            let mut any = AnyOf::new();
+            any.items = std::mem::take(&mut variants.items);
+            any.description = variants.description.take();
+            *schema = Schema::AnyOf(any).into();
+        }
     }
 }
 

@@ -13,7 +13,8 @@ use crate::problem::ProblemKind;
 use crate::sla::Meters;
 
 /// The routes that read or write objects.
-const OPERATIONS: [Route; 5] = [Route::Get, Route::Put, Route::Delete, Route::List, Route::MultiGet];
+const OPERATIONS: [Route; 5] =
+    [Route::Get, Route::Put, Route::Delete, Route::List, Route::MultiGet];
 
 /// How a client reaches the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
