@@ -1,3 +1,5 @@
+//! Pages that the check must accept, and pages that it must reject.
+
 use core::time::Duration;
 
 use dynamo_datatypes::{Command, State, Writer};
