@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import cached_property
 from typing import Any, Generic, Literal, TypeVar
 
 from ._cluster import Backoff, Cluster, Kind, Query, Request
@@ -52,7 +53,7 @@ class Entry(Version, Generic[T]):
     def __bool__(self) -> bool:
         return bool(self.siblings)
 
-    @property
+    @cached_property
     def value(self) -> T | None:
         """The value, or None. Siblings are merged with the bucket's function; without one, they raise `Conflict`."""
         return self._merged(self._merge) if self else None
@@ -62,7 +63,10 @@ class Entry(Version, Generic[T]):
             return self.siblings[0]
         if merge is None:
             raise Conflict(f"{self.key!r} has {len(self.siblings)} siblings; pass a merge function")
-        return merge(self.siblings)
+        value = merge(self.siblings)
+        if value is None:  # The caller would take the key for absent, and overwrite all siblings.
+            raise TypeError("the merge function returned None; it must return the merged value")
+        return value
 
 
 class BaseBucket(Keyspace, Generic[T]):

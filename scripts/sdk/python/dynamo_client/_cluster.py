@@ -98,7 +98,7 @@ class Cluster:
         self._mutex = threading.Lock()
         random.shuffle(self.nodes)
 
-    def send(self, request: Request) -> Steps[Reply]:
+    def send(self, request: Request, preferred: Node | None = None) -> Steps[Reply]:
         headers = {**self._credentials, **request.headers}
         for name, value in headers.items():
             if not (value and value == value.strip() and value.isascii() and value.isprintable()):
@@ -111,7 +111,7 @@ class Cluster:
                 if not in_doubt:
                     headers["Idempotency-Key"] = str(uuid4())
                 headers["Dynamo-Attempt"] = str(in_doubt + 1)
-            node = self._next_node()
+            node = self._next_node(preferred)
             result = yield from self._attempt(node, request, headers)
             is_temporary = isinstance(result, Failure) and result.is_temporary
             node.avoid_until = monotonic() + AVOID_SECONDS if is_temporary else 0
@@ -129,11 +129,11 @@ class Cluster:
         error = Unavailable if is_temporary else REJECTIONS.get(code or "", NotApplied)
         raise error(message, code)
 
-    def _next_node(self) -> Node:
-        """Round robin over the healthy nodes. If there are none, the node whose failure is oldest."""
+    def _next_node(self, preferred: Node | None) -> Node:
+        """The preferred node if it is healthy, else the next healthy one, else the one whose failure is oldest."""
         with self._mutex:
             now = monotonic()
-            node = min(self.nodes, key=lambda node: max(node.avoid_until, now))
+            node = min(self.nodes, key=lambda node: (max(node.avoid_until, now), node is not preferred))
             self.nodes = [*(other for other in self.nodes if other is not node), node]
             if node.is_silent:
                 node.avoid_until = now + AVOID_SECONDS  # Only this request waits for the probe.

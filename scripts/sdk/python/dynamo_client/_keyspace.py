@@ -57,6 +57,8 @@ class Keyspace:
     @stream
     def changes(self, cursor: str, *, prefix: Key = "", follow: bool = True) -> Stream[Changes]:
         """Iterates over the feed's pages, which may be empty. With `follow=False`, stops at the end of the feed."""
+        if not (isinstance(cursor, str) and cursor):
+            raise TypeError("the cursor must be a non-empty string, from cursor() or from a page")
         while True:
             query: Query = {"cursor": cursor, "prefix": to_bytes(prefix) or None, "limit": PAGE_KEYS}
             page = yield from self._changes(query, LONG_POLL_SECONDS if follow else 0)
@@ -70,8 +72,8 @@ class Keyspace:
         request = Request("read", "GET", f"/v1/changes/{self._segment}", query, "cursor", long_poll=wait)
         # A node behind a network partition sees few logs, so an incomplete last page is checked with the others.
         incomplete = []
-        for _ in self._cluster.nodes:
-            body = (yield from self._cluster.send(request)).json
+        for node in list(self._cluster.nodes):
+            body = (yield from self._cluster.send(request, preferred=node)).json
             page = Changes([from_json(key) for key in body["keys"]], body["cursor"], body["more"], body["missing"])
             if wait or page.more or not page.missing:
                 return page

@@ -55,6 +55,13 @@ class Lock:
     def _lost(self) -> LockLost:
         return LockLost(f"the lock {self._key!r} was lost, so another client may have acquired it")
 
+    def _report_loss(self, failure: BaseException | None) -> None:
+        """`failure` is what the block raised. A cancellation or an exit must not be replaced."""
+        if not isinstance(failure, Exception | None):
+            log.warning("%s", self._lost())
+        elif not isinstance(failure, LockLost):
+            raise self._lost() from failure or self._failure
+
     def _acquire(self, wait: Duration | None) -> Steps[None]:
         owner, backoff = uuid4().hex.encode(), Backoff(math.inf if wait is None else seconds(wait))
         failure: DynamoError = LockTimeout(f"the lock {self._key!r} is held by another client")
@@ -125,15 +132,19 @@ def hold(driver: Sync, lock: Lock, wait: Duration | None) -> Iterator[Lock]:
     done = threading.Event()
     keeper = threading.Thread(target=keep, name="dynamo-lock", daemon=True)
     keeper.start()
+    failure = None
     try:
         yield lock
-        lock.check()
+    except BaseException as error:
+        failure = error
+        raise
     finally:
+        was_held = lock.held
         done.set()
         keeper.join()
         was_ours = driver._run(lock._release())
-    if not was_ours:
-        raise lock._lost()
+        if not (was_held and was_ours):
+            lock._report_loss(failure)
 
 
 @asynccontextmanager
@@ -145,12 +156,16 @@ async def hold_async(driver: Async, lock: Lock, wait: Duration | None) -> AsyncI
 
     await driver._run(lock._acquire(wait))
     keeper = asyncio.create_task(keep())
+    failure = None
     try:
         yield lock
-        lock.check()
+    except BaseException as error:
+        failure = error
+        raise
     finally:
+        was_held = lock.held
         keeper.cancel()
         was_ours = await driver._run(lock._release())
         await asyncio.wait([keeper])
-    if not was_ours:
-        raise lock._lost()
+        if not (was_held and was_ours):
+            lock._report_loss(failure)

@@ -1,5 +1,6 @@
 """Responses that real nodes cannot be made to give on demand."""
 
+import asyncio
 import json
 import threading
 import unittest
@@ -7,9 +8,10 @@ from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import httpx
-from dynamo_client import TEXT, Client, DynamoError, OutcomeUnknown, Unavailable
+from dynamo_client import TEXT, AsyncClient, Client, DynamoError, LockLost, OutcomeUnknown, Unavailable
 
 CALLS: dict[str, Callable[[Client], object]] = {
     "get": lambda db: db.bucket("b", TEXT).get("k"),
@@ -108,3 +110,57 @@ class Retries(unittest.TestCase):
             self.assertEqual([entry.key for entry in bucket.get_many(["x", "y"])], ["x", "y"])
             self.assertEqual(json.loads(requests[-1].content), {"keys": ["y"]})
             self.assertEqual([page.keys for page in bucket.changes("c", follow=False)], [["k"]])
+
+    def test_the_feed_asks_every_node_despite_other_requests(self) -> None:
+        asked: list[str] = []
+
+        def respond(request: httpx.Request) -> httpx.Response:
+            if "changes" in request.url.path:
+                asked.append(request.url.host)
+                list(bucket.keys())
+            return httpx.Response(200, json={"keys": [], "cursor": "c", "more": False, "missing": 1})
+
+        with Client(["a", "b"], transport=httpx.MockTransport(respond)) as db:
+            bucket = db.bucket("b", TEXT)
+            list(bucket.changes("c", follow=False))
+        self.assertCountEqual(asked, "ab")
+
+
+class Safeguards(unittest.TestCase):
+    def test_a_merge_runs_once_and_must_return_a_value(self) -> None:
+        body = {"context": "c", "siblings": [{"value": "YQ=="}, {"value": "Yg=="}]}
+        transport = httpx.MockTransport(lambda _: httpx.Response(300, headers={"Dynamo-Context": "c"}, json=body))
+        with Client("a", transport=transport) as db:
+            entry = db.bucket("b", TEXT, merge=Mock(side_effect=[None, "first", "second"])).get("k")
+        with self.subTest("None"):
+            self.assertRaisesRegex(TypeError, "merge function", lambda: entry.value)
+        self.assertEqual([entry.value, entry.value], ["first", "first"])
+
+    def test_the_feed_requires_a_cursor(self) -> None:
+        cursor: Any
+        with Client("a", transport=httpx.MockTransport(lambda _: self.fail("sent"))) as db:
+            for cursor in (None, "", 5):
+                with self.assertRaisesRegex(TypeError, "cursor"):
+                    list(db.bucket("b", TEXT).changes(cursor))
+
+    def test_an_exception_does_not_hide_a_lost_lock(self) -> None:
+        headers = {"Dynamo-Context": "c", "Dynamo-Receipt": "r", "ETag": '"1-a"'}
+        forgetful = httpx.MockTransport(lambda it: httpx.Response(404 if it.method == "GET" else 204, headers=headers))
+
+        def work(error: type[BaseException]) -> None:
+            with Client("a", transport=forgetful) as db, db.lock(":b", "k"):
+                raise error
+
+        async def work_async(error: type[BaseException]) -> None:
+            async with AsyncClient("a", transport=forgetful) as db, db.lock(":b", "k"):
+                raise error
+
+        def run_async(error: type[BaseException]) -> None:
+            asyncio.run(work_async(error))
+
+        for run in (work, run_async):
+            with self.assertRaises(LockLost) as caught:
+                run(KeyError)
+            self.assertIsInstance(caught.exception.__cause__, KeyError)
+            with self.assertLogs("dynamo_client"), self.assertRaises(asyncio.CancelledError):
+                run(asyncio.CancelledError)

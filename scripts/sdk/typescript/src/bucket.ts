@@ -5,6 +5,7 @@ import { Backoff, type Cluster } from "./cluster.js";
 import { type Codec, fromJson, type JsonString, json, type Key, toJson } from "./encoding.js";
 import { ConditionFailedError, ConflictError } from "./errors.js";
 import { Keyspace, type Quorum, type Range } from "./keyspace.js";
+import { checkOptions } from "./options.js";
 
 /** Combines two or more siblings. Neither their order nor duplicates may affect the result. */
 export type Merge<T> = (siblings: T[]) => T;
@@ -58,6 +59,7 @@ export class Entry<T> extends Version {
   /** When the last sibling expires. */
   readonly expiresAt: Date | undefined;
   readonly #merge: Merge<T> | undefined;
+  #value: T | undefined;
 
   constructor({ key, context, etag, siblings }: Found, codec: Codec<T>, merge?: Merge<T>) {
     super(context, etag ?? undefined);
@@ -73,7 +75,8 @@ export class Entry<T> extends Version {
 
   /** Siblings are merged with the bucket's function; without one, they throw `ConflictError`. */
   get value(): T | undefined {
-    return merged(this, this.#merge);
+    if (this.#value === undefined) this.#value = merged(this, this.#merge);
+    return this.#value;
   }
 }
 
@@ -133,16 +136,23 @@ export class Bucket<T> extends Keyspace {
 
   /** Replaces the values that `context` covers. By default, all others stay as siblings. */
   async put(key: Key, value: T, options: WriteOptions = {}): Promise<Version> {
+    checkOptions(options, "context", "onlyIf", "ttlMs");
     return this.#write("PUT", key, options, this.#codec.encode(value));
   }
 
   /** Deletes the values that `context` covers, or else all that the node finds. */
-  delete(key: Key, options: Omit<WriteOptions, "ttlMs"> = {}): Promise<Version> {
+  async delete(key: Key, options: Omit<WriteOptions, "ttlMs"> = {}): Promise<Version> {
+    checkOptions(options, "context", "onlyIf");
     return this.#write("DELETE", key, options);
   }
 
   /** Keeps the value for at least `ttlMs` from now. Throws `NotFoundError` if there is none. */
-  renew(key: Key, ttlMs: number, options: Pick<WriteOptions, "onlyIf"> = {}): Promise<Version> {
+  async renew(
+    key: Key,
+    ttlMs: number,
+    options: Pick<WriteOptions, "onlyIf"> = {},
+  ): Promise<Version> {
+    checkOptions(options, "onlyIf");
     return this.#write("PATCH", key, { ...options, ttlMs });
   }
 
@@ -157,6 +167,7 @@ export class Bucket<T> extends Keyspace {
     change: (value: T | undefined) => T | Promise<T>,
     options: Merge<T> | { merge?: Merge<T>; ttlMs?: number } = {},
   ): Promise<T> {
+    if (typeof options !== "function") checkOptions(options, "merge", "ttlMs");
     const { merge = this.#merge, ttlMs } =
       typeof options === "function" ? { merge: options } : options;
     const backoff = new Backoff(this.cluster.retryForMs);

@@ -3,6 +3,7 @@ import { type ClientOptions, Cluster } from "./cluster.js";
 import { type Codec, type Key, text } from "./encoding.js";
 import type { Quorum } from "./keyspace.js";
 import { Lease, type Lock, type LockOptions } from "./lock.js";
+import { checkOptions } from "./options.js";
 import { TypedBucket } from "./typed.js";
 
 /** Keep one client for the life of the process, because it remembers which nodes have failed. */
@@ -11,11 +12,13 @@ export class Client {
 
   /** @param nodes Addresses such as `10.0.0.1:8100` or `https://db.example:8100`. */
   constructor(nodes: string | readonly string[], options: ClientOptions = {}) {
+    checkOptions(options, "token", "timeoutMs", "retryForMs", "fetch");
     this.#cluster = new Cluster([nodes].flat(), options);
   }
 
   /** Opens a bucket of `bytes`, `text` or `json()`. A name with a leading `:` is linearizable. */
   bucket<T>(name: string, codec: Codec<T>, options: BucketOptions<T> = {}): Bucket<T> {
+    checkOptions(options, "merge", "r", "w", "strict");
     return new Bucket(this.#cluster, name, codec, options);
   }
 
@@ -24,6 +27,7 @@ export class Client {
     if (!name.startsWith("@")) {
       throw new TypeError(`the name of a typed bucket begins with @, such as @${name}`);
     }
+    checkOptions(quorum, "r", "w", "strict");
     return new TypedBucket(this.#cluster, name, quorum);
   }
 
@@ -38,6 +42,7 @@ export class Client {
     work: (lock: Lock) => T | Promise<T>,
     options: LockOptions = {},
   ): Promise<T> {
+    checkOptions(options, "ttlMs", "waitMs", "renewEveryMs");
     return new Lease(this.bucket(bucket, text), key, options).hold(work);
   }
 }

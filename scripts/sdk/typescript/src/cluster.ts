@@ -30,6 +30,8 @@ export interface Request {
   longPollMs?: number;
   /** Only for reads, because aborting a write would hide its outcome. */
   signal?: AbortSignal;
+  /** Takes precedence over the round robin while it is healthy. */
+  preferred?: Node;
 }
 
 interface Failure {
@@ -135,7 +137,7 @@ export class Cluster {
         if (!inDoubt) headers["Idempotency-Key"] = randomUUID();
         headers["Dynamo-Attempt"] = String(inDoubt + 1);
       }
-      const node = this.#nextNode();
+      const node = this.#nextNode(request.preferred);
       const result = await this.#attempt(node, { ...request, headers });
       const isTemporary = !(result instanceof Reply) && result.isTemporary;
       node.avoidUntil = isTemporary ? performance.now() + AVOID_MS : 0;
@@ -160,10 +162,10 @@ export class Cluster {
   }
 
   /** Round robin over the healthy nodes. If there are none, the node whose failure is oldest. */
-  #nextNode(): Node {
+  #nextNode(preferred?: Node): Node {
     const now = performance.now();
     const node =
-      this.nodes.find((it) => it.avoidUntil <= now) ??
+      [preferred, ...this.nodes].find((it) => it && it.avoidUntil <= now) ??
       this.nodes.reduce((best, it) => (it.avoidUntil < best.avoidUntil ? it : best));
     this.nodes.push(...this.nodes.splice(this.nodes.indexOf(node), 1));
     if (node.isSilent) node.avoidUntil = now + AVOID_MS; // Only this request waits for the probe.

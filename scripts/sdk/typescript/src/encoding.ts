@@ -14,6 +14,7 @@ export interface Codec<T> {
 
 const LONE_SURROGATE = /\p{Surrogate}/u;
 const ESCAPED_BYTE = /([\udc80-\udcff])/u;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|\d[\d.eE+-]*/g;
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 export const bytes: Codec<Uint8Array> = {
@@ -44,8 +45,20 @@ export function json<T = unknown>(): Codec<T> {
       if (value === undefined) throw new TypeError("undefined cannot be stored as JSON");
       return text.encode(JSON.stringify(value, rejectLossy));
     },
-    decode: (stored) => JSON.parse(text.decode(stored)),
+    decode: (stored) => parseExactly(text.decode(stored)),
   };
+}
+
+/** Rejects an integer that would be written back with other digits. */
+function parseExactly<T>(source: string): T {
+  const value = JSON.parse(source);
+  if (!/\d{16}/.test(source)) return value; // Every shorter integer is safe.
+  for (const [token] of source.matchAll(STRING_OR_NUMBER)) {
+    if (/^\d+$/.test(token) && String(Number(token)) !== token) {
+      throw new RangeError(`a number cannot preserve the integer ${token}; use another codec`);
+    }
+  }
+  return value;
 }
 
 /** `JSON.stringify` would silently turn these into `{}` or `null`. */

@@ -2,6 +2,7 @@
 
 import type { Cluster, Query } from "./cluster.js";
 import { fromJson, type JsonString, type Key, percentDecode, toSegment } from "./encoding.js";
+import { checkOptions } from "./options.js";
 
 /** Overrides the bucket's quorums. With `strict`, fallback nodes do not count. */
 export interface Quorum {
@@ -67,6 +68,10 @@ export class Keyspace {
 
   /** Iterates over the feed's pages, which may be empty. */
   async *changes(cursor: string, options: ChangesOptions = {}): AsyncGenerator<Changes, void> {
+    if (typeof cursor !== "string" || !cursor) {
+      throw new TypeError("the cursor must be a non-empty string, from cursor() or from a page");
+    }
+    checkOptions(options, "prefix", "follow", "signal");
     const { prefix, follow = true, signal } = options;
     const query = { cursor, prefix, limit: PAGE_KEYS };
     for (;;) {
@@ -81,7 +86,7 @@ export class Keyspace {
     // A node behind a network partition sees few logs, so an incomplete last page is checked with
     // the others.
     const incomplete: Changes[] = [];
-    while (incomplete.length < this.cluster.nodes.length) {
+    for (const preferred of [...this.cluster.nodes]) {
       const reply = await this.cluster.send({
         kind: "read",
         method: "GET",
@@ -90,6 +95,7 @@ export class Keyspace {
         expect: "cursor",
         longPollMs,
         signal,
+        preferred,
       });
       const body = reply.json<Omit<Changes, "keys"> & { keys: JsonString[] }>();
       const page = { ...body, keys: body.keys.map(fromJson) };
@@ -104,6 +110,7 @@ export class Keyspace {
     field: "keys" | "objects",
     decode: (raw: Raw) => T,
   ): AsyncGenerator<T, void> {
+    checkOptions(range, "prefix", "from", "below", "order", "limit");
     const { prefix, from, below, order = "asc", limit = Infinity } = range;
     const query: Query = { ...this.quorum, prefix, from: from || undefined, below };
     if (order !== "ring") query.order = order;

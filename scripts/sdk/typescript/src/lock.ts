@@ -27,6 +27,8 @@ export interface Lock {
   readonly fencingToken: bigint;
   /** Aborts once the lock was found removed, or a whole TTL has passed without a renewal. */
   readonly signal: AbortSignal;
+  /** Throws `LockLostError` if the lock is lost, even if a blocked event loop delays `signal`. */
+  check(): void;
 }
 
 /** A longer timer would fire immediately. */
@@ -62,15 +64,21 @@ export class Lease {
   async hold<T>(work: (lock: Lock) => T | Promise<T>): Promise<T> {
     const fencingToken = await this.#acquire();
     let result: T;
-    let wasOurs: boolean;
     try {
-      result = await work({ fencingToken, signal: this.#ended.signal });
-      if (!this.#isHeld) throw this.#lost();
-    } finally {
-      wasOurs = await this.#release();
+      result = await work({ fencingToken, signal: this.#ended.signal, check: () => this.#check() });
+    } catch (error) {
+      const wasHeld = await this.#release();
+      throw wasHeld || error instanceof LockLostError ? error : this.#lost(error);
     }
-    if (!wasOurs) throw this.#lost();
+    if (!(await this.#release())) throw this.#lost();
     return result;
+  }
+
+  #check(): void {
+    if (this.#isHeld) return;
+    const error = this.#lost();
+    this.#end(error);
+    throw error;
   }
 
   /** Also reads the clock, because timers do not fire while the event loop is blocked. */
@@ -78,9 +86,9 @@ export class Lease {
     return !this.#ended.signal.aborted && performance.now() < this.#expires;
   }
 
-  #lost(): LockLostError {
+  #lost(cause = this.#failure): LockLostError {
     const message = `the lock ${this.key} was lost, so another client may have acquired it`;
-    return new LockLostError(message, { cause: this.#failure });
+    return new LockLostError(message, { cause });
   }
 
   async #acquire(): Promise<bigint> {
@@ -142,6 +150,7 @@ export class Lease {
 
   /** Returns false if the lock turns out to be lost. */
   async #release(): Promise<boolean> {
+    const wasHeld = this.#isHeld;
     this.#end();
     for (;;) {
       try {
@@ -153,7 +162,7 @@ export class Lease {
         // Throwing `NotAppliedError` here would suggest that the work was not done.
         process.emitWarning(`cannot release the lock ${this.key}, so it will expire: ${error}`);
       }
-      return true;
+      return wasHeld;
     }
   }
 }

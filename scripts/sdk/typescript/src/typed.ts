@@ -2,6 +2,7 @@
 
 import { fromJson, type JsonString, json, type Key, toJson } from "./encoding.js";
 import { Keyspace } from "./keyspace.js";
+import { checkOptions } from "./options.js";
 
 /** A command of the HTTP API, such as `{ op: "increment", by: 2 }`. */
 export type Command = { op: string; [field: string]: unknown };
@@ -166,6 +167,7 @@ export class SortedSet extends Collection {
 
   /** Returns members and their scores, lowest first. */
   async range(range: ScoreRange = {}): Promise<[member: string, score: number][]> {
+    checkOptions(range, "min", "max", "reverse", "offset", "limit");
     const bounds = { min: toScore(range.min ?? -Infinity), max: toScore(range.max ?? Infinity) };
     const pairs = await this.command<[JsonString, Score][]>("range", { ...range, ...bounds });
     return pairs.map(([member, score]) => [fromJson(member), fromScore(score)]);
@@ -177,7 +179,9 @@ export class SortedSet extends Collection {
   }
 
   /** Returns the member's position, counted from 0. */
-  async rank(member: Key, { reverse = false } = {}): Promise<number | undefined> {
+  async rank(member: Key, options: { reverse?: boolean } = {}): Promise<number | undefined> {
+    checkOptions(options, "reverse");
+    const { reverse = false } = options;
     const rank = await this.command<number | null>("rank", { member: toJson(member), reverse });
     return rank ?? undefined;
   }

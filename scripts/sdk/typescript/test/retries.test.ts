@@ -1,12 +1,20 @@
 // Responses that real nodes cannot be made to give on demand.
 
-import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { Client, OutcomeUnknownError, text, UnavailableError } from "dynamo-client";
+import {
+  Client,
+  json,
+  type Lock,
+  LockLostError,
+  OutcomeUnknownError,
+  text,
+  UnavailableError,
+} from "dynamo-client";
 import { all } from "./real-nodes.js";
 
 const calls = {
@@ -103,4 +111,91 @@ test("short and incomplete pages are not the end", async () => {
   equal((await bucket.getMany(["x", "y"])).map((entry) => entry.key).join(), "x,y");
   match(last, /"keys":\["y"\]/);
   deepEqual((await all(bucket.changes("c", { follow: false })))[0]?.keys, ["k"]);
+});
+
+test("the feed asks every node despite other requests", async () => {
+  const asked: string[] = [];
+  async function fetch(url: string): Promise<Response> {
+    if (url.includes("changes")) {
+      asked.push(new URL(url).host);
+      await all(bucket.keys());
+    }
+    return Response.json({ keys: [], cursor: "c", more: false, missing: 1 });
+  }
+  const bucket = new Client(["a", "b"], { fetch }).bucket("b", text);
+  await all(bucket.changes("c", { follow: false }));
+  deepEqual(asked.sort(), ["a", "b"]);
+});
+
+const headers = { "Dynamo-Context": "c", "Dynamo-Receipt": "r", ETag: '"1-a"' };
+/** Accepts every write, and finds no key. */
+const forgetful = new Client("a", {
+  retryForMs: 0,
+  fetch: async (_, { method }) =>
+    new Response(null, { status: method === "GET" ? 404 : 204, headers }),
+});
+
+test("options must be an object with known names", async () => {
+  const bucket = forgetful.bucket(":b", text);
+  const scores = forgetful.typed("@b").sortedSet("k");
+  for (const bad of ["grace/", 5, null, [], { only_if: "absent" }] as never[]) {
+    for (const call of [
+      () => bucket.put("k", "v", bad),
+      () => bucket.delete("k", bad),
+      () => bucket.renew("k", 1000, bad),
+      () => bucket.update("k", () => "v", bad),
+      () => bucket.keys(bad).next(),
+      () => bucket.entries(bad).next(),
+      () => bucket.changes("c", bad).next(),
+      () => scores.range(bad),
+      () => scores.rank("m", bad),
+      () => forgetful.lock(":b", "k", () => 1, bad),
+      () => forgetful.bucket("b", text, bad),
+      () => forgetful.typed("@b", bad),
+      () => new Client("a", bad),
+    ]) {
+      await rejects(async () => call(), /TypeError: .*option/);
+    }
+  }
+});
+
+test("the feed requires a cursor", async () => {
+  for (const cursor of [undefined, null, "", 5] as never[]) {
+    await rejects(forgetful.bucket("b", text).changes(cursor).next(), /TypeError: the cursor/);
+  }
+});
+
+test("a merge runs once", async () => {
+  const body = { context: "c", siblings: [{ value: "YQ==" }, { value: "Yg==" }] };
+  const db = new Client("a", { fetch: async () => Response.json(body, { status: 300, headers }) });
+  let merges = 0;
+  const entry = await db.bucket("b", text, { merge: () => String(++merges) }).get("k");
+  deepEqual([entry.value, entry.value], ["1", "1"]);
+});
+
+test("JSON integers are never rounded", () => {
+  for (const stored of ["9007199254740993", '{"a\\\\":[-9007199254740993]}']) {
+    throws(() => json().decode(text.encode(stored)), RangeError);
+  }
+  const intact = ['"9007199254740993', 2 ** 53 - 1, 2 ** 60, 0.1 + 0.2, Number.MAX_VALUE, 1e-7];
+  deepEqual(json().decode(json().encode(intact)), intact);
+});
+
+test("check() detects an expiry before any timer fires", async (t) => {
+  let steps = 0;
+  function work({ check }: Lock) {
+    check();
+    steps++;
+    t.mock.method(performance, "now", () => Number.MAX_SAFE_INTEGER);
+    check();
+    steps++;
+  }
+  await rejects(forgetful.lock(":b", "k", work), LockLostError);
+  equal(steps, 1);
+});
+
+test("an exception does not hide a lost lock", async () => {
+  const cause = new Error("the work failed");
+  const work = () => Promise.reject(cause);
+  await rejects(forgetful.lock(":b", "k", work), { name: "LockLostError", cause });
 });
