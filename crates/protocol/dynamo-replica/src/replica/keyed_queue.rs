@@ -2,9 +2,8 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::hash::{Hash, Hasher};
 
-use dynamo_types::Position;
+use dynamo_types::{Position, RequestId};
 use hashbrown::HashTable;
 use siphasher::sip::SipHasher13;
 
@@ -14,18 +13,44 @@ const TABLES: usize = 64;
 
 /// The key of the index's hash. Clients choose names and request ids, so they must not know it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct HashKey(SipHasher13);
+pub(super) struct HashKey {
+    sip: SipHasher13,
+    /// Odd, so that every bit of a position affects the product.
+    factor: u128,
+}
 
 impl HashKey {
     pub(super) fn derive(cluster_secret: &[u8]) -> Self {
-        let derived = Position::of_bytes([b"dynamo hash tables", cluster_secret].concat());
-        Self(SipHasher13::new_with_key(&derived.0.to_le_bytes()))
+        let derive = |purpose: &[u8]| Position::of_bytes([purpose, cluster_secret].concat()).0;
+        Self {
+            sip: SipHasher13::new_with_key(&derive(b"dynamo hash tables").to_le_bytes()),
+            factor: derive(b"dynamo hash factor") | 1,
+        }
     }
 
-    pub(super) fn hash(self, key: &impl Hash) -> u64 {
-        let mut hasher = self.0;
-        key.hash(&mut hasher);
-        hasher.finish()
+    pub(super) fn hash(&self, key: &impl TableKey) -> u64 {
+        key.hash_with(self)
+    }
+}
+
+/// A key of the replica's hash tables.
+pub(super) trait TableKey: Eq {
+    fn hash_with(&self, key: &HashKey) -> u64;
+}
+
+impl TableKey for Position {
+    /// A position is a BLAKE3 hash already. The secret factor only keeps clients from searching for
+    /// names that collide in the table.
+    fn hash_with(&self, key: &HashKey) -> u64 {
+        (self.0.wrapping_mul(key.factor) >> 64) as u64
+    }
+}
+
+impl TableKey for (RequestId, Position) {
+    /// A client can choose every bit of a request ID, so the ID needs a full keyed hash.
+    fn hash_with(&self, key: &HashKey) -> u64 {
+        let (RequestId(request), position) = self;
+        key.sip.hash(&request.to_le_bytes()) ^ position.hash_with(key)
     }
 }
 
@@ -42,7 +67,7 @@ pub(super) struct KeyedQueue<K, V> {
     hash_key: HashKey,
 }
 
-impl<K: Hash + Eq, V> KeyedQueue<K, V> {
+impl<K: TableKey, V> KeyedQueue<K, V> {
     pub(super) fn new(hash_key: HashKey) -> Self {
         let index = core::iter::repeat_with(HashTable::new).take(TABLES).collect();
         Self { entries: VecDeque::new(), first: 0, index, hash_key }
@@ -132,14 +157,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn names_that_collide_under_one_secret_spread_under_another() {
+        let [known, secret] = [[1], [2]].map(|secret| HashKey::derive(&secret));
+        let positions = (0..64_000_u32).map(|name| Position::of_bytes(name.to_le_bytes()));
+        let mut counts = [0; TABLES];
+        for position in positions.filter(|position| table_of(known.hash(position)) == 0) {
+            counts[table_of(secret.hash(&position))] += 1;
+        }
+        assert!(counts.iter().all(|count| (1..40).contains(count)), "{counts:?}");
+    }
+
+    #[test]
     fn the_queue_acts_like_a_searched_list_while_its_numbers_wrap_around() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
         let mut queue = KeyedQueue::new(HashKey::derive(&[1]));
         queue.first = u32::MAX - 1_000;
         // Each entry's key and value, and whether the key still leads to it.
-        let mut list: VecDeque<(u32, u32, bool)> = VecDeque::new();
+        let mut list: VecDeque<(Position, u32, bool)> = VecDeque::new();
         for step in 0..20_000 {
-            let key = rng.next_u32() % 600;
+            let key = Position((rng.next_u32() % 600).into());
             let listed = list.iter_mut().find(|(other, _, is_found)| *other == key && *is_found);
             assert_eq!(queue.get(&key), listed.as_ref().map(|(_, value, _)| value));
             let is_growing = step / 2_500 % 2 == 0;
