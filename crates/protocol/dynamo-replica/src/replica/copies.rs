@@ -251,14 +251,7 @@ impl Copies {
 
     /// Advances clocks, hash trees and horizons by the journal row of a store that was applied.
     pub(super) fn journal_applied(&mut self, journal: &JournalRow) {
-        let versions = journal.entries.iter().filter(|entry| !entry.hint);
-        for (id, dots) in
-            runs_of(versions.map(|entry| (entry.partition, entry.dot)), DotSet::insert)
-        {
-            let partition = self.partitions.get_mut(id);
-            partition.clock.dots.union_with(&dots);
-            partition.changed = true;
-        }
+        self.add_versions(journal, |_| true);
         for change in &journal.changes {
             let id = self.partition_of(change.position);
             let partition = self.partitions.get_mut(id);
@@ -268,6 +261,24 @@ impl Copies {
             }
             partition.record_changed(change);
         }
+        self.add_collected(journal);
+    }
+
+    /// Adds the versions of a journal row to the clocks of the chosen partitions.
+    fn add_versions(&mut self, journal: &JournalRow, is_chosen: impl Fn(PartitionId) -> bool) {
+        let versions =
+            journal.entries.iter().filter(|entry| !entry.hint && is_chosen(entry.partition));
+        for (id, dots) in
+            runs_of(versions.map(|entry| (entry.partition, entry.dot)), DotSet::insert)
+        {
+            let partition = self.partitions.get_mut(id);
+            partition.clock.dots.union_with(&dots);
+            partition.changed = true;
+        }
+    }
+
+    /// Adds the collected versions of a journal row to the horizons.
+    fn add_collected(&mut self, journal: &JournalRow) {
         let collected = journal.collected.iter().map(|(id, dots)| (*id, dots));
         for (id, dots) in runs_of(collected, DotSet::union_with) {
             self.partitions.get_mut(id).collected(&dots);

@@ -175,13 +175,9 @@ impl Replica {
             bytes: value.map_or(0, Bytes::len),
         });
         let (_, journal) = row?;
+        // The row may be older than the checkpoint, which may have dropped dots on purpose.
+        self.copies.add_versions(&journal, |id| is_uncovered(covered, id, number));
         for entry in &journal.entries {
-            // The row may be older than the checkpoint, which may have dropped dots on purpose.
-            if !entry.hint && is_uncovered(covered, entry.partition, number) {
-                let partition = self.copies.partitions.get_mut(entry.partition);
-                partition.clock.incorporate_version(entry.dot);
-                partition.changed = true;
-            }
             self.retries.remember_entry(until, entry);
         }
         for change in &journal.changes {
@@ -190,9 +186,7 @@ impl Replica {
                 self.copies.partitions.get_mut(id).record_changed(change);
             }
         }
-        for (id, dots) in &journal.collected {
-            self.copies.partitions.get_mut(*id).collected(dots);
-        }
+        self.copies.add_collected(&journal);
         Some(())
     }
 }
