@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use dynamo_bench::{BenchArguments, HttpAccess};
-use dynamo_client::{ClientFile, Client, ClientConfig, ConnectError, SeedError};
+use dynamo_client::{Client, ClientConfig, ClientFile, ConnectError, SeedError};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 
 use crate::arguments::{Arguments, Command};

@@ -24,8 +24,8 @@ use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
 use crate::operation::{
-    AllBuckets, Changes, Codec, Delete, DeleteBucket, Edit, Get, GetMany, List, Modify, PlannedChange, Put, Renew,
-    TypedKey,
+    AllBuckets, Changes, Codec, Delete, DeleteBucket, Edit, Get, GetMany, List, Modify,
+    PlannedChange, Put, Renew, TypedKey,
 };
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudgets;
@@ -209,7 +209,13 @@ impl Client {
     ///
     /// The change is never applied to its own result. If the put is not confirmed, the call fails with
     /// [`OutcomeUnknown`](crate::PutError::OutcomeUnknown) instead of reading the key again.
-    pub fn edit<F, M>(&self, bucket: &Bucket, key: &Key, change: F, merge: M) -> Edit<bytes::Bytes, F, M>
+    pub fn edit<F, M>(
+        &self,
+        bucket: &Bucket,
+        key: &Key,
+        change: F,
+        merge: M,
+    ) -> Edit<bytes::Bytes, F, M>
     where
         F: FnMut(Option<bytes::Bytes>) -> Option<bytes::Bytes>,
         M: FnMut(bytes::Bytes, bytes::Bytes) -> bytes::Bytes,

@@ -82,8 +82,8 @@ pub use error::{
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Changes, Context, Delete,
-    DeleteBucket, Edit, Get, GetMany, List, Modified, Modify, Object, PlannedChange, Put, Renew, Renewed, Stored,
-    TypedKey, Update,
+    DeleteBucket, Edit, Get, GetMany, List, Modified, Modify, Object, PlannedChange, Put, Renew,
+    Renewed, Stored, TypedKey, Update,
 };
 pub use version::{Condition, ParseVersionError, Version};
 

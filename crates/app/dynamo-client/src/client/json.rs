@@ -15,7 +15,12 @@ impl Client {
     ///
     /// # Errors
     /// The value cannot be represented in JSON.
-    pub fn put_json<T: Serialize + ?Sized>(&self, bucket: &Bucket, key: &Key, value: &T) -> serde_json::Result<Put> {
+    pub fn put_json<T: Serialize + ?Sized>(
+        &self,
+        bucket: &Bucket,
+        key: &Key,
+        value: &T,
+    ) -> serde_json::Result<Put> {
         Ok(self.put(bucket, key, serde_json::to_vec(value)?).content_type(CONTENT_TYPE))
     }
 
@@ -35,7 +40,13 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn edit_json<T, F, M>(&self, bucket: &Bucket, key: &Key, change: F, merge: M) -> Edit<T, F, M>
+    pub fn edit_json<T, F, M>(
+        &self,
+        bucket: &Bucket,
+        key: &Key,
+        change: F,
+        merge: M,
+    ) -> Edit<T, F, M>
     where
         T: Serialize + DeserializeOwned,
         F: FnMut(Option<T>) -> Option<T>,

@@ -33,7 +33,13 @@ pub struct Edit<T, F, M> {
 }
 
 impl<T, F: FnMut(Option<T>) -> Option<T>, M: FnMut(T, T) -> T> Edit<T, F, M> {
-    pub(crate) fn new(client: &Client, name: ObjectName, codec: Codec<T>, change: F, merge: M) -> Self {
+    pub(crate) fn new(
+        client: &Client,
+        name: ObjectName,
+        codec: Codec<T>,
+        change: F,
+        merge: M,
+    ) -> Self {
         Self { rewrite: Rewrite::new(client, name), codec, change, merge }
     }
 

@@ -121,7 +121,9 @@ impl List {
                         return Ok(Some(keys));
                     }
                 }
-                Reply::RangeRefused { detail, .. } => return Err(ListError::IndexBuilding { detail }),
+                Reply::RangeRefused { detail, .. } => {
+                    return Err(ListError::IndexBuilding { detail });
+                }
                 _ => return Err(unexpected().into()),
             }
         }

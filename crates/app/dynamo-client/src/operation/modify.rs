@@ -134,7 +134,11 @@ impl Rewrite {
         }
     }
 
-    async fn attempt(&self, left: impl Fn() -> Duration, change: impl FnOnce(&[SiblingReply]) -> Result<Option<Bytes>, ModifyError>) -> Result<Modified, ModifyError> {
+    async fn attempt(
+        &self,
+        left: impl Fn() -> Duration,
+        change: impl FnOnce(&[SiblingReply]) -> Result<Option<Bytes>, ModifyError>,
+    ) -> Result<Modified, ModifyError> {
         let get = Get::new(&self.client, self.name.clone()).timeout(left());
         let read = get.answer().await.map_err(ModifyError::Read)?;
         let changed = change(&read.result.siblings)?;

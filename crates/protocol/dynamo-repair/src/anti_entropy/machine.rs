@@ -20,7 +20,8 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 use super::config::AntiEntropyConfig;
 use super::counters::AntiEntropyCounters;
 use super::event::{
-    AntiEntropyEffect, AntiEntropyEvent, CatchUpEffect, Partitions, ReadId, StateToken,
+    AntiEntropyEffect, AntiEntropyEvent, CatchUpEffect, PartitionState, Partitions, ReadId,
+    StateToken,
 };
 use super::finding::{Sides, Snapshot};
 use super::peers::{Cause, Peers};
@@ -474,7 +475,7 @@ impl AntiEntropy {
         }
         match message {
             RepairMessage::Roots(question) => self.answer_roots(local, from, &question),
-            RepairMessage::RootsAnswer(answer) => self.roots_answered(local.now, from, &answer),
+            RepairMessage::RootsAnswer(answer) => self.roots_answered(local, from, &answer),
             RepairMessage::Question { session, question } => {
                 let key = SessionKey { peer: from, session, is_initiator: false };
                 match question {
@@ -560,9 +561,7 @@ impl Local<'_> {
         Sides { here_left: has_left(self.node), there_left: has_left(peer) }
     }
 
-    /// `None` if this node is not a member of the partition, or has not built its tree yet.
-    fn snapshot(self, partition: PartitionId, peer: NodeId) -> Option<Opened> {
-        let state = self.partitions.state(partition)?;
+    fn snapshot(self, partition: PartitionId, state: PartitionState<'_>, peer: NodeId) -> Opened {
         let snapshot = Snapshot {
             partition,
             register: state.register,
@@ -572,6 +571,6 @@ impl Local<'_> {
             known: self.partitions.known(partition),
             sides: self.sides(partition, peer),
         };
-        Some(Opened { snapshot, change_count: self.partitions.change_count() })
+        Opened { snapshot, change_count: self.partitions.change_count() }
     }
 }

@@ -42,6 +42,9 @@ pub(super) struct Peer {
     /// When this node compares roots with the peer next.
     pub(super) next_roots: Option<Instant>,
     pub(super) asked: Option<Asked>,
+    /// The first partition that did not fit into the last question. It outlasts a lost answer or
+    /// connection, so that an unreliable link does not starve the later partitions.
+    pub(super) roots_resume_at: Option<PartitionId>,
     pub(super) links: BTreeMap<PartitionId, Link>,
 }
 

@@ -11,9 +11,9 @@ use dynamo_messages::repair::{
     StateRecord, Unable,
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
-use dynamo_types::{NodeId, PartitionId, Position};
+use dynamo_types::{ActorId, NodeId, PartitionId, Position};
 use dynamo_versioning::testing::value;
-use dynamo_versioning::{Content, Record};
+use dynamo_versioning::{Content, Dot, DotSet, Record};
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
@@ -57,6 +57,30 @@ fn equal_members_only_compare_roots() {
     // One comparison of roots every ten seconds serves both members.
     assert!(pair.count("roots") <= 21, "{}", pair.count("roots"));
     assert_eq!(pair.total(|counters| counters.sessions_begun), 0);
+}
+
+#[test]
+fn long_horizons_are_compared_in_several_consecutive_questions() {
+    let mut pair = Pair::new(1, 4, 20);
+    let horizon: DotSet = (1..=60_000).map(|run| Dot::new(ActorId(99), 2 * run)).collect();
+    let partitions = [0, 1, 2, 3].map(PartitionId);
+    for side in [0, 1] {
+        for partition in partitions {
+            let clock = &mut pair.copy_mut(side, partition).clock;
+            clock.dots.insert_interval(ActorId(99), 0, 120_000);
+            clock.horizon = horizon.clone();
+        }
+    }
+    // The first rounds may be repeated early, so only a later round shows that no question waits.
+    pair.run(5 * SECOND);
+    let before = pair.now;
+    pair.run(10 * SECOND);
+    for machine in &pair.machines {
+        assert!(partitions.iter().all(|id| machine.verified_until(*id) > Some(before)));
+    }
+    // Both members count each of a question's two partitions.
+    let questions = pair.total(|counters| counters.roots_asked);
+    assert_eq!(pair.total(|counters| counters.roots_equal), 4 * questions);
 }
 
 #[test]

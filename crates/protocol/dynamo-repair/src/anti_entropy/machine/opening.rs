@@ -102,10 +102,11 @@ impl AntiEntropy {
         partition: PartitionId,
     ) {
         self.peers.clear_due(node, partition);
-        let Some(mine) = local.snapshot(partition, node) else {
+        let Some(state) = local.partitions.state(partition) else {
             // The partition's tree is still being built.
             return self.peers.set_due(node, partition, local.now + self.config.retry);
         };
+        let mine = local.snapshot(partition, state, node);
         let session = SessionId(self.rng.next_u64());
         let key = SessionKey { peer: node, session, is_initiator: true };
         let leaves = (self.config.leaves_max / (self.initiators() + 1)).max(1);
@@ -130,14 +131,12 @@ impl AntiEntropy {
         }
         let partition = opening.partition;
         let is_shared = self.peers.link(key.peer, partition).is_some();
-        let mine = local.snapshot(partition, key.peer);
-        let Some(mut mine) = mine.filter(|_| is_shared) else {
+        let Some(state) = local.partitions.state(partition).filter(|_| is_shared) else {
             return self.refuse(key, Refusal::NoMember);
         };
-        let state = local.partitions.state(partition);
-        let Some(state) = state.filter(|state| state.register == opening.register) else {
+        if state.register != opening.register {
             return self.refuse(key, Refusal::OtherRegister);
-        };
+        }
         let known = opening.known.clone();
         if !self.compare_checkpoints(local, partition, key.peer, opening.clock.is_none(), known) {
             return self.refuse(key, Refusal::Busy);
@@ -178,6 +177,8 @@ impl AntiEntropy {
         if answered >= share.max(1) * 2 {
             return self.refuse(key, Refusal::Busy);
         }
+        // The snapshot copies the clock, which can take megabytes, so it follows all refusals.
+        let mut mine = local.snapshot(partition, state, key.peer);
         // An empty copy lacks every record. Small leaves would narrow nothing down, and each costs
         // four scans and five messages.
         let knows_size = !state.incomplete && state.records > 0;

@@ -12,20 +12,39 @@ use super::{AntiEntropy, Local};
 use crate::anti_entropy::event::PartitionState;
 use crate::anti_entropy::peers::Asked;
 
+/// A question ends after the partition with which its clocks reach this many intervals. Both nodes hash
+/// those clocks while requests wait, and the horizons of a large node have tens of millions of intervals.
+const QUESTION_INTERVALS_MAX: usize = 100_000;
+
 impl AntiEntropy {
     pub(super) fn ask_roots(&mut self, local: Local<'_>, node: NodeId) {
         self.schedule_recovery(local, node);
         self.schedule_roots(local.now, node);
+        self.send_next_roots(local, node);
+    }
+
+    /// Continues the current round of comparisons, or begins the next round.
+    fn send_next_roots(&mut self, local: Local<'_>, node: NodeId) {
         let number = self.next_roots_number;
         let Some(peer) = self.peers.get_mut(node) else { return };
-        let roots: Vec<_> = peer
-            .links
-            .keys()
+        let first = peer.roots_resume_at.take().unwrap_or(PartitionId(0));
+        let (mut roots, mut intervals) = (Vec::new(), 0);
+        for (&partition, _) in peer.links.range(first..) {
+            if intervals >= QUESTION_INTERVALS_MAX {
+                peer.roots_resume_at = Some(partition);
+                break;
+            }
             // A former member's copy differs more with every write, so its root is not compared.
             // The transfer asks for an exchange when it needs one.
-            .filter(|partition| !local.sides(**partition, node).any_left())
-            .filter_map(|partition| root_of(*partition, local.partitions.state(*partition)?))
-            .collect();
+            if !local.sides(partition, node).any_left()
+                && let Some(state) = local.partitions.state(partition)
+                && let Some(root) = root_of(partition, state)
+            {
+                intervals +=
+                    state.clock.dots.interval_count() + state.clock.horizon.interval_count();
+                roots.push(root);
+            }
+        }
         if roots.is_empty() {
             return;
         }
@@ -62,18 +81,22 @@ impl AntiEntropy {
         self.send(from, RepairMessage::RootsAnswer(answer));
     }
 
-    pub(super) fn roots_answered(&mut self, now: Instant, from: NodeId, answer: &RootsAnswer) {
+    pub(super) fn roots_answered(&mut self, local: Local<'_>, from: NodeId, answer: &RootsAnswer) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         let Some(asked) = peer.asked.take_if(|asked| asked.number == answer.number) else {
             self.counters.messages_ignored += 1;
             return;
         };
+        let has_more = peer.roots_resume_at.is_some();
         self.verify_equal(asked.at, from, asked.partitions.iter().copied(), answer);
         self.schedule_roots(asked.at, from);
         for partition in &answer.differing {
             if asked.partitions.binary_search(partition).is_ok() {
-                self.peers.set_due(from, *partition, now);
+                self.peers.set_due(from, *partition, local.now);
             }
+        }
+        if has_more {
+            self.send_next_roots(local, from);
         }
     }
 
