@@ -4,6 +4,8 @@ tests:
   - name: DynamoRequestsFail
     interval: 1m
     input_series:
+      # One working scrape target keeps DynamoAllNodesDown quiet.
+      - &scraped {series: 'up{job="dynamo", instance="good"}', values: '1x90'}
       - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", outcome="ok"}', values: '0+1000x90'}
       - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", outcome="failed"}', values: '0+7x90'}
       - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", outcome="unknown"}', values: '0+7x90'}
@@ -20,6 +22,7 @@ tests:
   - name: DynamoSlaMissed
     interval: 1m
     input_series:
+      - *scraped
       # Only slow and failed requests together break the SLA.
       - {series: 'dynamo_sla_target_ratio{job="dynamo", instance="a", bucket="bad"}', values: '0.999x90'}
       - {series: 'dynamo_sla_target_ratio{job="dynamo", instance="b", bucket="bad"}', values: '0.999x90'}
@@ -42,6 +45,7 @@ tests:
   - name: DynamoStorageStopped
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_storage_stopped{job="dynamo", instance="bad"}', values: '1x90'}
       - {series: 'dynamo_storage_stopped{job="dynamo", instance="good"}', values: '0x90'}
     promql_expr_test:
@@ -52,6 +56,7 @@ tests:
   - name: DynamoDiskFallsBehind
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_storage_stalled_seconds_total{job="dynamo", instance="bad"}', values: '0+6x90'}
       - {series: 'dynamo_commit_delay_seconds{job="dynamo", instance="bad-delay"}', values: '1x90'}
       - {series: 'dynamo_puts_refused_slow_disk_total{job="dynamo", instance="bad-refusals"}', values: '0+1x90'}
@@ -76,9 +81,89 @@ tests:
         eval_time: 80m
         exp_samples: [{labels: '{alertname="DynamoNodeDown", instance="bad"}', value: 1}]
 
+  - name: DynamoMemberDown
+    interval: 1m
+    input_series:
+      # The down member has no scrape target.
+      - {series: 'up{job="dynamo", namespace="bad", instance="a"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", namespace="bad", instance="a", liveness="down"}', values: '1x90'}
+      # DynamoNodeDown already reports the down member.
+      - {series: 'up{job="dynamo", namespace="reported", instance="a"}', values: '1x90'}
+      - {series: 'up{job="dynamo", namespace="reported", instance="b"}', values: '1x90'}
+      - {series: 'up{job="dynamo", namespace="reported", instance="c"}', values: '0x90'}
+      - {series: 'dynamo_members{job="dynamo", namespace="reported", instance="a", liveness="down"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", namespace="reported", instance="b", liveness="down"}', values: '1x90'}
+      # Only one of two down members has a scrape target.
+      - {series: 'up{job="dynamo", namespace="both", instance="a"}', values: '1x90'}
+      - {series: 'up{job="dynamo", namespace="both", instance="b"}', values: '0x90'}
+      - {series: 'dynamo_members{job="dynamo", namespace="both", instance="a", liveness="down"}', values: '2x90'}
+      # A member restarts.
+      - {series: 'up{job="dynamo", namespace="good", instance="a"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", namespace="good", instance="a", liveness="down"}', values: '0x78 1 1 0x10'}
+    promql_expr_test:
+      - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoMemberDown", namespace="bad"}', value: 1}
+          - {labels: '{alertname="DynamoNodeDown", namespace="reported"}', value: 1}
+          - {labels: '{alertname="DynamoMemberDown", namespace="both"}', value: 1}
+          - {labels: '{alertname="DynamoNodeDown", namespace="both"}', value: 1}
+
+  - name: DynamoAllNodesDown when all scrapes fail
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dynamo", namespace="bad", instance="a"}', values: '1x9 0x20'}
+      - {series: 'up{job="dynamo", namespace="good", instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname, namespace, severity) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples: []
+      - expr: count by (alertname, namespace, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="DynamoAllNodesDown", namespace="bad", severity="critical"}', value: 1}
+          - {labels: '{alertname="DynamoNodeDown", namespace="bad", severity="warning"}', value: 1}
+
+  - name: DynamoAllNodesDown when all targets vanish
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dynamo", instance="a"}', values: '1x9 stale _x9 1x10'}
+      - {series: 'up{job="other", instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="DynamoAllNodesDown", severity="critical"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: DynamoClusterNeedsAction
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="values_diverge", level="act"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="b", kind="values_diverge", level="act"}', values: '1x90'}
+      # Warnings, brief findings and findings with their own rule do not fire this alert.
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="disk_low", level="look"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="keys_unreadable", level="act"}', values: '_x78 1x3'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="requests_fail", level="act"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="disk_failed", level="act"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="sla_missed", level="act"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="puts_refused", level="act"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoClusterNeedsAction", kind="values_diverge"}', value: 1}
+
   - name: DynamoMemberUnreachable
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_members_unreachable{job="dynamo", instance="bad"}', values: '1x90'}
       - {series: 'dynamo_members{job="dynamo", instance="bad", liveness="down"}', values: '0x90'}
       - {series: 'dynamo_members_unreachable{job="dynamo", instance="good"}', values: '1x90'}
@@ -86,11 +171,14 @@ tests:
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 80m
-        exp_samples: [{labels: '{alertname="DynamoMemberUnreachable", instance="bad"}', value: 1}]
+        exp_samples:
+          - {labels: '{alertname="DynamoMemberUnreachable", instance="bad"}', value: 1}
+          - {labels: '{alertname="DynamoMemberDown"}', value: 1}
 
   - name: DynamoRequestsSlow
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="0.25"}', values: '0+980x90'}
       - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="0.5"}', values: '0+1000x90'}
       - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="+Inf"}', values: '0+1000x90'}
@@ -105,6 +193,7 @@ tests:
   - name: DynamoDiskFillsUp
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_storage_free_bytes{job="dynamo", instance="bad"}', values: '4000-10x90'}
       - {series: 'dynamo_storage_free_bytes_min{job="dynamo", instance="bad"}', values: '100x90'}
       - {series: 'dynamo_storage_free_bytes{job="dynamo", instance="good"}', values: '4000-1x90'}
@@ -117,6 +206,7 @@ tests:
   - name: DynamoHintSpaceHalfFull
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_hint_space_bytes{job="dynamo", instance="bad"}', values: '51x90'}
       - {series: 'dynamo_hint_space_bytes_max{job="dynamo", instance="bad"}', values: '100x90'}
       - {series: 'dynamo_hint_space_bytes{job="dynamo", instance="good"}', values: '50x90'}
@@ -129,6 +219,7 @@ tests:
   - name: DynamoHintsNotDelivered
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_hints{job="dynamo", instance="bad", node="c"}', values: '5x90'}
       - {series: 'dynamo_hints_delivered_total{job="dynamo", instance="bad"}', values: '0x90'}
       - {series: 'dynamo_members_unreachable{job="dynamo", instance="bad"}', values: '0x90'}
@@ -143,6 +234,7 @@ tests:
   - name: DynamoRefillStalled
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_incomplete_partitions{job="dynamo", instance="bad"}', values: '5x90'}
       - {series: 'dynamo_members_unreachable{job="dynamo", instance="bad"}', values: '0x90'}
       - {series: 'dynamo_incomplete_partitions{job="dynamo", instance="good"}', values: '100-1x90'}
@@ -155,6 +247,7 @@ tests:
   - name: DynamoTransfersStalled
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_unsettled_partitions{job="dynamo", instance="bad"}', values: '5x90'}
       - {series: 'dynamo_unsettled_partitions{job="dynamo", instance="good"}', values: '100-1x90'}
     promql_expr_test:
@@ -165,6 +258,7 @@ tests:
   - name: DynamoExpiryStalled
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_settled_age_seconds{job="dynamo", instance="bad"}', values: '640+60x90'}
       - {series: 'dynamo_settled_age_seconds{job="dynamo", instance="good"}', values: '640x60 640+60x30'}
     promql_expr_test:
@@ -175,6 +269,7 @@ tests:
   - name: DynamoCorruptRows
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_rows_damaged_total{job="dynamo", instance="bad"}', values: '0x50 1x40'}
       - {series: 'dynamo_rows_damaged_total{job="dynamo", instance="good"}', values: '1x90'}
     promql_expr_test:
@@ -185,6 +280,7 @@ tests:
   - name: DynamoDamagedMessages
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_gossip_refused_total{job="dynamo", instance="bad"}', values: '1x90'}
       - {series: 'dynamo_datagrams_refused_total{job="dynamo", instance="bad"}', values: '0+1x90'}
       - {series: 'dynamo_gossip_refused_total{job="dynamo", instance="good"}', values: '1x90'}
@@ -197,6 +293,7 @@ tests:
   - name: DynamoClockWrong
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_clock_offset_seconds{job="dynamo", instance="bad"}', values: '-2x90'}
       - {series: 'dynamo_clock_offset_seconds{job="dynamo", instance="good"}', values: '0.5x90'}
     promql_expr_test:
@@ -207,6 +304,7 @@ tests:
   - name: DynamoNodeLagging
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'dynamo_local_health{job="dynamo", instance="bad"}', values: '1x90'}
       - {series: 'dynamo_local_health{job="dynamo", instance="good"}', values: '0x75 3x5 0x10'}
     promql_expr_test:
@@ -217,6 +315,7 @@ tests:
   - name: DynamoCertificateExpires
     interval: 1m
     input_series:
+      - *scraped
       # The test's clock begins at 0. After 80 minutes, a minute less and a minute more than 30 days are left.
       - {series: 'dynamo_certificate_expiry_timestamp_seconds{job="dynamo", instance="bad", certificate="https"}', values: '2596740x90'}
       - {series: 'dynamo_certificate_expiry_timestamp_seconds{job="dynamo", instance="good", certificate="https"}', values: '2596860x90'}
@@ -230,6 +329,7 @@ tests:
   - name: DynamoBackupIsOld
     interval: 1m
     input_series:
+      - *scraped
       # The test's clock begins at 0, so these backups are 26 and 24 hours old when it starts.
       - {series: 'dynamo_backup_last_success_timestamp_seconds{job="node", instance="bad"}', values: '-93600x90'}
       - {series: 'dynamo_backup_last_success_timestamp_seconds{job="node", instance="good"}', values: '-86400x90'}

@@ -34,6 +34,28 @@ groups:
           reason: More of its gets and writes are slow or fail than its owners have allowed.
           first_step: Run `dynamo cluster health`. If no fault explains the misses, run `dynamo bucket advise {{ $labels.bucket }}`.
 
+      # The excluded findings have their own rules, with thresholds that you can adjust.
+      - alert: DynamoClusterNeedsAction
+        expr: |
+          max by (job, namespace, kind) (
+            dynamo_health_finding{level="act", kind!~"requests_fail|disk_failed|sla_missed|puts_refused"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster reports the health finding {{ $labels.kind }}."
+          reason: Findings with the level `act` affect clients, even if few requests are failing now.
+          first_step: Run `dynamo cluster health`, which explains the finding and suggests a fix.
+
+      # Service discovery removes the targets of deleted pods, so `up` may be absent instead of 0.
+      - alert: DynamoAllNodesDown
+        expr: max by (job, namespace) (up{job="dynamo"}) == 0 or absent(up{job="dynamo"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus cannot scrape any node of the cluster.
+          reason: Either the whole cluster is down, or it is running without monitoring.
+          first_step: Run `dynamo cluster`. Start the nodes if they are down; otherwise check the scrape job's name, targets and token.
+
       - alert: DynamoNodeDown
         expr: up{job="dynamo"} == 0
         for: 2m
@@ -42,6 +64,18 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
           reason: If the node is down, its keys have one replica fewer, and a second failure can make reads fail.
           first_step: Run `dynamo cluster`. Start the node if it is down; otherwise check the address and the token.
+
+      # Fires only if more members are down than DynamoNodeDown reports.
+      - alert: DynamoMemberDown
+        expr: |
+          max by (job, namespace) (dynamo_members{liveness="down"})
+          > sum by (job, namespace) (1 - up{job="dynamo"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A member is marked as down, but has no failing scrape target.
+          reason: The member's keys have one replica fewer. It either has no scrape target, or is disconnected from its peers.
+          first_step: Run `dynamo cluster` to identify the member. Look for a pending or missing pod, or a network partition.
 
       - alert: DynamoMemberUnreachable
         expr: dynamo_members_unreachable > on (job, instance) dynamo_members{liveness="down"}
