@@ -5,7 +5,7 @@
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
 //! [`fuzz`], [`soak`], [`sweep`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
-//! [`image`], [`deploy`], [`optimise`], [`sdk`].
+//! [`image`], [`deploy`], [`optimise`], [`sdk`], [`dashboard`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs,
@@ -24,6 +24,7 @@ mod cluster;
 mod conda;
 mod console;
 mod crates;
+mod dashboard;
 mod deploy;
 mod drill;
 mod examples;
@@ -89,6 +90,8 @@ enum Task {
     Scripts(scripts::Options),
     /// Check and test the alert rules for Prometheus.
     Alerts,
+    /// Check that every query of the Grafana dashboard returns data from a real Prometheus.
+    Dashboard(dashboard::Options),
     /// Run seeded clusters in one thread under faults, and check every promise.
     Simulate(Passed),
     /// Play random histories of the rules of replication, with and without each rule.
@@ -161,6 +164,7 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(&workspace),
         Task::Scripts(options) => scripts::run(&workspace, &options),
         Task::Alerts => alerts::run(&workspace),
+        Task::Dashboard(options) => dashboard::run(&workspace, &options),
         Task::Simulate(passed) => simulate::run(&workspace, &passed),
         Task::Model(options) => model::run(&workspace, &options),
         Task::Replay(passed) => simulate::replay(&workspace, &passed),

@@ -1,9 +1,14 @@
 """Checks what the procedures do not reach: the chart's refusals, and each of its options."""
 
+import json
+from pathlib import Path
+
 from commands import attempt, demand, output_of
 
 CHART = "scripts/deploy/helm"
 IMAGE = "--set=image=localhost/dynamo"
+DASHBOARD = "docs/monitoring/dashboard.json"
+GRAFANA = f"--set-file=grafana.dashboard={DASHBOARD}"
 DRY_RUN = ["kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "--filename=-"]
 # Takes the other branch of each condition in the templates.
 ALL_OPTIONS = [
@@ -13,6 +18,7 @@ ALL_OPTIONS = [
     "--set=nodeSelector.disk=ssd,tolerations[0].operator=Exists,podAnnotations.team=shop",
     "--set=imagePullPolicy=Always,user=any,spreadOverZones=true,backup.authority=text",
     '--set-json=settings={"limits.requests_max": 1000000, "log.format": "json", "writes.distinct_zones": true}',
+    GRAFANA,
     *(
         f"--set={of}env[0].name=TZ,{of}volumes[0].name=more,{of}volumes[0].secret.secretName=more,"
         f"{of}volumeMounts[0].name=more,{of}volumeMounts[0].mountPath=/more"
@@ -31,7 +37,19 @@ def demand_refusal(reason: str, *words: str, given: str = "") -> None:
     demand(ended.returncode != 0 and reason in ended.stderr, f"no refusal that names {reason!r}: {ended}")
 
 
+def check_dashboard() -> None:
+    for options in [[], ["--set=grafana=null"]]:
+        demand("other-dashboard" not in render(*options), "the dashboard is installed by default")
+    config_map = render(GRAFANA, "--show-only=templates/grafana.yaml")
+    content = json.loads(config_map.partition("dynamo.json:")[2])
+    demand(content == Path(DASHBOARD).read_text(), "the chart alters the dashboard")
+    demand('"grafana_dashboard":"1"' in config_map, "the dashboard lacks the sidecar's default label")
+    demand('"team":"shop"' in render(GRAFANA, "--set=grafana.labels.team=shop"), "`grafana.labels` has no effect")
+    demand_refusal("--set-file", "helm", "template", CHART, IMAGE, f"--set=grafana.dashboard={DASHBOARD}")
+
+
 def check() -> None:
+    check_dashboard()
     for options in [[], ALL_OPTIONS]:
         output_of("helm", "lint", "--strict", CHART, IMAGE, *options, *PROMETHEUS)
         output_of(*DRY_RUN, given=render(*options))

@@ -79,3 +79,10 @@ prometheus:
   backupAgeSeconds: 93600
   # The labels by which your Prometheus selects both objects.
   labels: {}
+
+# A ConfigMap for Grafana's dashboard sidecar.
+grafana:
+  # The dashboard: --set-file grafana.dashboard=docs/monitoring/dashboard.json. If empty, there is no ConfigMap.
+  dashboard: ""
+  # The labels by which your sidecar selects ConfigMaps. If empty, the label is `grafana_dashboard: "1"`.
+  labels: {}

@@ -14,8 +14,9 @@ use crate::programs::{CHAOS, COMMAND, DEV, NODE, PERF, Program};
 use crate::simulate::SIMULATOR;
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, browser, chaos, clients, crates, drill, examples, image, model, openapi, package,
-    paper, release, s3, scripts, sdk, semver, setup, shop, simulate, soak, sweep, test, tidy,
+    alerts, browser, chaos, clients, crates, dashboard, drill, examples, image, model, openapi,
+    package, paper, release, s3, scripts, sdk, semver, setup, shop, simulate, soak, sweep, test,
+    tidy,
 };
 
 /// Seeds from this one on include consumers of change feeds.
@@ -44,7 +45,7 @@ pub(super) enum Group {
     Faults,
     /// Run after changing listeners, budgets or storage.
     Limits,
-    /// Run after changing formats, public types, backups or packaging.
+    /// Run after changing formats, public types, metrics, backups or packaging.
     Release,
 }
 
@@ -225,6 +226,10 @@ fn release_group(workspace: &Workspace) -> Result<Vec<Check>> {
             .runs(&[NODE, COMMAND])
             .reads(&[s3::TRIAL, s3::SERVERS])
             .needs(|_| s3::minio().map(drop)),
+        check(Programs, "dashboard", |it| dashboard::run(it, &dashboard::Options::default()))
+            .runs(&[NODE])
+            .reads(&[dashboard::SCRIPT, dashboard::DEFINITION])
+            .needs(|_| dashboard::provide_tools()),
         // The carts are not inputs, because the gate runs them after each change.
         check(Programs, "sdk", move |it| sdk::run(it, &sdk_packages))
             .named("sdk packages".to_owned())

@@ -7,7 +7,7 @@ use clap::{CommandFactory, Parser};
 use super::records::Records;
 use super::table::{self, Check, Group, Tier};
 use crate::workspace::Workspace;
-use crate::{Arguments, Task};
+use crate::{Arguments, Task, dashboard};
 
 fn table() -> Vec<Check> {
     table::all(&Workspace::find().unwrap()).unwrap()
@@ -59,7 +59,8 @@ fn an_unknown_group_or_step_is_refused() {
 #[test]
 fn the_manual_is_no_input_of_a_group_and_the_command_line_is_none_of_the_simulations() {
     let records = Records::of(&Workspace::find().unwrap()).unwrap();
-    let pages = records.files_in("docs").chain(["README.md", "CHANGELOG.md"]).collect::<Vec<_>>();
+    let manual = records.files_in("docs").filter(|file| *file != dashboard::DEFINITION);
+    let pages = manual.chain(["README.md", "CHANGELOG.md"]).collect::<Vec<_>>();
     for check in table().iter().filter(|check| check.tier != Tier::Gate) {
         let selection = records.selection(&check.inputs).unwrap();
         assert_eq!(pages.iter().find(|page| selection.has(page)), None, "{}", check.name);
