@@ -97,7 +97,9 @@ impl DotClock {
     /// The clock's bytes: the dots, then the horizon.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.dots.encoded_len() + self.horizon.encoded_len());
+        // Most intervals take two bytes. The exact length would cost another pass over long sets.
+        let intervals = self.dots.interval_count() + self.horizon.interval_count();
+        let mut out = Vec::with_capacity(128 + 2 * intervals);
         self.dots.encode(&mut out);
         self.horizon.encode(&mut out);
         out

@@ -1,37 +1,26 @@
 //! Sets of dots, as intervals per actor.
 //!
 //! One type serves as a record's context, as a replica's dot clock and as its horizon. Most sets
-//! are tiny: one to three actors with one interval each. All intervals therefore lie in one sorted
-//! list. Such a set needs no allocation, and the operations on two sets are single passes.
+//! are tiny: one to three actors with one interval each. Such a set needs no allocation. The
+//! intervals are sorted, so the operations on two sets are single passes.
 
 mod encoding;
+mod intervals;
 
-use core::cmp::Ordering;
 use core::fmt;
 
 use dynamo_types::ActorId;
-use smallvec::SmallVec;
 
 pub use encoding::DecodeDotSetError;
 
 use crate::dot::Dot;
-
-/// The counters `lo + 1 ..= hi` of one actor; never empty.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Interval {
-    actor: ActorId,
-    lo: u64,
-    hi: u64,
-}
-
-/// The inline part has room for one interval of each of three replicas.
-type Intervals = SmallVec<[Interval; 3]>;
+use intervals::{Interval, Intervals, List};
 
 /// A set of dots.
 ///
 /// Kept as half-open intervals `(lo, hi]`, sorted, disjoint and never adjacent, so that equal sets
 /// are equal values and have equal bytes.
-#[derive(PartialEq, Eq, Hash, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct DotSet {
     intervals: Intervals,
 }
@@ -46,14 +35,14 @@ impl DotSet {
     /// Whether no dot is in it.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.intervals.is_empty()
+        self.intervals.chunks()[0].is_empty()
     }
 
     /// Whether the dot is in it. O(log n).
     #[must_use]
     pub fn contains(&self, dot: Dot) -> bool {
-        let at = self.first_ending_at_or_above(dot.actor, dot.counter);
-        self.intervals.get(at).is_some_and(|i| i.actor == dot.actor && i.lo < dot.counter)
+        let candidate = self.intervals.first_ending_at_or_above((dot.actor, dot.counter));
+        candidate.is_some_and(|i| i.actor == dot.actor && i.lo < dot.counter)
     }
 
     /// Adds one dot. A counter of 0 names no version and adds nothing.
@@ -65,58 +54,33 @@ impl DotSet {
 
     /// Adds the dots `lo + 1 ..= hi` of an actor; nothing where `lo >= hi`.
     pub fn insert_interval(&mut self, actor: ActorId, lo: u64, hi: u64) {
-        if lo >= hi {
-            return;
+        if lo < hi {
+            self.intervals.insert(Interval { actor, lo, hi });
         }
-        // All intervals that overlap or touch (lo, hi]: they become one.
-        let first = self.first_ending_at_or_above(actor, lo);
-        let after = self.intervals.partition_point(|i| (i.actor, i.lo) <= (actor, hi));
-        if first == after {
-            self.intervals.insert(first, Interval { actor, lo, hi });
-            return;
-        }
-        let joined = Interval {
-            actor,
-            lo: lo.min(self.intervals[first].lo),
-            hi: hi.max(self.intervals[after - 1].hi),
-        };
-        self.intervals[first] = joined;
-        self.intervals.drain(first + 1..after);
     }
 
     /// Removes one dot, and splits its interval if necessary.
     pub fn remove(&mut self, dot: Dot) {
-        if !self.contains(dot) {
-            return;
+        if self.contains(dot) {
+            self.subtract(&Self::from_iter([dot]));
         }
-        let at = self.first_ending_at_or_above(dot.actor, dot.counter);
-        let whole = self.intervals.remove(at);
-        let below = Interval { hi: dot.counter - 1, ..whole };
-        let above = Interval { lo: dot.counter, ..whole };
-        let rest = [below, above].into_iter().filter(|i| i.lo < i.hi);
-        self.intervals.insert_many(at, rest);
     }
 
     /// Adds all dots of the other set.
     pub fn union_with(&mut self, other: &Self) {
-        // To add a few intervals to many, searching for each is faster than copying the many. But each
-        // insertion may move all later intervals, so more than a few are merged in one pass.
-        if other.intervals.len() <= (self.intervals.len() / 8).clamp(2, 16) {
-            for i in &other.intervals {
-                self.insert_interval(i.actor, i.lo, i.hi);
-            }
-            return;
-        }
-        if other.intervals.len() <= self.intervals.len() / 32 {
-            return self.union_with_shorter(other);
+        // To add a few intervals to many, searching for each is faster than copying the many.
+        let added = other.interval_count();
+        if added <= 2 || added <= self.interval_count() / 16 {
+            return other.intervals.iter().for_each(|new| self.intervals.insert(new));
         }
         if self.is_empty() {
             *self = other.clone();
             return;
         }
-        let mut joined = Intervals::with_capacity(self.intervals.len().max(other.intervals.len()));
-        let mut left = self.intervals.iter().copied().peekable();
-        let mut right = other.intervals.iter().copied().peekable();
+        let (left, right) = (self.intervals.flat(), other.intervals.flat());
+        let mut joined = List::with_capacity(left.len().max(right.len()));
+        let mut left = left.iter().copied().peekable();
+        let mut right = right.iter().copied().peekable();
         loop {
             let next = match (left.peek(), right.peek()) {
                 (Some(l), Some(r)) if (l.actor, l.lo) <= (r.actor, r.lo) => left.next(),
@@ -131,88 +95,61 @@ impl DotSet {
                 _ => joined.push(next),
             }
         }
-        self.intervals = joined;
-    }
-
-    /// Copies the long stretches between the other set's intervals as blocks, without comparing them.
-    fn union_with_shorter(&mut self, other: &Self) {
-        let joined = Intervals::with_capacity(self.intervals.len() + other.intervals.len());
-        let before = core::mem::replace(&mut self.intervals, joined);
-        let mut rest = &before[..];
-        for new in &other.intervals {
-            let reached = rest.partition_point(|i| (i.actor, i.lo) <= (new.actor, new.hi));
-            self.intervals.extend_from_slice(&rest[..reached]);
-            self.insert_interval(new.actor, new.lo, new.hi);
-            rest = &rest[reached..];
-        }
-        self.intervals.extend_from_slice(rest);
+        self.intervals = Intervals::Flat(joined);
     }
 
     /// The dots that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        let (mut l, mut r) = (0, 0);
-        let mut common = Intervals::new();
-        while let (Some(left), Some(right)) = (self.intervals.get(l), other.intervals.get(r)) {
-            match left.actor.cmp(&right.actor) {
-                Ordering::Less => l += 1,
-                Ordering::Greater => r += 1,
-                Ordering::Equal => {
-                    let (lo, hi) = (left.lo.max(right.lo), left.hi.min(right.hi));
-                    if lo < hi {
-                        common.push(Interval { actor: left.actor, lo, hi });
-                    }
-                    if left.hi <= right.hi {
-                        l += 1;
-                    } else {
-                        r += 1;
-                    }
-                }
+        let (mut lefts, mut rights) = (self.intervals.iter(), other.intervals.iter());
+        let (mut next_left, mut next_right) = (lefts.next(), rights.next());
+        let mut common = List::new();
+        while let (Some(left), Some(right)) = (next_left, next_right) {
+            let (lo, hi) = (left.lo.max(right.lo), left.hi.min(right.hi));
+            if left.actor == right.actor && lo < hi {
+                common.push(Interval { actor: left.actor, lo, hi });
+            }
+            if left.end() <= right.end() {
+                next_left = lefts.next();
+            } else {
+                next_right = rights.next();
             }
         }
-        Self { intervals: common }
+        Self { intervals: Intervals::Flat(common) }
     }
 
     /// Removes all dots of the other set from this one.
     pub fn subtract(&mut self, other: &Self) {
-        let mut rest = Intervals::with_capacity(self.intervals.len());
-        let mut r = 0;
-        for &whole in &self.intervals {
+        let mut rest = List::with_capacity(self.intervals.len());
+        for whole in self.intervals.iter() {
             let mut lo = whole.lo;
-            while let Some(right) = other.intervals.get(r) {
-                if (right.actor, right.hi) <= (whole.actor, lo) {
-                    r += 1;
-                } else if right.actor == whole.actor && right.lo < whole.hi {
-                    if lo < right.lo {
-                        rest.push(Interval { lo, hi: right.lo, ..whole });
-                    }
-                    lo = right.hi;
-                    if lo >= whole.hi {
-                        break;
-                    }
-                    r += 1;
-                } else {
-                    break;
+            // Searching keeps this quick if the other set is a whole dot clock.
+            while lo < whole.hi
+                && let Some(right) = other.intervals.first_beyond((whole.actor, lo))
+                && right.start() < whole.end()
+            {
+                if lo < right.lo {
+                    rest.push(Interval { lo, hi: right.lo, ..whole });
                 }
+                lo = right.hi;
             }
             if lo < whole.hi {
                 rest.push(Interval { lo, ..whole });
             }
         }
-        self.intervals = rest;
+        self.intervals = Intervals::Flat(rest);
     }
 
     /// Whether every dot of this set is in the other. The time follows the shorter set:
     /// a horizon may have very many, and a clock has few.
     #[must_use]
     pub fn is_subset_of(&self, other: &Self) -> bool {
-        let mut rest = &self.intervals[..];
-        while let Some(i) = rest.first() {
-            let at = other.first_ending_at_or_above(i.actor, i.hi);
-            let covering = other.intervals.get(at).filter(|o| o.actor == i.actor && o.lo <= i.lo);
-            let Some(o) = covering else { return false };
+        let mut next = self.intervals.chunks()[0].first();
+        while let Some(i) = next {
+            let covering = other.intervals.first_ending_at_or_above(i.end());
+            let Some(o) = covering.filter(|o| o.start() <= i.start()) else { return false };
             // Skip all intervals that the same one covers.
-            rest = &rest[rest.partition_point(|next| (next.actor, next.hi) <= (o.actor, o.hi))..];
+            next = self.intervals.first_beyond(o.end());
         }
         true
     }
@@ -225,26 +162,13 @@ impl DotSet {
     /// The last interval `(lo, hi)` of an actor.
     #[must_use]
     pub fn last_interval(&self, actor: ActorId) -> Option<(u64, u64)> {
-        let after = self.intervals.partition_point(|i| i.actor <= actor);
-        let last = self.intervals.get(after.checked_sub(1)?)?;
-        (last.actor == actor).then_some((last.lo, last.hi))
+        self.intervals.last_of(actor).map(|last| (last.lo, last.hi))
     }
 
     /// How many intervals the set has; its size in memory and in bytes follows this number.
     #[must_use]
     pub fn interval_count(&self) -> usize {
         self.intervals.len()
-    }
-
-    fn first_ending_at_or_above(&self, actor: ActorId, counter: u64) -> usize {
-        self.intervals.partition_point(|i| (i.actor, i.hi) < (actor, counter))
-    }
-}
-
-impl Clone for DotSet {
-    fn clone(&self) -> Self {
-        // A `SmallVec` clones item by item, and rounds its capacity up to a power of two.
-        Self { intervals: Intervals::from_slice(&self.intervals) }
     }
 }
 
@@ -272,8 +196,10 @@ impl fmt::Debug for DotSet {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloc::collections::BTreeSet;
     use alloc::vec;
     use alloc::vec::Vec;
+    use proptest::prelude::*;
 
     const A: ActorId = ActorId(1);
     const B: ActorId = ActorId(2);
@@ -301,18 +227,48 @@ mod tests {
         assert_eq!(dots, set(&[(A, 1, 9), (B, 3, 4)]));
     }
 
-    #[test]
-    fn a_union_with_a_much_shorter_set_equals_inserting_its_intervals() {
-        let spaced = |count: u64, step: u64, length: u64| {
-            let of = |actor| (0..count).map(move |n| (actor, n * step, n * step + length));
-            of(A).chain(of(B)).collect::<Vec<_>>()
-        };
-        let long = spaced(400, 7, 3);
-        for (step, length) in [(2, 1), (8, 1), (15, 4), (50, 30), (400, 2)] {
-            let short = spaced(10, step, length);
-            let mut joined = set(&long);
-            joined.union_with(&set(&short));
-            assert_eq!(joined, set(&[&long[..], &short[..]].concat()), "step {step}");
+    fn expanded(set: &DotSet) -> BTreeSet<Dot> {
+        set.intervals().flat_map(dots_of).collect()
+    }
+
+    fn dots_of((actor, lo, hi): (ActorId, u64, u64)) -> impl Iterator<Item = Dot> {
+        (lo + 1..=hi).map(move |counter| Dot::new(actor, counter))
+    }
+
+    fn any_intervals() -> impl Strategy<Value = Vec<(ActorId, u64, u64)>> {
+        let length = prop_oneof![12 => 1..3u64, 1 => 1..60u64];
+        let one = (1..4u64, 0..100u64, length).prop_map(|(id, lo, n)| (ActorId(id), lo, lo + n));
+        prop::collection::vec(one, 0..90)
+    }
+
+    proptest! {
+        #[test]
+        fn chunked_sets_behave_like_sets_of_dots(a in any_intervals(), b in any_intervals()) {
+            let [dots_a, dots_b] =
+                [&a, &b].map(|all| all.iter().copied().flat_map(dots_of).collect::<BTreeSet<_>>());
+            let (left, right) = (set(&a), set(&b));
+            prop_assert_eq!(&expanded(&left), &dots_a);
+            prop_assert_eq!(left.interval_count(), left.intervals().count());
+            prop_assert!(left.intervals.chunks().iter().all(|chunk| chunk.len() <= 4));
+            prop_assert!(dots_b.iter().all(|dot| left.contains(*dot) == dots_a.contains(dot)));
+            for actor in (0..5).map(ActorId) {
+                let last = left.intervals().filter(|it| it.0 == actor).last();
+                prop_assert_eq!(left.last_interval(actor), last.map(|it| (it.1, it.2)));
+            }
+
+            // The decoder rejects intervals that touch, and returns a flat set.
+            let mut bytes = Vec::new();
+            left.encode(&mut bytes);
+            prop_assert_eq!(DotSet::decode(&bytes), Ok((set(&a), left.encoded_len())));
+
+            let (mut union, mut difference) = (set(&a), set(&a));
+            union.union_with(&right);
+            difference.subtract(&right);
+            prop_assert_eq!(&union, &set(&[a, b].concat()));
+            prop_assert_eq!(expanded(&difference), &dots_a - &dots_b);
+            prop_assert_eq!(expanded(&left.intersection(&right)), &dots_a & &dots_b);
+            prop_assert_eq!(left.is_subset_of(&right), dots_a.is_subset(&dots_b));
+            prop_assert!(left.is_subset_of(&union) && difference.is_subset_of(&left));
         }
     }
 

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use dynamo_types::{ActorId, varint};
 use thiserror::Error;
 
-use super::{DotSet, Interval, Intervals};
+use super::{DotSet, Interval, Intervals, List};
 use crate::cursor::{Cursor, ReadFieldError};
 
 /// The fewest bytes that an interval can take, for bounding allocations by the input.
@@ -39,8 +39,9 @@ pub enum DecodeDotSetError {
 impl DotSet {
     /// Appends the canonical bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        varint::write(out, self.actors().count() as u64);
-        for group in self.actors() {
+        let intervals = self.intervals.flat();
+        varint::write(out, by_actor(&intervals).count() as u64);
+        for group in by_actor(&intervals) {
             out.extend_from_slice(&group[0].actor.0.to_be_bytes());
             varint::write(out, group.len() as u64);
             let mut end = 0;
@@ -55,8 +56,9 @@ impl DotSet {
     /// How many bytes [`DotSet::encode`] appends.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
-        let mut total = varint::len(self.actors().count() as u64);
-        for group in self.actors() {
+        let (mut actors, mut total) = (0, 0);
+        for group in by_actor(&self.intervals.flat()) {
+            actors += 1;
             total += size_of::<ActorId>() + varint::len(group.len() as u64);
             let mut end = 0;
             for interval in group {
@@ -64,7 +66,7 @@ impl DotSet {
                 end = interval.hi;
             }
         }
-        total
+        varint::len(actors) + total
     }
 
     /// Reads a set from the front of `bytes`; also returns how many bytes it took. Memory use is
@@ -75,7 +77,7 @@ impl DotSet {
     pub fn decode(bytes: &[u8]) -> Result<(Self, usize), DecodeDotSetError> {
         let mut cursor = Cursor::new(bytes);
         let actors = cursor.varint()?;
-        let mut intervals = Intervals::new();
+        let mut intervals = List::new();
         for _ in 0..actors {
             let actor = ActorId(cursor.u64()?);
             if intervals.last().is_some_and(|last| last.actor >= actor) {
@@ -98,12 +100,12 @@ impl DotSet {
                 intervals.push(Interval { actor, lo, hi: end });
             }
         }
-        Ok((Self { intervals }, bytes.len() - cursor.rest().len()))
+        Ok((Self { intervals: Intervals::Flat(intervals) }, bytes.len() - cursor.rest().len()))
     }
+}
 
-    fn actors(&self) -> impl Iterator<Item = &[Interval]> {
-        self.intervals.chunk_by(|a, b| a.actor == b.actor)
-    }
+fn by_actor(intervals: &[Interval]) -> impl Iterator<Item = &[Interval]> {
+    intervals.chunk_by(|a, b| a.actor == b.actor)
 }
 
 #[cfg(test)]
