@@ -80,6 +80,8 @@ pub struct Copies {
     orphaned: BTreeSet<PartitionId>,
     /// Partitions that must be checkpointed at once.
     checkpoint_now: BTreeSet<PartitionId>,
+    /// Partitions whose last checkpoint the disk refused.
+    checkpoint_refused: BTreeSet<PartitionId>,
     /// Partitions that were incomplete at the start, until that is durably recorded.
     unrecorded: BTreeSet<PartitionId>,
     /// Partitions in which another replica still holds expired versions that this one has collected.
@@ -126,6 +128,7 @@ impl Copies {
             own,
             orphaned: BTreeSet::new(),
             checkpoint_now: BTreeSet::new(),
+            checkpoint_refused: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
             lagging: BTreeSet::new(),
             dead_count: 0,
@@ -268,20 +271,17 @@ impl Copies {
     fn add_versions(&mut self, journal: &JournalRow, is_chosen: impl Fn(PartitionId) -> bool) {
         let versions =
             journal.entries.iter().filter(|entry| !entry.hint && is_chosen(entry.partition));
-        for (id, dots) in
-            runs_of(versions.map(|entry| (entry.partition, entry.dot)), DotSet::insert)
-        {
-            let partition = self.partitions.get_mut(id);
-            partition.clock.dots.union_with(&dots);
+        for entry in versions {
+            let partition = self.partitions.get_mut(entry.partition);
+            partition.clock.incorporate_version(entry.dot);
             partition.changed = true;
         }
     }
 
     /// Adds the collected versions of a journal row to the horizons.
     fn add_collected(&mut self, journal: &JournalRow) {
-        let collected = journal.collected.iter().map(|(id, dots)| (*id, dots));
-        for (id, dots) in runs_of(collected, DotSet::union_with) {
-            self.partitions.get_mut(id).collected(&dots);
+        for (id, dots) in &journal.collected {
+            self.partitions.get_mut(*id).collected(dots);
         }
     }
 
@@ -293,22 +293,4 @@ impl Copies {
             self.raise_floor(entry.partition);
         }
     }
-}
-
-/// Joins the consecutive items of each partition into one set.
-///
-/// A refill or a collection adds dots in hash order, to a set that may have a million intervals. One union
-/// for a whole run avoids moving those intervals for each dot.
-fn runs_of<T>(
-    items: impl Iterator<Item = (PartitionId, T)>,
-    add: fn(&mut DotSet, T),
-) -> impl Iterator<Item = (PartitionId, DotSet)> {
-    let mut items = items.peekable();
-    core::iter::from_fn(move || {
-        let (id, mut dots) = (items.peek()?.0, DotSet::new());
-        while let Some((_, item)) = items.next_if(|(of, _)| *of == id) {
-            add(&mut dots, item);
-        }
-        Some((id, dots))
-    })
 }

@@ -44,7 +44,8 @@ impl Copies {
         let changed = |id: &PartitionId| {
             self.partitions.get(*id).is_some_and(|p| p.changed && !p.is_complete())
         };
-        self.checkpoint_now.extend(self.own.iter().copied().filter(changed));
+        let refused = core::mem::take(&mut self.checkpoint_refused);
+        self.checkpoint_now.extend(refused.intersection(&self.own).copied().filter(changed));
     }
 
     fn checkpoint_changed(&mut self, stores: &mut Stores) {
@@ -101,6 +102,7 @@ impl Copies {
     pub(in crate::replica) fn checkpoints_not_applied(&mut self, taken: &[CheckpointTaken]) {
         for taken in taken {
             self.partitions.get_mut(taken.partition).changed = true;
+            self.checkpoint_refused.insert(taken.partition);
         }
     }
 }
