@@ -33,7 +33,7 @@ test("the page", async (steps) => {
 
   const heading = (/** @type {string} */ name) => page.getByRole("heading", { name }).waitFor();
   const submit = async (/** @type {string} */ text) => {
-    await page.locator("input").fill(text);
+    await page.locator("input").first().fill(text);
     await page.keyboard.press("Enter");
   };
 
@@ -63,6 +63,61 @@ test("the page", async (steps) => {
     assert.equal(await page.locator("figure circle").count(), 3);
     assert.equal(await page.locator("body script").count(), 0);
     assert.doesNotMatch(await page.content(), /milk/);
+  });
+
+  const link = (/** @type {string} */ name) => page.getByRole("link", { name, exact: true });
+  const fitsPhone = async () => {
+    await page.setViewportSize({ width: 360, height: 720 });
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+    await page.setViewportSize({ width: 1280, height: 720 });
+  };
+
+  await steps.test("opens a bucket, and pages through the keys of a prefix", async () => {
+    await cluster.dynamo("bucket", "set", "orders", "--profile=read-engine");
+    const lines = ["b", "z", ...Array.from({ length: 26 }, (_, n) => `c&d/${n + 10}`)];
+    const file = `${cluster.directory}/orders.ndjson`;
+    appendFileSync(file, lines.map((key) => `${JSON.stringify({ key, value: "x" })}\n`).join(""));
+    await cluster.dynamo("import", "orders", file);
+    await submit("orders");
+    await heading("Bucket orders");
+    await page.getByText("read-engine").waitFor();
+    await page.getByLabel("Key prefix").fill("c&d/");
+    await page.keyboard.press("Enter");
+    await link("c&d/34").waitFor();
+    await fitsPhone();
+    await link("Next page").click();
+    await link("c&d/35").waitFor();
+    assert.equal(await page.locator(".keys a").count(), 1);
+    await link("c&d/35").click();
+    await heading("orders/c&d/35 has 1 version");
+  });
+
+  await steps.test("shows a troublesome key as plain text, as the commands do", async () => {
+    const [key, tail] = ["<img src=x>\n\u001b[2J", "k".repeat(200)];
+    const shown = String.raw`<img src=x>\n\u{1b}[2J${tail}`;
+    await cluster.dynamo("put", "orders", key + tail, "milk".repeat(5_000));
+    const target = `v1/kv/orders/${encodeURIComponent(key + tail)}`;
+    await page.evaluate((it) => fetch(it, { headers: { "X-Request-Id": "<i>7" } }), target);
+    await link("Requests and keys").click();
+    const region = (/** @type {string} */ name) => page.getByRole("region", { name });
+    await region("Rejected requests").getByText("<i>7").waitFor();
+    await region("Rejected requests").getByText(shown).waitFor();
+    assert.equal(await page.locator("main :is(img, i)").count(), 0);
+    assert.doesNotMatch(await page.content(), /milk/);
+    await fitsPhone();
+    for (const command of ["top", "slowlog"]) {
+      const { stdout } = await cluster.dynamo(command);
+      assert.ok(stdout.includes(shown) && !stdout.includes("\u001b"), stdout);
+    }
+    await region("Largest values").getByText(shown).click();
+    await heading("has 1 version");
+  });
+
+  await steps.test("draws the traffic", async () => {
+    await page.goto(cluster.address(1));
+    await page.locator(".charts > :nth-child(3) path.tail[d^=M]").waitFor({ state: "attached" });
+    assert.equal(await page.locator(".charts path[d^=M]").count(), 4);
+    await fitsPhone();
   });
 
   await steps.test("shows an SLA against its target, and names a missed one", async () => {

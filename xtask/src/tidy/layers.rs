@@ -46,13 +46,15 @@ const TRANSPORT: &[&str] = &["dynamo-transport"];
 const TLS: &[&str] = &["dynamo-tls"];
 const CLIENT: &[&str] = &["dynamo-client"];
 const JSON: &[&str] = &["dynamo-json"];
+const ACTIVITY: &[&str] = &["dynamo-activity"];
 const LUA: &[&str] = &["dynamo-lua"];
 const CONFIG: &[&str] = &["dynamo-config"];
 const OVERVIEW: &[&str] = &["dynamo-overview"];
 /// The crates that `dynamo-node` brings together.
 const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http", "dynamo-redis"];
 /// What the runtime and the listeners share.
-const SEAM: &[&str] = &["dynamo-membership", "dynamo-config", "dynamo-overview", "dynamo-service"];
+const SEAM: &[&str] =
+    &["dynamo-membership", "dynamo-activity", "dynamo-config", "dynamo-overview", "dynamo-service"];
 const BENCH: &[&str] = &["dynamo-bench"];
 /// The libraries behind the bulk commands of `dynamo-cli`.
 const BULK: &[&str] = &["dynamo-bulk", "dynamo-backup", "dynamo-import"];
@@ -79,7 +81,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments", "dynamo-perf"],
 ];
 
-const TABLE: [Row; 44] = [
+const TABLE: [Row; 45] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -104,15 +106,16 @@ const TABLE: [Row; 44] = [
     row("io", "dynamo-transport", &[]),
     row("io", "dynamo-tls", &[]),
     row("server", "dynamo-json", &[MODEL]),
+    row("server", "dynamo-activity", &[MODEL, JSON]),
     row("server", "dynamo-lua", &[]),
     row("server", "dynamo-config", &[MODEL, MACHINES, PROTOCOL, TEXT, TRANSPORT, TLS]),
     row("server", "dynamo-overview", &[MODEL, MACHINES, TEXT, JSON]),
     row("server", "dynamo-init", &[MODEL, MACHINES, TEXT, TRANSPORT, CONFIG]),
-    row("server", "dynamo-page", &[MODEL, MACHINES, OVERVIEW]),
+    row("server", "dynamo-page", &[MODEL, MACHINES, ACTIVITY, OVERVIEW]),
     row(
         "server",
         "dynamo-service",
-        &[MODEL, MACHINES, PROTOCOL, STORAGE, TRANSPORT, JSON, CONFIG, OVERVIEW],
+        &[MODEL, MACHINES, PROTOCOL, STORAGE, TRANSPORT, JSON, ACTIVITY, CONFIG, OVERVIEW],
     ),
     row("server", "dynamo-runtime", &[MODEL, PROTOCOL, ADMISSION, STORAGE, TRANSPORT, JSON, SEAM]),
     // A listener names neither the state machine, nor storage, nor another listener.
@@ -134,7 +137,7 @@ const TABLE: [Row; 44] = [
     row(
         "app",
         "dynamo-cli",
-        &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH, BULK, &["dynamo-advice"]],
+        &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, ACTIVITY, BENCH, BULK, &["dynamo-advice"]],
     ),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),

@@ -101,6 +101,14 @@ pub enum Command {
     Ring(JsonArguments),
     /// Shows which versions each replica of an object holds, and which replicas are stale.
     Explain(ExplainArguments),
+    /// Shows the hottest keys, the largest values and the keys with the most siblings.
+    ///
+    /// The figures come from recent client requests at all nodes, so a key that no client uses does not appear.
+    Top(ActivityArguments),
+    /// Shows the most recent failed, rejected and slow requests at all nodes.
+    ///
+    /// A read or write is slow if it takes at least the node's log.slow_threshold, which is 100 ms by default.
+    Slowlog(ActivityArguments),
     /// Imports an export file, CSV, JSON, another database's dump or a Redis database into a bucket.
     ///
     /// Each key in the source is set to exactly the source's values, and other keys are unchanged. Keys
@@ -583,6 +591,18 @@ pub struct TransfersArguments {
     /// Shows progress until all transfers are done.
     #[arg(long, short = 'w')]
     pub watch: bool,
+    /// Prints JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `dynamo top` and `dynamo slowlog`.
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct ActivityArguments {
+    /// The most rows in each table. Nodes report up to 50 keys and 128 requests for a table.
+    #[arg(long, default_value = "10")]
+    pub limit: std::num::NonZeroUsize,
     /// Prints JSON.
     #[arg(long)]
     pub json: bool,

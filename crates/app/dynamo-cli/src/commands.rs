@@ -1,5 +1,6 @@
 //! The commands, one module for each kind.
 
+mod activity;
 mod backups;
 mod bucket;
 mod change;
@@ -122,6 +123,8 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Transfers(arguments) => transfers::transfers(&client, &arguments).await,
         Command::Ring(arguments) => cluster::ring(&client, &arguments).await,
         Command::Explain(arguments) => explain::explain(&client, arguments).await,
+        Command::Top(arguments) => activity::top(&client, &arguments).await,
+        Command::Slowlog(arguments) => activity::slowlog(&client, &arguments).await,
         Command::Import(arguments) => imports::import(&client, arguments).await,
         Command::Export(arguments) => export::export(&client, arguments).await,
         Command::Verify(arguments) => imports::verify(&client, arguments).await,

@@ -471,17 +471,42 @@ impl Client {
     /// # Errors
     /// See [`DescribeError`].
     pub async fn overview(&self) -> Result<Option<String>, DescribeError> {
+        match self.describe_cluster(Request::Overview, Format(2)).await? {
+            Some(Reply::Overview(json)) => Ok(Some(json)),
+            Some(_) => Err(DescribeError::Unexpected),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the cluster's recent slow and failed requests, and its most notable keys: the JSON document of
+    /// `GET /v1/activity`. `None` if all connected nodes run a release before 0.1.5.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn activity(&self) -> Result<Option<String>, DescribeError> {
+        match self.describe_cluster(Request::Activity, dynamo_messages::ACTIVITY_FROM).await? {
+            Some(Reply::Activity(json)) => Ok(Some(json)),
+            Some(_) => Err(DescribeError::Unexpected),
+            None => Ok(None),
+        }
+    }
+
+    /// Asks the connected nodes that know the format, until one answers. `None` if there is no such node.
+    async fn describe_cluster(
+        &self,
+        request: Request,
+        format: Format,
+    ) -> Result<Option<Reply>, DescribeError> {
         let connections = &self.inner.connections;
         // An older node would close the link on a request that it does not know.
-        let knows = |node: &NodeId| connections.link(*node).is_some_and(|l| l.format >= Format(2));
+        let knows = |node: &NodeId| connections.link(*node).is_some_and(|l| l.format >= format);
         let mut able: Vec<NodeId> = self.connected_nodes().into_iter().filter(knows).collect();
         // A seed may be a removed node that still runs. It sees all members as down.
         able.sort_by_key(|node| !self.inner.cluster.is_member(*node));
         let mut outcome = Ok(None);
         for (node, _) in able.into_iter().zip(0..self.inner.attempts_max) {
-            match self.describe(Request::Overview, Some(node)).await {
-                Ok(Reply::Overview(json)) => return Ok(Some(json)),
-                Ok(_) => return Err(DescribeError::Unexpected),
+            match self.describe(request.clone(), Some(node)).await {
+                Ok(reply) => return Ok(Some(reply)),
                 Err(error) => outcome = Err(error),
             }
         }

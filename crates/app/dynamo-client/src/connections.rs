@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_messages::range::RANGES_FROM;
 use dynamo_messages::{
-    ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM,
-    RESIZING_FROM, Reply, Request, decode_client, encode_client,
+    ACTIVITY_FROM, ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid,
+    LINEARIZABLE_FROM, RESIZING_FROM, Reply, Request, decode_client, encode_client,
 };
 use dynamo_transport::{
     DisconnectReason, Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError,
@@ -223,6 +223,9 @@ impl NodeLink {
         if self.format < RANGES_FROM && matches!(request.plain(), Request::ListRange(_)) {
             return Err(self.too_old("a sorted listing", RANGES_FROM));
         }
+        if self.format < ACTIVITY_FROM && matches!(request, Request::Activity) {
+            return Err(self.too_old("an activity report", ACTIVITY_FROM));
+        }
         if self.format >= ATTEMPTS_FROM {
             return Ok(request);
         }
@@ -348,6 +351,7 @@ fn lane_of(request: &Request) -> Lane {
         | Request::Ring
         | Request::Overview
         | Request::Measurements { .. }
+        | Request::Activity
         | Request::PlanChange { .. }
         | Request::CommitChange { .. }
         | Request::CancelMoves
@@ -518,6 +522,7 @@ fn is_of_format_2(request: &Request) -> bool {
         | Request::DeleteKeys { .. }
         | Request::Renew { .. }
         | Request::Measurements { .. }
+        | Request::Activity
         | Request::Update(_)
         | Request::ListFrom { .. }
         | Request::ListRange(_)

@@ -36,6 +36,9 @@ pub use update::{COMMANDS_MAX, ListedKey, SCRIPTS_FROM, TYPES_FROM, Update, Upda
 /// The format that introduced renewals and the settled point.
 pub const RENEWALS_FROM: Format = Format(3);
 
+/// The format that introduced [`Request::Activity`].
+pub const ACTIVITY_FROM: Format = Format(6);
+
 /// Options by which one request departs from its bucket's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Options {
@@ -206,6 +209,9 @@ pub enum Request {
     Changes(FeedRequest),
     /// Lists a page of keys in sorted order. Needs [`RANGES_FROM`](crate::range::RANGES_FROM).
     ListRange(RangeRequest),
+    /// Asks for the slow and failed requests of all members, and for their most notable keys. Only links
+    /// of [`ACTIVITY_FROM`] or later carry this request.
+    Activity,
 }
 
 /// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
@@ -370,6 +376,8 @@ pub enum Reply {
         /// The explanation for people.
         detail: String,
     },
+    /// The JSON document of `GET /v1/activity`.
+    Activity(String),
 }
 
 impl Reply {

@@ -36,6 +36,7 @@ pub mod samples;
 
 pub use attempts::{ATTEMPTS_FROM, Attempt, Cancellation, RESENDING_FROM};
 pub use batch::{BATCHES_FROM, Batch, CachedReply, EntryAnswer};
+pub use client::{ACTIVITY_FROM, RENEWALS_FROM, RESIZING_FROM};
 pub use client::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView,
     LinkView, ListPage, MemberView, Mutation, ObjectReply, Options, PlanView, PlannedNodeView,
@@ -46,7 +47,6 @@ pub use client::{
     COMMANDS_MAX, ListedKey, SCRIPTS_FROM, TYPES_FROM, TypedVersion, Update, Updated,
 };
 pub use client::{EXTRAS_FROM, ReplyExtras, RequestExtras};
-pub use client::{RENEWALS_FROM, RESIZING_FROM};
 #[expect(deprecated, reason = "programs written against 0.1.0 import it from here")]
 pub use encoding::PROTOCOL_VERSION;
 pub use encoding::{

@@ -6,8 +6,8 @@ use dynamo_versioning::{Content, Record};
 use crate::attempts::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
 use crate::batch::BATCHES_FROM;
 use crate::client::{
-    EXTRAS_FROM, RENEWALS_FROM, RESIZING_FROM, Reply, ReplyExtras, Request, SCRIPTS_FROM,
-    TYPES_FROM,
+    ACTIVITY_FROM, EXTRAS_FROM, RENEWALS_FROM, RESIZING_FROM, Reply, ReplyExtras, Request,
+    SCRIPTS_FROM, TYPES_FROM,
 };
 use crate::comparison::COMPARISONS_FROM;
 use crate::feed::FEEDS_FROM;
@@ -133,6 +133,7 @@ impl PeerMessage {
             Self::CatchUp { .. } => Needs::Link(CATCH_UP_FROM),
             Self::ScanRange(_) | Self::RangeScanned(_) => Needs::Cluster(RANGES_FROM),
             Self::Health(_) => Needs::Link(HEALTH_FROM),
+            Self::AskActivity { .. } => Needs::Link(ACTIVITY_FROM),
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }

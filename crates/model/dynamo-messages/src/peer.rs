@@ -429,7 +429,7 @@ pub enum PeerMessage {
         /// The measured bucket.
         bucket: Bucket,
     },
-    /// Answers `AskFigures` or `AskMeasurements`.
+    /// Answers `AskFigures`, `AskMeasurements` or `AskActivity`.
     Figures {
         /// The number in the question.
         round: u64,
@@ -518,6 +518,11 @@ pub enum PeerMessage {
     ScanRange(RangeScan),
     /// Answers [`ScanRange`](Self::ScanRange).
     RangeScanned(RangeScanReply),
+    /// Asks the receiver's runtime for its slow and failed requests, and for its most notable keys.
+    AskActivity {
+        /// As in `AskFigures`.
+        round: u64,
+    },
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

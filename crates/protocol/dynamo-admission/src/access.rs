@@ -87,6 +87,7 @@ impl<'a> Work<'a> {
             | Request::Ring
             | Request::Overview
             | Request::Measurements { .. }
+            | Request::Activity
             | Request::PlanChange { .. }
             | Request::CommitChange { .. }
             | Request::CancelMoves

@@ -229,6 +229,7 @@ impl Forward {
             | Reply::Cluster(_)
             | Reply::Overview(_)
             | Reply::Measurements(_)
+            | Reply::Activity(_)
             | Reply::Ring(_)
             | Reply::Revoked { .. }
             | Reply::Revocations(_)

@@ -213,6 +213,8 @@ pub struct Settings {
     pub log_format: LogFormat,
     /// Which log lines are written.
     pub log_filter: String,
+    /// Reads and writes that take at least this long enter the request log.
+    pub slow_threshold: Duration,
     /// Bounds on what clients may put.
     pub limits: Limits,
     /// The size of a set, hash or sorted set, unless the limit on values is higher.
@@ -303,6 +305,7 @@ impl Settings {
             recent_writes_bytes: 0,
             log_format: LogFormat::Text,
             log_filter: String::new(),
+            slow_threshold: Duration::ZERO,
             limits: Limits { value_bytes_max: 0, siblings_max: 0 },
             collection_bytes_max: 0,
             requests_max: 0,

@@ -19,6 +19,7 @@
 
 mod abandoned;
 mod access;
+mod activity;
 mod audit;
 mod body;
 mod browsers;

@@ -32,7 +32,9 @@ pub(crate) fn route_of(method: &Method, path: &str) -> Route {
         return Route::Changes;
     }
     match path {
-        "/v1/cluster" | "/v1/ring" | "/v1/transfers" | "/v1/overview" => Route::Cluster,
+        "/v1/cluster" | "/v1/ring" | "/v1/transfers" | "/v1/overview" | "/v1/activity" => {
+            Route::Cluster
+        }
         _ if path.starts_with("/v1/cluster/") => Route::Cluster,
         "/healthz" | "/readyz" | "/metrics" => Route::Health,
         _ => Route::Other,

@@ -2,6 +2,7 @@
 //!
 //! `dynamo-page` writes the HTML, and [`session`] lets a browser sign in.
 
+mod bucket;
 mod census;
 mod session;
 
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use dynamo_config::access::{Credential, Permission};
 use dynamo_messages::{Reply, Request};
 use dynamo_overview::{AgedOverview, Overview};
-use dynamo_page::{FoundKey, Reader, Search, View};
+use dynamo_page::{Buckets, FoundKey, Reader, Search, View};
 use dynamo_service::audit::Occasion;
 use dynamo_types::{Bucket, Key, ObjectName};
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, SET_COOKIE};
@@ -27,7 +28,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, unexpected};
 use crate::state::HttpState;
 use crate::target::Query;
-use crate::{body, health};
+use crate::{activity, body, health};
 use session::Sessions;
 
 pub(crate) use census::LastCensus;
@@ -35,7 +36,7 @@ pub(crate) use census::LastCensus;
 /// The longest sign-in form: far more than any token takes, even percent-encoded.
 const FORM_BYTES_MAX: usize = 8 << 10;
 /// How long a search waits for replicas, so that a silent one does not delay the next refresh.
-const EXPLAIN_MS: u32 = 1_000;
+const SEARCH_TIMEOUT_MS: u32 = 1_000;
 
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "it only describes the form that `sign_in` parses")]
@@ -68,7 +69,10 @@ pub(crate) async fn overview(
 #[utoipa::path(
     get, path = "/", operation_id = "get_page",
     params(
-        ("q" = Option<String>, Query, description = "A node, or `bucket/key`."),
+        ("q" = Option<String>, Query, description = "A node, a bucket, or `bucket/key`."),
+        ("prefix" = Option<String>, Query, description = "With a bucket: shows only keys that begin with this."),
+        ("after" = Option<String>, Query, description = "With a bucket: shows only keys after this one."),
+        ("activity" = Option<String>, Query, description = "Shows slow and failed requests, and notable keys."),
         ("refresh" = Option<String>, Query, description = "Leaves out style and script."),
     ),
     responses((status = 200, description = "The page, or without a session the sign-in form.",
@@ -85,15 +89,23 @@ pub(crate) async fn page(
         return respond(StatusCode::OK, &signed_out(&state, false).await, is_refresh);
     };
     let overview = ask(&state, &credential).await?;
-    let text = query.take("q").unwrap_or_default();
+    let buckets = census::buckets(&state, &credential).await;
+    let mut text = query.take("q").unwrap_or_default();
+    if means_bucket(&overview, &buckets, &text) {
+        text = [text.trim_ascii(), b"/"].concat().into();
+    }
     let (search, refusal) = match check_search(&credential, &text) {
-        Ok(()) => (search(&state, &text).await, None),
+        Ok(()) if query.take("activity").is_some() => {
+            let shows_keys = credential.check(Permission::Read, None).is_ok();
+            let report = activity::ask(&state, &credential).await?;
+            (Search::Activity { report, shows_keys }, None)
+        }
+        Ok(()) => (search(&state, &text, &mut query).await, None),
         Err(reason) => {
             let note = Note::of_reader(Occasion::Refusal, Some(&credential.principal));
             (Search::Failed(reason), Some(note))
         }
     };
-    let buckets = census::buckets(&state, &credential).await;
     let reader =
         Reader { may_sign_out: !state.access.is_open(), uses_https: state.tls.get().is_some() };
     let text = String::from_utf8_lossy(&text);
@@ -151,14 +163,14 @@ pub(crate) async fn sign_out(
     std::future::ready(back_to_page(&session::end(session::is_secure(&state, &headers)))).await
 }
 
-/// The overview, without the names of buckets that the reader may not know.
+/// The overview, without the buckets and keys that the reader may not know.
 async fn ask(state: &HttpState, reader: &Credential) -> Result<Arc<Overview>, Problem> {
     let overview = state.node.overview().await.map_err(|error| Problem::of_ask(error, false))?;
-    let scope = reader.buckets();
-    if !scope.is_limited() {
+    let (scope, shows_keys) = (reader.buckets(), reader.check(Permission::Read, None).is_ok());
+    if !scope.is_limited() && (shows_keys || overview.findings.is_empty()) {
         return Ok(overview);
     }
-    Ok(Arc::new(overview.naming_only(|bucket| scope.contains(bucket))))
+    Ok(Arc::new(overview.restricted(|bucket| scope.contains(bucket), shows_keys)))
 }
 
 async fn signed_out(state: &HttpState, was_refused: bool) -> View {
@@ -166,7 +178,7 @@ async fn signed_out(state: &HttpState, was_refused: bool) -> View {
     dynamo_page::signed_out(problem.map(|problem| problem.detail), was_refused)
 }
 
-/// The search for a key needs what `/v1/explain` needs. The error is a reason for people.
+/// The search for a bucket or a key needs what `/v1/explain` needs. The error is a reason for people.
 fn check_search(reader: &Credential, text: &[u8]) -> Result<(), String> {
     let text = String::from_utf8_lossy(text);
     let Some((bucket, _)) = text.split_once('/') else { return Ok(()) };
@@ -174,10 +186,27 @@ fn check_search(reader: &Credential, text: &[u8]) -> Result<(), String> {
     checked.map_err(|forbidden| format!("The token of {} {forbidden}.", reader.principal))
 }
 
-async fn search(state: &HttpState, text: &Bytes) -> Search {
+/// Whether a search without a slash is for a bucket that has values or settings. A node of that name comes first.
+fn means_bucket(overview: &Overview, buckets: &Buckets, text: &[u8]) -> bool {
+    let is_wanted = |name: &str| name.as_bytes() == text.trim_ascii();
+    let has_values = matches!(buckets, Buckets::Found { sizes, .. }
+        if sizes.iter().any(|size| is_wanted(size.bucket.as_str())));
+    let mut with_settings = overview.summary.quorums.iter().flat_map(|quorum| &quorum.buckets);
+    (has_values || with_settings.any(|name| is_wanted(name)))
+        && !overview.summary.nodes.iter().any(|node| is_wanted(&node.name))
+}
+
+async fn search(state: &HttpState, text: &Bytes, query: &mut Query) -> Search {
     match text.iter().position(|byte| *byte == b'/') {
         None if text.trim_ascii().is_empty() => Search::Nothing,
         None => Search::Nodes,
+        Some(at) if at + 1 == text.len() => match Bucket::parse(text.slice(..at)) {
+            Ok(name) => {
+                let found = bucket::find(state, name, query).await;
+                found.map_or_else(|problem| Search::Failed(problem.detail), Search::Bucket)
+            }
+            Err(error) => Search::Failed(error.to_string()),
+        },
         Some(at) => match explain(state, text.slice(..at), text.slice(at + 1..)).await {
             Ok(found) => Search::Key(found),
             Err(reason) => Search::Failed(reason),
@@ -191,7 +220,7 @@ async fn explain(state: &HttpState, bucket: Bytes, key: Bytes) -> Result<FoundKe
         bucket: Bucket::parse(bucket).map_err(|error| error.to_string())?,
         key: Key::new(key).map_err(|error| error.to_string())?,
     };
-    let request = Request::Explain { name: name.clone(), timeout_ms: Some(EXPLAIN_MS) };
+    let request = Request::Explain { name: name.clone(), timeout_ms: Some(SEARCH_TIMEOUT_MS) };
     match state.node.ask(request).await.map_err(|error| error.to_string())?.into_parts() {
         (Reply::Explanation(explanation), extras) => {
             Ok(FoundKey { name, explanation, typed: extras.typed })

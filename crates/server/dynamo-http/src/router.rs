@@ -22,7 +22,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::routes::{self, Routes, Shortcut};
 use crate::state::HttpState;
 use crate::watched::{ConnectionPhase, HangUp, WatchedBody};
-use crate::{audit, browsers, objects, target, write_headers};
+use crate::{activity, audit, browsers, objects, target, write_headers};
 
 /// The requests that a connection may make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +66,7 @@ async fn respond(
     state.door.measure(&mut ticket, || target::bucket_of_object(request.uri().path()));
     let client = Client::of(state, request.headers());
     let (method, uri) = (request.method().clone(), request.uri().clone());
+    let request_id = activity::request_id(request.headers());
     let shortcut = admit(state, connection.admission, &client, &mut ticket, &request)
         .and_then(|()| routes.shortcut(&client, &method, uri.path()));
     let with_body = |request: Request<Incoming>| {
@@ -102,6 +103,9 @@ async fn respond(
     audit::record(state, &client, connection.address, (&method, uri.path()), &response);
     let problem = response.extensions().get::<ProblemKind>().copied();
     let took = state.door.finish(ticket, problem);
+    state.door.log_request(route, took, problem, || {
+        activity::details((route, uri.path()), connection.address, &client, request_id.as_ref())
+    });
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));
     Ok(response.map(|body| WatchedBody { body, phase: Arc::clone(&connection.phase) }))
 }

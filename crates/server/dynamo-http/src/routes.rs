@@ -21,8 +21,8 @@ use crate::access::{Client, Rule};
 use crate::problem::{Problem, ProblemKind};
 use crate::state::HttpState;
 use crate::{
-    audit, buckets, changes, cluster, explain, feed, health, objects, openapi, page, revocations,
-    target,
+    activity, audit, buckets, changes, cluster, explain, feed, health, objects, openapi, page,
+    revocations, target,
 };
 
 const OBJECT: &str = "/v1/kv/{bucket}/{key}";
@@ -68,6 +68,7 @@ routes! {
     revocations::list => Some(Read),
     revocations::revoke => Some(Admin),
     page::overview => Some(Monitor),
+    activity::get => Some(Monitor),
     health::metrics => Some(Monitor),
     // These tell nothing about the data.
     health::alive => None,

@@ -72,7 +72,16 @@ impl Overview {
     /// findings and `may_stop` still take all buckets into account.
     #[must_use]
     pub fn naming_only(&self, is_known: impl Fn(&str) -> bool) -> Self {
+        self.restricted(is_known, true)
+    }
+
+    /// Like [`naming_only`](Self::naming_only), for a reader who may also lack the permission to see keys.
+    #[must_use]
+    pub fn restricted(&self, is_known: impl Fn(&str) -> bool, shows_keys: bool) -> Self {
         let mut summary = Summary::of(&self.facts);
+        summary.divergent_keys.retain(|name| {
+            shows_keys && name.split_once('/').is_some_and(|(bucket, _)| is_known(bucket))
+        });
         let mut counts = vec![0];
         // The default quorum comes first, and the others follow in the order of the facts.
         for (quorum, names) in summary.quorums[1..].iter_mut().zip(self.facts.buckets.values()) {

@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 
 use crate::advice::Tools;
 use crate::figures::{CopyRefusal, Figures, Traffic};
+use crate::timeline::Timeline;
 
 /// What the answering node knows at the end of a round.
 #[derive(Debug)]
@@ -36,6 +37,7 @@ pub struct Facts {
     /// Estimated from the rate at which partitions have settled, whatever their sizes.
     pub transfer_seconds_left: Option<u64>,
     pub events: Vec<Event>,
+    pub timeline: Timeline,
     pub tools: Tools,
     /// Whether any member has come back after it was away.
     pub saw_return: bool,

@@ -72,6 +72,8 @@ pub struct Figures {
     pub disk_behind: bool,
     /// Whether the member has lately refused a put because disks were too slow, its own or others.
     pub refuses_puts: bool,
+    /// Whether the member has lately rejected a put because its key has too many siblings.
+    pub hits_sibling_limit: bool,
     /// The seconds left to each certificate near its end: `node`, `https` or `authority`.
     pub expiring_certificates: BTreeMap<String, u64>,
     /// The buckets with an SLA, by name.
@@ -201,12 +203,16 @@ impl Traffic {
     /// The bound within which 99 % of the requests were answered. `None` without requests, and
     /// beyond the last bound.
     pub(crate) fn p99_microseconds(&self) -> Option<u64> {
-        let (allowed, mut slower) = (self.requests() / 100, 0);
-        let bound = self.latencies.iter().rev().find_map(|(bound, count)| {
+        self.bound_exceeded_by_one_in(100).filter(|bound| *bound != UNBOUNDED)
+    }
+
+    /// The lowest latency bound that at most one in so many requests exceeded. It may be [`UNBOUNDED`].
+    pub(crate) fn bound_exceeded_by_one_in(&self, requests: u64) -> Option<u64> {
+        let (allowed, mut slower) = (self.requests() / requests, 0);
+        self.latencies.iter().rev().find_map(|(bound, count)| {
             slower += count;
             (slower > allowed).then_some(*bound)
-        });
-        bound.filter(|bound| *bound != UNBOUNDED)
+        })
     }
 
     pub(crate) fn plus(self, other: &Self) -> Self {

@@ -3,8 +3,6 @@
 //! The rules about requests that cannot succeed are in `serving.rs`, those about missing nodes in
 //! `absence.rs`, and those about SLAs in `slas.rs`.
 
-use std::collections::BTreeSet;
-
 use dynamo_membership::MemberStatus;
 use dynamo_membership::gossip::MEMBERS_JOINED_MAX;
 use serde::Serialize;
@@ -39,6 +37,17 @@ pub enum Level {
     Look,
     /// Clients are hurt.
     Act,
+}
+
+impl Level {
+    /// The name in JSON, in logs and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Look => "look",
+            Self::Act => "act",
+        }
+    }
 }
 
 /// One thing that is wrong, and the commands that help.
@@ -83,6 +92,7 @@ impl Judge<'_> {
             self.link_cut(),
             copies::node_copied(self.facts),
             self.disk_behind(),
+            self.sibling_limit(),
             self.hint_space_low(),
             self.handoff_stalled(),
             self.transfer_stalled(),
@@ -218,12 +228,14 @@ impl Judge<'_> {
     }
 
     fn values_diverge(&self) -> Option<Finding> {
-        let keys = self.facts.reports().flat_map(|(_, figures)| &figures.divergent_keys);
-        let keys: BTreeSet<&str> = keys.map(String::as_str).collect();
-        let named: Vec<&str> = keys.into_iter().take(DIVERGENT_KEYS_MAX).collect();
+        let keys = self.summary.divergent_keys.iter().map(String::as_str);
+        let mut named: Vec<&str> = keys.take(DIVERGENT_KEYS_MAX).collect();
+        if named.is_empty() {
+            named.push("your token may not read the affected buckets");
+        }
         let further =
             if named.len() == DIVERGENT_KEYS_MAX { " Then look for further keys." } else { "" };
-        (!named.is_empty()).then(|| Finding {
+        self.facts.reports().any(|(_, figures)| !figures.divergent_keys.is_empty()).then(|| Finding {
             level: Level::Act,
             kind: "values_diverge",
             title: "Replicas hold different values under one version".into(),
@@ -244,6 +256,20 @@ impl Judge<'_> {
             kind: "disk_behind",
             title: clause(&names, "writes too slowly", "write too slowly"),
             detail: "Writes queue for the disk. Check it, and what else uses it.".into(),
+            since: None,
+            commands: Vec::new(),
+        })
+    }
+
+    fn sibling_limit(&self) -> Option<Finding> {
+        self.facts.reports().any(|(_, figures)| figures.hits_sibling_limit).then(|| Finding {
+            level: Level::Look,
+            kind: "sibling_limit",
+            title: "Some keys reject puts because they have too many siblings".into(),
+            detail:
+                "`dynamo top` lists these keys. Get each one, and put the merged value with that \
+                     context. Then check that the application sends a context with its puts."
+                    .into(),
             since: None,
             commands: Vec::new(),
         })
@@ -411,7 +437,8 @@ impl Judge<'_> {
         let needed = self.summary.names(|node| node.is_up() && !node.may_stop);
         let other = if self.away().next().is_some() { "other " } else { "" };
         if free.is_empty() {
-            format!("Keep all {other}nodes running, or some requests fail.")
+            let reason = self.summary.buckets_needing_all_copies();
+            format!("Keep all {other}nodes running, or some requests fail.{reason}")
         } else if needed.is_empty() {
             format!("Any one {other}node may stop: reads and writes go on.")
         } else if needed.len() < free.len() {

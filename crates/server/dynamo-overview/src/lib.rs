@@ -5,7 +5,7 @@
 //!   figures --> facts --> summary --> findings --> Overview
 //! ```
 //!
-//! When an operator looks, the runtime's survey collects the [`figures`] of all members into
+//! Periodically, and when an operator looks, the runtime's survey collects the [`figures`] of all members into
 //! [`facts`]. Start with [`Overview::of`], which does the other steps. A new rule is one function in
 //! [`findings`]. [`reach`] works out which requests can succeed, and [`fills`] how far refills and
 //! transfers have progressed.
@@ -34,6 +34,7 @@ pub mod summary;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod timeline;
 pub mod words;
 
 pub use document::{AgedOverview, Overview};

@@ -4,6 +4,7 @@ use crate::advice::{Command, Remedy};
 use crate::facts::majority_of;
 use crate::findings::{Finding, Judge, Level};
 use crate::reach::Quorum;
+use crate::summary::Summary;
 use crate::words::{clause, count, list, percent};
 
 /// Reads or writes.
@@ -196,6 +197,26 @@ impl Judge<'_> {
             commands.push(self.facts.tools.advise(Remedy::Force, purpose, &["force"]));
         }
         commands
+    }
+}
+
+impl Summary {
+    /// Says which bucket settings leave no node to spare. Each sentence begins with a space.
+    pub fn buckets_needing_all_copies(&self) -> String {
+        let n = self.ring.replication;
+        let sentence = |access: &Access| {
+            let needs_all = |quorum: &&Quorum| (access.needed)(quorum) == n;
+            let strict: Vec<&Quorum> = self.quorums.iter().filter(needs_all).collect();
+            // If even the defaults need all copies, no bucket is the cause.
+            strict.first().filter(|quorum| !quorum.is_default)?;
+            Some(format!(" A {} in {} needs all {n} copies.", access.noun, buckets(&strict)))
+        };
+        // A fallback can take a stopped node's copy of a write.
+        let has_fallback = self.names(|node| node.is_up() && node.partitions > 0).len() > n;
+        [sentence(&READ), sentence(&WRITE).filter(|_| !has_fallback)]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }
 

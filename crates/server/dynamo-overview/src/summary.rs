@@ -30,6 +30,9 @@ pub struct Summary {
     /// Those whose names the reader may not know.
     #[serde(skip)]
     pub(crate) hidden_slas: Vec<SlaStatus>,
+    /// The divergent keys that the reader may see, as `bucket/key`.
+    #[serde(skip)]
+    pub(crate) divergent_keys: BTreeSet<String>,
 }
 
 /// The figures of all members that answered.
@@ -115,6 +118,7 @@ impl Summary {
             transfers: transfers(facts),
             slas: slas::of(facts),
             hidden_slas: Vec::new(),
+            divergent_keys: facts.reports().flat_map(|(_, f)| f.divergent_keys.clone()).collect(),
         }
     }
 
@@ -225,7 +229,7 @@ fn find_needed_nodes(facts: &Facts, quorums: &[Quorum], nodes: &mut [NodeSummary
     }
 }
 
-fn totals(facts: &Facts) -> Totals {
+pub(crate) fn totals(facts: &Facts) -> Totals {
     let all = || facts.reports().map(|(_, figures)| figures);
     let rate = |count: fn(&Traffic) -> u64| all().map(|f| f.per_second(count(&f.traffic))).sum();
     Totals {

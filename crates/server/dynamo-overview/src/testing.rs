@@ -45,6 +45,7 @@ pub fn cluster(nodes: u64, partitions: u64) -> Facts {
         transfer_seconds_left: None,
         events: Vec::new(),
         tools: Tools::Installed,
+        timeline: crate::timeline::Timeline::default(),
         saw_return: false,
     }
 }

@@ -108,6 +108,29 @@ fn divergent_keys_are_named_once_and_only_the_first_ten() {
 }
 
 #[test]
+fn divergent_keys_are_shown_only_to_readers_of_their_bucket() {
+    let keys = ["carts/alice", "wages/bob"];
+    let overview =
+        six_nodes(|facts| figures(facts, 1).divergent_keys = keys.map(String::from).into());
+    for shows_keys in [true, false] {
+        let verdict = overview.restricted(|bucket| bucket == "carts", shows_keys).verdict;
+        assert_eq!(verdict.kind, "values_diverge");
+        assert_eq!(keys.map(|key| verdict.detail.contains(key)), [shows_keys, false]);
+    }
+}
+
+#[test]
+fn health_names_the_bucket_whose_writes_need_every_node() {
+    let detail = |nodes| {
+        let mut facts = cluster(nodes, 8);
+        facts.buckets.insert(Needs { r: 1, w: 3, is_local: false }, vec!["catalogue".into()]);
+        Overview::of(facts).verdict.detail
+    };
+    assert!(detail(3).ends_with("fail. A write in bucket catalogue needs all 3 copies."));
+    assert!(detail(4).ends_with("reads and writes go on."));
+}
+
+#[test]
 fn silent_members_make_keys_unreadable_only_once_their_links_are_gone() {
     for (unlinked, is_readable) in [(vec![], true), (vec![(2, 0), (3, 0)], false)] {
         let overview = six_nodes(|facts| {

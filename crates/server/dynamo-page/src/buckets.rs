@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use dynamo_messages::BucketSize;
 use dynamo_overview::words::{decimal, number};
 
-use crate::html::{Html, all, html};
+use crate::html::{Html, all, bucket_link, html};
 
 /// The rows that fit below the nodes. The command lists all buckets.
 const ROWS_MAX: usize = 12;
@@ -44,7 +44,7 @@ fn table(sizes: &[BucketSize], more: bool) -> Html {
     let rows = largest.iter().take(ROWS_MAX).map(|size| {
         html!(
             "<tr><th>{0}<td class=number>{1}{2}<td class=number>{1}{3}",
-            size.bucket,
+            bucket_link(size.bucket.as_str()),
             if size.is_exact { "" } else { "about " },
             number(size.keys),
             bytes(size.bytes)
@@ -61,7 +61,7 @@ fn table(sizes: &[BucketSize], more: bool) -> Html {
 }
 
 /// `512 B`, `19.5 kB`, `120 GB`.
-fn bytes(bytes: u64) -> String {
+pub(crate) fn bytes(bytes: u64) -> String {
     let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
     match units.into_iter().find(|(unit, _)| bytes as f64 >= *unit) {
         Some((unit, name)) => format!("{} {name}", decimal(bytes as f64 / unit)),
@@ -84,8 +84,8 @@ mod tests {
             is_exact: keys < 13,
         };
         let page = section(&Buckets::Found { sizes: (1..=13).map(size).collect(), more: false }).0;
-        let first = "<tbody><tr><th>b13<td class=number>about 13<td class=number>about 19.5 kB";
-        assert!(page.contains(first) && page.contains("<th>b2<td class=number>2<"), "{page}");
-        assert!(!page.contains("<th>b1<") && page.contains("shows the others"), "{page}");
+        let first = "<tbody><tr><th><a href='?q=b13/'>b13</a><td class=number>about 13<td class=number>about 19.5 kB";
+        assert!(page.contains(first) && page.contains(">b2</a><td class=number>2<"), "{page}");
+        assert!(!page.contains(">b1<") && page.contains("shows the others"), "{page}");
     }
 }

@@ -4,6 +4,8 @@ use std::fmt::Display;
 
 use dynamo_overview::advice::Command;
 use dynamo_overview::facts::Time;
+use dynamo_types::Key;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 /// Markup that is safe to send.
 #[derive(Debug, Default)]
@@ -65,4 +67,18 @@ pub(crate) fn command(command: &Command) -> Html {
         command.purpose,
         command.command
     )
+}
+
+/// The value of a query parameter.
+pub(crate) fn encoded(bytes: &[u8]) -> String {
+    percent_encode(bytes, NON_ALPHANUMERIC).to_string()
+}
+
+pub(crate) fn bucket_link(bucket: &str) -> Html {
+    html!("<a href='?q={}/'>{}</a>", encoded(bucket.as_bytes()), bucket)
+}
+
+/// The link's text shows control characters as escapes.
+pub(crate) fn key_link(bucket: &str, key: &Key) -> Html {
+    html!("<a href='?q={}/{}'>{}</a>", encoded(bucket.as_bytes()), encoded(key.as_bytes()), key)
 }

@@ -1,5 +1,6 @@
 //! The whole page: head, verdict, figures, transfers, events, and the places of the other parts.
 
+use dynamo_activity::Activity;
 use dynamo_overview::Overview;
 use dynamo_overview::facts::Event;
 use dynamo_overview::fills::Fill;
@@ -8,10 +9,11 @@ use dynamo_overview::summary::Totals;
 use dynamo_overview::words::{count, decimal, duration, gigabytes, list, number};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::bucket::FoundBucket;
 use crate::buckets::{self, Buckets};
 use crate::html::{Html, all, command, html, time};
 use crate::key::FoundKey;
-use crate::{nodes, ring, sites, slas};
+use crate::{activity, charts, nodes, ring, sites, slas};
 
 /// The newest events fit beside the ring. The others are in a closed list.
 const OPEN_EVENTS_MAX: usize = 5;
@@ -31,6 +33,15 @@ pub enum Search {
     Key(FoundKey),
     /// The text names a key that cannot be looked up, for this reason.
     Failed(String),
+    /// The text is the name of a bucket.
+    Bucket(FoundBucket),
+    /// The reader has followed the link to the requests and keys.
+    Activity {
+        /// Without what the reader may not see.
+        report: Activity,
+        /// Whether the reader has the permission to see keys.
+        shows_keys: bool,
+    },
 }
 
 /// How the reader has reached the page.
@@ -99,6 +110,16 @@ pub fn cluster(
     }
     let (result, key) = match search {
         Search::Nothing => (None, None),
+        Search::Activity { report, shows_keys } => {
+            let charts = charts::section(&overview.facts.timeline);
+            let main = all([
+                brief_verdict(&overview.verdict),
+                charts,
+                activity::view(report, *shows_keys),
+            ]);
+            return framed(overview, text, reader, &main);
+        }
+        Search::Bucket(bucket) => (Some(bucket.section()), None),
         Search::Nodes => (Some(nodes::search(overview, text.trim(), reader)), None),
         Search::Key(key) => (Some(key.section(overview)), Some(key)),
         Search::Failed(why) => {
@@ -109,22 +130,15 @@ pub fn cluster(
         None => all([
             verdict(overview),
             figures(&overview.summary.totals),
+            charts::section(&overview.facts.timeline),
             slas::section(&overview.summary.slas),
         ]),
         Some(_) => brief_verdict(&overview.verdict),
     };
-    let body = html!(
-        "<header><div><p><a href='./'>Dynamo</a> as <b>{}</b> sees it, {}</p>\
-         <form role=search action='./'><input name=q value='{}' aria-label=Search \
-         placeholder='bucket/key, or a node' autocapitalize=none spellcheck=false>\
-         <button>Find</button></form></div></header>\
-         <main>{}{}<div class=columns><div><section class=result>{}</section>\
+    let main = html!(
+        "{}<div class=columns><div><section class=result>{}</section>\
          <section class=transfers>{}{}</section><section class=sites>{}</section>\
-         {}{}</div>{}{}</div></main>{}",
-        overview.answered_by,
-        time(overview.time),
-        text,
-        unanswered(overview, reader),
+         {}{}</div>{}{}</div>",
         top,
         all(result),
         transfers(overview),
@@ -133,7 +147,24 @@ pub fn cluster(
         nodes::section(overview),
         buckets::section(buckets),
         ring::figure(overview, key),
-        events(&overview.events),
+        events(&overview.events)
+    );
+    framed(overview, text, reader, &main)
+}
+
+/// Puts the header and the footer around a view.
+fn framed(overview: &Overview, text: &str, reader: Reader, main: &Html) -> View {
+    let body = html!(
+        "<header><div><p><a href='./'>Dynamo</a> as <b>{}</b> sees it, {}</p>\
+         <nav><a href='?activity'>Requests and keys</a></nav>\
+         <form role=search action='./'><input name=q value='{}' aria-label=Search \
+         placeholder='bucket, bucket/key, or a node' autocapitalize=none spellcheck=false>\
+         <button>Find</button></form></div></header><main>{}{}</main>{}",
+        overview.answered_by,
+        time(overview.time),
+        text,
+        unanswered(overview, reader),
+        *main,
         footer(overview, reader.may_sign_out)
     );
     let (title, level) = (overview.verdict.title.clone(), overview.verdict.level);
@@ -191,7 +222,7 @@ fn verdict(overview: &Overview) -> Html {
     html!(
         "<section class='verdict {}'>{}<h1 aria-live=polite>{}</h1><p>{}</p>{}</section>\
          <ul class=findings>{}</ul>",
-        class(verdict.level),
+        verdict.level.name(),
         icon(verdict.level),
         if goes_on {
             html!("<span>{}.</span> Reads and writes go on.", verdict.title)
@@ -207,7 +238,7 @@ fn verdict(overview: &Overview) -> Html {
 fn brief_verdict(verdict: &Finding) -> Html {
     html!(
         "<section class='brief {}'>{}<h1><a href='./'>{}</a></h1></section>",
-        class(verdict.level),
+        verdict.level.name(),
         icon(verdict.level),
         verdict.title
     )
@@ -228,14 +259,6 @@ fn unanswered(overview: &Overview, reader: Reader) -> Html {
         time(overview.time),
         all(links.take(OTHER_PAGES_MAX))
     )
-}
-
-fn class(level: Level) -> &'static str {
-    match level {
-        Level::Ok => "ok",
-        Level::Look => "look",
-        Level::Act => "act",
-    }
 }
 
 fn icon(level: Level) -> Html {

@@ -2,9 +2,13 @@
 //!
 //! The node writes all of the page, so it works without JavaScript. The script only fetches the body
 //! again and updates it in place. Start with [`cluster`] in `layout`, which arranges the parts:
-//! `slas`, `sites`, `nodes`, `buckets`, `ring` and `key`. `html` escapes untrusted text.
+//! `charts`, `slas`, `sites`, `nodes`, `buckets` and `ring`, and the views `activity`, `bucket` and `key`.
+//! `html` escapes untrusted text.
 
+mod activity;
+mod bucket;
 mod buckets;
+mod charts;
 mod html;
 mod key;
 mod layout;
@@ -15,6 +19,7 @@ mod slas;
 #[cfg(test)]
 mod tests;
 
+pub use bucket::FoundBucket;
 pub use buckets::Buckets;
 pub use key::FoundKey;
 pub use layout::{Reader, Search, View, cluster, signed_out};

@@ -53,7 +53,10 @@ pub(crate) fn search(overview: &Overview, text: &str, reader: Reader) -> Html {
         |n: &&NodeSummary| [&n.name, &n.zone, &n.http_address].iter().any(|f| f.contains(text));
     let found: Vec<_> = nodes.iter().filter(fits).collect();
     if found.is_empty() {
-        return html!("<h2>No node matches {}</h2><p>To find a key, type bucket/key.</p>", text);
+        return html!(
+            "<h2>No node matches {}</h2><p>To open a bucket, add a slash after its name. To find a key, type bucket/key.</p>",
+            text
+        );
     }
     html!(
         "<h2>{} matching {}</h2>{}",
@@ -65,9 +68,12 @@ pub(crate) fn search(overview: &Overview, text: &str, reader: Reader) -> Html {
 
 fn details(overview: &Overview, node: &NodeSummary, reader: Reader) -> Html {
     let advice = match (node.is_up(), node.may_stop) {
-        (true, true) => "It may stop: reads and writes go on.",
-        (true, false) => "Keep it running, or some keys cannot be read.",
-        (false, _) => "It reports no figures until it is within reach again.",
+        (true, true) => "It may stop: reads and writes go on.".to_owned(),
+        (true, false) => {
+            let reason = overview.summary.buckets_needing_all_copies();
+            format!("Keep it running, or some requests fail.{reason}")
+        }
+        (false, _) => "It reports no figures until it is within reach again.".to_owned(),
     };
     html!(
         "<h2>{0}</h2><p>{1}</p>{2}<p>Zone {3}, version {4}, id <code>{5}</code>.<br>\

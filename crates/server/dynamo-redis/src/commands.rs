@@ -20,6 +20,7 @@ mod refused;
 mod scripts;
 mod server;
 mod sets;
+mod slowlog;
 mod sort;
 mod sorted_sets;
 mod strings;
@@ -50,7 +51,7 @@ pub(crate) use calls::Calls;
 pub(crate) use watch::Watch;
 
 /// The commands whose second word names a subcommand.
-const CONTAINERS: [&str; 5] = ["client", "command", "config", "memory", "script"];
+const CONTAINERS: [&str; 6] = ["client", "command", "config", "memory", "script", "slowlog"];
 
 /// The memory of a step and its outcome, until the command is answered.
 const STEP_BYTES: usize = 384;

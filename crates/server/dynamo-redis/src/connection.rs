@@ -172,7 +172,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.request_room.fit(&self.shared.door, held + bytes)
             })
         {
-            self.pipeline.push(plan, envelope, self.session.bucket());
+            self.pipeline.push(plan, envelope, &self.session);
         }
         while self.phase == Phase::Open && !self.needs_input && self.pipeline.is_open() {
             let held = self.input.len() + self.held_request_bytes();
@@ -208,7 +208,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         (Plan::reply(Error::naming(format!("Protocol error: {error}"))), envelope)
                     }
                 };
-            self.pipeline.push(plan, envelope, self.session.bucket());
+            self.pipeline.push(plan, envelope, &self.session);
             self.needs_input = self.is_between_requests();
             if self.session.has_quit {
                 self.phase = Phase::Closing;

@@ -4,19 +4,22 @@
 //! leave in the order of the commands.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::{mem, vec};
 
+use dynamo_config::access::Credential;
 use dynamo_datatypes::{Command, Outcome};
 use dynamo_service::memory::{discard, discard_outcomes};
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
+use dynamo_service::request_log::RequestDetails;
 use dynamo_service::slices::Allowance;
 use dynamo_service::{SHORT_ELEMENTS_MAX, Ticket};
-use dynamo_types::{Bucket, Instant};
+use dynamo_types::{Bucket, Instant, Key};
 use tokio::sync::oneshot;
 
 use crate::budget::{Budget, ReplyWork};
@@ -24,6 +27,7 @@ use crate::error::Error;
 use crate::plan::{Finish, Plan, Task};
 use crate::queues::{Answer, Outcomes, Sender, Step};
 use crate::reply::{Reply, Version};
+use crate::session::Session;
 use crate::shared::Shared;
 use crate::window::{self, Window};
 
@@ -68,11 +72,31 @@ struct Call {
     work: Work,
     version: Version,
     ticket: Option<Ticket>,
+    origin: Origin,
     command: Option<&'static str>,
     began: Instant,
     bytes: usize,
     ready_bytes: usize,
     writes: bool,
+}
+
+/// What the request log needs of a command. The session may have changed by the time of the reply.
+struct Origin {
+    peer: SocketAddr,
+    credential: Option<Arc<Credential>>,
+    bucket: Bucket,
+    /// The key of the first step. Other words of a command may be values or tokens.
+    key: Option<Key>,
+}
+
+impl Origin {
+    fn details(&self, command: Option<&'static str>, route: Route) -> RequestDetails<'_> {
+        let operation = command.unwrap_or(route.name());
+        let mut details = RequestDetails::new(operation, self.peer, self.credential.as_deref());
+        details.bucket = (route != Route::Other || self.key.is_some()).then(|| self.bucket.clone());
+        details.key.clone_from(&self.key);
+        details
+    }
 }
 
 enum Work {
@@ -149,8 +173,11 @@ impl Pipeline {
 
     /// Ends the commands in progress, because their client has gone. Their queues then skip them.
     pub(crate) fn give_up(&mut self) {
-        for ticket in self.calls.iter_mut().filter_map(|call| call.ticket.take()) {
-            self.shared.door.finish(ticket, Some(ProblemKind::Overloaded));
+        let (door, problem) = (&self.shared.door, Some(ProblemKind::Overloaded));
+        for call in &mut self.calls {
+            let Some(ticket) = call.ticket.take() else { continue };
+            let (route, took) = (ticket.route(), door.finish(ticket, problem));
+            door.log_request(route, took, problem, || call.origin.details(call.command, route));
         }
         discard(mem::take(&mut self.calls));
     }
@@ -166,8 +193,19 @@ impl Pipeline {
     }
 
     /// Adds a command for the selected bucket, and submits its steps if the window allows.
-    pub(crate) fn push(&mut self, plan: Plan, envelope: Envelope, bucket: &Bucket) {
+    pub(crate) fn push(&mut self, plan: Plan, envelope: Envelope, session: &Session) {
         let writes = plan.writes();
+        let name = if let Plan::Steps(steps, _) = &plan {
+            steps.first().map(|step| &step.name)
+        } else {
+            None
+        };
+        let origin = Origin {
+            peer: session.peer,
+            credential: session.identity(),
+            bucket: name.map_or(session.bucket(), |name| &name.bucket).clone(),
+            key: name.map(|name| name.key.clone()),
+        };
         let work = match plan {
             Plan::Reply(reply) => Work::Done(reply),
             Plan::Alone(task) => Work::Alone(task),
@@ -189,16 +227,16 @@ impl Pipeline {
                 // The last part stands for the request, in the metrics and in memory.
                 let last = plans.pop();
                 for plan in plans {
-                    self.push(plan, Envelope::new(envelope.version), bucket);
+                    self.push(plan, Envelope::new(envelope.version), session);
                 }
-                return last.into_iter().for_each(|plan| self.push(plan, envelope, bucket));
+                return last.into_iter().for_each(|plan| self.push(plan, envelope, session));
             }
         };
         let Envelope { version, route, bytes, command } = envelope;
         let began = self.shared.store.clock.monotonic();
         let ticket = route.map(|route| {
             let mut ticket = Ticket::new(route, began);
-            self.shared.door.measure(&mut ticket, || bucket.as_bytes());
+            self.shared.door.measure(&mut ticket, || session.bucket().as_bytes());
             ticket
         });
         let ready_bytes = if let Work::Done(reply) = &work { reply.ready_bytes() } else { 0 };
@@ -208,6 +246,7 @@ impl Pipeline {
             work,
             version,
             ticket,
+            origin,
             command,
             began,
             bytes,
@@ -300,11 +339,15 @@ impl Pipeline {
             Work::Steps(steps) => (steps.finish)(steps.answered),
             Work::Alone(_) => unreachable!("the task has just been replaced by its reply"),
         };
-        if let Some(ticket) = call.ticket {
-            self.shared.door.finish(ticket, reply.problem());
-        }
+        let (door, problem) = (&self.shared.door, reply.problem());
+        let (route, took) = match call.ticket {
+            Some(ticket) => (ticket.route(), door.finish(ticket, problem)),
+            None => {
+                (Route::Other, self.shared.store.clock.monotonic().saturating_since(call.began))
+            }
+        };
+        door.log_request(route, took, problem, || call.origin.details(call.command, route));
         if let Some(command) = call.command {
-            let took = self.shared.store.clock.monotonic().saturating_since(call.began);
             self.shared.metrics.add_time(command, took);
         }
         self.started = self.started.saturating_sub(1);

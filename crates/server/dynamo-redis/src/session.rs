@@ -85,6 +85,11 @@ impl Session {
         self.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
     }
 
+    /// The client's credential, without auditing a refusal if it has none.
+    pub(crate) fn identity(&self) -> Option<Arc<Credential>> {
+        self.credential.clone()
+    }
+
     pub(crate) fn is_anonymous(&self) -> bool {
         self.credential.is_none()
     }
@@ -152,6 +157,20 @@ impl Session {
                 "this user has no permissions to run the '{command}' command in {bucket}: \
                  `{principal}` {reason}"
             );
+            self.refuse(command, Some(principal), "NOPERM", text)
+        })
+    }
+
+    /// Checks a permission that applies to the whole node.
+    pub(crate) fn authorize_on_node(
+        &self,
+        command: &str,
+        needed: Permission,
+    ) -> Result<&Credential, Error> {
+        let credential = self.credential(command)?;
+        credential.check(needed, None).map(|()| credential).map_err(|reason| {
+            let principal = &credential.principal;
+            let text = format!("this user has no permissions to run the '{command}' command: `{principal}` {reason}");
             self.refuse(command, Some(principal), "NOPERM", text)
         })
     }

@@ -6,8 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_activity::KeyTracker;
 use dynamo_admission::{Admission, Limits};
 use dynamo_config::settings::Settings;
+use dynamo_membership::Liveness;
 use dynamo_messages::Reply;
 use dynamo_messages::encoding::{encode_peer, is_forward_reply};
 use dynamo_protocol::{
@@ -94,6 +96,7 @@ pub(crate) struct EffectExecutor {
     pub(crate) links: Links,
     pub(crate) peers: Peers,
     pub(crate) waiters: Waiters,
+    pub(crate) keys: Box<KeyTracker>,
     pub(crate) worker: Worker,
     /// The most steps that commands have taken in one iteration.
     pub(crate) turn_steps_max: u64,
@@ -159,6 +162,7 @@ impl EffectExecutor {
             links: Links::new(memory, settings.native_requests_max),
             peers,
             waiters: Waiters::default(),
+            keys: Box::default(),
             worker,
             turn_steps_max: 0,
             format,
@@ -189,7 +193,11 @@ impl EffectExecutor {
             }
             Effect::LivenessChanged { node, liveness } => {
                 let name = self.peers.name(node);
-                tracing::info!(%node, name, liveness = liveness.name(), "a member's liveness changed");
+                if liveness == Liveness::Down {
+                    tracing::warn!(%node, name, liveness = liveness.name(), "a member's liveness changed");
+                } else {
+                    tracing::info!(%node, name, liveness = liveness.name(), "a member's liveness changed");
+                }
                 None
             }
             Effect::Reply { client, reply } => {
@@ -227,9 +235,12 @@ impl EffectExecutor {
 
     /// Gives a client its one answer.
     pub(crate) fn reply(&mut self, client: ClientId, reply: Reply) {
-        let Some(waiter) = self.waiters.take(client) else {
+        let Some((waiter, tracked)) = self.waiters.take(client) else {
             return tracing::error!(?client, "no client waits for this reply");
         };
+        if let Some(request) = tracked {
+            self.keys.end(self.now, &request, &reply);
+        }
         match waiter {
             Waiter::Task(answer) => {
                 self.links.counters.replies_lost += u64::from(answer.send(reply).is_err());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,8 +25,7 @@ const BACKLOG_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct ClientLink {
     pub(crate) sender: LinkSender,
-    pub(crate) credential: Credential,
-    pub(crate) address: SocketAddr,
+    pub(crate) identity: Arc<ClientIdentity>,
     /// The digest of the public key in the client's certificate.
     pub(crate) key: [u8; 32],
     /// The newest format that both ends know.
@@ -35,6 +35,13 @@ pub(crate) struct ClientLink {
     /// This client's part of [`Memory::backlogs`].
     pub(crate) backlog: Quota,
     pub(crate) reply_size: ReplySize,
+}
+
+/// Who a native client is. Its requests share this, because they may be logged after the link has closed.
+#[derive(Debug)]
+pub(crate) struct ClientIdentity {
+    pub(crate) credential: Credential,
+    pub(crate) address: SocketAddr,
 }
 
 /// What kind of peer is at the other end of a link.
@@ -82,8 +89,10 @@ impl Links {
             }
             None => {
                 let client = ClientLink {
-                    credential: permissions::of_certificate(&link.peer, link.is_read_only()),
-                    address: link.remote_address,
+                    identity: Arc::new(ClientIdentity {
+                        credential: permissions::of_certificate(&link.peer, link.is_read_only()),
+                        address: link.remote_address,
+                    }),
                     key: link.public_key_digest(),
                     sender: link.sender,
                     format: Format(link.version),

@@ -7,7 +7,7 @@
 mod replies;
 mod reply_size;
 
-use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,9 +23,9 @@ use dynamo_service::permissions::Operation;
 use dynamo_service::quota::{Quota, Share};
 use dynamo_service::{Door, Ticket};
 use dynamo_transport::{Endpoint, LinkId};
-use dynamo_types::Instant;
+use dynamo_types::{Bucket, Instant, Key};
 
-use crate::links::{ClientLink, Links};
+use crate::links::{ClientIdentity, ClientLink, Links};
 use crate::older_clients;
 use crate::peers::Peers;
 use crate::waiters::is_long_poll;
@@ -59,19 +59,21 @@ pub(crate) struct Call {
     /// The client's own id for the request.
     id: u64,
     ticket: Ticket,
+    client: Arc<ClientIdentity>,
+    /// The operation, bucket and key are for the logs.
+    operation: &'static str,
+    bucket: Option<Bucket>,
+    key: Option<Key>,
     /// The memory that the lists of an update take beyond their frame.
     lists: Share,
     /// Only the few requests that the audit log records have a note.
     note: Option<Box<AuditNote>>,
 }
 
-/// What the audit log needs once the reply is known. The link may be gone by then.
+/// What the audit log needs once the reply is known.
 #[derive(Debug)]
 struct AuditNote {
     occasion: Occasion,
-    principal: String,
-    address: SocketAddr,
-    operation: &'static str,
     details: Option<String>,
 }
 
@@ -94,8 +96,11 @@ impl Call {
 impl NativeServer {
     pub(crate) fn new(node: &NodeHandle, settings: &Settings, clock: Clock) -> Self {
         let bytes_max = settings.bytes_in_flight_max;
+        let door = Door::new(node, Protocol::Native, clock, bytes_max);
+        // Every node has this listener, so it configures the log that all listeners share.
+        door.metrics().request_log().set_slow_threshold(settings.slow_threshold);
         Self {
-            door: Door::new(node, Protocol::Native, clock, bytes_max),
+            door,
             bytes_max,
             replies: node.memory(bytes_max).replies.clone(),
             encoding: Encoding::default(),
@@ -130,13 +135,10 @@ impl NativeServer {
         let client = links.client(link)?;
         older_clients::adapt_request(&mut request, client.format);
         let operation = Operation::of(&request);
-        let is_allowed = client.credential.check(operation.needs, None).is_ok();
+        let is_allowed = client.identity.credential.check(operation.needs, None).is_ok();
         let note = (!is_allowed || operation.needs == Permission::Admin).then(|| {
             Box::new(AuditNote {
                 occasion: if is_allowed { Occasion::Administration } else { Occasion::Refusal },
-                principal: client.credential.principal.clone(),
-                address: client.address,
-                operation: operation.name,
                 details: is_allowed.then(|| audit::details(&request)).flatten(),
             })
         });
@@ -155,7 +157,17 @@ impl NativeServer {
         let lists = lists.min(self.bytes_max.saturating_sub(frame_bytes));
         let lists = self.door.reserve_request(lists);
         let has_room = has_room && lists.is_ok();
-        let mut call = Call { link, id, ticket, lists: lists.unwrap_or_default(), note };
+        let mut call = Call {
+            link,
+            id,
+            ticket,
+            client: Arc::clone(&client.identity),
+            operation: operation.name,
+            bucket: request.bucket().cloned(),
+            key: request.object().map(|name| name.key.clone()),
+            lists: lists.unwrap_or_default(),
+            note,
+        };
         let refusal = if !is_allowed {
             forbidden(&request)
         } else if matches!(request.plain(), Request::Revoke { key, .. } if *key == client.key) {

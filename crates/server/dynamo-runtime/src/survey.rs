@@ -1,17 +1,20 @@
 //! Asks the members for their figures, and answers their questions.
 //!
-//! A round of questions begins only when a client wants an overview and the last one is too old. So
-//! the members are asked once an interval however many pages are open, and never when none is.
+//! A round of questions begins when a client wants an overview and the last one is too old, so the number of
+//! open pages does not matter. A periodic health check also begins rounds, for the log, the metrics and the charts.
 //!
 //! One figure cannot wait for a question: a member whose disk falls behind tells its delay unasked.
 
-mod measurements;
+mod finding_log;
+mod reports;
 mod slas;
+mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_activity::KeyTracker;
 use dynamo_config::settings::Settings;
 use dynamo_membership::{Liveness, MemberStatus};
 use dynamo_messages::{PeerMessage, Reply};
@@ -19,12 +22,13 @@ use dynamo_overview::Overview;
 use dynamo_overview::advice::Tools;
 use dynamo_overview::facts::{Facts, Member, Needs, Resizing, Time};
 use dynamo_overview::figures::{DIVERGENT_KEYS_MAX, Figures, Traffic, UNBOUNDED};
+use dynamo_overview::timeline::Timeline;
 use dynamo_overview::words::natural_order;
 use dynamo_protocol::Node;
 use dynamo_service::SharedExpiries;
 use dynamo_service::metrics::Outcome;
 use dynamo_storage::StorageEngine;
-use dynamo_types::{Bucket, Format, Instant, NodeId, Now};
+use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -35,8 +39,10 @@ use crate::links::Links;
 use crate::native::{self, Call, NativeServer};
 use crate::peers::Peers;
 use crate::waiters::Waiter;
-use measurements::MeasurementRounds;
+use finding_log::FindingLog;
+use reports::ReportRounds;
 use slas::MeasuredBuckets;
+pub(crate) use topics::Topic;
 
 /// The format that introduced [`PeerMessage::AskFigures`].
 const FIGURES_FORMAT: Format = Format(2);
@@ -47,6 +53,10 @@ const UNASKED_ROUND: u64 = u64::MAX;
 const ROUND_TIMEOUT: Duration = Duration::from_millis(800);
 /// Bound on the clients that wait for one round: far more than the people who watch a cluster.
 const VIEWERS_MAX: usize = 256;
+/// The time between health checks. It equals the time that a member's traffic figures cover.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Every member asks all others, so larger clusters check less often: a node answers at most twice a second.
+const CHECK_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(500);
 
 /// A client that waits for an overview.
 pub(crate) enum Viewer {
@@ -62,6 +72,7 @@ pub(crate) struct Shell<'a> {
     pub(crate) native: &'a NativeServer,
     pub(crate) disk: &'a DiskWatch,
     pub(crate) peers: &'a Peers,
+    pub(crate) keys: &'a mut KeyTracker,
 }
 
 /// The figures that a member sends unasked.
@@ -85,11 +96,16 @@ pub(crate) struct Survey {
     tools: Tools,
     hint_bytes_max: u64,
     pub(crate) expiries: SharedExpiries,
+    pub(crate) findings: FindingLog,
+    /// Set by the first call of [`advance`](Self::advance).
+    pub(crate) started_at: Option<WallTime>,
+    check_at: Instant,
+    timeline: Timeline,
     history: History,
     round: Option<Round>,
     latest: Option<Arc<Overview>>,
     measured: MeasuredBuckets,
-    measurement_rounds: MeasurementRounds,
+    report_rounds: ReportRounds,
 }
 
 struct Round {
@@ -98,6 +114,7 @@ struct Round {
     awaited: BTreeSet<NodeId>,
     answers: BTreeMap<NodeId, Figures>,
     viewers: Vec<Viewer>,
+    is_health_check: bool,
 }
 
 impl Survey {
@@ -108,18 +125,22 @@ impl Survey {
             tools: Tools::of(&settings.genesis),
             hint_bytes_max: settings.hint_bytes_max,
             expiries: SharedExpiries::default(),
+            findings: FindingLog::default(),
+            started_at: None,
+            check_at: Instant::ZERO,
+            timeline: Timeline::default(),
             history: History::default(),
             round: None,
             latest: None,
             measured: MeasuredBuckets::default(),
-            measurement_rounds: MeasurementRounds::new(own),
+            report_rounds: ReportRounds::new(own),
         }
     }
 
     /// When [`advance`](Self::advance) is due at the latest.
     pub(crate) fn wake_at(&self) -> Instant {
-        let due = self.history.due();
-        let due = self.measurement_rounds.wake_at().map_or(due, |at| at.min(due));
+        let due = self.history.due().min(self.check_at);
+        let due = self.report_rounds.wake_at().map_or(due, |at| at.min(due));
         self.round.as_ref().map_or(due, |round| due.min(round.began + ROUND_TIMEOUT))
     }
 
@@ -137,12 +158,13 @@ impl Survey {
         if round.viewers.len() == VIEWERS_MAX {
             return shell.answer(viewer, None);
         }
+        shell.links.counters.overview_rounds += u64::from(round.viewers.is_empty());
         round.viewers.push(viewer);
     }
 
-    /// Answers a client with what all members have measured of a bucket.
-    pub(crate) fn measurements(&mut self, shell: &mut Shell<'_>, bucket: Bucket, client: Waiter) {
-        self.measurement_rounds.request(shell, bucket, client);
+    /// Answers a client with the reports of all members on a topic.
+    pub(crate) fn reports(&mut self, shell: &mut Shell<'_>, topic: Topic, client: Waiter) {
+        self.report_rounds.request(shell, topic, client);
     }
 
     /// Handles a message if it belongs to a survey, and returns whether it does.
@@ -159,15 +181,15 @@ impl Survey {
             shell.links.tell(from, PeerMessage::Figures { round, json });
             return true;
         }
-        if let PeerMessage::AskMeasurements { round, bucket } = message
+        if let Some((topic, round)) = Topic::of_question(message)
             && shell.is_member(from)
         {
-            let json = measurements::encode(&self.measured.report(shell, bucket));
-            shell.links.tell(from, PeerMessage::Figures { round: *round, json });
+            let json = topic.report(shell, &self.measured);
+            shell.links.tell(from, PeerMessage::Figures { round, json });
             return true;
         }
         let PeerMessage::Figures { round: number, json } = message else { return false };
-        self.measurement_rounds.receive(from, *number, json);
+        self.report_rounds.receive(from, *number, json);
         if let Some(round) = self.round.as_mut().filter(|round| round.began.0 == *number)
             && round.awaited.remove(&from)
         {
@@ -184,19 +206,46 @@ impl Survey {
         let now = shell.now.monotonic;
         self.measured.follow_settings(shell);
         self.measured.advance(now);
-        self.measurement_rounds.advance(shell, &self.measured);
+        self.report_rounds.advance(shell, &self.measured);
         if now >= self.history.due() {
             self.history.observe(shell.now, self.own, shell.node, shell.totals());
+        }
+        if now >= self.check_at {
+            self.begin_health_check(shell);
         }
         let is_over =
             |round: &mut Round| round.awaited.is_empty() || now >= round.began + ROUND_TIMEOUT;
         let Some(mut round) = self.round.take_if(is_over) else { return };
         round.answers.insert(self.own, self.figures(shell));
-        let overview = Arc::new(Overview::of(self.facts(shell, round.began, round.answers)));
+        let facts = self.facts(shell, round.began, round.answers);
+        if round.is_health_check {
+            self.timeline.add(&facts);
+        }
+        if round.viewers.is_empty() {
+            // Judging a large ring takes milliseconds, which requests should not wait for.
+            let findings = self.findings.clone();
+            tokio::task::spawn_blocking(move || findings.update(&Overview::of(facts)));
+            return;
+        }
+        let overview = Arc::new(Overview::of(facts));
+        if round.is_health_check {
+            self.findings.update(&overview);
+        }
         for viewer in round.viewers {
             shell.answer(viewer, Some(&overview));
         }
         self.latest = Some(overview);
+    }
+
+    /// The first call only schedules a check, because a node that has just started has no links yet.
+    fn begin_health_check(&mut self, shell: &mut Shell<'_>) {
+        let members = u32::try_from(shell.members().count()).unwrap_or(u32::MAX);
+        self.check_at =
+            shell.now.monotonic + CHECK_INTERVAL.max(CHECK_INTERVAL_PER_MEMBER * members);
+        if self.started_at.is_some() {
+            self.round.get_or_insert_with(|| shell.begin_round()).is_health_check = true;
+        }
+        self.started_at.get_or_insert(shell.now.wall);
     }
 
     fn figures(&mut self, shell: &Shell<'_>) -> Figures {
@@ -223,6 +272,7 @@ impl Survey {
             disk_full: refuses_deletes || report.is_full(free_bytes, free_bytes_min),
             refuses_deletes,
             disk_behind: report.is_behind,
+            hits_sibling_limit: shell.keys.has_hit_sibling_limit(shell.now.monotonic),
             refuses_puts: report.refuses_puts,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             puts_stored: shell.node.counters().puts_stored,
@@ -287,6 +337,7 @@ impl Survey {
             transfers: node.transfers_view().transfers,
             transfer_seconds_left: self.history.transfer_seconds_left(shell.now.monotonic),
             events: self.history.events.iter().cloned().collect(),
+            timeline: self.timeline.clone(),
             tools: self.tools,
             saw_return: self.history.saw_return,
         }
@@ -296,13 +347,27 @@ impl Survey {
 impl Shell<'_> {
     fn begin_round(&mut self) -> Round {
         let began = self.now.monotonic;
-        self.links.counters.overview_rounds += 1;
-        let is_asked = |id: &NodeId| self.is_member(*id) && self.node.may_ask(*id, FIGURES_FORMAT);
-        let awaited: BTreeSet<NodeId> = self.links.nodes().filter(is_asked).collect();
-        for member in &awaited {
-            self.links.tell(*member, PeerMessage::AskFigures { round: began.0 });
+        let awaited = self.ask_members(&PeerMessage::AskFigures { round: began.0 });
+        Round {
+            began,
+            awaited,
+            answers: BTreeMap::new(),
+            viewers: Vec::new(),
+            is_health_check: false,
         }
-        Round { began, awaited, answers: BTreeMap::new(), viewers: Vec::new() }
+    }
+
+    /// Sends a question to the connected members that can read it, and returns them.
+    fn ask_members(&mut self, question: &PeerMessage) -> BTreeSet<NodeId> {
+        let format = question.needs().format();
+        let is_asked = |id: &NodeId| self.is_member(*id) && self.node.may_ask(*id, format);
+        let asked: BTreeSet<NodeId> = self.links.nodes().filter(is_asked).collect();
+        asked.iter().for_each(|member| self.links.tell(*member, question.clone()));
+        asked
+    }
+
+    fn members(&self) -> impl Iterator<Item = (NodeId, &dynamo_membership::Member)> {
+        self.node.members().iter().filter(|(_, member)| member.status != MemberStatus::Removed)
     }
 
     /// All requests since the start. A client's own mistake does not count as a failure.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use dynamo_activity::TrackedRequest;
 use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
 use dynamo_service::input::ReplyTo;
@@ -30,7 +31,7 @@ pub(crate) enum Waiter {
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     next: u64,
-    waiting: IdMap<ClientId, Waiter>,
+    waiting: IdMap<ClientId, (Waiter, Option<TrackedRequest>)>,
     /// The waiting clients whose requests are long polls.
     long_polls: BTreeSet<ClientId>,
     next_check: Option<Instant>,
@@ -38,15 +39,15 @@ pub(crate) struct Waiters {
 
 impl Waiters {
     /// Adds a client, and returns a new id for its request.
-    pub(crate) fn add(&mut self, waiter: Waiter) -> ClientId {
+    pub(crate) fn add(&mut self, waiter: Waiter, tracked: Option<TrackedRequest>) -> ClientId {
         let client = ClientId(self.next);
         self.next += 1;
-        self.waiting.insert(client, waiter);
+        self.waiting.insert(client, (waiter, tracked));
         client
     }
 
     /// Removes the client that waits under this id.
-    pub(crate) fn take(&mut self, client: ClientId) -> Option<Waiter> {
+    pub(crate) fn take(&mut self, client: ClientId) -> Option<(Waiter, Option<TrackedRequest>)> {
         self.long_polls.remove(&client);
         self.waiting.remove(&client)
     }
@@ -64,8 +65,8 @@ impl Waiters {
         }
         self.next_check = Some(now + LONG_POLL_CHECK_INTERVAL);
         let is_gone = |client: &ClientId| match self.waiting.get(client) {
-            Some(Waiter::Task(answer)) => answer.is_closed(),
-            Some(Waiter::Native(call)) => call.is_disconnected(links),
+            Some((Waiter::Task(answer), _)) => answer.is_closed(),
+            Some((Waiter::Native(call), _)) => call.is_disconnected(links),
             None => false,
         };
         self.long_polls.iter().copied().filter(is_gone).collect()

@@ -14,6 +14,7 @@ use crate::memory::Memory;
 use crate::metrics::{Outcome, Protocol, RequestMetrics, Route};
 use crate::problem::ProblemKind;
 use crate::quota::{Quota, Share};
+use crate::request_log::RequestDetails;
 use crate::sla::Meter;
 use crate::slices::{Allowance, Slices};
 
@@ -164,6 +165,21 @@ impl Door {
             }
         }
         took
+    }
+
+    /// Adds a finished request to the request log, if it was slow or has failed. Only then is `details` called.
+    #[inline]
+    pub fn log_request<'a>(
+        &self,
+        route: Route,
+        took: Duration,
+        problem: Option<ProblemKind>,
+        details: impl FnOnce() -> RequestDetails<'a>,
+    ) {
+        let log = self.metrics.request_log();
+        if let Some(trouble) = log.trouble(route, took, problem) {
+            log.add(self.clock.now(), self.protocol, (trouble, took, problem), details());
+        }
     }
 
     /// What all doors of this node have counted.

@@ -31,6 +31,7 @@
 //!    encodes what is long.
 //! 6. [`Door::finish`] counts the request, with the [`problem::ProblemKind`] of a refusal or failure.
 //!    A listener waits for the reply and counts it even if the client has given up.
+//!    [`Door::log_request`] then records it if it was slow or has failed.
 //! 7. [`Door::audit`] logs a refusal, a sign-in, or a request that needs the permission `admin`.
 
 pub mod audit;
@@ -48,6 +49,7 @@ pub mod pace;
 pub mod permissions;
 pub mod problem;
 pub mod quota;
+pub mod request_log;
 mod revocation;
 pub mod sla;
 pub mod slices;

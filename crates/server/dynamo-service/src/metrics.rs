@@ -11,6 +11,7 @@
 //! `docs/operate/monitoring.md`.
 
 mod disk;
+mod health;
 mod histogram;
 mod links;
 mod process;
@@ -135,6 +136,7 @@ pub fn render(sources: &NodeSources, figures: &Figures<'_>) -> TextFormat {
         page.counter(&format!("dynamo_anti_entropy_{name}"), help, *value);
     }
     status::render(&mut page, status);
+    health::render(&mut page, status.findings.as_deref());
     let help = "Members without a connection to this node.";
     page.gauge("dynamo_members_unreachable", help, status.unreachable.len());
     let help = "Members by liveness, as the members together judge it.";
@@ -165,7 +167,7 @@ pub fn render(sources: &NodeSources, figures: &Figures<'_>) -> TextFormat {
     let help = "Free bytes on the disk below which the node refuses writes.";
     page.gauge("dynamo_storage_free_bytes_min", help, figures.free_bytes_min);
     figures.requests.render(&mut page);
-    process::render(&mut page, status.thread_cpu);
+    process::render(&mut page, status.thread_cpu, status.started_at);
     page
 }
 

@@ -52,6 +52,7 @@ operations! {
     Admin "RemoveBucket": Request::RemoveBucket { .. },
     Monitor "Overview": Request::Overview,
     Monitor "Measurements": Request::Measurements { .. },
+    Monitor "Activity": Request::Activity,
     Read "Cluster": Request::Cluster,
     Read "Ring": Request::Ring,
     Read "Transfers": Request::Transfers,

@@ -406,7 +406,9 @@ impl Store {
             },
             Request::Revoke { .. } => panic!("real nodes serve revocations"),
             Request::Revocations => Reply::Revocations(Vec::new()),
-            Request::Measurements { .. } => panic!("real nodes measure buckets"),
+            Request::Measurements { .. } | Request::Activity => {
+                panic!("only real nodes report this")
+            }
             Request::BucketSizes { .. } | Request::DeleteKeys { .. } | Request::ListFrom { .. } => {
                 panic!("real nodes serve the tests of whole buckets")
             }

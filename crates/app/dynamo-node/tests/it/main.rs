@@ -11,6 +11,7 @@ mod expiry;
 mod fake_node;
 mod http_client;
 
+mod activity;
 mod advice;
 mod arguments;
 mod audit;

@@ -7,7 +7,7 @@ use crate::fake_node::{FakeNode, settings};
 use crate::http_client::{get, request};
 
 #[test]
-fn every_node_shows_the_writes_that_others_keep_and_asks_only_when_it_is_asked() {
+fn every_node_shows_the_writes_that_others_keep_and_counts_the_rounds_for_its_clients() {
     let mut cluster = Cluster::start(4);
     cluster.kill(4);
     for key in 0..20 {

@@ -161,6 +161,7 @@ fn samples() -> Vec<Request> {
         Request::RemoveBucket { bucket: bucket() },
         Request::Overview,
         Request::Measurements { bucket: bucket() },
+        Request::Activity,
         Request::Cluster,
         Request::Ring,
         Request::Transfers,

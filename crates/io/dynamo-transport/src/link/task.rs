@@ -6,7 +6,7 @@ use std::time::Duration;
 use quinn::{Connection, ConnectionError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tracing::{debug, info};
+use tracing::debug;
 
 use crate::close::{CloseCode, DisconnectReason};
 use crate::counters::{self, Tally};
@@ -70,12 +70,12 @@ impl LinkTask {
             link.sender.outbox.discard();
             return;
         }
-        info!(link = %link.id, peer = %link.peer, address = %link.remote_address, "connected");
+        debug!(link = %link.id, peer = %link.peer, address = %link.remote_address, "connected");
         counters::add(&self.tally.links_opened, 1);
 
         let reason = self.serve(&connection).await;
 
-        info!(link = %link.id, peer = %link.peer, %reason, "disconnected");
+        debug!(link = %link.id, peer = %link.peer, %reason, "disconnected");
         counters::add(&self.tally.links_closed, 1);
         let Link { id, peer, remote_address, .. } = link;
         self.events.send_last(Event::Disconnected { link: id, peer, remote_address, reason }).await;

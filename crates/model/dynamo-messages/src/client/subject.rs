@@ -53,7 +53,9 @@ impl Request {
         bucket.is_linearizable().then_some(bucket)
     }
 
-    fn bucket(&self) -> Option<&Bucket> {
+    /// The bucket whose keys or settings the request uses. For bucket sizes, it is the start of the page.
+    #[must_use]
+    pub fn bucket(&self) -> Option<&Bucket> {
         match self.subject() {
             Subject::Object(name) => Some(&name.bucket),
             Subject::Keys(bucket) => bucket,
@@ -84,6 +86,7 @@ impl Request {
             | Self::Cluster
             | Self::Ring
             | Self::Overview
+            | Self::Activity
             | Self::Measurements { .. }
             | Self::PlanChange { .. }
             | Self::CommitChange { .. }
@@ -115,6 +118,7 @@ impl Request {
             | Self::Cluster
             | Self::Ring
             | Self::Overview
+            | Self::Activity
             | Self::Measurements { .. }
             | Self::PlanChange { .. }
             | Self::CommitChange { .. }

@@ -213,6 +213,7 @@ messages! {
         213 "health" => Health(report: HealthReport),
         215 "scan range" => ScanRange(scan: RangeScan),
         216 "range scanned" => RangeScanned(reply: RangeScanReply),
+        217 "ask activity" => AskActivity { round: u64 },
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
@@ -375,6 +376,7 @@ messages! {
         112 "list range" => ListRange(request: RangeRequest),
         110 "revoke" => Revoke { key: KeyDigest, holder: Text<HOLDER_BYTES_MAX> },
         111 "revocations" => Revocations,
+        113 "activity" => Activity,
     } else |head| {
         Self::Extended { request, extras } => encode_request(head, request, extras),
     }
@@ -439,6 +441,7 @@ messages! {
         },
         171 "revocations" => Revocations(revocations: List<Revocation, REVOCATIONS_MAX>),
         172 "range" => Range(page: RangePage),
+        174 "activity" => Activity(json: Text<OVERVIEW_BYTES_MAX>),
         173 "range refused" => RangeRefused { reason: RangeRefusal, detail: Text<TEXT_BYTES_MAX> },
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),

@@ -224,6 +224,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(crate::update_messages::peer());
     messages.extend(listing_messages::peer());
     messages.extend(crate::range_messages::peer());
+    messages.push(("ask_activity", PeerMessage::AskActivity { round: 17 }));
     messages.extend(register_messages::samples());
     messages.extend(repair_messages::samples());
     messages.extend(renewal_messages::peer());
@@ -261,6 +262,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     requests.extend(crate::update_messages::requests());
     requests.extend(listing_messages::requests());
     requests.extend(crate::range_messages::requests());
+    requests.push(("request_activity", Request::Activity));
     requests.extend(crate::revocation_messages::requests());
     requests.extend(change_messages::requests());
     requests.extend(renewal_messages::requests());
@@ -346,6 +348,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     replies.extend(crate::update_messages::replies());
     replies.extend(listing_messages::replies());
     replies.extend(crate::range_messages::replies());
+    replies.push(("reply_activity", Reply::Activity("{}".into())));
     replies.extend(crate::feed_messages::replies());
     replies.extend(crate::revocation_messages::replies());
     replies.extend(change_messages::replies());

@@ -81,6 +81,7 @@ impl Checks<'_> {
             | Request::Transfers
             | Request::Overview
             | Request::Measurements { .. }
+            | Request::Activity
             | Request::PlanChange { .. }
             | Request::CommitChange { .. }
             | Request::CancelMoves

@@ -155,7 +155,7 @@ impl Node {
             Request::Overview => {
                 return Err(invalid(Invalid::Unsupported, "this node gives no overview".into()));
             }
-            Request::Measurements { .. } => {
+            Request::Measurements { .. } | Request::Activity => {
                 return Err(invalid(Invalid::Unsupported, "this node surveys no members".into()));
             }
             Request::PlanChange { changes } => {
@@ -481,6 +481,7 @@ impl Node {
             // The shell handles these, unless their sender is no member.
             PeerMessage::AskFigures { .. }
             | PeerMessage::AskMeasurements { .. }
+            | PeerMessage::AskActivity { .. }
             | PeerMessage::Figures { .. } => {
                 self.base.counters.messages_refused += 1;
             }

@@ -538,6 +538,15 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.log_filter().map(|v| s.log_filter = v),
     },
     Setting {
+        key: "log.slow_threshold",
+        kind: Kind::Duration,
+        default: "100ms",
+        reason: "Reads and writes that take at least this long appear in `dynamo slowlog`. The \
+                 default is many times the duration of a disk sync. Raise it if quorums span \
+                 distant sites.",
+        apply: |s, g| g.duration(Duration::ZERO..=seconds(3600)).map(|v| s.slow_threshold = v),
+    },
+    Setting {
         key: "limits.value_bytes_max",
         kind: Kind::Bytes,
         default: "1MiB",

@@ -54,8 +54,8 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
         "object memory|doctor memory|malloc-stats memory|purge memory|stats",
     ),
     (
-        "Dynamo keeps no log of slow commands, and its counters only grow; use the node's metrics",
-        "config|resetstat latency slowlog",
+        "Dynamo has no latency monitor, and its counters only grow; use SLOWLOG or the metrics",
+        "config|resetstat latency",
     ),
     (
         "Dynamo has no descriptions of commands; use COMMAND LIST",

@@ -75,6 +75,7 @@ pub(super) fn config_get(session: &mut Session, arguments: Arguments) -> Planned
         ("notify-keyspace-events", String::new()),
         ("proto-max-bulk-len", settings.limits.value_bytes_max.to_string()),
         ("save", String::new()),
+        ("slowlog-log-slower-than", settings.slow_threshold.as_micros().to_string()),
         ("timeout", settings.redis.idle_timeout.as_secs().to_string()),
     ]);
     let patterns: Vec<_> = arguments.left().iter().map(|word| word.to_ascii_lowercase()).collect();

@@ -10,7 +10,7 @@ use super::sets::{self, Operator};
 use super::sorted_sets::{self, By};
 use super::{
     Class, Handler, Planned, Session, Spec, combinations, connection, hashes, help, info, keys,
-    lcs, listing, members, multi, scripts, server, sort, strings, texts, watch,
+    lcs, listing, members, multi, scripts, server, slowlog, sort, strings, texts, watch,
 };
 use crate::arguments::Arguments;
 use crate::plan::Plan;
@@ -185,6 +185,10 @@ pub(super) static COMMANDS: &[Spec] = &[
     data("time", 1, Connection, server::time),
     row("config|get", -3, Connection, server::config_get),
     row("config|help", 2, Connection, help),
+    row("slowlog|get", -2, Connection, slowlog::get),
+    row("slowlog|len", 2, Connection, slowlog::len),
+    row("slowlog|reset", 2, Connection, slowlog::reset),
+    row("slowlog|help", 2, Connection, help),
     // Only clients of a Redis cluster need the descriptions of commands.
     row("command", 1, Connection, |_, _| Ok(Plan::reply(Reply::Array(Vec::new())))),
     row("command|docs", -2, Connection, |_, _| Ok(Plan::reply(Reply::Map(Vec::new())))),

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use super::{Arrived, Sources, status};
 use crate::effect_executor::{EffectExecutor, Purpose, ScanMode, ScanRequest};
 use crate::native;
-use crate::survey::{Shell, Survey, Viewer};
+use crate::survey::{Shell, Survey, Topic, Viewer};
 use crate::waiters::{Waiter, is_long_poll};
 
 /// A large batch makes good use of its sync, but an iteration must end within a few milliseconds,
@@ -97,8 +97,11 @@ impl<'a> Iteration<'a> {
     }
 
     pub(super) fn survey<T>(&mut self, step: impl FnOnce(&mut Survey, &mut Shell<'_>) -> T) -> T {
-        let EffectExecutor { links, native, disk, peers, .. } = self.executor;
-        step(self.survey, &mut Shell { now: self.now, node: self.node, links, native, disk, peers })
+        let EffectExecutor { links, native, disk, peers, keys, .. } = self.executor;
+        step(
+            self.survey,
+            &mut Shell { now: self.now, node: self.node, links, native, disk, peers, keys },
+        )
     }
 
     /// Call this before any event, so that the state machine does not blame its peers for the lag.
@@ -204,11 +207,12 @@ impl<'a> Iteration<'a> {
     }
 
     fn admit_request(&mut self, waiter: Waiter, request: Request, pipelined: Option<Pipelined>) {
-        if let Request::Measurements { bucket } = request {
-            return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
+        if let Some(topic) = Topic::of_request(&request) {
+            return self.survey(|survey, shell| survey.reports(shell, topic, waiter));
         }
         let is_bulk = matches!(&waiter, Waiter::Native(call) if call.is_bulk());
-        let client = self.executor.waiters.add(waiter);
+        let tracked = self.executor.keys.begin(self.now.monotonic, &request);
+        let client = self.executor.waiters.add(waiter, tracked);
         if is_long_poll(&request) {
             self.executor.waiters.note_long_poll(client);
             self.end_abandoned_long_polls();

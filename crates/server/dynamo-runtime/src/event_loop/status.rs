@@ -31,6 +31,8 @@ pub(super) fn collect(
     let (dot_clock_intervals, horizon_intervals) = node.clock_intervals();
     NodeStatus {
         counters,
+        started_at: survey.started_at,
+        findings: survey.findings.kinds(),
         thread_cpu: dynamo_service::metrics::thread_cpu(),
         anti_entropy: node.anti_entropy().each().collect(),
         background_share: node.background_share(),

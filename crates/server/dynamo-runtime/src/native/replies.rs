@@ -12,6 +12,7 @@ use dynamo_service::memory::discard;
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
+use dynamo_service::request_log::RequestDetails;
 use dynamo_transport::frame::COPY_BYTES_MAX;
 use dynamo_transport::{Lane, LinkSender, SendError};
 
@@ -120,6 +121,7 @@ impl NativeServer {
 fn without_room(call: &Call, reply: &Reply) -> Option<Reply> {
     match reply.plain() {
         Reply::Updated(updated) => Some(without_results(updated)),
+        Reply::Activity(_) => Some(overloaded()),
         _ => matches!(call.ticket.route(), Route::Get | Route::List | Route::Changes)
             .then(overloaded),
     }
@@ -176,15 +178,22 @@ fn send(
         }
         door.audit(&Entry {
             occasion: note.occasion,
-            principal: Some(&note.principal),
-            address: note.address,
-            operation: note.operation,
+            principal: Some(&call.client.credential.principal),
+            address: call.client.address,
+            operation: call.operation,
             details: note.details.as_deref(),
             problem,
         });
     }
     drop(call.lists);
-    door.finish(call.ticket, problem);
+    let (route, client) = (call.ticket.route(), &*call.client);
+    let took = door.finish(call.ticket, problem);
+    door.log_request(route, took, problem, || {
+        let operation = if route == Route::Other { call.operation } else { route.name() };
+        let mut details = RequestDetails::new(operation, client.address, Some(&client.credential));
+        (details.bucket, details.key) = (call.bucket, call.key);
+        details
+    });
     matches!(sent, Some(Ok(())))
 }
 

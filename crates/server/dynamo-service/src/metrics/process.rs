@@ -1,7 +1,8 @@
-//! CPU time, memory and dropped log lines of this process.
+//! Version, start time, CPU time, memory and dropped log lines of this process.
 
 use std::time::Duration;
 
+use dynamo_types::WallTime;
 use nix::sys::resource::{Usage, UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 
@@ -23,7 +24,17 @@ pub fn process_cpu() -> Option<(Duration, Duration)> {
     Some((duration(usage.user_time()), duration(usage.system_time())))
 }
 
-pub(super) fn render(page: &mut TextFormat, state_machine_cpu: Option<Duration>) {
+pub(super) fn render(
+    page: &mut TextFormat,
+    state_machine_cpu: Option<Duration>,
+    started_at: Option<WallTime>,
+) {
+    let help = "Always 1. The label is the release that this node runs.";
+    page.family("dynamo_build_info", "gauge", help, "version", [(env!("CARGO_PKG_VERSION"), 1)]);
+    if let Some(WallTime(microseconds)) = started_at {
+        let help = "When the node started, in seconds since 1970.";
+        page.gauge("process_start_time_seconds", help, microseconds / 1_000_000);
+    }
     let dropped = STANDARD_ERROR.dropped();
     let samples = [("general", dropped.general), ("audit", dropped.audit)];
     let help = "Log lines dropped because standard error was blocked or failed.";

@@ -10,11 +10,18 @@ use std::time::Duration;
 use super::text::TextFormat;
 use super::{Histogram, Route};
 use crate::problem::ProblemKind;
+use crate::request_log::SharedRequestLog;
 use crate::sla::Meters;
 
 /// The routes that read or write objects.
 const OPERATIONS: [Route; 5] =
     [Route::Get, Route::Put, Route::Delete, Route::List, Route::MultiGet];
+
+impl Route {
+    pub(crate) fn is_read_or_write(self) -> bool {
+        OPERATIONS.contains(&self)
+    }
+}
 
 /// How a client reaches the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +106,7 @@ pub struct RequestMetrics {
     histograms: Arc<Mutex<Histograms>>,
     listeners: Arc<Mutex<Vec<Arc<dyn ListenerMetrics>>>>,
     slas: Meters,
+    request_log: Arc<SharedRequestLog>,
 }
 
 impl RequestMetrics {
@@ -113,6 +121,12 @@ impl RequestMetrics {
         &self.slas
     }
 
+    /// The most recent slow and failed requests.
+    #[must_use]
+    pub fn request_log(&self) -> &SharedRequestLog {
+        &self.request_log
+    }
+
     /// Counts an answered request, if it reads or writes objects.
     pub(crate) fn record(
         &self,
@@ -121,7 +135,7 @@ impl RequestMetrics {
         problem: Option<ProblemKind>,
         took: Duration,
     ) {
-        if OPERATIONS.contains(&route) {
+        if route.is_read_or_write() {
             let problem = problem.filter(|_| Outcome::of(problem) != Outcome::Ok);
             let mut histograms = self.histograms.lock().unwrap_or_else(PoisonError::into_inner);
             histograms.entry((route, protocol, problem)).or_default().record(took);
@@ -169,6 +183,8 @@ impl RequestMetrics {
                 [("operation", operation), ("protocol", protocol), ("outcome", outcome.name())];
             histogram.render(page, name, &labels);
         }
+        let help = "Reads and writes that succeeded, but took at least log.slow_threshold.";
+        page.counter("dynamo_slow_requests", help, self.request_log.slow_requests());
         let listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
         listeners.iter().for_each(|listener| listener.render(page));
     }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use dynamo_config::expiry::Expiries;
 use dynamo_membership::{ClockOffset, MemberStatus};
 use dynamo_overview::figures::ZoneView;
+use dynamo_overview::findings::Level;
 use dynamo_protocol::{FormatWait, HintCount};
-use dynamo_types::NodeId;
+use dynamo_types::{NodeId, WallTime};
 
 use super::DiskReport;
 use super::text::TextFormat;
@@ -71,6 +72,10 @@ node_status! {
         format: u16,
     }
     other {
+        /// When this process started the node.
+        pub started_at: Option<WallTime>,
+        /// The kinds of findings in the latest periodic health check. `None` before the first check.
+        pub findings: Option<Vec<(&'static str, Level)>>,
         /// The state machine's counters and those of the links, by name.
         pub counters: Vec<(&'static str, u64)>,
         /// CPU time of the state machine's thread, if the system reports it.

@@ -70,6 +70,7 @@ fn must_wait(request: &Request) -> bool {
             | Request::Transfers
             | Request::Overview
             | Request::Measurements { .. }
+            | Request::Activity
             | Request::Explain { .. }
     )
 }

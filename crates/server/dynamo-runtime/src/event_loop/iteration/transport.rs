@@ -26,7 +26,9 @@ impl Iteration<'_> {
         match event {
             TransportEvent::Connected(link) => self.admit_link(link),
             TransportEvent::Disconnected { link, peer, reason, .. } => {
-                tracing::info!(%peer, %reason, "disconnected");
+                if peer.role == Role::Node {
+                    tracing::info!(%peer, %reason, "disconnected");
+                }
                 if let Some(node) = self.executor.links.remove(link) {
                     self.handle(Event::Disconnected { node });
                 }
@@ -64,7 +66,10 @@ impl Iteration<'_> {
             },
             Role::Client | Role::Admin => None,
         };
-        tracing::info!(peer = %link.peer, address = %link.remote_address, "connected");
+        // Clients connect routinely, so only the transport logs them, at the debug level.
+        if node.is_some() {
+            tracing::info!(peer = %link.peer, address = %link.remote_address, "connected");
+        }
         if let Peer::Node(node) = self.executor.links.add(link, node) {
             self.handle(Event::Connected { node, format });
         }

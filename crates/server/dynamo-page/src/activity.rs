@@ -1,0 +1,96 @@
+//! The view of notable keys, and of slow and failed requests.
+
+use dynamo_activity::{Activity, LoggedRequest, ReportedKey};
+use dynamo_overview::facts::Time;
+use dynamo_overview::words::{decimal, list, number};
+
+use crate::buckets::bytes;
+use crate::html::{Html, all, bucket_link, html, key_link, time};
+
+/// The rows of each table. `dynamo top` and `dynamo slowlog` can show more.
+const ROWS_MAX: usize = 10;
+
+pub(crate) fn view(report: &Activity, shows_keys: bool) -> Html {
+    let missing = &report.missing_nodes;
+    let missing = (!missing.is_empty())
+        .then(|| html!("No report from {}, whose requests are missing here.", list(missing)));
+    html!(
+        "<div class=activity><p class=alarm>{}</p>{}{}{}{}</div>",
+        all(missing),
+        if shows_keys {
+            keys(report)
+        } else {
+            html!("<p class=quiet>To see keys, sign in with the permission <code>read</code>.</p>")
+        },
+        requests("Failed requests", "The cluster could not serve them.", &report.failed),
+        requests("Rejected requests", "They were invalid or not permitted.", &report.rejected),
+        requests("Slow requests", "They took at least log.slow_threshold.", &report.slow)
+    )
+}
+
+fn keys(report: &Activity) -> Html {
+    let row = |bucket: &str, key: &ReportedKey, figures: &[String]| {
+        let cells = all(figures.iter().map(|figure| html!("<td class=number>{}", figure)));
+        html!("<tr><th>{}{}</tr>", subject(bucket, Some(key)), cells)
+    };
+    let hottest = report.hottest.iter().map(|it| {
+        row(&it.bucket, &it.key, &[it.reads_per_second, it.writes_per_second].map(decimal))
+    });
+    let largest = report.largest.iter().map(|it| row(&it.bucket, &it.key, &[bytes(it.bytes)]));
+    let conflicts = report.most_siblings.iter().map(|it| {
+        let siblings = it.siblings.map_or_else(|| "–".into(), number);
+        row(&it.bucket, &it.key, &[siblings, number(it.rejected_puts)])
+    });
+    let head = |titles: &[&str]| {
+        html!("<th>Key{}", all(titles.iter().map(|title| html!("<th class=number>{}", title))))
+    };
+    let recent = "Seen in the last 5 to 10 minutes.";
+    html!(
+        "<div class=top>{}{}{}</div>",
+        table(
+            "Hottest keys",
+            "Per second, in the last minute.",
+            &head(&["Reads", "Writes"]),
+            hottest
+        ),
+        table("Largest values", recent, &head(&["Size"]), largest),
+        table("Most siblings", recent, &head(&["Siblings", "Rejected puts"]), conflicts)
+    )
+}
+
+fn requests(title: &str, meaning: &str, requests: &[LoggedRequest]) -> Html {
+    let rows = requests.iter().map(|request| {
+        html!(
+            "<tr><td>{}<small>{}</small><th>{} {}<small>{} {}</small>\
+             <td>{}<small>{}</small><td class=number>{} ms<small class=alarm>{}</small></tr>",
+            time(Time(request.time.0)),
+            request.node,
+            request.operation,
+            all(request.bucket.as_ref().map(|bucket| subject(bucket, request.key.as_ref()))),
+            request.protocol,
+            request.request_id.as_deref().unwrap_or_default(),
+            request.client,
+            request.principal.as_deref().unwrap_or("no valid token"),
+            decimal(request.duration_us as f64 / 1e3),
+            request.error.as_deref().unwrap_or_default()
+        )
+    });
+    table(title, meaning, &html!("<th>Time<th>Request<th>Client<th class=number>Result"), rows)
+}
+
+fn subject(bucket: &str, key: Option<&ReportedKey>) -> Html {
+    html!("{}{}", bucket_link(bucket), all(key.map(|key| html!("/{}", key_link(bucket, &key.0)))))
+}
+
+fn table(title: &str, note: &str, head: &Html, rows: impl ExactSizeIterator<Item = Html>) -> Html {
+    let body = match rows.len() {
+        0 => html!("<p class=quiet>None.</p>"),
+        _ => html!(
+            "<p class=quiet>{}</p><table><thead><tr>{}</thead><tbody>{}</table>",
+            note,
+            *head,
+            all(rows.take(ROWS_MAX))
+        ),
+    };
+    html!("<section aria-label='{0}'><h2>{0}</h2>{1}</section>", title, body)
+}
