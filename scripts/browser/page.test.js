@@ -81,7 +81,7 @@ test("the page", async (steps) => {
     await submit("orders");
     await heading("Bucket orders");
     await page.getByText("read-engine").waitFor();
-    await page.getByLabel("Key prefix").fill("c&d/");
+    await page.getByLabel("Key prefix").pressSequentially("c&d/");
     await page.keyboard.press("Enter");
     await link("c&d/34").waitFor();
     await fitsPhone();

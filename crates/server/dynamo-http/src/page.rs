@@ -97,8 +97,10 @@ pub(crate) async fn page(
     let (search, refusal) = match check_search(&credential, &text) {
         Ok(()) if query.take("activity").is_some() => {
             let shows_keys = credential.check(Permission::Read, None).is_ok();
-            let report = activity::ask(&state, &credential).await?;
-            (Search::Activity { report, shows_keys }, None)
+            match activity::ask(&state, &credential).await {
+                Ok(report) => (Search::Activity { report, shows_keys }, None),
+                Err(problem) => (Search::Failed(problem.detail), None),
+            }
         }
         Ok(()) => (search(&state, &text, &mut query).await, None),
         Err(reason) => {

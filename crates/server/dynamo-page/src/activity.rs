@@ -84,7 +84,7 @@ fn subject(bucket: &str, key: Option<&ReportedKey>) -> Html {
 
 fn table(title: &str, note: &str, head: &Html, rows: impl ExactSizeIterator<Item = Html>) -> Html {
     let body = match rows.len() {
-        0 => html!("<p class=quiet>None.</p>"),
+        0 => html!("<p class=quiet>None reported.</p>"),
         _ => html!(
             "<p class=quiet>{}</p><table><thead><tr>{}</thead><tbody>{}</table>",
             note,

@@ -105,7 +105,7 @@ document.addEventListener("click", ({ target }) => {
 
 document.addEventListener("keydown", (event) => {
   const search = document.querySelector("input");
-  if (event.key !== "/" || !search || event.target === search) return;
+  if (event.key !== "/" || !search || event.target instanceof HTMLInputElement) return;
   event.preventDefault();
   search.focus();
   search.select();

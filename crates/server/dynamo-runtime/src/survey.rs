@@ -5,6 +5,7 @@
 //!
 //! One figure cannot wait for a question: a member whose disk falls behind tells its delay unasked.
 
+mod disk_state;
 mod finding_log;
 mod reports;
 mod slas;
@@ -39,6 +40,7 @@ use crate::links::Links;
 use crate::native::{self, Call, NativeServer};
 use crate::peers::Peers;
 use crate::waiters::Waiter;
+use disk_state::{DiskState, DiskStateReader};
 use finding_log::FindingLog;
 use reports::ReportRounds;
 use slas::MeasuredBuckets;
@@ -93,6 +95,7 @@ pub(crate) fn told_disk_delay(from: NodeId, message: &PeerMessage) -> Option<Dur
 pub(crate) struct Survey {
     own: NodeId,
     engine: Arc<dyn StorageEngine>,
+    disk: DiskStateReader,
     tools: Tools,
     hint_bytes_max: u64,
     pub(crate) expiries: SharedExpiries,
@@ -121,6 +124,7 @@ impl Survey {
     pub(crate) fn new(own: NodeId, engine: Arc<dyn StorageEngine>, settings: &Settings) -> Self {
         Self {
             own,
+            disk: DiskStateReader::new(engine.as_ref()),
             engine,
             tools: Tools::of(&settings.genesis),
             hint_bytes_max: settings.hint_bytes_max,
@@ -208,7 +212,7 @@ impl Survey {
         self.measured.advance(now);
         self.report_rounds.advance(shell, &self.measured);
         if now >= self.history.due() {
-            self.history.observe(shell.now, self.own, shell.node, shell.totals());
+            self.observe(shell);
         }
         if now >= self.check_at {
             self.begin_health_check(shell);
@@ -248,13 +252,14 @@ impl Survey {
         self.started_at.get_or_insert(shell.now.wall);
     }
 
-    fn figures(&mut self, shell: &Shell<'_>) -> Figures {
+    fn observe(&mut self, shell: &Shell<'_>) {
+        self.disk.refresh(&self.engine);
         self.history.observe(shell.now, self.own, shell.node, shell.totals());
-        let disk = self.engine.statistics();
-        let disk = disk.inspect_err(
-            |error| tracing::warn!(%error, "cannot read the statistics of the database"),
-        );
-        let (free_bytes, stopped) = disk.map_or((None, false), |d| (d.free_bytes, d.stopped));
+    }
+
+    fn figures(&mut self, shell: &Shell<'_>) -> Figures {
+        self.observe(shell);
+        let DiskState { free_bytes, stopped } = self.disk.latest();
         let report = shell.disk.report(shell.now.monotonic);
         let free_bytes_min = self.engine.reserved_bytes();
         let refuses_deletes = self.engine.backlog().refuses_deletes;

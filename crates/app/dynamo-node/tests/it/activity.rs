@@ -85,7 +85,7 @@ async fn all_protocols_are_logged_without_secrets_and_keys_need_the_permission_t
     assert!(signed_in("monitor").call("SLOWLOG RESET").starts_with("NOPERM"));
     assert!(admin.call("SLOWLOG GET -2").contains("greater than or equal to -1"));
     assert_eq!(["SLOWLOG RESET", "SLOWLOG LEN"].map(|line| admin.call(line)), ["OK", "0"]);
-    assert!(!cluster.log(1).contains("SECRET"));
+    assert!(!cluster.wait_for_log(1, "slowlog|reset\" outcome=\"ok").contains("SECRET"));
 }
 
 #[test]

@@ -80,8 +80,8 @@ pub struct Copies {
     orphaned: BTreeSet<PartitionId>,
     /// Partitions that must be checkpointed at once.
     checkpoint_now: BTreeSet<PartitionId>,
-    /// Partitions whose last checkpoint the disk refused.
-    checkpoint_refused: BTreeSet<PartitionId>,
+    /// See [`checkpoint_incomplete`](Self::checkpoint_incomplete).
+    checkpoint_soon: BTreeSet<PartitionId>,
     /// Partitions that were incomplete at the start, until that is durably recorded.
     unrecorded: BTreeSet<PartitionId>,
     /// Partitions in which another replica still holds expired versions that this one has collected.
@@ -128,7 +128,7 @@ impl Copies {
             own,
             orphaned: BTreeSet::new(),
             checkpoint_now: BTreeSet::new(),
-            checkpoint_refused: BTreeSet::new(),
+            checkpoint_soon: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
             lagging: BTreeSet::new(),
             dead_count: 0,

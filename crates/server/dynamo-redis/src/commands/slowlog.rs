@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use dynamo_activity::LoggedRequest;
 use dynamo_config::access::Permission;
+use dynamo_service::audit::{Entry, Occasion};
 use dynamo_service::request_log::visibility;
 
 use super::{Planned, Session};
@@ -32,10 +33,20 @@ pub(super) fn len(session: &mut Session, arguments: Arguments) -> Planned {
 }
 
 pub(super) fn reset(session: &mut Session, arguments: Arguments) -> Planned {
-    session.authorize_on_node(arguments.command, Permission::Admin)?;
+    let (operation, address) = (arguments.command, session.peer);
+    let principal = session.authorize_on_node(operation, Permission::Admin)?.principal.clone();
     let shared = Arc::clone(&session.shared);
     Ok(Plan::alone(async move {
         shared.door.metrics().request_log().clear();
+        let (occasion, principal) = (Occasion::Administration, Some(principal.as_str()));
+        shared.door.audit(&Entry {
+            occasion,
+            principal,
+            address,
+            operation,
+            details: None,
+            problem: None,
+        });
         Ok(Reply::OK)
     }))
 }

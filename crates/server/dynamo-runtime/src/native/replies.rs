@@ -144,9 +144,12 @@ fn send(
     let mut problem = None;
     // The metrics count the reply that was encoded last.
     let mut encode = |reply: Reply| {
-        if let Reply::Failed(failure) = &reply {
-            problem = Some(ProblemKind::of_failure(failure));
-        }
+        problem = match &reply {
+            Reply::Failed(failure) => Some(ProblemKind::of_failure(failure)),
+            Reply::RangeRefused { .. } => Some(ProblemKind::IndexBuilding),
+            Reply::ChangesRefused { reason, .. } => Some(ProblemKind::of_feed_refusal(*reason)),
+            _ => problem,
+        };
         encode_client(&ClientFrame::Reply { id: call.id, reply })
     };
     let mut frame = encode(reply);

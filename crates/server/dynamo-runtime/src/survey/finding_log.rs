@@ -1,15 +1,11 @@
-//! Logs each health finding when it begins and when it ends.
+//! Logs each health finding when it begins, changes and ends. The time between checks bounds these lines.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use dynamo_overview::Overview;
 use dynamo_overview::findings::{Finding, Level};
 use dynamo_types::Instant;
-
-/// A title that keeps changing, such as a failure rate, is logged again at most this often.
-const REPEAT_AFTER: Duration = Duration::from_mins(1);
 
 /// By kind, so the number of rules bounds the map. `None` before the first check.
 type Active = Option<BTreeMap<&'static str, Logged>>;
@@ -23,7 +19,6 @@ struct Logged {
     level: Level,
     title: String,
     began: Instant,
-    logged_at: Instant,
 }
 
 impl FindingLog {
@@ -32,22 +27,21 @@ impl FindingLog {
         let mut before = guard.take().unwrap_or_default();
         let active = guard.insert(BTreeMap::new());
         for Finding { kind, level, title, detail, .. } in &overview.findings {
-            let logged = match before.remove(kind) {
-                Some(old) if old.title == *title || now < old.logged_at + REPEAT_AFTER => old,
-                old => {
-                    let change = if old.is_some() { "changed" } else { "began" };
-                    tracing::warn!(
-                        kind,
-                        urgency = level.name(),
-                        title,
-                        detail,
-                        "a health finding {change}"
-                    );
-                    let began = old.map_or(now, |old| old.began);
-                    Logged { level: *level, title: title.clone(), began, logged_at: now }
-                }
-            };
-            active.insert(kind, Logged { level: *level, ..logged });
+            let old = before.remove(kind);
+            if old.as_ref().is_none_or(|old| old.title != *title) {
+                let change = if old.is_some() { "changed" } else { "began" };
+                // That detail lists keys, and the log has no access control by bucket.
+                let detail = (*kind != "values_diverge").then_some(detail);
+                tracing::warn!(
+                    kind,
+                    urgency = level.name(),
+                    title,
+                    detail,
+                    "a health finding {change}"
+                );
+            }
+            let began = old.map_or(now, |old| old.began);
+            active.insert(kind, Logged { level: *level, title: title.clone(), began });
         }
         for (kind, Logged { title, began, .. }) in before {
             let seconds = now.saturating_since(began).as_secs();

@@ -39,13 +39,14 @@ impl Copies {
         }
     }
 
-    /// Checkpoints incomplete copies again if the disk refused their last checkpoint.
+    /// Checkpoints incomplete copies early if the disk refused their last checkpoint, or if they have
+    /// adopted names. New records alone are no reason, because a refill makes the dot clock large.
     pub fn checkpoint_incomplete(&mut self) {
         let changed = |id: &PartitionId| {
             self.partitions.get(*id).is_some_and(|p| p.changed && !p.is_complete())
         };
-        let refused = core::mem::take(&mut self.checkpoint_refused);
-        self.checkpoint_now.extend(refused.intersection(&self.own).copied().filter(changed));
+        let due = core::mem::take(&mut self.checkpoint_soon);
+        self.checkpoint_now.extend(due.intersection(&self.own).copied().filter(changed));
     }
 
     fn checkpoint_changed(&mut self, stores: &mut Stores) {
@@ -102,7 +103,7 @@ impl Copies {
     pub(in crate::replica) fn checkpoints_not_applied(&mut self, taken: &[CheckpointTaken]) {
         for taken in taken {
             self.partitions.get_mut(taken.partition).changed = true;
-            self.checkpoint_refused.insert(taken.partition);
+            self.checkpoint_soon.insert(taken.partition);
         }
     }
 }

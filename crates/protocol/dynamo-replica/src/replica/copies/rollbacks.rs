@@ -235,7 +235,10 @@ impl Replica {
         // A quiet partition takes no checkpoints. It needs one before the disk forgets its last name.
         let is_fading = names.iter().any(|name| self.copies.names.is_fading(*name));
         let partition = self.copies.partitions.get_mut(id);
-        partition.changed |= partition.adopt(&foreign) || is_fading;
+        if partition.adopt(&foreign) || is_fading {
+            partition.changed = true;
+            self.copies.checkpoint_soon.insert(id);
+        }
         let before = partition.known_by.insert(from, names.to_vec());
         self.prepare_introduction(names);
         before.as_deref() != Some(names)
