@@ -34,13 +34,20 @@ pub(crate) fn run(workspace: &Workspace, passed: &Passed) -> Result<()> {
 
 /// Runs the seeds that once found a bug, each as a named test.
 pub(crate) fn regressions(workspace: &Workspace) -> Result<()> {
-    let filter = "regressions::";
-    must_succeed(optimised_tests(workspace, &[SIMULATOR]).args([filter, "--", "--format=pretty"]))?;
-    // Cargo also succeeds if the filter selects nothing.
-    let (names, _) =
-        output_of(optimised_tests(workspace, &[SIMULATOR]).args([filter, "--", "--list"]))?;
-    ensure!(names.contains(filter), "the simulator has no tests in the module `regressions`");
+    must_succeed(regression_tests(workspace).args(["--", "--format=pretty"]))?;
+    // Without `cfg(planted_bugs)` the program has no tests, and Cargo would still succeed.
+    let (names, _) = output_of(regression_tests(workspace).args(["--", "--list"]))?;
+    ensure!(names.contains("seed_"), "the simulator has no tests in the program `regressions`");
     Ok(())
+}
+
+/// Builds the regression seeds and the program `simulate`.
+pub(crate) fn build(workspace: &Workspace) -> Result<()> {
+    must_succeed(regression_tests(workspace).arg("--no-run"))
+}
+
+fn regression_tests(workspace: &Workspace) -> Command {
+    optimised_tests(workspace, &[SIMULATOR], "regressions")
 }
 
 /// Runs a recorded event log or a seed again. The first word names it.
@@ -64,20 +71,20 @@ fn replayed(what: &str) -> Result<String> {
 /// Cargo with the tests that switch planted bugs on. No other test runs beside them, because a planted
 /// bug is on for the whole process.
 pub(crate) fn planted_bug_tests(workspace: &Workspace) -> Command {
-    let mut cargo = optimised_tests(workspace, &TESTED);
+    let mut cargo = optimised_tests(workspace, &TESTED, "it");
     cargo.arg("planted_bugs");
     cargo
 }
 
 /// Builds the integration tests and the programs of these packages.
 pub(crate) fn build_tests(workspace: &Workspace, packages: &[&str]) -> Result<()> {
-    must_succeed(optimised_tests(workspace, packages).arg("--no-run"))
+    must_succeed(optimised_tests(workspace, packages, "it").arg("--no-run"))
 }
 
-fn optimised_tests(workspace: &Workspace, packages: &[&str]) -> Command {
+fn optimised_tests(workspace: &Workspace, packages: &[&str], target: &str) -> Command {
     let mut cargo = with_planted_bugs(workspace, "test");
     cargo.args(packages.iter().flat_map(|package| ["--package", package]));
-    add_timeout(cargo.args(["--test", "it"]));
+    add_timeout(cargo.args(["--test", target]));
     cargo
 }
 

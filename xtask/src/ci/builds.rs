@@ -8,9 +8,8 @@ use anyhow::Result;
 use super::Checks;
 use crate::optimise::programs_for_users;
 use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE, PERF};
-use crate::simulate::{self, SIMULATOR};
 use crate::workspace::Workspace;
-use crate::{model, package, release, semver, sweep, test};
+use crate::{model, package, release, semver, simulate, sweep, test};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Build {
@@ -68,7 +67,7 @@ impl Build {
             }
             Self::CargoDeb => package::cargo_deb::install(workspace).map(drop),
             Self::CargoSemverChecks => semver::install_tool(workspace).map(drop),
-            Self::Simulator => simulate::build_tests(workspace, &[SIMULATOR]),
+            Self::Simulator => simulate::build(workspace),
             Self::PlantedBugs => simulate::build_tests(workspace, &simulate::TESTED),
             Self::Model => simulate::build_tests(workspace, &[model::PACKAGE]),
         }

@@ -67,7 +67,8 @@ async fn all_protocols_are_logged_without_secrets_and_keys_need_the_permission_t
         ])
     );
     assert_eq!(rows(&all["hottest"], &["key"]), json!([["alice"], ["carol"], ["dave"]]));
-    assert_eq!(cluster.metric(1, "dynamo_slow_requests_total"), 3);
+    let metrics = request_as(&token("monitor"), http, ("GET", "/metrics"), "").text();
+    assert!(metrics.contains("\ndynamo_slow_requests_total 3\n"));
 
     for (name, expected) in
         [("all", "alice bob carol wages"), ("shop", "alice"), ("monitor", "wages")]

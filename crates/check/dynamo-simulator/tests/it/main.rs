@@ -16,8 +16,6 @@ mod operators;
 mod planted_bugs;
 #[cfg(not(planted_bugs))]
 mod reconfiguration;
-#[cfg(planted_bugs)]
-mod regressions;
 #[cfg(not(planted_bugs))]
 mod scenarios;
 #[cfg(not(planted_bugs))]

@@ -75,9 +75,11 @@ fn node_of(turn: Turn) -> HostIndex {
     SURVIVORS[turn.number as usize % SURVIVORS.len()]
 }
 
-/// Makes `count` visits as fast as the nodes answer.
+/// Makes `count` visits as fast as the nodes answer. Large loads use more clients, so that each disk sync
+/// covers many writes.
 async fn visit_all(count: usize, visit: impl AsyncFn(Turn) -> Result<()>) -> Result<()> {
-    Load::closed(REQUESTS_MAX).play(|turn| turn.number < count as u64, |turn| visit(turn)).await
+    let clients = (count / 200).clamp(REQUESTS_MAX, 256);
+    Load::closed(clients).play(|turn| turn.number < count as u64, |turn| visit(turn)).await
 }
 
 impl Data {

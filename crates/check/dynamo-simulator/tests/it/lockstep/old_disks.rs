@@ -1,7 +1,8 @@
 //! Whose word counts when a disk or its witness is out of date (protocol rule 14).
 
 use dynamo_checker::history::HostIndex;
-use dynamo_messages::PeerMessage;
+use dynamo_messages::{Options, PeerMessage};
+use dynamo_protocol::{Column, rows};
 use dynamo_simulator::script::{self, Script};
 use dynamo_types::{ActorId, CheckpointName};
 
@@ -35,6 +36,23 @@ fn with_stalled_refill() -> (Script, [HostIndex; 3]) {
     script.wait(10 * SECOND);
     assert!(script.incomplete_partitions(a) > 0);
     (script, [a, b, c])
+}
+
+#[test]
+fn new_records_do_not_make_a_refilling_disk_take_extra_checkpoints() {
+    let (mut script, [a, b, c]) = with_stalled_refill();
+    // Each store of checkpoints changes this row.
+    let mut names = Vec::new();
+    for second in 0..30 {
+        let options = Options { w: Some(1), ..Options::default() };
+        script.mutate(c, &second.to_string(), Some("new"), &[], options);
+        script.wait(SECOND);
+        names.push(script.disk(a).peek(Column::Meta, &rows::names_key()).cloned());
+    }
+    names.dedup();
+    assert!((2..=4).contains(&names.len()), "{} checkpoints", names.len());
+    script.isolate(b, false);
+    await_refill(&mut script, a);
 }
 
 /// The image of b knows a by a process that no other node remembers when a has its loss.

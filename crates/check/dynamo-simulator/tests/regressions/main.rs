@@ -1,4 +1,7 @@
 //! Seeds that once found a bug. They need the optimised build: `cargo xtask simulate --regressions`.
+//!
+//! They are a separate program, so that the gate need not optimise all other tests of the simulator.
+#![cfg(planted_bugs)]
 
 mod long_lives;
 
@@ -8,6 +11,10 @@ use dynamo_simulator::options::{Programs, SeedOptions};
 use dynamo_simulator::run::run_seed;
 use dynamo_simulator::theme::Theme;
 use dynamo_types::Format;
+
+/// As in the program `simulate`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const STORM: Duration = Duration::from_secs(60);
 
