@@ -265,7 +265,7 @@ impl Judge<'_> {
         self.facts.reports().any(|(_, figures)| figures.hits_sibling_limit).then(|| Finding {
             level: Level::Look,
             kind: "sibling_limit",
-            title: "Some keys reject puts because they have too many siblings".into(),
+            title: "Keys with too many siblings rejected puts in the last minute".into(),
             detail:
                 "`dynamo top` lists these keys. Get each one, and put the merged value with that \
                      context. Then check that the application sends a context with its puts."

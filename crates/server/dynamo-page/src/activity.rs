@@ -23,7 +23,11 @@ pub(crate) fn view(report: &Activity, shows_keys: bool) -> Html {
             html!("<p class=quiet>To see keys, sign in with the permission <code>read</code>.</p>")
         },
         requests("Failed requests", "The cluster could not serve them.", &report.failed),
-        requests("Rejected requests", "They were invalid or not permitted.", &report.rejected),
+        requests(
+            "Rejected requests",
+            "They were invalid, not permitted or over a limit.",
+            &report.rejected
+        ),
         requests("Slow requests", "They took at least log.slow_threshold.", &report.slow)
     )
 }
@@ -34,11 +38,15 @@ fn keys(report: &Activity) -> Html {
         html!("<tr><th>{}{}</tr>", subject(bucket, Some(key)), cells)
     };
     let hottest = report.hottest.iter().map(|it| {
-        row(&it.bucket, &it.key, &[it.reads_per_second, it.writes_per_second].map(decimal))
+        row(
+            &it.bucket,
+            &it.key,
+            &[it.reads_per_second, it.writes_per_second].map(|rate| format!("{rate:.2}")),
+        )
     });
     let largest = report.largest.iter().map(|it| row(&it.bucket, &it.key, &[bytes(it.bytes)]));
     let conflicts = report.most_siblings.iter().map(|it| {
-        let siblings = it.siblings.map_or_else(|| "–".into(), number);
+        let siblings = it.siblings.map_or_else(|| "not read".into(), number);
         row(&it.bucket, &it.key, &[siblings, number(it.rejected_puts)])
     });
     let head = |titles: &[&str]| {

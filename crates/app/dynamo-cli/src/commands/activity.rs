@@ -34,7 +34,7 @@ pub(super) async fn top(
     let rows = largest.into_iter().map(|it| vec![it.bytes.to_string(), it.bucket, text(&it.key)]);
     section("\nLargest values in the last 5 to 10 minutes", &["bytes", "bucket", "key"], rows)?;
     let rows = most_siblings.into_iter().map(|it| {
-        let siblings = or_dash(it.siblings.map(|count| count.to_string()));
+        let siblings = it.siblings.map_or_else(|| "not read".to_owned(), |count| count.to_string());
         vec![siblings, it.rejected_puts.to_string(), it.bucket, text(&it.key)]
     });
     let head = ["siblings", "rejected puts", "bucket", "key"];

@@ -41,9 +41,11 @@ async fn settings(state: &HttpState, bucket: &Bucket) -> Result<Vec<(String, Str
     };
     let body = serde_json::to_value(body).expect("settings are plain data");
     let fields = body.as_object().into_iter().flatten();
-    let fields = fields.filter(|(name, value)| *name != "bucket" && !value.is_null());
+    let mut fields: Vec<_> =
+        fields.filter(|(name, value)| *name != "bucket" && !value.is_null()).collect();
+    fields.sort_by_key(|(name, _)| !matches!(name.as_str(), "profile" | "r" | "w"));
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
-    Ok(fields.map(|(name, value)| (name.clone(), text(value))).collect())
+    Ok(fields.into_iter().map(|(name, value)| (name.clone(), text(value))).collect())
 }
 
 /// The error is a reason for people.
