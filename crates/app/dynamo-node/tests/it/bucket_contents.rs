@@ -38,7 +38,7 @@ fn buckets_are_found_and_deleted_with_their_settings() {
     until("all nodes have the settings", || all_buckets(&cluster) == expected);
     until("the page shows the buckets", || {
         String::from_utf8_lossy(&get(cluster.http(3), "/").body)
-            .contains("<th>carts<td class=number>3<")
+            .contains(">carts</a><td class=number>3<")
     });
     for refused in ["/v1/buckets?all=yes", "/v1/buckets?after=a", "/v1/buckets?all=true&after=%2F"]
     {
