@@ -16,6 +16,8 @@
 //! - `trials`: the benchmarks of `cargo xtask bench`, which also train PGO builds. It must not use
 //!   `dynamo-chaos`, because every PGO build would then compile the simulator and the checker.
 //!
+//! The feature `cassandra` adds the CQL driver to `bench-runner`.
+//!
 //! # What it does not do
 //! The scenarios that check consistency under random faults are in `dynamo-chaos`. The load generator
 //! is `dynamo-bench`, which users run as `dynamo bench`.

@@ -2,24 +2,32 @@
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `scratch`: the directory, and the guards of disk and memory.
-//! - `store`: a running cluster of any kind. `nodes`: the settings of Dynamo's. `etcd`, `redis`: the
-//!   command lines of the others, whose servers `server` starts.
+//! - `store`: a running cluster of any kind. `nodes`: the settings of Dynamo's. `etcd`, `redis`,
+//!   `cassandra`: the command lines of the others, whose servers `server` starts.
 //! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `light_http`: cheap
 //!   gets over HTTPS. `resp`: Redis commands. `swaps`: compare-and-set. `callers`: the load.
+//!   `cql`: Cassandra's interface, which `cql_disabled` replaces in builds without the driver.
 //! - `plain`: the rows that are measured without further options.
 //! - `fill`: takes one store through phases. `compare`: measures stores by turns, and
 //!   `beside_redis` does so with Redis clients, in its `redis_rows`. `turns`: what both share. `summary`: the medians
 //!   and ratios of a comparison.
+//! - `warm_up`: warms up a JVM. `health`: waits for recovery. `results`: saves the chart's data.
 //! - `count`: the work of each request, which `valgrind` reports.
 
 mod beside_redis;
 mod callers;
+mod cassandra;
 mod compare;
 mod count;
+#[cfg(feature = "cassandra")]
+mod cql;
+#[cfg(not(feature = "cassandra"))]
+mod cql_disabled;
 mod driver;
 mod etcd;
 mod fill;
 mod grpc;
+mod health;
 mod light_http;
 mod nodes;
 mod options;
@@ -27,6 +35,7 @@ mod plain;
 mod redis;
 mod redis_rows;
 mod resp;
+mod results;
 mod scratch;
 mod server;
 mod store;
@@ -34,12 +43,15 @@ mod summary;
 mod swaps;
 mod turns;
 mod valgrind;
+mod warm_up;
 
 use anyhow::{Result, bail};
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use options::Options;
 
+#[cfg(not(feature = "cassandra"))]
+use cql_disabled as cql;
 use options::Other;
 use scratch::Scratch;
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use dynamo_bench::arguments::Mix;
+use dynamo_bench::arguments::{Distribution, Mix};
 use dynamo_bench::recorder::Recorder;
 use dynamo_bench::workload::{Class, Workload};
 use dynamo_bench::{Load, Turn};
 use tokio::task::JoinSet;
 
-use super::driver::{Action, Driver};
+use super::driver::{Action, Driver, TIMEOUT};
 use super::options::Options;
 
 /// A prime above the largest number of records. Multiples of it visit every record once, out of
@@ -27,6 +27,22 @@ const PERMANENT: [&str; 2] = ["invalid", "storage full"];
 /// The keys are valid, so a node refuses a put as invalid only for the size of its value.
 const SIZE_HINT: &str = "; larger values need --set limits.value_bytes_max=SIZE";
 const SWAP_HINT: &str = "; swaps need nodes of format 4, and values of at most 1 MiB";
+/// Bounds the memory of a fixed-rate load. Further operations wait, which counts towards their latency.
+const IN_FLIGHT_MAX: usize = 16_384;
+
+/// Which operations a load sends.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Operations {
+    Only(Action),
+    /// The gets and puts of YCSB A, B or C. As in YCSB, the keys are always zipfian.
+    Ycsb(Mix),
+}
+
+impl From<Action> for Operations {
+    fn from(action: Action) -> Self {
+        Self::Only(action)
+    }
+}
 
 /// Which records a load touches.
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +53,9 @@ pub(super) enum Extent {
     For(Duration),
     /// Likewise, but so many a second. Latency counts from the moment when an operation was due.
     Paced(Duration, u32),
+    /// Like `Paced`, but not limited to `--clients` concurrent operations. A failed operation enters the
+    /// percentiles as a timeout, so that a store cannot improve its latency by rejecting requests.
+    FixedRate(Duration, u32),
 }
 
 /// A load under way. Dropping it ends the load.
@@ -55,6 +74,7 @@ pub(super) struct Tally {
     /// From the start of the load to its latest answer.
     pub(super) elapsed: Duration,
     /// Latencies of successful operations in milliseconds, retries included.
+    /// [`Extent::FixedRate`] also includes failed operations.
     pub(super) p50_ms: f64,
     pub(super) p999_ms: f64,
     pub(super) max_ms: f64,
@@ -68,7 +88,6 @@ pub(super) struct Failures(pub(super) BTreeMap<String, u64>);
 #[derive(Debug)]
 struct Shared {
     driver: Driver,
-    action: Action,
     extent: Extent,
     state: Mutex<State>,
 }
@@ -76,6 +95,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     recorder: Recorder,
+    succeeded: u64,
     lost: u64,
     elapsed: Duration,
 }
@@ -83,31 +103,44 @@ struct State {
 impl Callers {
     pub(super) fn start(
         driver: &Driver,
-        (action, extent): (Action, Extent),
+        (operations, extent): (impl Into<Operations>, Extent),
         options: &Options,
         seed: u64,
     ) -> Self {
         let Options { distribution, records, value_bytes, clients, .. } = *options;
         let (driver, state) = (driver.clone(), Mutex::default());
-        let shared = Arc::new(Shared { driver, action, extent, state });
+        let shared = Arc::new(Shared { driver, extent, state });
         let load = match extent {
             Extent::EveryRecord | Extent::For(_) => Load::closed(clients as usize),
             Extent::Paced(_, rate) => Load::even(rate.into(), clients as usize),
+            Extent::FixedRate(_, rate) => Load::even(rate.into(), IN_FLIGHT_MAX),
         };
         let goes_on = move |turn: Turn| match extent {
             Extent::EveryRecord => turn.number < records,
-            Extent::For(time) | Extent::Paced(time, _) => turn.offset < time,
+            Extent::For(time) | Extent::Paced(time, _) | Extent::FixedRate(time, _) => {
+                turn.offset < time
+            }
         };
-        // Only the records and values of the workload are used, so its mix does not matter.
-        let mut workload =
-            Workload::new(Mix::Get, distribution, records, value_bytes as usize, seed);
+        let operations = operations.into();
+        let (mix, distribution) = match operations {
+            // Only the records and values of the workload are used, so its mix does not matter.
+            Operations::Only(_) => (Mix::Get, distribution),
+            Operations::Ycsb(mix) => (mix, Distribution::Zipfian),
+        };
+        let mut workload = Workload::new(mix, distribution, records, value_bytes as usize, seed);
         let caller = shared.clone();
         let call = move |turn: Turn| {
+            let next = workload.next();
+            let action = match operations {
+                Operations::Only(action) => action,
+                Operations::Ycsb(_) if next.class == Class::Read => Action::Get,
+                Operations::Ycsb(_) => Action::Put,
+            };
             let record = match extent {
                 Extent::EveryRecord => scattered(turn.number, records),
-                Extent::For(_) | Extent::Paced(..) => workload.next().record,
+                Extent::For(_) | Extent::Paced(..) | Extent::FixedRate(..) => next.record,
             };
-            caller.clone().call(turn, record, workload.value())
+            caller.clone().call(turn, action, record, workload.value())
         };
         Self { shared, task: JoinSet::from_iter([load.play(goes_on, call)]) }
     }
@@ -121,21 +154,36 @@ impl Callers {
     }
 
     pub(super) fn succeeded(&self) -> u64 {
-        self.shared.lock().recorder.succeeded()
+        self.shared.lock().succeeded
     }
 
     pub(super) fn tally(&self) -> Tally {
-        let state = self.shared.lock();
-        let latencies = state.recorder.latencies.values().next();
+        self.shared.lock().tally()
+    }
+}
+
+impl State {
+    fn record(&mut self, extent: Extent, latency: Duration, result: Result<(), String>) {
+        // The percentiles cover gets and puts together, so one class holds all latencies.
+        if result.is_ok() {
+            self.succeeded += 1;
+        } else if matches!(extent, Extent::FixedRate(..)) {
+            self.recorder.record(Class::Update, latency.max(TIMEOUT), Ok(()));
+        }
+        self.recorder.record(Class::Update, latency, result);
+    }
+
+    fn tally(&self) -> Tally {
+        let latencies = self.recorder.latencies.values().next();
         let ms = |quantile| latencies.map_or(0, |it| it.value_at_quantile(quantile)) as f64 / 1e3;
         Tally {
-            succeeded: state.recorder.succeeded(),
-            lost: state.lost,
-            elapsed: state.elapsed,
+            succeeded: self.succeeded,
+            lost: self.lost,
+            elapsed: self.elapsed,
             p50_ms: ms(0.5),
             p999_ms: ms(0.999),
             max_ms: ms(1.0),
-            failures: Failures(state.recorder.errors.clone()),
+            failures: Failures(self.recorder.errors.clone()),
         }
     }
 }
@@ -174,8 +222,14 @@ impl Shared {
     }
 
     /// Performs one operation. Only a pass over all records retries it.
-    async fn call(self: Arc<Self>, turn: Turn, record: u64, value: Bytes) -> Result<()> {
-        while let Err(kind) = self.attempt(turn, record, value.clone()).await {
+    async fn call(
+        self: Arc<Self>,
+        turn: Turn,
+        action: Action,
+        record: u64,
+        value: Bytes,
+    ) -> Result<()> {
+        while let Err(kind) = self.attempt(turn, action, record, value.clone()).await {
             tokio::time::sleep(BACK_OFF).await;
             if !matches!(self.extent, Extent::EveryRecord) {
                 break;
@@ -191,8 +245,14 @@ impl Shared {
         Ok(())
     }
 
-    async fn attempt(&self, turn: Turn, record: u64, value: Bytes) -> Result<(), String> {
-        let result = self.driver.perform(turn.number, self.action, record, value).await;
+    async fn attempt(
+        &self,
+        turn: Turn,
+        action: Action,
+        record: u64,
+        value: Bytes,
+    ) -> Result<(), String> {
+        let result = self.driver.perform(turn.number, action, record, value).await;
         let (latency, mut state) = (turn.latency(), self.lock());
         state.elapsed = turn.offset + latency;
         if result == Ok(false) {
@@ -200,8 +260,7 @@ impl Shared {
             return Ok(());
         }
         let result = result.map(drop);
-        // A load has one kind of operation, so one class holds all latencies.
-        state.recorder.record(Class::Update, latency, result.clone());
+        state.record(self.extent, latency, result.clone());
         result
     }
 }
@@ -220,6 +279,19 @@ mod tests {
             let mut visited: Vec<u64> = (0..records).map(|turn| scattered(turn, records)).collect();
             visited.sort_unstable();
             assert!(visited.into_iter().eq(0..records), "{records} records");
+        }
+    }
+
+    #[test]
+    fn a_fast_failure_counts_as_a_timeout_only_at_a_fixed_rate() {
+        let time = Duration::from_millis(1);
+        for (extent, p999_seconds) in [(Extent::FixedRate(time, 1), 15), (Extent::For(time), 0)] {
+            let mut state = State::default();
+            (0..99).for_each(|_| state.record(extent, time, Ok(())));
+            state.record(extent, time, Err("overloaded".to_owned()));
+            let tally = state.tally();
+            assert_eq!((tally.succeeded, tally.p999_ms as u64 / 1000), (99, p999_seconds));
+            assert_eq!(tally.failures.to_string(), "1 x overloaded");
         }
     }
 

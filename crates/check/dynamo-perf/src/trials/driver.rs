@@ -9,6 +9,7 @@ use dynamo_bench::workload::key_of;
 use dynamo_client::{Bucket, Client, DeleteError, Key};
 
 use super::callers::scattered;
+use super::cql::Cql;
 use super::grpc::Grpc;
 use super::light_http::{LightHttp, PIPELINE};
 use super::resp::Resp;
@@ -36,6 +37,8 @@ pub(super) enum Driver {
     /// Only for gets.
     LightHttp(LightHttp, Bucket),
     Etcd(Grpc),
+    /// Only for puts and gets.
+    Cassandra(Cql),
     /// Only for puts and gets.
     Redis(Resp, RedisPut),
     /// Only for puts and gets, each of which stands for a pipeline on several of the records.
@@ -69,6 +72,7 @@ impl Driver {
             Self::Etcd(grpc) => Link::Etcd(grpc.clone()),
             Self::Http(..)
             | Self::LightHttp(..)
+            | Self::Cassandra(_)
             | Self::Redis(..)
             | Self::Pipelined { .. }
             | Self::Swaps { .. } => {
@@ -116,6 +120,7 @@ impl Driver {
             Self::Http(http, bucket) => http.put(turn, bucket, &key, value, None).await.map(drop),
             Self::LightHttp(..) => unreachable!("the light client only gets"),
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
+            Self::Cassandra(cql) => cql.put(key.as_bytes(), &value).await,
             Self::Etcd(grpc) => grpc.put(turn, key.as_bytes(), &value).await,
             Self::Pipelined { resp, records } => {
                 resp.set(pipeline_keys(record, *records), &value).await.map_err(|it| it.to_string())
@@ -142,6 +147,7 @@ impl Driver {
                 unreachable!("only a fill deletes, and it uses the native protocol")
             }
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
+            Self::Cassandra(_) => unreachable!("only a fill deletes, and Cassandra has no fill"),
             Self::Etcd(grpc) => grpc.delete(turn, key.as_bytes()).await,
         }
     }
@@ -160,6 +166,7 @@ impl Driver {
                 light.get(turn, bucket, record).await.map(Some).map_err(|error| error.to_string())
             }
             Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
+            Self::Cassandra(cql) => cql.get(key.as_bytes()).await,
             Self::Etcd(grpc) => grpc.get(turn, key.as_bytes()).await,
             Self::Redis(resp, _) => resp.get([key]).await.map_err(|it| it.to_string()),
             Self::Pipelined { resp, records } => {

@@ -98,7 +98,7 @@ impl Fill<'_> {
         let mut callers = Callers::start(&driver, load, self.options, number);
         let outcome = match load.1 {
             Extent::EveryRecord => self.follow(&mut callers, before).await,
-            Extent::For(_) | Extent::Paced(..) => callers.finish().await,
+            Extent::For(_) | Extent::Paced(..) | Extent::FixedRate(..) => callers.finish().await,
         };
         let tally = callers.tally();
         self.failures.add(&tally.failures);

@@ -9,8 +9,10 @@ use anyhow::{Result, ensure};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgGroup, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum, value_parser};
-use dynamo_bench::arguments::Distribution;
+use dynamo_bench::arguments::{Distribution, Mix};
 
+use super::callers::Operations;
+use super::cassandra;
 use super::driver::Action;
 
 /// What a store keeps per record besides the value, roughly.
@@ -37,9 +39,13 @@ const ROUND_DURATION: Duration = Duration::from_secs(4);
 const COUNTED_RECORDS: u64 = 1000;
 const COUNTED_ROWS: [Row; 6] =
     [Row::Put, Row::Get, Row::HttpPut, Row::HttpGet, Row::RedisSet, Row::RedisGet];
+const CASSANDRA_ROWS: [Row; 7] =
+    [Row::Put, Row::Get, Row::YcsbA, Row::YcsbB, Row::YcsbC, Row::FixedRate, Row::Paused];
+/// Fewer than for other stores, because each round takes over two minutes.
+const CASSANDRA_ROUNDS: u32 = 3;
 
 /// Measure local nodes, alone or beside another store or the last release: see docs/operate/performance.md.
-#[derive(Debug, Parser)]
+#[derive(Debug, Clone, Parser)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 pub struct Options {
     /// How long each row is measured [default: 10s, in rounds 4s].
@@ -63,16 +69,31 @@ pub struct Options {
     /// Run the same load on this store too, and print the ratios.
     #[arg(long, value_enum)]
     pub(super) beside: Option<Other>,
-    /// Rounds; each measures every row once on each store.
-    #[arg(long, default_value_t = 5, conflicts_with = "fill")]
+    /// Rounds; each measures every row once on each store [default: 5, with Cassandra 3].
+    #[arg(long, default_value_t = 5, hide_default_value = true, conflicts_with = "fill")]
     #[arg(value_parser = value_parser!(u32).range(1..=1000))]
     pub(super) rounds: u32,
     /// The rows of a round. A `half-` row is an open loop at half the throughput of the row `put` or
     /// `get`, which must come before it [default: the first four, beside etcd also the two `cas`
     /// rows of compare-and-set, beside the release all but those two and `redis-safe-set`, beside
-    /// Valkey the `set` and `get` rows of Redis].
+    /// Valkey the `set` and `get` rows of Redis, with Cassandra `put`, `get`, the `ycsb-` rows,
+    /// `fixed-rate` and `paused`; the last five run only on request in other comparisons].
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
     pub(super) rows: Vec<Row>,
+    /// Operations per second in the rows `fixed-rate` and `paused` [default: a quarter of the slower
+    /// store's median throughput in the row `ycsb-a`].
+    #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub(super) rate: Option<u32>,
+    /// In the rows `fixed-rate` and `paused`, Cassandra and its driver try another node after this delay.
+    #[arg(long, default_value = "20ms", value_parser = humantime::parse_duration)]
+    pub(super) speculate_after: Duration,
+    /// The time limit for each store's warm-up in a comparison with Cassandra.
+    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration)]
+    pub(super) warm_up: Duration,
+    /// After a successful comparison, update the put and get throughputs in this CSV file.
+    /// `cargo xtask chart` draws docs/speed.csv.
+    #[arg(long, value_name = "FILE", requires = "beside", conflicts_with_all = ["fill", "count"])]
+    pub(super) save: Option<PathBuf>,
     /// The rows beside Redis.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "strings,collections")]
     pub(super) redis_rows: Vec<super::redis_rows::Group>,
@@ -95,7 +116,7 @@ pub struct Options {
     #[arg(long, default_value_t = 10_000)]
     #[arg(value_parser = value_parser!(u64).range(1..=1_000_000_000))]
     pub(super) records: u64,
-    /// How timed loads choose keys. Only uniform keys defeat the caches.
+    /// How timed loads choose keys. Only uniform keys defeat the caches. YCSB rows always use zipfian keys.
     #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
     pub(super) distribution: Distribution,
     /// Servers of each store; up to three hold each key [default: 3, with --fill or beside threads 1].
@@ -118,6 +139,7 @@ pub struct Options {
     #[arg(long, value_name = "DIRECTORY", value_parser = directory)]
     binaries: Option<PathBuf>,
     /// Take the other store's `dynamo-node`, its `etcd`, or the programs of Redis or Valkey from this directory.
+    /// For Cassandra, it must contain `java`, `hotspot_compiler`, and the jars in `lib`.
     #[arg(long, value_name = "DIRECTORY", requires = "beside", value_parser = directory)]
     beside_binaries: Option<PathBuf>,
 
@@ -144,6 +166,8 @@ pub(super) enum Other {
     Redis,
     /// Valkey from conda-forge: a primary and its replicas, which sync every write.
     Valkey,
+    /// Three Cassandra nodes that sync every write, with quorum reads and writes.
+    Cassandra,
     /// The last release of Dynamo.
     Release,
     /// The same nodes with HTTPS turned on. The rows are then those of HTTP.
@@ -175,6 +199,16 @@ pub(super) enum Row {
     PipelinedGet,
     /// Counters, locks, hashes, sets and sorted sets.
     RedisMixed,
+    /// 50 % gets and 50 % puts.
+    YcsbA,
+    /// 95 % gets and 5 % puts.
+    YcsbB,
+    /// Only gets.
+    YcsbC,
+    /// YCSB A in an open loop at --rate, for twice --duration.
+    FixedRate,
+    /// Like `fixed-rate`, while one node is paused with SIGSTOP.
+    Paused,
 }
 
 impl Row {
@@ -196,6 +230,11 @@ impl Row {
             Self::PipelinedSet => "SET, pipelined",
             Self::PipelinedGet => "GET, pipelined",
             Self::RedisMixed => "mixed commands",
+            Self::YcsbA => "YCSB A",
+            Self::YcsbB => "YCSB B",
+            Self::YcsbC => "YCSB C",
+            Self::FixedRate => "fixed rate",
+            Self::Paused => "fixed rate, node paused",
         }
     }
 
@@ -217,6 +256,23 @@ impl Row {
 
     pub(super) fn action(self) -> Action {
         if self.is_get() { Action::Get } else { Action::Put }
+    }
+
+    pub(super) fn operations(self) -> Operations {
+        match self {
+            Self::YcsbA | Self::FixedRate | Self::Paused => Operations::Ycsb(Mix::A),
+            Self::YcsbB => Operations::Ycsb(Mix::B),
+            Self::YcsbC => Operations::Ycsb(Mix::C),
+            _ => Operations::Only(self.action()),
+        }
+    }
+
+    pub(super) fn is_ycsb(self) -> bool {
+        matches!(self.operations(), Operations::Ycsb(_))
+    }
+
+    pub(super) fn has_fixed_rate(self) -> bool {
+        matches!(self, Self::FixedRate | Self::Paused)
     }
 
     pub(super) fn is_redis(self) -> bool {
@@ -263,7 +319,12 @@ impl Row {
             | Self::RedisGet
             | Self::PipelinedSet
             | Self::PipelinedGet
-            | Self::RedisMixed => None,
+            | Self::RedisMixed
+            | Self::YcsbA
+            | Self::YcsbB
+            | Self::YcsbC
+            | Self::FixedRate
+            | Self::Paused => None,
         }
     }
 }
@@ -295,6 +356,8 @@ pub(super) enum Program {
     },
     Etcd(PathBuf),
     Redis(PathBuf),
+    /// The `java` link of a Cassandra installation.
+    Cassandra(PathBuf),
 }
 
 impl Program {
@@ -303,7 +366,8 @@ impl Program {
         | Self::Https { path, .. }
         | Self::Valgrind { path, .. }
         | Self::Etcd(path)
-        | Self::Redis(path)) = self;
+        | Self::Redis(path)
+        | Self::Cassandra(path)) = self;
         path
     }
 }
@@ -334,6 +398,15 @@ impl Options {
             return Err(command.error(ErrorKind::ArgumentConflict, problem));
         }
 
+        if options.is_beside(Other::Cassandra) {
+            if !is_given("rounds") {
+                options.rounds = CASSANDRA_ROUNDS;
+            }
+        } else if is_given("warm_up") || is_given("speculate_after") {
+            let problem = "--warm-up and --speculate-after need --beside cassandra";
+            return Err(command.error(ErrorKind::ArgumentConflict, problem));
+        }
+
         options.is_trial = is_given(TRIAL);
         if !is_given("nodes") && (options.fill || options.is_beside(Other::Threads)) {
             options.nodes = 1;
@@ -349,10 +422,12 @@ impl Options {
             options.rows = match options.beside {
                 _ if options.count => COUNTED_ROWS.to_vec(),
                 Some(Other::Release) => {
-                    let is_shown = |row: &Row| !row.is_swap() && *row != Row::RedisSafeSet;
+                    let is_shown =
+                        |row: &Row| !row.is_swap() && !row.is_ycsb() && *row != Row::RedisSafeSet;
                     Row::value_variants().iter().copied().filter(is_shown).collect()
                 }
                 Some(Other::Valkey) => vec![Row::RedisSet, Row::RedisSafeSet, Row::RedisGet],
+                Some(Other::Cassandra) => CASSANDRA_ROWS.to_vec(),
                 Some(Other::Https) => vec![Row::HttpPut, Row::HttpGet],
                 Some(Other::Threads) => vec![Row::HttpGet],
                 Some(Other::Etcd) => {
@@ -386,6 +461,15 @@ impl Options {
                 || self.beside_binaries.is_none(),
             "--beside https and --beside threads take no --beside-binaries"
         );
+        ensure!(
+            self.save.is_none()
+                || matches!(self.beside, Some(Other::Cassandra | Other::Etcd | Other::Valkey)),
+            "--save needs --beside cassandra, etcd or valkey"
+        );
+        self.check_fixed_rate()?;
+        if self.is_beside(Other::Cassandra) {
+            self.check_cassandra()?;
+        }
         for (at, row) in self.rows.iter().enumerate() {
             ensure!(
                 row.full_load().is_none_or(|full| self.rows[..at].contains(&full)),
@@ -421,6 +505,40 @@ impl Options {
         Ok(())
     }
 
+    fn check_fixed_rate(&self) -> Result<()> {
+        if self.rows.iter().any(|row| row.has_fixed_rate()) {
+            ensure!(
+                self.rate.is_some() || self.rows.contains(&Row::YcsbA),
+                "the rows `fixed-rate` and `paused` need a rate; add --rate or the row `ycsb-a`"
+            );
+        } else {
+            ensure!(self.rate.is_none(), "--rate needs the row `fixed-rate` or `paused`");
+        }
+        if self.rows.contains(&Row::Paused) {
+            ensure!(self.nodes >= 3, "the row `paused` needs at least --nodes 3 to keep a quorum");
+            ensure!(!self.is_beside(Other::Etcd), "the row `paused` does not support etcd");
+        }
+        Ok(())
+    }
+
+    fn check_cassandra(&self) -> Result<()> {
+        ensure!(!self.fill, "--beside cassandra does not support --fill");
+        ensure!(self.nodes == u16::from(cassandra::NODES), "--beside cassandra needs --nodes 3");
+        ensure!(
+            self.rows.iter().all(|row| CASSANDRA_ROWS.contains(row)),
+            "Cassandra has only the rows put, get, ycsb-a, ycsb-b, ycsb-c, fixed-rate and paused"
+        );
+        ensure!(
+            cfg!(feature = "cassandra"),
+            "this build has no CQL driver; run `cargo xtask bench --beside cassandra`"
+        );
+        Ok(())
+    }
+
+    pub(super) fn with_clients(&self, clients: u32) -> Self {
+        Self { clients, ..self.clone() }
+    }
+
     pub(super) fn is_beside(&self, other: Other) -> bool {
         self.beside == Some(other)
     }
@@ -451,6 +569,7 @@ impl Options {
             Some(Other::Etcd) => vec![own, ("etcd", Program::Etcd(other("etcd")))],
             Some(Other::Redis) => vec![own, ("Redis", Program::Redis(other("redis-server")))],
             Some(Other::Valkey) => vec![own, ("Valkey", Program::Redis(other("valkey-server")))],
+            Some(Other::Cassandra) => vec![own, ("Cassandra", Program::Cassandra(other("java")))],
             Some(Other::Release) => vec![own, ("release", Program::Dynamo(other("dynamo-node")))],
             Some(Other::Https) => vec![("HTTPS", https(None)), ("HTTP", Program::Dynamo(node()))],
             Some(Other::Threads) => {
@@ -514,6 +633,7 @@ mod tests {
             ("--beside etcd", (true, 3, 4, 6)),
             ("--beside etcd --rows cas,hot-cas", (true, 3, 4, 2)),
             ("--beside release", (true, 3, 4, 13)),
+            ("--beside cassandra", (true, 3, 4, 7)),
             ("--beside valkey", (true, 3, 4, 3)),
             ("--count --beside release", (true, 3, 4, 6)),
             ("--beside https --duration 3s", (true, 3, 3, 2)),
@@ -534,6 +654,14 @@ mod tests {
             ("--beside valkey --rows put", "Valkey has only"),
             ("--beside etcd --rows redis-get", "rows run alone"),
             ("--beside valkey --nodes 1", "needs two disks"),
+            ("--beside cassandra --rows cas", "Cassandra has only"),
+            ("--beside cassandra --rows put --nodes 2", "needs --nodes 3"),
+            ("--beside cassandra --fill", "does not support --fill"),
+            ("--beside cassandra --rows paused", "need a rate"),
+            ("--beside etcd --rows paused --rate 9", "does not support etcd"),
+            ("--rows paused --rate 9 --nodes 2", "to keep a quorum"),
+            ("--rate 9", "--rate needs"),
+            ("--beside redis --save x", "--save needs"),
             ("--count --beside etcd", "--count works alone"),
             ("--count --rows cas", "--count has no row"),
         ] {
@@ -550,6 +678,7 @@ mod tests {
             "--beside redis --distribution uniform",
             "--beside redis --fill",
             "--count --rounds 2",
+            "--beside etcd --warm-up 1m",
         ] {
             assert_eq!(parse(line).unwrap_err(), ErrorKind::ArgumentConflict, "{line}");
         }

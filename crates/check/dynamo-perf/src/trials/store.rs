@@ -1,4 +1,4 @@
-//! A running cluster of Dynamo, etcd, Redis or Valkey.
+//! A running cluster of Dynamo, Cassandra, etcd, Redis or Valkey.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
@@ -9,18 +9,20 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use dynamo_bench::http::{HttpAccess, HttpTarget};
 use dynamo_client::{Bucket, Client, Durability};
-use dynamo_testbed::process::Process;
+use dynamo_testbed::process::{Process, Signal};
 use dynamo_testbed::usage::{Usage, sum_over_files};
 use dynamo_testbed::{Cluster, NodeProgram, client_config, clock};
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use super::cql::Cql;
 use super::driver::{Driver, RedisPut};
 use super::grpc::Grpc;
 use super::light_http::LightHttp;
 use super::options::{Options, Other, Program, Row};
 use super::resp::Resp;
 use super::server::Launch;
-use super::{etcd, nodes, redis};
+use super::{cassandra, etcd, nodes, redis};
 
 /// A start may replay much data, and a trial should report that time rather than give up.
 const START_WITHIN: Duration = Duration::from_secs(600);
@@ -55,11 +57,11 @@ const PATIENT: [&str; 8] = [
 pub(super) struct Store {
     pub(super) name: &'static str,
     pub(super) version: String,
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     servers: Servers,
     /// The most requests that a native client has under way.
     callers: usize,
-    is_under_valgrind: bool,
+    program: Program,
     /// Only if the servers speak HTTPS.
     https: Option<HttpAccess>,
     /// Only if the trial uses the Redis protocol.
@@ -92,6 +94,7 @@ impl Servers {
                 return cluster.map(Self::Dynamo);
             }
             Program::Etcd(path) => etcd::create(path, directory, options)?,
+            Program::Cassandra(java) => cassandra::create(java, directory, options.clients)?,
             Program::Redis(path) => redis::create(path, directory, options)?,
         };
         Ok(Self::Other(launches, Vec::new()))
@@ -154,12 +157,14 @@ impl Store {
         if let (Program::Https { .. }, Servers::Dynamo(cluster)) = (&program, &mut servers) {
             https = Some(nodes::turn_on_https(cluster)?);
         }
-        let (version, callers) = (version(program.path())?, options.clients as usize);
-        let is_under_valgrind = matches!(program, Program::Valgrind { .. });
-        let mut store =
-            Self { name, version, directory, servers, callers, is_under_valgrind, https, redis };
+        let (mut version, callers) = (version(program.path())?, options.clients as usize);
+        if let Program::Cassandra(java) = &program {
+            version = format!("{}, {version}", cassandra::version(java)?);
+        }
+        let mut store = Self { name, version, directory, servers, callers, program, https, redis };
         store.restart().await?;
         if !options.is_beside(Other::Redis)
+            && !store.is_cassandra()
             && let Driver::Native(client, bucket) = store.connect().await?
         {
             nodes::set_up(&client, &bucket, Durability::Synced).await?;
@@ -189,13 +194,20 @@ impl Store {
     async fn is_ready(&self, http: &HttpTarget, server: u64) -> bool {
         match (&self.servers, &self.redis) {
             (Servers::Dynamo(_), _) => http.is_ok(server, "/readyz").await,
+            (Servers::Other(all, _), _) if self.is_cassandra() => {
+                TcpStream::connect(all[server as usize].address).await.is_ok()
+            }
             (Servers::Other(all, _), Some(tools)) => tools.has_replicas(all.len() - 1).await,
             (Servers::Other(..), None) => http.is_ok(server, "/health").await,
         }
     }
 
     pub(super) fn is_etcd(&self) -> bool {
-        matches!(self.servers, Servers::Other(..)) && self.redis.is_none()
+        matches!(self.program, Program::Etcd(_))
+    }
+
+    pub(super) fn is_cassandra(&self) -> bool {
+        matches!(self.program, Program::Cassandra(_))
     }
 
     /// Connects over the store's own protocol.
@@ -205,12 +217,15 @@ impl Store {
             Servers::Other(..) if self.is_etcd() => {
                 return Ok(Driver::Etcd(Grpc::connect(&self.servers.addresses()).await?));
             }
+            Servers::Other(..) if self.is_cassandra() => {
+                return Cql::connect(&self.servers.addresses()).await.map(Driver::Cassandra);
+            }
             Servers::Other(..) => return self.connect_redis(RedisPut::Set),
         };
         let seeds = cluster.numbers().map(|node| cluster.quic(node));
         let mut config = client_config(&self.directory, seeds)?;
         config.in_flight_max = config.in_flight_max.max(self.callers);
-        if self.is_under_valgrind {
+        if matches!(self.program, Program::Valgrind { .. }) {
             (config.timeout, config.attempt_timeout) =
                 (super::driver::TIMEOUT, super::driver::TIMEOUT);
         }
@@ -242,6 +257,12 @@ impl Store {
             let durability =
                 if row.is_buffered() { Durability::Buffered } else { Durability::Synced };
             nodes::set_up(client, bucket, durability).await?;
+        }
+        // At full load, speculative requests would only reduce Cassandra's throughput.
+        if let Driver::Cassandra(cql) = native
+            && row.has_fixed_rate()
+        {
+            return cql.speculate_after(options.speculate_after).await.map(Driver::Cassandra);
         }
         match row {
             Row::HttpGet if options.is_beside(Other::Threads) => {
@@ -291,9 +312,23 @@ impl Store {
         self.servers.processes().iter().map(|process| process.child().id()).collect()
     }
 
+    /// Sends a signal to one server, counted from 0.
+    pub(super) fn signal(&self, server: usize, signal: Signal) -> Result<()> {
+        self.servers.processes()[server].signal(signal)
+    }
+
+    pub(super) fn signal_all(&self, signal: Signal) -> Result<()> {
+        self.servers.processes().iter().try_for_each(|process| process.signal(signal))
+    }
+
+    /// The metrics page of each Dynamo node.
+    pub(super) async fn metrics(&self) -> Result<Vec<String>> {
+        self.http().metrics().await.context("a node does not show its metrics")
+    }
+
     /// The sum of a counter without labels over all nodes.
     pub(super) async fn counter(&self, name: &str) -> Result<u64> {
-        let pages = self.http().metrics().await.context("a node does not show its metrics")?;
+        let pages = self.metrics().await?;
         let of_page = |page: &String| {
             page.lines()
                 .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok())

@@ -99,6 +99,10 @@ pub(super) fn single_table(
     lines
 }
 
+pub(super) fn median_throughput(samples: &[Sample]) -> f64 {
+    median(&mut samples.iter().map(|sample| sample.throughput).collect::<Vec<_>>())
+}
+
 fn head<T>(row: &str, stores: &[(&str, T)]) -> String {
     let mut cells: Vec<String> = stores.iter().map(|(name, _)| (*name).to_owned()).collect();
     if let [(ours, _), (theirs, _)] = stores {
@@ -114,10 +118,14 @@ fn line(name: &str, cells: Vec<String>) -> String {
 
 /// `median (lowest-highest)`.
 fn spread(mut values: Vec<f64>, places: usize) -> String {
-    values.sort_by(f64::total_cmp);
-    let last = values.len() - 1;
-    let median = f64::midpoint(values[last / 2], values[values.len() / 2]);
+    let (median, last) = (median(&mut values), values.len() - 1);
     format!("{median:.places$} ({:.places$}-{:.places$})", values[0], values[last])
+}
+
+/// Sorts the values, of which there must be at least one, and returns their median.
+fn median(values: &mut [f64]) -> f64 {
+    values.sort_by(f64::total_cmp);
+    f64::midpoint(values[(values.len() - 1) / 2], values[values.len() / 2])
 }
 
 #[cfg(test)]

@@ -1,0 +1,134 @@
+//! A Cassandra client that sends prepared statements at `QUORUM`, with token-aware routing.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use scylla::client::execution_profile::{ExecutionProfile, ExecutionProfileBuilder};
+use scylla::client::session::Session;
+use scylla::client::session_builder::SessionBuilder;
+use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
+use scylla::policies::load_balancing::{
+    DefaultPolicy, NodeIdentifier, SingleTargetLoadBalancingPolicy,
+};
+use scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
+use scylla::policies::timestamp_generator::MonotonicTimestampGenerator;
+use scylla::statement::Consistency;
+use scylla::statement::prepared::PreparedStatement;
+
+/// The values are random bytes, so compression would only cost time.
+const SCHEMA: [&str; 2] = [
+    "CREATE KEYSPACE IF NOT EXISTS bench \
+     WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}",
+    "CREATE TABLE IF NOT EXISTS bench.records (key blob PRIMARY KEY, value blob) \
+     WITH compression = {'enabled': false}",
+];
+const PUT: &str = "INSERT INTO bench.records (key, value) VALUES (?, ?)";
+const GET: &str = "SELECT value FROM bench.records WHERE key = ?";
+
+/// Clones share their connections.
+#[derive(Debug, Clone)]
+pub(super) struct Cql {
+    session: Arc<Session>,
+    put: Arc<PreparedStatement>,
+    get: Arc<PreparedStatement>,
+}
+
+impl Cql {
+    /// Connects, and creates the table if necessary. Fails if a node has not joined the cluster yet.
+    pub(super) async fn connect(addresses: &[SocketAddr]) -> Result<Self> {
+        let builder = SessionBuilder::new()
+            .known_nodes_addr(addresses)
+            .default_execution_profile_handle(profile().build().into_handle())
+            // With client timestamps, a delayed duplicate of a put cannot overwrite a later put.
+            .timestamp_generator(Arc::new(MonotonicTimestampGenerator::new()));
+        let session = Box::pin(builder.build()).await?;
+        let joined = session.get_cluster_state().get_nodes_info().len();
+        ensure!(joined == addresses.len(), "only {joined} node(s) have joined the cluster");
+        for statement in SCHEMA {
+            let created = Box::pin(session.query_unpaged(statement, ())).await;
+            created.context("cannot create the schema")?;
+        }
+        let prepare = async |text: &str| {
+            let mut statement = session.prepare(text).await?;
+            ensure!(statement.is_token_aware(), "the driver cannot route `{text}` by token");
+            statement.set_is_idempotent(true);
+            statement.set_use_cached_result_metadata(true);
+            Ok(Arc::new(statement))
+        };
+        let (put, get) = (prepare(PUT).await?, prepare(GET).await?);
+        Ok(Self { session: Arc::new(session), put, get })
+    }
+
+    /// Returns a client that tries a second coordinator after `delay`. Also changes the table, so that
+    /// coordinators wait at most that long before they read from another replica.
+    pub(super) async fn speculate_after(&self, delay: Duration) -> Result<Self> {
+        // The default is the recent p99 alone, which the preceding rows at full load have inflated.
+        let ms = delay.as_millis().max(1);
+        let alter = format!("ALTER TABLE bench.records WITH speculative_retry = 'MIN(99p,{ms}ms)'");
+        let altered = Box::pin(self.session.query_unpaged(alter, ())).await;
+        altered.context("cannot set speculative_retry")?;
+        let policy = SimpleSpeculativeExecutionPolicy { max_retry_count: 1, retry_interval: delay };
+        Ok(self.with(profile().speculative_execution_policy(Some(Arc::new(policy)))))
+    }
+
+    /// Fails unless the driver reaches every node, and every node reaches all replicas.
+    pub(super) async fn check_all_nodes(&self) -> Result<()> {
+        for node in self.session.get_cluster_state().get_nodes_info() {
+            let only =
+                SingleTargetLoadBalancingPolicy::new(NodeIdentifier::Node(node.clone()), None);
+            let client =
+                self.with(profile().consistency(Consistency::All).load_balancing_policy(only));
+            let read = client.get(b"probe").await.map_err(anyhow::Error::msg);
+            read.with_context(|| format!("{} cannot read from all replicas", node.address))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String> {
+        // The driver's futures are large. Unboxed, they would enlarge the operations of all stores.
+        let result = Box::pin(self.session.execute_unpaged(&self.put, (key, value))).await;
+        result.map(drop).map_err(error_kind)
+    }
+
+    /// The length of the key's value, if it has one.
+    pub(super) async fn get(&self, key: &[u8]) -> Result<Option<usize>, String> {
+        let result = Box::pin(self.session.execute_unpaged(&self.get, (key,))).await;
+        let rows = result.map_err(error_kind)?.into_rows_result().map_err(|it| it.to_string())?;
+        let row = rows.maybe_first_row::<(Option<&[u8]>,)>().map_err(|it| it.to_string())?;
+        Ok(row.and_then(|(value,)| value).map(<[u8]>::len))
+    }
+
+    fn with(&self, profile: ExecutionProfileBuilder) -> Self {
+        let handle = profile.build().into_handle();
+        let [put, get] = [&self.put, &self.get].map(|statement| {
+            let mut statement = PreparedStatement::clone(statement);
+            statement.set_execution_profile_handle(Some(handle.clone()));
+            Arc::new(statement)
+        });
+        Self { session: self.session.clone(), put, get }
+    }
+}
+
+fn profile() -> ExecutionProfileBuilder {
+    ExecutionProfile::builder()
+        .consistency(Consistency::Quorum)
+        .load_balancing_policy(DefaultPolicy::builder().token_aware(true).build())
+        // The benchmark applies the same timeout to all stores.
+        .request_timeout(None)
+}
+
+/// Drops the details of common errors, so that they are counted together.
+fn error_kind(error: ExecutionError) -> String {
+    let ExecutionError::LastAttemptError(RequestAttemptError::DbError(cause, _)) = &error else {
+        return error.to_string();
+    };
+    match cause {
+        DbError::ReadTimeout { .. } => "read timeout".to_owned(),
+        DbError::WriteTimeout { .. } => "write timeout".to_owned(),
+        DbError::Unavailable { .. } => "unavailable".to_owned(),
+        DbError::Overloaded => "overloaded".to_owned(),
+        _ => cause.to_string(),
+    }
+}
