@@ -1,6 +1,8 @@
 //! `cargo xtask bench`: builds or finds the stores, and lets `bench-runner` of `dynamo-perf`
 //! measure them.
 
+mod cassandra;
+
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
@@ -39,8 +41,11 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
     if !passed.asks_for_help() && passed.value("--binaries").is_none() {
         setup::with_archive(workspace)?;
     }
+    let beside = passed.value("--beside");
+    let feature = if beside.as_deref() == Some("cassandra") { "cassandra" } else { "trials" };
     // The help text is the same in every profile, and `dev` builds soonest.
-    let runner = build_runner(workspace, if passed.asks_for_help() { DEV } else { &profile })?;
+    let runner =
+        build_runner(workspace, if passed.asks_for_help() { DEV } else { &profile }, feature)?;
     if !passed.asks_for_help() {
         passed.check_with(&mut Command::new(&runner))?;
         passed.default_to("--default-dir", || Ok(workspace.own_target()))?;
@@ -52,11 +57,12 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
             provide(&[VALGRIND])?;
         }
         let other = "--beside-binaries";
-        match passed.value("--beside").as_deref() {
+        match beside.as_deref() {
             Some("release") => passed.default_to(other, || release::build(workspace, &profile))?,
             Some("redis") => passed.default_to(other, || installed(REDIS, "redis-server"))?,
             Some("etcd") => passed.default_to(other, || installed(ETCD, "etcd"))?,
             Some("valkey") => passed.default_to(other, valkey)?,
+            Some("cassandra") => passed.default_to(other, cassandra::installed)?,
             _ => {}
         }
     }
@@ -76,7 +82,8 @@ fn valkey() -> Result<PathBuf> {
 }
 
 /// The runner has a build of its own, so that the features of its libraries do not reach the node.
-pub(crate) fn build_runner(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
+/// `feature` is a feature of `dynamo-perf`. Development builds enable all features.
+pub(crate) fn build_runner(workspace: &Workspace, profile: &str, feature: &str) -> Result<PathBuf> {
     let (package, program) = RUNNER;
     if profile == DEV {
         return Ok(programs::build(workspace, &[RUNNER], DEV)?.join(program));
@@ -86,6 +93,6 @@ pub(crate) fn build_runner(workspace: &Workspace, profile: &str) -> Result<PathB
     let mut cargo = workspace.cargo();
     cargo.args(["build", "--profile", profile, "--package", package]);
     // The default features would add the drills, and with them the simulator and the checker.
-    must_succeed(cargo.args(["--no-default-features", "--features", "trials"]))?;
+    must_succeed(cargo.args(["--no-default-features", "--features", feature]))?;
     Ok(workspace.target().join(programs::folder(profile)).join(program))
 }
