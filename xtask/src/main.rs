@@ -5,7 +5,7 @@
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
 //! [`fuzz`], [`soak`], [`sweep`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
-//! [`image`], [`deploy`], [`optimise`], [`sdk`], [`dashboard`].
+//! [`image`], [`deploy`], [`optimise`], [`sdk`], [`dashboard`], [`chart`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs,
@@ -17,6 +17,7 @@ mod alerts;
 mod bench;
 mod browser;
 mod chaos;
+mod chart;
 mod ci;
 mod clients;
 mod clock;
@@ -112,6 +113,8 @@ enum Task {
     Cluster(cluster::Options),
     /// Measure local nodes, alone or beside another store or the last release: see docs/operate/performance.md.
     Bench(Passed),
+    /// Draw docs/speed.svg from the benchmark results in docs/speed.csv.
+    Chart,
     /// Check the script of the nodes' page, and test the page in Chromium.
     Browser(browser::Options),
     /// Run the programs of docs/use/clients.md, in every language that is installed, and the
@@ -175,6 +178,7 @@ fn main() -> ExitCode {
         Task::Sweep(passed) => sweep::run(&workspace, passed),
         Task::Cluster(options) => cluster::run(&workspace, options),
         Task::Bench(passed) => bench::run(&workspace, passed),
+        Task::Chart => chart::run(&workspace),
         Task::Browser(options) => browser::run(&workspace, &options),
         Task::Examples(options) => examples::run(&workspace, &options),
         Task::Sdk(options) => sdk::run(&workspace, &options),
