@@ -92,7 +92,6 @@ impl SharedRequestLog {
             Outcome::Ok => (took >= *self.slow_threshold.get()? && route.is_read_or_write())
                 .then_some(Trouble::Slow),
             Outcome::Invalid => Some(Trouble::Rejected),
-            _ if problem == Some(ProblemKind::Unsupported) => Some(Trouble::Rejected),
             // A probe that reports "not ready" has done its job.
             Outcome::Failed | Outcome::Unknown => {
                 (route != Route::Health).then_some(Trouble::Failed)

@@ -64,6 +64,8 @@ impl Outcome {
         match problem {
             None | Some(ProblemKind::NoSuchObject | ProblemKind::ConditionFailed) => Self::Ok,
             Some(ProblemKind::OutcomeUnknown) => Self::Unknown,
+            // Its HTTP status is 501, but the request is at fault, and the cluster may be healthy.
+            Some(ProblemKind::Unsupported) => Self::Invalid,
             Some(kind) if kind.status().is_client_error() => Self::Invalid,
             Some(_) => Self::Failed,
         }
@@ -203,6 +205,7 @@ mod tests {
             (Route::Put, ProblemKind::StorageFull, 4),
             (Route::Put, ProblemKind::OutcomeUnknown, 1),
             (Route::Put, ProblemKind::InvalidKey, 1),
+            (Route::Get, ProblemKind::Unsupported, 1),
             (Route::Health, ProblemKind::NotReady, 1),
         ] {
             metrics.record(route, Protocol::Http, Some(kind), Duration::from_millis(milliseconds));
@@ -212,6 +215,7 @@ mod tests {
         let page = page.into_text();
         for expected in [
             r#"count{operation="get",protocol="http",outcome="ok"} 1"#,
+            r#"count{operation="get",protocol="http",outcome="invalid"} 1"#,
             r#"count{operation="get",protocol="native",outcome="failed"} 0"#,
             r#"count{operation="put",protocol="http",outcome="unknown"} 1"#,
             r#"count{operation="put",protocol="http",outcome="invalid"} 1"#,
