@@ -188,6 +188,7 @@ buckets = ["carts", "shop-*"]   # without this line, all buckets
 ```
 
 Once a token is configured, every request to `/v1/…` and `/metrics` needs the header `Authorization: Bearer TOKEN`.
+The only exception is `/v1/openapi.json`.
 
 [Roles](security.md#roles) says what each permission allows, and [Permissions](permissions.md) lists every route.
 

@@ -328,7 +328,7 @@ pub static SETTINGS: &[Setting] = &[
         default: "1024",
         reason: "Maximum number of concurrent connections. Another 16 are reserved for health \
                  checks. Each uses about 20 KiB and a file descriptor, in addition to the \
-                 database's limit of 512 open files.",
+                 database's open files.",
         apply: |s, g| g.count(1..=100_000).map(|v| s.http.connections_max = v),
     },
     Setting {
