@@ -644,7 +644,7 @@ impl Node {
                 self.own_walk_ended(reply);
             }
             Some(LoadOwner::AntiEntropy) => self.anti_entropy_machine().repair_loaded(load, &row),
-            Some(LoadOwner::Slot(key)) => replica.slot_loaded(*now, key, (&row, value), counters),
+            Some(LoadOwner::Slot(key)) => replica.slot_loaded(*now, &key, (&row, value), counters),
             Some(LoadOwner::IndexCheck) => replica.index_checked(load, &row, counters),
             None => counters.messages_refused += 1,
         }

@@ -36,6 +36,7 @@ mod settled_point;
 mod sweep;
 
 use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
@@ -232,7 +233,7 @@ impl Copies {
 
     /// Notes that these stores of records have ended. A store that was applied has replaced its
     /// row, so that row is no longer corrupt.
-    pub(super) fn records_at_rest(&mut self, slots: &[SlotKey], applied: bool) {
+    pub(super) fn records_at_rest(&mut self, slots: &[Arc<SlotKey>], applied: bool) {
         for key in slots.iter().filter(|key| key.place == Place::Own) {
             let partition = self.partitions.get_mut(self.partition_of(key.position));
             partition.revision += 1;

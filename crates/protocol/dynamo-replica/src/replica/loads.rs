@@ -1,5 +1,7 @@
 //! Numbers the node's reads of the disk, and records who waits for each load.
 
+use alloc::sync::Arc;
+
 use dynamo_types::id_map::IdMap;
 
 use super::slots::SlotKey;
@@ -15,7 +17,7 @@ pub enum LoadOwner {
     /// Anti-entropy reads a record for a peer.
     AntiEntropy,
     /// A slot needs its record. Pass the row to [`slot_loaded`](crate::Replica::slot_loaded).
-    Slot(SlotKey),
+    Slot(Arc<SlotKey>),
     /// The scrub looks a record up in the index of names.
     IndexCheck,
 }

@@ -32,6 +32,7 @@ mod table;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_types::{NodeId, ObjectName, Position};
@@ -81,7 +82,8 @@ impl RowContent {
         match place {
             Place::Own => {
                 let stored = decode_own_row(row, value)?;
-                Some(Self { stored, ..Self::default() })
+                let minted = DotSet::new();
+                Some(Self { stored, acknowledging: false, minted, corrupt: false, encoded_len: 0 })
             }
             Place::Hint(_) => {
                 let Hint { acknowledging, minted, stored } = Hint::decode(row)?;
@@ -141,7 +143,8 @@ pub(super) struct Slots {
 
 #[derive(Debug)]
 struct Slot {
-    key: SlotKey,
+    /// Shared with the load or the write batch that the slot waits for.
+    key: Arc<SlotKey>,
     state: State,
     /// Jobs that wait for their turn, at most `JOBS_PER_SLOT_MAX`.
     queue: VecDeque<Job>,
@@ -192,7 +195,7 @@ impl Slots {
     pub(super) fn being_stored(&self) -> impl Iterator<Item = (&SlotKey, &Record)> {
         self.open.filter(|_| true).into_iter().filter_map(|slot| match &slot.state {
             State::Loading(_) | State::Scheduled => None,
-            State::Storing(storing) => Some((&slot.key, &storing.before.stored.record)),
+            State::Storing(storing) => Some((&*slot.key, &storing.before.stored.record)),
         })
     }
 
@@ -231,7 +234,7 @@ impl Slots {
                 State::Storing(storing) => bytes += storing.bytes,
                 State::Scheduled => {
                     assert!(
-                        schedule.waiting_slots().any(|it| it == key),
+                        schedule.waiting_slots().any(|it| *it == **key),
                         "the schedule wakes a slot"
                     );
                     scheduled += 1;

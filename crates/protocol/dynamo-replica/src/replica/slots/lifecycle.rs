@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
@@ -79,6 +80,7 @@ impl Replica {
             return slot.queue.push_back(job);
         }
         slots.bytes += bytes;
+        let key = Arc::new(key);
         self.begin_load(Slot { key, state: State::Scheduled, queue: VecDeque::from([job]) });
     }
 
@@ -91,7 +93,7 @@ impl Replica {
 
     fn begin_load(&mut self, mut slot: Slot) {
         let Slot { key, queue, .. } = &slot;
-        let load = self.loads.begin(LoadOwner::Slot(key.clone()));
+        let load = self.loads.begin(LoadOwner::Slot(Arc::clone(key)));
         let may_be_cached = key.place == Place::Own
             && queue.front().is_some_and(Job::serves_client)
             && !self.index.is_building();
@@ -122,12 +124,12 @@ impl Replica {
     pub fn slot_loaded(
         &mut self,
         now: Now,
-        key: SlotKey,
+        key: &SlotKey,
         (row, value): (&LoadedRow, Option<Bytes>),
         counters: &mut Counters,
     ) {
         let slot =
-            self.slots.open.remove(&key).filter(|slot| matches!(slot.state, State::Loading(_)));
+            self.slots.open.remove(key).filter(|slot| matches!(slot.state, State::Loading(_)));
         let slot = slot.expect("a slot waits for its load");
         let held = match row {
             LoadedRow::Absent => {
@@ -141,11 +143,11 @@ impl Replica {
             LoadedRow::Damaged => None,
             LoadedRow::Failed => {
                 counters.loads_failed += 1;
-                self.schedule.has_run(|| Waiter::Slot(key));
+                self.schedule.has_run(|| Waiter::Slot(key.clone()));
                 return self.refuse_waiting(slot.queue);
             }
         };
-        let mut held = held.unwrap_or_else(|| self.quarantine(&key, counters));
+        let mut held = held.unwrap_or_else(|| self.quarantine(key, counters));
         if key.place == Place::Own && slot.queue.front().is_some_and(Job::serves_client) {
             self.chains.learn((key.position, &key.name), &mut held.stored.record);
         }
@@ -207,11 +209,11 @@ impl Replica {
     fn run_turn(&mut self, now: Now, mut slot: Slot, before: RowContent, counters: &mut Counters) {
         let Slot { key, queue, state } = &mut slot;
         if self.stores.is_stopped() {
-            self.schedule.has_run(|| Waiter::Slot(key.clone()));
+            self.schedule.has_run(|| Waiter::Slot(SlotKey::clone(key)));
             return self.close_stopped_slot(key, &before, core::mem::take(queue));
         }
         let (after, mut result) = Turn::new(self, now, key, counters).run(&before, queue);
-        self.schedule.has_run(|| Waiter::Slot(key.clone()));
+        self.schedule.has_run(|| Waiter::Slot(SlotKey::clone(key)));
         self.stores.add_barriers(core::mem::take(&mut result.barriers));
         if result.lost {
             // Until all other members have been asked, this copy may not report anything as
@@ -240,7 +242,7 @@ impl Replica {
             if !queue.is_empty() {
                 self.effects.extend(queue.iter_mut().filter_map(Job::begin_wait));
                 if !result.is_scheduled {
-                    self.schedule.wait_for_dot(key.clone());
+                    self.schedule.wait_for_dot(SlotKey::clone(key));
                 }
                 *state = State::Scheduled;
                 self.slots.open.insert(slot);
@@ -251,7 +253,7 @@ impl Replica {
     /// Adds a changed record to the write batch.
     fn begin_store(
         &mut self,
-        key: &SlotKey,
+        key: &Arc<SlotKey>,
         before: RowContent,
         mut after: RowContent,
         result: TurnResult,
@@ -283,7 +285,7 @@ impl Replica {
         for entry in entries.iter().filter(|entry| !entry.hint) {
             self.copies.note_recent_write(key, entry.dot);
         }
-        let slot = key.clone();
+        let slot = Arc::clone(key);
         self.stores.add_record(RecordStore {
             slot,
             row,

@@ -24,11 +24,13 @@ impl SlotTable {
     }
 
     pub(super) fn get(&self, key: &SlotKey) -> Option<&Slot> {
-        self.slots.find(self.hash(key.position), |(_, it)| it.key == *key).map(|(_, slot)| slot)
+        self.slots.find(self.hash(key.position), |(_, it)| *it.key == *key).map(|(_, slot)| slot)
     }
 
     pub(super) fn get_mut(&mut self, key: &SlotKey) -> Option<&mut Slot> {
-        self.slots.find_mut(self.hash(key.position), |(_, it)| it.key == *key).map(|(_, slot)| slot)
+        self.slots
+            .find_mut(self.hash(key.position), |(_, it)| *it.key == *key)
+            .map(|(_, slot)| slot)
     }
 
     pub(super) fn has_position(&self, position: Position) -> bool {
@@ -43,7 +45,7 @@ impl SlotTable {
 
     pub(super) fn remove(&mut self, key: &SlotKey) -> Option<Slot> {
         let entry =
-            self.slots.find_entry(self.hash(key.position), |(_, it)| it.key == *key).ok()?;
+            self.slots.find_entry(self.hash(key.position), |(_, it)| *it.key == *key).ok()?;
         let ((_, slot), _) = entry.remove();
         Some(slot)
     }

@@ -1,5 +1,6 @@
 //! The writes that are stored together, and what depends on that store.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use dynamo_types::{Durability, PartitionId};
@@ -35,7 +36,7 @@ pub(super) struct StoreBatch {
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Dependents {
     /// The slots whose records are in the batch.
-    pub(in crate::replica) slots: Vec<SlotKey>,
+    pub(in crate::replica) slots: Vec<Arc<SlotKey>>,
     pub(in crate::replica) journal: JournalRow,
     /// Hint rows that the batch adds, changes or removes.
     pub(in crate::replica) hints: Vec<HintChange>,
@@ -49,7 +50,7 @@ pub(in crate::replica) struct Dependents {
 /// What one turn of a slot adds to the batch.
 #[derive(Debug)]
 pub(in crate::replica) struct RecordStore {
-    pub(in crate::replica) slot: SlotKey,
+    pub(in crate::replica) slot: Arc<SlotKey>,
     pub(in crate::replica) row: StoreWrite,
     pub(in crate::replica) change: RowChange,
     /// The versions that enter the record.
