@@ -2,10 +2,11 @@
 
 mod encoding;
 mod lifetimes;
+mod parts;
 mod renewals;
 mod twins;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -21,6 +22,7 @@ use crate::dot_set::DotSet;
 use crate::hybrid_clock::Hlc;
 use crate::sibling::{Content, Sibling};
 use crate::versions_digest::VersionsDigest;
+use parts::Parts;
 use twins::Twin;
 
 /// What a replica knows of one object: the unit that is stored, sent and hashed.
@@ -36,19 +38,11 @@ use twins::Twin;
 ///
 /// A sibling may be a [renewal](crate::renew), which lets another version live longer. It may also have
 /// a [twin](Self::expect_twin), which another attempt at the same write has made.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+///
+/// Cloning is cheap, because clones share their contents until one of them changes.
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct Record {
-    context: DotSet,
-    hlc_max: Hlc,
-    siblings: Vec<Sibling>,
-    /// One claim per sibling, in the same order. A claim lies inside the context, and contains the
-    /// sibling's own dot and no other sibling's. The list is empty if a single sibling claims the
-    /// whole context.
-    claims: Vec<DotSet>,
-    /// The dots of the few siblings that have a mark, each with its mark.
-    marks: BTreeMap<Dot, Mark>,
-    /// The known versions of the few writes that may have several. Every piece carries all of them.
-    twins: BTreeSet<Twin>,
+    parts: Arc<Parts>,
 }
 
 /// A part of a version for which [`Sibling`] has no field.
@@ -100,15 +94,11 @@ impl Record {
             0 | 1 => Vec::new(),
             _ => siblings.iter().map(|s| DotSet::from_iter([s.dot])).collect(),
         };
-        Self::from_canonical_parts(context, hlc_max, siblings, claims)
+        Self::from_canonical_parts(Parts { context, hlc_max, siblings, claims, ..Parts::default() })
     }
 
-    fn from_canonical_parts(
-        context: DotSet,
-        hlc_max: Hlc,
-        siblings: Vec<Sibling>,
-        claims: Vec<DotSet>,
-    ) -> Result<Self, RecordPartsError> {
+    fn from_canonical_parts(parts: Parts) -> Result<Self, RecordPartsError> {
+        let Parts { context, hlc_max, siblings, claims, .. } = &parts;
         for (place, sibling) in siblings.iter().enumerate() {
             let dot = sibling.dot;
             if place > 0 && siblings[place - 1].dot >= dot {
@@ -117,22 +107,22 @@ impl Record {
             if !context.contains(dot) {
                 return Err(RecordPartsError::OutsideContext(dot));
             }
-            if sibling.hlc > hlc_max {
+            if sibling.hlc > *hlc_max {
                 return Err(RecordPartsError::LaterThanMax(dot));
             }
         }
         let dots: DotSet = siblings.iter().take(claims.len()).map(|s| s.dot).collect();
-        for (sibling, claim) in siblings.iter().zip(&claims) {
+        for (sibling, claim) in siblings.iter().zip(claims) {
             let own = DotSet::from_iter([sibling.dot]);
-            let left_out = siblings.len() == 1 && *claim == context;
-            if left_out || !claim.is_subset_of(&context) || claim.intersection(&dots) != own {
+            let left_out = siblings.len() == 1 && claim == context;
+            if left_out || !claim.is_subset_of(context) || claim.intersection(&dots) != own {
                 return Err(RecordPartsError::Claim(sibling.dot));
             }
         }
         if let (Some(first), true) = (siblings.first(), claims.is_empty() && siblings.len() > 1) {
             return Err(RecordPartsError::Claim(first.dot));
         }
-        Ok(Self { context, hlc_max, siblings, claims, ..Self::default() })
+        Ok(Self { parts: Arc::new(parts) })
     }
 
     /// The dots of all versions that this record holds or knows to be replaced.
@@ -140,27 +130,27 @@ impl Record {
     /// Its intervals may also span counters that the same actor gave to other keys.
     #[must_use]
     pub fn context(&self) -> &DotSet {
-        &self.context
+        &self.parts.context
     }
 
     /// A timestamp that is at least as great as those of all versions in the context.
     #[must_use]
     pub fn hlc_max(&self) -> Hlc {
-        self.hlc_max
+        self.parts.hlc_max
     }
 
     /// The concurrent versions, sorted by dot, tombstones and expired ones included. A renewal looks
     /// like a tombstone here; [`writes`](Self::writes) leaves renewals out.
     #[must_use]
     pub fn siblings(&self) -> &[Sibling] {
-        &self.siblings
+        &self.parts.siblings
     }
 
     /// The version with this dot, unless it was replaced or never arrived.
     #[must_use]
     pub fn sibling(&self, dot: Dot) -> Option<&Sibling> {
-        let at = self.siblings.binary_search_by_key(&dot, |s| s.dot).ok()?;
-        Some(&self.siblings[at])
+        let at = self.parts.siblings.binary_search_by_key(&dot, |s| s.dot).ok()?;
+        Some(&self.parts.siblings[at])
     }
 
     /// The version that counts where the last write wins: the one with the greatest timestamp and
@@ -173,12 +163,12 @@ impl Record {
     /// Whether the record has neither siblings nor a context.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.siblings.is_empty() && self.context.is_empty()
+        self.parts.siblings.is_empty() && self.parts.context.is_empty()
     }
 
     /// The siblings' dots, ascending: what the hash tree digests.
     pub fn dots(&self) -> impl Iterator<Item = Dot> {
-        self.siblings.iter().map(|s| s.dot)
+        self.parts.siblings.iter().map(|s| s.dot)
     }
 
     /// Whether both records hold the same versions. Their contexts then differ at most in form.
@@ -197,13 +187,13 @@ impl Record {
     /// Whether the record holds this version, or knows that it was replaced.
     #[must_use]
     pub fn covers(&self, dot: Dot) -> bool {
-        self.context.contains(dot)
+        self.parts.context.contains(dot)
     }
 
     /// The total length of the siblings' values, in bytes.
     #[must_use]
     pub fn value_bytes(&self) -> usize {
-        self.siblings.iter().map(Sibling::value_bytes).sum()
+        self.parts.siblings.iter().map(Sibling::value_bytes).sum()
     }
 
     /// Merges the other record into this one. Returns whether that changed anything.
@@ -213,18 +203,14 @@ impl Record {
     /// idempotent, and looks at nothing but dots and contexts: what depends on clocks, profiles,
     /// tombstones or request ids belongs to a [view](crate::view).
     pub fn merge(&mut self, other: &Self) -> bool {
-        let mut changed = self.merge_twins(other);
-        changed |= self.merge_siblings(other);
-        if !other.context.is_subset_of(&self.context) {
-            self.context.union_with(&other.context);
-            changed = true;
-        }
-        if other.hlc_max > self.hlc_max {
-            self.hlc_max = other.hlc_max;
-            changed = true;
-        }
+        let changed = if self.is_superseded_by(other) {
+            self.clone_from(other);
+            true
+        } else {
+            self.merge_parts(other)
+        };
         if planted(PlantedBug::LwwInMerge) {
-            let last = self.siblings.iter().max_by_key(|s| (s.hlc, s.dot)).map(|s| s.dot);
+            let last = self.parts.siblings.iter().max_by_key(|s| (s.hlc, s.dot)).map(|s| s.dot);
             self.retain(|dot| Some(dot) == last);
         }
         if planted(PlantedBug::TombstonesDroppedInMerge) {
@@ -237,29 +223,49 @@ impl Record {
         changed
     }
 
+    /// Whether the merge equals `other`, as it does for a plain overwrite. The two records can then share
+    /// their contents.
+    fn is_superseded_by(&self, other: &Self) -> bool {
+        !self.has_twins()
+            && !other.has_twins()
+            && !other.siblings().is_empty()
+            && self.hlc_max() <= other.hlc_max()
+            && !other.dots().any(|dot| self.covers(dot))
+            && self.context().is_subset_of(other.context())
+    }
+
+    /// The general case of a merge. Returns whether anything changed.
+    fn merge_parts(&mut self, other: &Self) -> bool {
+        let mut changed = self.merge_twins(other);
+        changed |= self.merge_siblings(other);
+        if !other.context().is_subset_of(self.context()) {
+            self.edit().context.union_with(other.context());
+            changed = true;
+        }
+        if other.hlc_max() > self.hlc_max() {
+            self.edit().hlc_max = other.hlc_max();
+            changed = true;
+        }
+        changed
+    }
+
     /// The part of a merge that concerns siblings, claims and marks. It needs the context from
     /// before the merge. Returns whether anything changed.
     fn merge_siblings(&mut self, other: &Self) -> bool {
         // Replicas mostly agree on a single version, whose claim is the context.
-        if self.claims.is_empty() && other.claims.is_empty() && self.same_versions(other) {
+        if self.parts.claims.is_empty()
+            && other.parts.claims.is_empty()
+            && self.same_versions(other)
+        {
             return false;
         }
-        // Most other merges bring versions that replace everything here.
-        if !other.siblings.is_empty()
-            && self.context.is_subset_of(&other.context)
-            && !other.dots().any(|dot| self.covers(dot))
-        {
-            self.siblings.clone_from(&other.siblings);
-            self.claims.clone_from(&other.claims);
-            self.marks.clone_from(&other.marks);
-            return true;
-        }
+        let own = self.edit();
         let mut changed = false;
         let lone_claim =
-            (self.siblings.len() == 1 && self.claims.is_empty()).then(|| self.context.clone());
-        let our_claims = core::mem::take(&mut self.claims).into_iter().chain(lone_claim);
-        let mut ours = core::mem::take(&mut self.siblings).into_iter().zip(our_claims).peekable();
-        let mut theirs = other.siblings.iter().enumerate().peekable();
+            (own.siblings.len() == 1 && own.claims.is_empty()).then(|| own.context.clone());
+        let our_claims = core::mem::take(&mut own.claims).into_iter().chain(lone_claim);
+        let mut ours = core::mem::take(&mut own.siblings).into_iter().zip(our_claims).peekable();
+        let mut theirs = other.parts.siblings.iter().enumerate().peekable();
         loop {
             let take_ours = match (ours.peek(), theirs.peek()) {
                 (None, None) => break,
@@ -274,20 +280,20 @@ impl Record {
                         claim.union_with(theirs);
                         changed = true;
                     }
-                } else if other.context.contains(our.dot) {
+                } else if other.parts.context.contains(our.dot) {
                     changed = true;
-                    self.marks.remove(&our.dot);
+                    own.marks.remove(&our.dot);
                     continue;
                 }
-                self.siblings.push(our);
-                self.claims.push(claim);
+                own.siblings.push(our);
+                own.claims.push(claim);
             } else if let Some((place, their)) = theirs.next()
-                && !self.context.contains(their.dot)
+                && !own.context.contains(their.dot)
             {
                 changed = true;
-                self.siblings.push(their.clone());
-                self.claims.push(other.claim(place).clone());
-                self.marks.extend(other.marks.get_key_value(&their.dot));
+                own.siblings.push(their.clone());
+                own.claims.push(other.claim(place).clone());
+                own.marks.extend(other.parts.marks.get_key_value(&their.dot));
             }
         }
         changed
@@ -295,7 +301,7 @@ impl Record {
 
     /// The planted merge that normalises deletes, which is no lattice operation (history 3).
     fn drop_tombstones_beside_values(&mut self) {
-        let living = self.siblings.iter().filter(|s| !s.is_tombstone());
+        let living = self.parts.siblings.iter().filter(|s| !s.is_tombstone());
         let living: DotSet = living.map(|s| s.dot).collect();
         if !living.is_empty() {
             self.retain(|dot| living.contains(dot));
@@ -308,13 +314,14 @@ impl Record {
     /// Each piece is a valid message by itself: it covers what its version replaced. The last piece
     /// also covers the part of the context that is in no claim.
     pub fn pieces(&self) -> impl Iterator<Item = Self> {
-        let count = self.siblings.len().max(1);
+        let count = self.parts.siblings.len().max(1);
         (0..count).map(move |place| {
             let mut piece = self.piece(place);
             if place + 1 == count && count > 1 {
-                let mut unclaimed = self.context.clone();
-                self.claims.iter().for_each(|claim| unclaimed.subtract(claim));
+                let mut unclaimed = self.parts.context.clone();
+                self.parts.claims.iter().for_each(|claim| unclaimed.subtract(claim));
                 if !unclaimed.is_empty() {
+                    let piece = piece.edit();
                     piece.claims.push(piece.context.clone());
                     piece.context.union_with(&unclaimed);
                 }
@@ -327,18 +334,28 @@ impl Record {
     /// than the version's claim.
     #[must_use]
     pub fn version(&self, dot: Dot) -> Option<Self> {
-        self.siblings.binary_search_by_key(&dot, |s| s.dot).ok().map(|place| self.piece(place))
+        self.parts
+            .siblings
+            .binary_search_by_key(&dot, |s| s.dot)
+            .ok()
+            .map(|place| self.piece(place))
     }
 
     fn piece(&self, place: usize) -> Self {
-        match self.siblings.get(place) {
-            Some(sibling) if self.siblings.len() > 1 => Self {
-                context: self.claims[place].clone(),
-                hlc_max: self.hlc_max,
-                siblings: alloc::vec![sibling.clone()],
-                claims: Vec::new(),
-                marks: self.mark_of(sibling.dot).map(|it| (sibling.dot, it)).into_iter().collect(),
-                twins: self.twins.clone(),
+        match self.parts.siblings.get(place) {
+            Some(sibling) if self.parts.siblings.len() > 1 => Self {
+                parts: Arc::new(Parts {
+                    context: self.parts.claims[place].clone(),
+                    hlc_max: self.parts.hlc_max,
+                    siblings: alloc::vec![sibling.clone()],
+                    marks: self
+                        .mark_of(sibling.dot)
+                        .map(|it| (sibling.dot, it))
+                        .into_iter()
+                        .collect(),
+                    twins: self.parts.twins.clone(),
+                    ..Parts::default()
+                }),
             },
             _ => self.clone(),
         }
@@ -349,7 +366,7 @@ impl Record {
     #[must_use]
     pub fn without_values(&self) -> Self {
         let mut emptied = self.clone();
-        for sibling in &mut emptied.siblings {
+        for sibling in &mut emptied.edit().siblings {
             if let Content::Value { bytes, content_type } = &mut sibling.content {
                 *bytes = Bytes::new();
                 // A slice of the row would keep the whole row in memory.
@@ -363,7 +380,7 @@ impl Record {
     /// [`without_values`](Self::without_values) for a caller that has the version's own bytes.
     #[must_use]
     pub fn with_value(mut self, dot: Dot, value: Bytes) -> Self {
-        let sibling = self.siblings.iter_mut().find(|sibling| sibling.dot == dot);
+        let sibling = self.edit().siblings.iter_mut().find(|sibling| sibling.dot == dot);
         if let Some(Content::Value { bytes, .. }) = sibling.map(|sibling| &mut sibling.content) {
             *bytes = value;
         }
@@ -371,18 +388,18 @@ impl Record {
     }
 
     fn mark_of(&self, dot: Dot) -> Option<Mark> {
-        self.marks.get(&dot).copied()
+        self.parts.marks.get(&dot).copied()
     }
 
     /// What the sibling at `place` replaced, and its own dot.
     fn claim(&self, place: usize) -> &DotSet {
-        self.claims.get(place).unwrap_or(&self.context)
+        self.parts.claims.get(place).unwrap_or(&self.parts.context)
     }
 
     /// The union of the claims of these siblings.
     pub(crate) fn claims_of(&self, dots: &DotSet) -> DotSet {
         let mut claims = DotSet::new();
-        for (place, sibling) in self.siblings.iter().enumerate() {
+        for (place, sibling) in self.parts.siblings.iter().enumerate() {
             if dots.contains(sibling.dot) {
                 claims.union_with(self.claim(place));
             }
@@ -399,24 +416,29 @@ impl Record {
         claim: DotSet,
     ) -> Self {
         self.retain(|dot| !replaced.contains(dot));
-        if self.siblings.len() == 1 && self.claims.is_empty() {
-            self.claims.push(self.context.clone());
+        let own = self.edit();
+        if own.siblings.len() == 1 && own.claims.is_empty() {
+            own.claims.push(own.context.clone());
         }
-        self.context.union_with(&claim);
-        self.hlc_max = self.hlc_max.max(sibling.hlc);
-        let at = self.siblings.partition_point(|s| s.dot < sibling.dot);
-        self.siblings.insert(at, sibling);
+        own.context.union_with(&claim);
+        own.hlc_max = own.hlc_max.max(sibling.hlc);
+        let at = own.siblings.partition_point(|s| s.dot < sibling.dot);
+        // Messages share these lists, and memory budgets do not count spare capacity.
+        own.siblings.reserve_exact(1);
+        own.siblings.insert(at, sibling);
+        own.siblings.shrink_to_fit();
+        own.claims.shrink_to_fit();
         // Every dot that a record covers was replaced by one of its siblings, directly or through
         // other versions. So a single sibling has replaced all of them.
-        if self.siblings.len() > 1 {
-            self.claims.insert(at, claim);
+        if own.siblings.len() > 1 {
+            own.claims.insert(at, claim);
         }
         let mut message = self.piece(at);
         if planted(PlantedBug::WriteClaimsWholeContext) {
-            message.context = self.context.clone();
+            message.edit().context = self.parts.context.clone();
             self.dots()
-                .filter(|dot| *dot != self.siblings[at].dot)
-                .for_each(|dot| message.context.remove(dot));
+                .filter(|dot| *dot != self.parts.siblings[at].dot)
+                .for_each(|dot| message.edit().context.remove(dot));
         }
         message
     }
@@ -425,8 +447,9 @@ impl Record {
     /// too; otherwise the record would say that the version was replaced (protocol rule 4).
     pub fn forget(&mut self, dot: Dot) {
         self.drop_sibling(dot);
-        self.context.remove(dot);
-        self.claims.iter_mut().for_each(|claim| claim.remove(dot));
+        let own = self.edit();
+        own.context.remove(dot);
+        own.claims.iter_mut().for_each(|claim| claim.remove(dot));
         self.leave_out_lone_claim();
     }
 
@@ -438,31 +461,33 @@ impl Record {
 
     /// Removes dots from the context and all claims. A planted bug uses it to shorten contexts.
     pub(crate) fn prune(&mut self, dots: &DotSet) {
-        self.context.subtract(dots);
-        self.claims.iter_mut().for_each(|claim| claim.subtract(dots));
+        let own = self.edit();
+        own.context.subtract(dots);
+        own.claims.iter_mut().for_each(|claim| claim.subtract(dots));
         self.leave_out_lone_claim();
     }
 
     /// Shortens the context and all claims to the siblings' dots.
     pub(crate) fn shorten_context(&mut self) {
-        self.context = self.dots().collect();
-        self.claims = self.dots().map(|dot| DotSet::from_iter([dot])).collect();
+        self.edit().context = self.dots().collect();
+        self.edit().claims = self.dots().map(|dot| DotSet::from_iter([dot])).collect();
         self.leave_out_lone_claim();
     }
 
     /// Keeps the siblings with matching dots, and their claims.
     fn retain(&mut self, keep: impl Fn(Dot) -> bool) {
-        if !self.claims.is_empty() {
-            let mut dots = self.siblings.iter().map(|s| s.dot);
-            self.claims.retain(|_| dots.next().is_some_and(&keep));
+        let own = self.edit();
+        if !own.claims.is_empty() {
+            let mut dots = own.siblings.iter().map(|s| s.dot);
+            own.claims.retain(|_| dots.next().is_some_and(&keep));
         }
-        self.siblings.retain(|s| keep(s.dot));
-        self.marks.retain(|dot, _| keep(*dot));
+        own.siblings.retain(|s| keep(s.dot));
+        own.marks.retain(|dot, _| keep(*dot));
     }
 
     fn leave_out_lone_claim(&mut self) {
-        match self.claims.as_slice() {
-            [claim] if *claim == self.context => self.claims.clear(),
+        match self.parts.claims.as_slice() {
+            [claim] if *claim == self.parts.context => self.edit().claims.clear(),
             _ => {}
         }
     }

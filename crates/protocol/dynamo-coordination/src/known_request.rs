@@ -42,7 +42,6 @@ pub struct KnownRequestPlan {
 
 /// The result of the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "an effect is carried out at once, never kept")]
 pub enum KnownRequestEffect {
     /// No node that answered knows the request, so the coordinator may mint.
     Unknown,

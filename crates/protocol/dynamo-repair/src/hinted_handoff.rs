@@ -121,7 +121,6 @@ pub enum HandoffEvent {
 
 /// What the owner of the machine must do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "an effect is carried out at once, never kept")]
 pub enum HandoffEffect {
     /// Read the target's hints after a row.
     Scan {

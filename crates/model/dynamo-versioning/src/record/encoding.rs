@@ -27,6 +27,7 @@ use dynamo_types::{ActorId, RequestId, WallTime, varint};
 use thiserror::Error;
 
 use super::lifetimes::microseconds;
+use super::parts::{CachedLen, Parts};
 use super::{Mark, Record, RecordPartsError, Twin};
 use crate::cursor::{Cursor, ReadFieldError};
 use crate::dot::Dot;
@@ -82,36 +83,41 @@ impl Record {
 
     /// How many bytes [`Record::encode`] gives.
     #[must_use]
+    #[inline]
     pub fn encoded_len(&self) -> usize {
-        let siblings: usize = self.siblings.iter().map(sibling_len).sum();
-        let claims: usize = self.claims.iter().map(DotSet::encoded_len).sum();
-        let marks: usize = self.marks.values().map(mark_len).sum();
-        1 + self.context.encoded_len()
+        self.parts.encoded_len.get_or(|| self.compute_encoded_len())
+    }
+
+    fn compute_encoded_len(&self) -> usize {
+        let siblings: usize = self.parts.siblings.iter().map(sibling_len).sum();
+        let claims: usize = self.parts.claims.iter().map(DotSet::encoded_len).sum();
+        let marks: usize = self.parts.marks.values().map(mark_len).sum();
+        1 + self.parts.context.encoded_len()
             + size_of::<u64>()
-            + varint::len(self.siblings.len() as u64)
+            + varint::len(self.parts.siblings.len() as u64)
             + 1
             + siblings
             + claims
             + marks
-            + twins_len(&self.twins)
+            + twins_len(&self.parts.twins)
     }
 
     /// Appends the [canonical bytes](Record::encode) to a buffer.
     pub fn encode_into(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
-        self.context.encode(out);
-        out.extend_from_slice(&self.hlc_max.0.to_be_bytes());
-        varint::write(out, self.siblings.len() as u64);
-        let claims = if self.claims.is_empty() { 0 } else { HAS_CLAIMS };
+        self.parts.context.encode(out);
+        out.extend_from_slice(&self.parts.hlc_max.0.to_be_bytes());
+        varint::write(out, self.parts.siblings.len() as u64);
+        let claims = if self.parts.claims.is_empty() { 0 } else { HAS_CLAIMS };
         out.push(claims | if self.has_twins() { HAS_TWINS } else { 0 });
-        for (place, sibling) in self.siblings.iter().enumerate() {
+        for (place, sibling) in self.parts.siblings.iter().enumerate() {
             encode_sibling(sibling, self.mark_of(sibling.dot), out);
-            if let Some(claim) = self.claims.get(place) {
+            if let Some(claim) = self.parts.claims.get(place) {
                 claim.encode(out);
             }
         }
         if self.has_twins() {
-            encode_twins(&self.twins, out);
+            encode_twins(&self.parts.twins, out);
         }
     }
 
@@ -153,11 +159,12 @@ impl Record {
             _ => decode_twins(&mut cursor)?.ok_or(DecodeRecordError::Claims(parts))?,
         };
         match cursor.rest().len() {
-            0 => Ok(Self {
-                marks,
-                twins,
-                ..Self::from_canonical_parts(context, hlc_max, siblings, claims)?
-            }),
+            0 => {
+                // Only canonical bytes are accepted, so encoding the record again gives the same length.
+                let encoded_len = CachedLen::new(bytes.len());
+                let parts = Parts { context, hlc_max, siblings, claims, marks, twins, encoded_len };
+                Ok(Self::from_canonical_parts(parts)?)
+            }
             more => Err(DecodeRecordError::Trailing(more)),
         }
     }

@@ -20,7 +20,7 @@ impl Record {
     /// a record.
     #[must_use]
     pub fn has_lifetimes(&self) -> bool {
-        self.marks.values().any(|mark| matches!(mark, Mark::Lifetime(_)))
+        self.parts.marks.values().any(|mark| matches!(mark, Mark::Lifetime(_)))
     }
 
     /// Gives a new value its [lifetime](Self::lifetime_of), in whole microseconds. Call this before the
@@ -33,7 +33,9 @@ impl Record {
         let expires =
             self.sibling(dot).is_some_and(|it| !it.is_tombstone() && it.expires_at.is_some());
         assert!(expires, "only a value that expires has a lifetime");
-        self.marks.insert(dot, Mark::Lifetime(Duration::from_micros(microseconds(lifetime))));
+        self.edit()
+            .marks
+            .insert(dot, Mark::Lifetime(Duration::from_micros(microseconds(lifetime))));
         self
     }
 }

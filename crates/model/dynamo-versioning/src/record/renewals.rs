@@ -29,7 +29,7 @@ impl Record {
 
     /// The siblings that puts and deletes have made: all but the renewals.
     pub fn writes(&self) -> impl Iterator<Item = &Sibling> {
-        self.siblings.iter().filter(|sibling| self.renews(sibling.dot).is_none())
+        self.parts.siblings.iter().filter(|sibling| self.renews(sibling.dot).is_none())
     }
 
     /// When a sibling expires, if ever: the latest of its own expiry and those of its renewals.
@@ -54,7 +54,7 @@ impl Record {
     /// Whether any sibling [is alive](Self::is_alive).
     #[must_use]
     pub fn has_living_value(&self, wall: WallTime) -> bool {
-        self.siblings.iter().any(|sibling| self.is_alive(sibling, wall))
+        self.parts.siblings.iter().any(|sibling| self.is_alive(sibling, wall))
     }
 
     /// What the put of a client that has read this record replaces: the whole context, except the
@@ -62,7 +62,7 @@ impl Record {
     /// must keep its expiry.
     #[must_use]
     pub fn context_of_reader(&self) -> DotSet {
-        let mut context = self.context.clone();
+        let mut context = self.parts.context.clone();
         let early = self.renewal_dots().filter(|(_, version)| !self.covers(*version));
         let early: DotSet = early.map(|(dot, _)| dot).collect();
         if !early.is_empty() {
@@ -87,12 +87,12 @@ impl Record {
     /// Turns a tombstone that was just minted into a renewal of `version`.
     pub(crate) fn mark_renewal(&mut self, dot: Dot, version: Dot) {
         assert!(self.sibling(dot).is_some_and(Sibling::is_tombstone), "a renewal holds no value");
-        self.marks.insert(dot, Mark::Renews(version));
+        self.edit().marks.insert(dot, Mark::Renews(version));
     }
 
     /// The dot of each renewal, with the dot of the version that it renews.
     fn renewal_dots(&self) -> impl Iterator<Item = (Dot, Dot)> {
-        self.marks.iter().filter_map(|(dot, mark)| Some((*dot, mark.renews()?)))
+        self.parts.marks.iter().filter_map(|(dot, mark)| Some((*dot, mark.renews()?)))
     }
 }
 

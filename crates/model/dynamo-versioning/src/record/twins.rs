@@ -5,6 +5,8 @@
 //! version is *outlived* once one of its twins is replaced: views hide it, and a replica replaces it.
 //! So a delete removes the write, whichever of its versions the client has seen.
 
+use alloc::vec::Vec;
+
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, RequestId};
 
@@ -35,13 +37,13 @@ impl Record {
     /// Whether the record lists twins. Programs below format 5 cannot read such a record.
     #[must_use]
     pub fn has_twins(&self) -> bool {
-        !self.twins.is_empty()
+        !self.parts.twins.is_empty()
     }
 
     /// How many dots the list of twins has. Each takes about 45 bytes.
     #[must_use]
     pub fn twin_count(&self) -> usize {
-        self.twins.len()
+        self.parts.twins.len()
     }
 
     /// Notes that another attempt at this sibling's write may have made a version too, or may yet make one.
@@ -52,20 +54,23 @@ impl Record {
     /// Notes that `twin` is a version of this sibling's write. Returns whether that is news.
     pub fn add_twin(&mut self, sibling: Dot, twin: Dot) -> bool {
         let own = self.sibling(sibling).map(Twin::of);
-        own.is_some_and(|own| self.twins.insert(own) | self.twins.insert(Twin { dot: twin, ..own }))
+        own.is_some_and(|own| {
+            let twins = &mut self.edit().twins;
+            twins.insert(own) | twins.insert(Twin { dot: twin, ..own })
+        })
     }
 
     /// The listed versions of a write, replaced ones included.
     pub fn twins_of(&self, request: RequestId, digest: BodyDigest) -> impl Iterator<Item = Dot> {
         let first = Twin { request, digest, dot: Dot::new(ActorId(0), 0) };
         let is_same = move |twin: &&Twin| (twin.request, twin.digest) == (request, digest);
-        self.twins.range(first..).take_while(is_same).map(|twin| twin.dot)
+        self.parts.twins.range(first..).take_while(is_same).map(|twin| twin.dot)
     }
 
     /// The siblings that have a twin, or may have one.
     pub fn siblings_with_twins(&self) -> impl Iterator<Item = &Sibling> {
-        let candidates = if self.has_twins() { self.siblings.as_slice() } else { &[] };
-        candidates.iter().filter(|sibling| self.twins.contains(&Twin::of(sibling)))
+        let candidates = if self.has_twins() { self.parts.siblings.as_slice() } else { &[] };
+        candidates.iter().filter(|sibling| self.parts.twins.contains(&Twin::of(sibling)))
     }
 
     /// The siblings of which a twin was replaced. `is_collected` names the versions that a replica has
@@ -79,7 +84,7 @@ impl Record {
     /// Whether [`forget_twins`](Self::forget_twins) would shorten the list.
     #[must_use]
     pub fn has_needless_twins(&self, settled: &DotSet) -> bool {
-        self.twins.iter().any(|twin| self.is_needless(*twin, settled))
+        self.parts.twins.iter().any(|twin| self.is_needless(*twin, settled))
     }
 
     /// Drops the writes from the list of which no further version can arrive. The replica must hold
@@ -90,8 +95,8 @@ impl Record {
         }
         // A write leaves the list once one of its dots is below the GC watermark and the record
         // holds at most one of its versions. That version must not be outlived.
-        let needed = self.twins.iter().filter(|twin| !self.is_needless(**twin, settled));
-        self.twins = needed.copied().collect();
+        let needed = self.parts.twins.iter().filter(|twin| !self.is_needless(**twin, settled));
+        self.edit().twins = needed.copied().collect();
         true
     }
 
@@ -111,14 +116,13 @@ impl Record {
         if !self.has_twins() && !other.has_twins() {
             return false;
         }
-        let before = self.twins.len();
-        self.twins.extend(&other.twins);
-        for sibling in self.siblings.iter().chain(&other.siblings) {
-            if self.twins_of(sibling.request, sibling.digest).next().is_some() {
-                self.twins.insert(Twin::of(sibling));
-            }
-        }
-        self.twins.len() > before
+        let before = self.parts.twins.len();
+        self.edit().twins.extend(&other.parts.twins);
+        let is_listed = |it: &&Sibling| self.twins_of(it.request, it.digest).next().is_some();
+        let siblings = self.siblings().iter().chain(other.siblings());
+        let listed: Vec<Twin> = siblings.filter(is_listed).map(Twin::of).collect();
+        self.edit().twins.extend(listed);
+        self.parts.twins.len() > before
     }
 
     fn has_replaced_twin(&self, sibling: &Sibling, is_collected: &impl Fn(Dot) -> bool) -> bool {
@@ -129,7 +133,7 @@ impl Record {
         // Where the last write wins, a version may replace its own twin. The write lives on in it,
         // unless another write has replaced that twin too.
         let is_claimed = |dot: Dot, by_own_write: bool| {
-            let mut siblings = self.siblings.iter().enumerate();
+            let mut siblings = self.parts.siblings.iter().enumerate();
             siblings.any(|(place, it)| {
                 own.is_write_of(it) == by_own_write && self.claim(place).contains(dot)
             })
@@ -141,7 +145,7 @@ impl Record {
 
     /// Two held versions keep their list, because a client's context may cover only one of them.
     fn is_needless(&self, twin: Twin, settled: &DotSet) -> bool {
-        let mut held = self.siblings.iter().filter(|sibling| twin.is_write_of(sibling));
+        let mut held = self.parts.siblings.iter().filter(|sibling| twin.is_write_of(sibling));
         self.twins_of(twin.request, twin.digest).any(|dot| settled.contains(dot))
             && held.next().is_none_or(|only| held.next().is_none() && !self.is_outlived(only))
     }

@@ -23,6 +23,9 @@ use super::{ListEffect, ListPlan, Question};
 /// The memory for records beyond the frontier. Each node can send a megabyte of tombstones, so a large
 /// cluster would otherwise need hundreds of megabytes for one page.
 const AHEAD_BYTES_MAX: usize = 8 << 20;
+
+/// The approximate memory of a record's fixed fields. They are on the heap, so `size_of` omits them.
+const RECORD_OVERHEAD_BYTES: usize = 224;
 /// After this many refusals for an incomplete index, a page stops waiting for the node. The retries take
 /// about half a second, which is enough for a new node. The build on a large node takes far longer than any timeout.
 const INDEX_REFUSALS_MAX: u8 = 8;
@@ -210,7 +213,7 @@ impl RangeList {
             // This copies the content types, whose slices would keep the whole reply in memory.
             merged.merge(&record.without_values());
             self.ahead_bytes -= *bytes;
-            *bytes = size_of::<(Place, Record)>() + key_bytes + merged.encoded_len();
+            *bytes = size_of::<Place>() + RECORD_OVERHEAD_BYTES + key_bytes + merged.encoded_len();
             self.ahead_bytes += *bytes;
         }
     }

@@ -12,6 +12,7 @@ use dynamo_versioning::Hlc;
 use super::Pair;
 
 /// Something that is on its way to a member.
+#[expect(clippy::large_enum_variant, reason = "most entries are messages")]
 pub(super) enum Pending {
     Message(PeerMessage),
     Read(AntiEntropyEvent),
