@@ -21,7 +21,7 @@ fn selected(line: &str) -> anyhow::Result<Vec<String>> {
 
 #[test]
 fn every_task_that_checks_something_belongs_to_a_tier() {
-    let tools = ["setup", "ci", "fix", "replay", "cluster", "bench", "optimise"];
+    let tools = ["setup", "ci", "fix", "replay", "cluster", "bench", "chart", "optimise"];
     // `test` includes a short run of `fuzz`, and `deploy` needs a host with a particular cgroup layout.
     let manual = ["fuzz", "deploy"];
     let table = table();
