@@ -12,7 +12,7 @@ use super::options::Way;
 use super::stage::Target;
 
 /// The kind of value that a case works on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum Value {
     /// A plain object with the most bytes of siblings.
     Object,

@@ -14,6 +14,9 @@ pub struct SweepOptions {
     /// The names of the cases to run, such as `del,get_object,Update`; all by default.
     #[arg(long, value_delimiter = ',')]
     cases: Vec<String>,
+    /// Run only the cases that work on these types of value.
+    #[arg(long, value_delimiter = ',')]
+    values: Vec<Value>,
     /// The states of the values; all by default.
     #[arg(long, value_delimiter = ',')]
     states: Vec<State>,
@@ -87,6 +90,9 @@ impl SweepOptions {
         let is_chosen =
             |case: &&Case| self.cases.is_empty() || self.cases.iter().any(|it| it == case.name);
         let mut chosen: Vec<&Case> = all.iter().filter(is_chosen).collect();
+        if !self.values.is_empty() {
+            chosen.retain(|case| case.value.is_some_and(|value| self.values.contains(&value)));
+        }
         chosen.sort_by_key(|case| case.aftermath());
         Ok(chosen)
     }
