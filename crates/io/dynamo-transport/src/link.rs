@@ -1,6 +1,7 @@
 //! A link: one authenticated connection, its lanes, and the task that runs it.
 
 mod arrivals;
+mod pacer;
 mod reader;
 mod task;
 mod windows;
@@ -30,16 +31,22 @@ pub(crate) use windows::{Window, Windows};
 #[derive(Debug, Clone)]
 pub(crate) struct ClientBounds {
     arrivals: Arrivals,
-    /// For long frames and long batches on their way to the consumer, which may take milliseconds to decode each.
+    /// For long frames on their way to the consumer, which may take milliseconds to decode each.
     pub(crate) deliveries: Rounds,
     writes: Rounds,
+    /// Long batches of short frames have their own budgets, so that pipelines do not queue behind large values.
+    batch_deliveries: Rounds,
+    batch_writes: Rounds,
 }
 
 impl ClientBounds {
     pub(crate) fn new(arriving_bytes_max: usize) -> Self {
         let arrivals = Arrivals::new(arriving_bytes_max);
         // Each takes a few milliseconds of a round.
-        Self { arrivals, deliveries: Rounds::new(512 << 10), writes: Rounds::new(2 << 20) }
+        let (deliveries, writes) = (Rounds::new(512 << 10), Rounds::new(1 << 20));
+        let batch_deliveries = deliveries.with_every_round(512 << 10);
+        let batch_writes = writes.with_every_round(1 << 20);
+        Self { arrivals, deliveries, writes, batch_deliveries, batch_writes }
     }
 }
 

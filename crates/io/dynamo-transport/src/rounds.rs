@@ -13,38 +13,60 @@ use crate::clock;
 
 /// A link moves up to this many bytes at once without waiting for a round.
 pub(crate) const FREE_BYTES: usize = 32 << 10;
-/// What a link writes in one round: about 0.2 ms of encryption.
+/// What a paced lane moves in one period: about 0.2 ms of encryption.
 pub(crate) const PIECE_BYTES: usize = 256 << 10;
+
+/// A small request needs five to ten rounds. Long work runs in only one round of each *period* of this many
+/// rounds, so that the request waits for it less often. An otherwise empty round costs one system call.
+pub(crate) const ROUNDS_PER_PERIOD: usize = 3;
 
 /// Pauses must not pile up faster than they pass.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// Admits an amount of work in each round. A task waits for one piece at most, which bounds the queue.
+/// Lets all other ready tasks take this many steps.
+pub(crate) async fn pass_rounds(count: usize) {
+    for _ in 0..count {
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Admits an amount of work in each period. A task waits for one piece at most, which bounds the queue.
 #[derive(Debug, Clone)]
 pub(crate) struct Rounds {
     room: Arc<Semaphore>,
-    per_round: u32,
+    per_period: u32,
+    rounds_per_period: usize,
     paused_until: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Rounds {
-    pub(crate) fn new(per_round: u32) -> Self {
+    pub(crate) fn new(per_period: u32) -> Self {
         Self {
-            room: Arc::new(Semaphore::new(per_round as usize)),
-            per_round,
+            room: Arc::new(Semaphore::new(per_period as usize)),
+            per_period,
+            rounds_per_period: ROUNDS_PER_PERIOD,
             paused_until: Arc::default(),
         }
     }
 
-    /// Waits for a round with room for this amount, in the order of the calls. A larger amount than any round
+    /// Admits this amount in every round. Pauses are shared with `self`.
+    pub(crate) fn with_every_round(&self, amount: u32) -> Self {
+        Self {
+            rounds_per_period: 1,
+            paused_until: Arc::clone(&self.paused_until),
+            ..Self::new(amount)
+        }
+    }
+
+    /// Waits for a period with room for this amount, in the order of the calls. A larger amount than any period
     /// has room for gets one to itself.
     pub(crate) async fn admit(&self, amount: usize) {
-        let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(self.per_round);
+        let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(self.per_period);
         let _room = self.room.acquire_many(amount).await;
         while let Some(until) = self.end_of_pause() {
             sleep_until(until).await;
         }
-        tokio::task::yield_now().await;
+        pass_rounds(self.rounds_per_period).await;
     }
 
     /// Admits nothing for this time, after any earlier pause, but never for more than [`PAUSE_MAX`] from now.

@@ -13,14 +13,18 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quinn::{AsyncTimer, AsyncUdpSocket, TokioRuntime};
 
+use crate::clock;
 use crate::rounds::Rounds;
 
 /// So many polls of 50 µs take about a millisecond.
 const POLLS_PER_ROUND_MAX: usize = 16;
+/// One poll takes far longer than 50 µs if it receives a batch of coalesced packets, which holds up to 2 MiB. Sixteen
+/// such polls would give the round tens of milliseconds of decryption and copying.
+const READ_TIME_PER_ROUND: Duration = Duration::from_micros(800);
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -38,7 +42,7 @@ pub(crate) struct Runtime {
 impl quinn::Runtime for Runtime {
     fn spawn(&self, task: Task) {
         TokioRuntime.spawn(if !self.has_reader.swap(true, Ordering::Relaxed) {
-            Box::pin(poll_eagerly(task))
+            Box::pin(poll_eagerly(task, READ_TIME_PER_ROUND))
         } else if let Ok(pace) = PACE.try_with(Weak::clone) {
             Box::pin(poll_in_rounds(task, pace))
         } else {
@@ -89,11 +93,12 @@ fn poll_until_woken(task: &mut Task) -> impl Future<Output = bool> {
     })
 }
 
-/// Polls a task again at once if it was woken during its poll.
-fn poll_eagerly(mut task: Task) -> impl Future<Output = ()> + Send {
+/// Polls a task again immediately if it was woken during its poll, until it has used its time in this round.
+fn poll_eagerly(mut task: Task, time_per_round: Duration) -> impl Future<Output = ()> + Send {
     let relay = Arc::new(Relay::default());
     let waker = Waker::from(Arc::clone(&relay));
     poll_fn(move |outer| {
+        let began = clock::now();
         for _ in 0..POLLS_PER_ROUND_MAX {
             *relay.state() = State::Polled;
             if task.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
@@ -103,6 +108,9 @@ fn poll_eagerly(mut task: Task) -> impl Future<Output = ()> + Send {
             if matches!(*state, State::Polled) {
                 *state = State::Waiting(outer.waker().clone());
                 return Poll::Pending;
+            }
+            if clock::now() - began >= time_per_round {
+                break;
             }
         }
         outer.waker().wake_by_ref();
@@ -158,15 +166,29 @@ mod tests {
             cx.waker().wake_by_ref();
             Poll::Pending
         });
-        let mut task = pin!(poll_eagerly(Box::pin(async {
+        let task = Box::pin(async {
             busy.await;
             ended.await.unwrap()
-        })));
+        });
+        let mut task = pin!(poll_eagerly(task, Duration::MAX));
         assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         assert_eq!(polls.load(Ordering::Relaxed), POLLS_PER_ROUND_MAX);
         tokio::spawn(async { end.send(()).unwrap() });
         task.await;
         assert_eq!(polls.load(Ordering::Relaxed), 21);
+    }
+
+    #[test]
+    fn a_task_that_has_used_its_time_gets_no_further_poll_in_the_round() {
+        let (polls, polled) = mpsc::unbounded_channel();
+        let busy = poll_fn(move |cx| {
+            polls.send(()).unwrap();
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        });
+        let task = pin!(poll_eagerly(Box::pin(busy), Duration::ZERO));
+        assert!(task.poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert_eq!(polled.len(), 1);
     }
 
     #[tokio::test]

@@ -198,7 +198,8 @@ impl Shared {
         let id = LinkId(self.next_link.fetch_add(1, Ordering::Relaxed));
         let limits = &self.limits;
         let mut outbox = Outbox::new(limits.lane_queue_bytes_max, limits.frame_bytes_max);
-        if self.own.role == Role::Node && greeted.peer.role == Role::Node {
+        let is_between_nodes = self.own.role == Role::Node && greeted.peer.role == Role::Node;
+        if is_between_nodes {
             // This lane carries the large values of all requests that the node serves.
             outbox.widen(Lane::Foreground(1));
         }
@@ -247,6 +248,7 @@ impl Shared {
             events: self.events.clone(),
             tally: self.tally.clone(),
             frame_bytes_max: self.limits.frame_bytes_max,
+            is_between_nodes,
             flush_timeout: self.limits.flush_timeout,
             closing: self.closing.subscribe(),
             predecessor,

@@ -13,6 +13,7 @@ use crate::event::{Event, EventSink};
 use crate::frame::{FrameDecoder, HEADER_BYTES};
 use crate::lane::Lane;
 use crate::link::arrivals::{ARRIVAL_TIMEOUT, SHORT_BYTES_MAX};
+use crate::link::pacer::Pacer;
 use crate::link::windows::Window;
 use crate::link::{ClientBounds, LinkId};
 use crate::rounds::FREE_BYTES;
@@ -59,6 +60,7 @@ pub(super) struct ReaderContext {
     /// Set if the peer is a client.
     pub(super) bounds: Option<ClientBounds>,
     pub(super) window: Option<Arc<Window>>,
+    pub(super) is_between_nodes: bool,
 }
 
 /// Reads a stream from its first byte to its end.
@@ -80,6 +82,7 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
     let mut pieces: [Bytes; PIECES_MAX] = Default::default();
     // The room of the long frame that is arriving, and the time by which it must be complete.
     let mut arrival = None;
+    let mut pacer = Pacer::for_lane(lane).filter(|_| context.is_between_nodes);
     loop {
         if let Some(bounds) = context.bounds.as_ref().filter(|_| arrival.is_none())
             && let Some(bytes) = decoder.arriving_bytes().filter(|bytes| *bytes > SHORT_BYTES_MAX)
@@ -114,8 +117,9 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
             Ok(None) => return Stopped::Violation(CloseCode::LaneBroken),
             Err(error) => return broken(&error),
         };
+        let read_bytes: usize = pieces[..count].iter().map(Bytes::len).sum();
         if let Some(window) = &context.window {
-            window.note_read(pieces[..count].iter().map(Bytes::len).sum());
+            window.note_read(read_bytes);
         }
         let mut frames = Vec::new();
         let mut decoded = Ok(());
@@ -127,10 +131,13 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
             let bytes: usize = frames.iter().map(|frame| HEADER_BYTES + frame.len()).sum();
             counters::add(&context.tally.frames_received, frames.len() as u64);
             counters::add(&context.tally.bytes_received, bytes as u64);
-            if let Some(bounds) = &context.bounds
-                && (frames.len() > FREE_FRAMES || frames.iter().any(|it| it.len() > FREE_BYTES))
-            {
-                bounds.deliveries.admit(bytes + frames.len() * FRAME_COST_BYTES).await;
+            if let Some(bounds) = &context.bounds {
+                let cost = bytes + frames.len() * FRAME_COST_BYTES;
+                if frames.iter().any(|frame| frame.len() > FREE_BYTES) {
+                    bounds.deliveries.admit(cost).await;
+                } else if frames.len() > FREE_FRAMES {
+                    bounds.batch_deliveries.admit(cost).await;
+                }
             }
             let event = Event::Frames { link: context.link, lane, frames };
             if context.events.send(event).await.is_err() {
@@ -142,6 +149,11 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
         if let Err(error) = decoded {
             tracing::warn!(link = %context.link, ?lane, %error, "peer sent a bad frame");
             return Stopped::Violation(error.close_code());
+        }
+        // Flow control then slows the sender down. Otherwise its long frames would fill the socket buffer and the
+        // event queue, which the short frames of all links share.
+        if let Some(pacer) = &mut pacer {
+            pacer.admit(read_bytes).await;
         }
     }
 }

@@ -13,9 +13,11 @@ use crate::counters::{self, Tally};
 use crate::event::{Event, EventSink};
 use crate::identity::Role;
 use crate::lane::Lane;
+use crate::link::pacer::Pacer;
 use crate::link::reader::{self, OpenLanes, ReaderContext, Stopped};
 use crate::link::windows::Window;
-use crate::link::{ClientBounds, Link, writer};
+use crate::link::writer::{self, Pacing};
+use crate::link::{ClientBounds, Link};
 
 /// A handle for waiting until a link has ended and its last event is queued.
 #[derive(Debug, Clone)]
@@ -45,6 +47,7 @@ pub(crate) struct LinkTask {
     pub(crate) bounds: Option<ClientBounds>,
     /// Set if the peer is a client, and the endpoint bounds their windows.
     pub(crate) window: Option<Arc<Window>>,
+    pub(crate) is_between_nodes: bool,
     pub(crate) flush_timeout: Duration,
     /// Turns true when the endpoint shuts down.
     pub(crate) closing: watch::Receiver<bool>,
@@ -87,8 +90,14 @@ impl LinkTask {
         let outbox = self.link.sender.outbox.clone();
         let mut writers = JoinSet::new();
         for lane in Lane::ALL {
-            let rounds = self.bounds.as_ref().map(|bounds| bounds.writes.clone());
-            writers.spawn(writer::run(self.link.sender.clone(), lane, rounds, self.window.clone()));
+            let pacing = match &self.bounds {
+                Some(bounds) => Pacing::Client(bounds.clone()),
+                None if self.is_between_nodes => {
+                    Pacer::for_lane(lane).map_or(Pacing::Off, Pacing::Node)
+                }
+                None => Pacing::Off,
+            };
+            writers.spawn(writer::run(self.link.sender.clone(), lane, pacing, self.window.clone()));
         }
         let context = ReaderContext {
             link: self.link.id,
@@ -98,6 +107,7 @@ impl LinkTask {
             frame_bytes_max: self.frame_bytes_max,
             bounds: self.bounds.clone(),
             window: self.window.clone(),
+            is_between_nodes: self.is_between_nodes,
         };
         let mut readers = JoinSet::new();
         readers.spawn(read_datagrams(connection.clone(), context.clone()));

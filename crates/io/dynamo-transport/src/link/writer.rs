@@ -8,13 +8,36 @@ use quinn::{SendStream, VarInt, WriteError};
 use tokio::time::timeout;
 
 use super::arrivals::SHORT_BYTES_MAX;
-use super::{LinkSender, Window};
+use super::pacer::Pacer;
+use super::{ClientBounds, LinkSender, Window};
 use crate::close::CloseCode;
 use crate::counters;
 use crate::frame;
 use crate::lane::Lane;
 use crate::outbox::Taken;
-use crate::rounds::{FREE_BYTES, PIECE_BYTES, Rounds};
+use crate::rounds::{FREE_BYTES, PIECE_BYTES};
+
+/// How a writer spreads a batch of more than [`FREE_BYTES`] over time.
+pub(super) enum Pacing {
+    Off,
+    Node(Pacer),
+    /// The links of all clients share their budgets.
+    Client(ClientBounds),
+}
+
+impl Pacing {
+    async fn admit(&mut self, bytes: usize, has_long_frame: bool) {
+        match self {
+            Self::Off => {}
+            Self::Node(pacer) => pacer.admit(bytes).await,
+            // Each write also wakes a connection and sends its own packets, so a period has eight at most.
+            Self::Client(bounds) if has_long_frame => {
+                bounds.writes.admit(bytes.max(PIECE_BYTES / 2)).await
+            }
+            Self::Client(bounds) => bounds.batch_writes.admit(bytes).await,
+        }
+    }
+}
 
 /// Writes a lane's frames until the outbox is closed and empty, then waits for the peer to have
 /// received all of them.
@@ -24,7 +47,7 @@ use crate::rounds::{FREE_BYTES, PIECE_BYTES, Rounds};
 pub(super) async fn run(
     sender: LinkSender,
     lane: Lane,
-    rounds: Option<Rounds>,
+    mut pacing: Pacing,
     window: Option<Arc<Window>>,
 ) -> Result<(), WriteError> {
     let LinkSender { connection, outbox, tally, .. } = &sender;
@@ -46,14 +69,16 @@ pub(super) async fn run(
         if let Some(window) = &window {
             window.fit_sends(frames.iter().any(|frame| frame.len() > SHORT_BYTES_MAX));
         }
-        frame::pack(&mut frames, &mut pieces);
-        match &rounds {
-            Some(rounds) if bytes > FREE_BYTES => {
-                write_in_rounds(open, &mut pieces, rounds, impatient).await?
+        if bytes > FREE_BYTES && !matches!(pacing, Pacing::Off) {
+            // Packing computes the checksums, which would take too long for a whole queue of long frames.
+            for group in groups(&mut frames) {
+                write_paced(open, group, &mut pieces, &mut pacing, impatient).await?;
             }
-            _ => in_time(open.write_all_chunks(&mut pieces), impatient).await?,
+        } else {
+            frame::pack(&mut frames, &mut pieces);
+            in_time(open.write_all_chunks(&mut pieces), impatient).await?;
+            pieces.clear();
         }
-        pieces.clear();
         // Only now: a sender may count the memory of its payloads until they are dropped.
         frames.clear();
         outbox.written(lane, bytes);
@@ -69,19 +94,37 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// QUIC sends at once whatever it is given, so it gets only a part in each round.
-async fn write_in_rounds(
+/// Splits a batch into groups of at least four pieces, followed by the rest.
+fn groups(frames: &mut [Bytes]) -> impl Iterator<Item = &mut [Bytes]> {
+    let mut bytes: usize = 0;
+    frames.split_inclusive_mut(move |frame| {
+        bytes += frame.len();
+        let is_full = bytes >= 4 * PIECE_BYTES;
+        if is_full {
+            bytes = 0;
+        }
+        is_full
+    })
+}
+
+/// QUIC immediately sends whatever it is given, so it gets only a part in each period.
+async fn write_paced(
     stream: &mut SendStream,
-    pieces: &mut [Bytes],
-    rounds: &Rounds,
+    frames: &mut [Bytes],
+    pieces: &mut Vec<Bytes>,
+    pacing: &mut Pacing,
     impatient: Option<(&LinkSender, Duration)>,
 ) -> Result<(), WriteError> {
+    let has_long_frame = frames.iter().any(|frame| frame.len() > FREE_BYTES);
+    frame::pack(frames, pieces);
+    let mut unadmitted: usize = pieces.iter().map(Bytes::len).sum();
     let mut room = 0;
-    for piece in pieces {
+    for mut piece in pieces.drain(..) {
         while !piece.is_empty() {
             if room == 0 {
-                rounds.admit(PIECE_BYTES).await;
-                room = PIECE_BYTES;
+                room = unadmitted.min(PIECE_BYTES);
+                unadmitted -= room;
+                pacing.admit(room, has_long_frame).await;
             }
             let part = piece.split_to(piece.len().min(room));
             room -= part.len();
