@@ -11,7 +11,7 @@ use dynamo_admission::{Admission, Limits};
 use dynamo_config::settings::Settings;
 use dynamo_membership::Liveness;
 use dynamo_messages::Reply;
-use dynamo_messages::encoding::{encode_peer, is_forward_reply};
+use dynamo_messages::encoding::is_forward_reply;
 use dynamo_protocol::{
     ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
     StoreWrite,
@@ -36,6 +36,7 @@ use crate::native::NativeServer;
 use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
+use crate::row_loader::{RowLoad, RowLoader};
 use crate::runtime::Disk;
 use crate::waiters::{Waiter, Waiters};
 use crate::worker::Worker;
@@ -47,7 +48,7 @@ const RESULTS_MAX: usize = 8192;
 
 /// Bytes of cached rows that the event loop copies in one iteration; the read pool loads the rest.
 /// Otherwise many reads of a large key stall the loop until its links time out.
-const ITERATION_LOAD_BYTES_MAX: usize = 4 << 20;
+const ITERATION_LOAD_BYTES_MAX: usize = 2 << 20;
 
 /// A reply of this size may list 30,000 members, which take a millisecond to decode.
 const QUICK_REPLY_BYTES_MAX: usize = 128 << 10;
@@ -59,6 +60,9 @@ pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + 
 pub(crate) struct Results {
     /// Scan results have a queue of their own, so that the loads and stores of small requests pass them.
     pub(crate) of_scans: mpsc::Receiver<Vec<Event>>,
+    /// Large rows for reads, and long replies. An iteration handles only a few, so a small request must not
+    /// queue behind them.
+    pub(crate) large: mpsc::Receiver<Vec<Event>>,
     pub(crate) others: mpsc::Receiver<Vec<Event>>,
 }
 
@@ -71,8 +75,8 @@ pub(crate) struct EffectExecutor {
     pub(crate) disk: DiskWatch,
     reads: ReadPool,
     /// For the reads of rows that are known to be large.
-    large_reads: ReadPool,
-    large_rows: LargeRows,
+    large_reads: Arc<ReadPool>,
+    loader: Arc<RowLoader>,
     /// For the scans that yield the processors to requests.
     yielding_scans: ReadPool,
     /// The thread for late syncs, so that the commit thread goes on meanwhile.
@@ -122,6 +126,7 @@ impl EffectExecutor {
     ) -> std::io::Result<(Self, Results)> {
         let (results, others) = mpsc::channel(RESULTS_MAX);
         let (scan_results, of_scans) = mpsc::channel(RESULTS_MAX);
+        let (large_results, large) = mpsc::channel(RESULTS_MAX);
         let commit_results = results.clone();
         let commit_limits = GroupCommitLimits::default();
         let commit = GroupCommit::start(Arc::clone(&engine), commit_limits, move |done| {
@@ -144,8 +149,12 @@ impl EffectExecutor {
             commit,
             disk: DiskWatch::new(commit_limits.queue_bytes, settings.timing.request_timeout),
             reads,
-            large_reads,
-            large_rows: LargeRows::default(),
+            large_reads: Arc::new(large_reads),
+            loader: Arc::new(RowLoader {
+                large_rows: LargeRows::default(),
+                results: results.clone(),
+                large_results,
+            }),
             yielding_scans,
             syncs,
             late_sync: None,
@@ -167,7 +176,7 @@ impl EffectExecutor {
             turn_steps_max: 0,
             format,
         };
-        Ok((executor, Results { of_scans, others }))
+        Ok((executor, Results { of_scans, large, others }))
     }
 
     /// Carries out one effect. If the result is known at once, returns it as an event for the same
@@ -175,12 +184,7 @@ impl EffectExecutor {
     pub(crate) fn execute(&mut self, effect: Effect) -> Option<Event> {
         match effect {
             Effect::Send { to, lane, envelope } => {
-                // Encoding is the most expensive part, so skip it for an unreachable member.
-                if self.links.reaches(to) {
-                    self.links.send_to_node(to, transport_lane(lane), encode_peer(&envelope));
-                } else {
-                    self.links.counters.sends_without_link += 1;
-                }
+                self.links.send_message(to, transport_lane(lane), envelope);
                 None
             }
             Effect::Datagram { to, bytes } => {
@@ -257,11 +261,12 @@ impl EffectExecutor {
         }
     }
 
-    /// Renews the allowance of [`ITERATION_LOAD_BYTES_MAX`].
+    /// Renews the allowances for loading and encoding, and sends messages that have waited for this.
     pub(crate) fn begin_iteration(&mut self, now: Instant) {
         self.now = now;
         self.iteration_load_bytes = 0;
         self.native.begin_iteration();
+        self.links.begin_iteration();
         if self.undecodable_replies.load(Ordering::Relaxed) > 0 {
             self.links.counters.undecodable_peer_frames +=
                 self.undecodable_replies.swap(0, Ordering::Relaxed);
@@ -305,7 +310,7 @@ impl EffectExecutor {
             Purpose::Background => None,
         };
         let column = column_of_row(column, &key);
-        let is_large = self.large_rows.contains(&key);
+        let is_large = self.loader.large_rows.contains(&key);
         let cached = if !is_large && self.iteration_load_bytes < ITERATION_LOAD_BYTES_MAX {
             self.engine.get_cached(column, &key)
         } else {
@@ -313,7 +318,7 @@ impl EffectExecutor {
         };
         if let Ok(CachedRead::Found(value)) = &cached {
             self.iteration_load_bytes += value.len();
-            self.large_rows.note(&key, value.len());
+            self.loader.large_rows.note(&key, value.len());
         }
         let row = match cached {
             Ok(CachedRead::Found(value)) if !collections::may_have_tails(column, &key, &value) => {
@@ -322,18 +327,8 @@ impl EffectExecutor {
             Ok(CachedRead::Absent) => LoadedRow::Absent,
             Err(error) => collections::loaded(Err(error)),
             Ok(CachedRead::NotCached | CachedRead::Found(_)) => {
-                let (results, large_rows) = (self.results.clone(), self.large_rows.clone());
-                // A write has one load at a time, which must not queue behind a crowd of reads.
-                let is_read = purpose == Purpose::Read;
-                let pool = if is_large && is_read { &self.large_reads } else { &self.reads };
-                let queued = pool.submit(Box::new(move |engine| {
-                    let (bytes, row) = match collections::load(engine, column, &key) {
-                        LoadedRow::Found(value) => (value.len(), admitted(value, memory)),
-                        other => (0, other),
-                    };
-                    large_rows.note(&key, bytes);
-                    report(&results, vec![Event::Loaded { load, row }]);
-                }));
+                let load = RowLoad { id: load, column, key, purpose, memory };
+                let queued = self.loader.submit(load, &self.reads, &self.large_reads);
                 queued.err().map(|_| LoadedRow::Failed)?
             }
         };
@@ -348,7 +343,7 @@ impl EffectExecutor {
         }
         let Some(share) = self.read_memory.reserve(frame.len()) else { return false };
         let (memory, results, frame) =
-            (self.read_memory.clone(), self.results.clone(), frame.clone());
+            (self.read_memory.clone(), self.loader.large_results.clone(), frame.clone());
         let undecodable = Arc::clone(&self.undecodable_replies);
         let queued = self.reads.submit(Box::new(move |_| {
             match memory.decode(frame) {
@@ -431,7 +426,10 @@ impl EffectExecutor {
     }
 
     /// Finishes what was queued and syncs everything.
-    pub(crate) fn finish(self) {
+    pub(crate) fn finish(mut self) {
+        while self.links.has_unsent_messages() {
+            self.links.begin_iteration();
+        }
         // The data directory stays claimed until the last write.
         let Self {
             engine, commit, reads, large_reads, yielding_scans, syncs, format: _format, ..
@@ -463,7 +461,7 @@ pub(crate) struct ScanRequest {
     pub(crate) bytes_max: u32,
 }
 
-fn admitted(row: Bytes, memory: Option<ReadMemory>) -> LoadedRow {
+pub(crate) fn admitted(row: Bytes, memory: Option<ReadMemory>) -> LoadedRow {
     match memory {
         Some(memory) => memory.admit(row),
         None => LoadedRow::Found(row),
@@ -519,7 +517,7 @@ impl ScanRequest {
     }
 }
 
-fn report(results: &mpsc::Sender<Vec<Event>>, events: Vec<Event>) {
+pub(crate) fn report(results: &mpsc::Sender<Vec<Event>>, events: Vec<Event>) {
     if results.blocking_send(events).is_err() {
         tracing::debug!("the event loop ended before a result of the disk arrived");
     }

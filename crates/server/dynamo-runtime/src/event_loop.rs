@@ -5,6 +5,7 @@ mod iteration;
 mod notices;
 mod status;
 
+use std::future::ready;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -56,6 +57,7 @@ impl Sources {
         self.inputs.is_empty()
             && self.results.others.is_empty()
             && self.results.of_scans.is_empty()
+            && self.results.large.is_empty()
             && self.finished.is_empty()
             && self.events.is_empty()
     }
@@ -113,7 +115,9 @@ impl EventLoop {
                     None => break,
                 },
                 Some(input) = sources.inputs.recv() => First::Input(input),
-                () = timer.as_mut(), if wake_at.is_some() => First::Timer,
+                Some(events) = sources.results.large.recv() => First::LargeResults(events),
+                () = timer.as_mut(), if wake_at.is_some() => First::Nothing,
+                () = ready(()), if self.executor.links.has_unsent_messages() => First::Nothing,
             };
             let steps_before = self.node.counters().work_steps;
             let arrived = sources.arrived();
@@ -124,10 +128,11 @@ impl EventLoop {
             iteration.report_lag(overdue.max(last_iteration));
             match first {
                 First::Results(events) => iteration.handle_results(events),
+                First::LargeResults(events) => iteration.handle_large_results(events),
                 First::Transport(event) => iteration.handle_transport(event),
                 First::Input(input) => iteration.handle_input(input),
                 First::Work(work) => iteration.finish_long_work(work),
-                First::Timer => {}
+                First::Nothing => {}
             }
             iteration.take_waiting_inputs(&mut sources, arrived);
             iteration.finish();
@@ -144,7 +149,7 @@ impl EventLoop {
             // more long work would wake the loop before the runtime has polled the sockets.
             if last_iteration >= LONG_ITERATION {
                 pass_round().await;
-            } else if !sources.is_empty() {
+            } else if !sources.is_empty() || self.executor.links.has_unsent_messages() {
                 tokio::task::yield_now().await;
             }
         }
@@ -184,10 +189,12 @@ impl EventLoop {
 /// The input that begins an iteration.
 enum First {
     Results(Vec<Event>),
+    LargeResults(Vec<Event>),
     Transport(dynamo_transport::Event),
     Input(Input),
     Work(FinishedWork),
-    Timer,
+    /// A timer is due, or large messages wait to be sent.
+    Nothing,
 }
 
 /// What happens if the event loop or its worker panics. The state machine may be inconsistent then, and

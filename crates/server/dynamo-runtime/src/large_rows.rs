@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// Copying and checking a larger row takes several milliseconds.
-const QUICK_BYTES_MAX: usize = 2 << 20;
-/// So many large rows take 2 GiB, which is far more than the caches hold. Their keys take at most 1 MiB.
+/// Copying a larger row into fresh memory and checking it can take more than a millisecond.
+const QUICK_BYTES_MAX: usize = 512 << 10;
+/// So many large rows take over 512 MiB, which is more than the default caches hold. Their keys take at most 1 MiB.
 const KEYS_MAX: usize = 1024;
 
 /// The keys whose last load has found a large row. Clones share them.

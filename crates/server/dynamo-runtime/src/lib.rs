@@ -14,6 +14,7 @@
 //! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`, `collections`
 //! - its connections: `links`, `peers`, `seeds`, `copies`, and for clients `native` and `older_clients`
 //! - what bounds its memory: `read_memory`, `peer_writes`, and the crate `dynamo-admission`
+//! - what keeps large values from delaying small requests: `row_loader`, `large_rows`, `large_sends`
 //! - what it collects for the overview: `history`, `survey`
 
 mod clock_warning;
@@ -27,6 +28,7 @@ mod event_loop;
 pub mod formats;
 mod history;
 mod large_rows;
+mod large_sends;
 mod links;
 mod native;
 mod older_clients;
@@ -35,6 +37,7 @@ mod peer_writes;
 mod peers;
 mod read_memory;
 mod reserve;
+mod row_loader;
 pub mod run_marker;
 mod runtime;
 mod samples;

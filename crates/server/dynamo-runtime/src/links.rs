@@ -16,10 +16,14 @@ use dynamo_transport::{Lane, Link, LinkId, LinkSender};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Hlc;
 
+use crate::large_sends::LargeSends;
 use crate::native::ReplySize;
 
 /// By default, only 64 clients that do not read can take all backlogs from those that do.
 const BACKLOG_BYTES_MAX: usize = 1 << 20;
+
+/// The lane on which the state machine sends the large values of requests.
+const LARGE_LANE: Lane = Lane::Foreground(1);
 
 /// A link to a native client.
 #[derive(Debug)]
@@ -62,6 +66,7 @@ pub(crate) struct Links {
     clients: BTreeMap<LinkId, ClientLink>,
     /// The large frames on their way to nodes.
     sending: Quota,
+    large_sends: LargeSends<(NodeId, LinkId)>,
     backlogs: Quota,
     client_requests_max: usize,
     pub(crate) counters: LinkCounters,
@@ -74,6 +79,7 @@ impl Links {
             nodes: BTreeMap::new(),
             clients: BTreeMap::new(),
             sending: memory.sending.clone(),
+            large_sends: LargeSends::new(),
             backlogs: memory.backlogs.clone(),
             client_requests_max,
             counters: LinkCounters::default(),
@@ -140,6 +146,44 @@ impl Links {
 
     pub(crate) fn client_count(&self) -> usize {
         self.clients.len()
+    }
+
+    /// Encodes and sends a message. A message with a large value may wait for a later iteration, but the messages
+    /// of each lane stay in order.
+    pub(crate) fn send_message(&mut self, to: NodeId, lane: Lane, envelope: Envelope) {
+        match self.nodes.get(&to) {
+            // Encoding is the most expensive part, so skip it for an unreachable member.
+            None => self.counters.sends_without_link += 1,
+            Some((link, ..)) if lane == LARGE_LANE => {
+                self.large_sends.push((to, *link), envelope);
+                self.send_large_messages();
+            }
+            Some(_) => self.send_to_node(to, lane, encode_peer(&envelope)),
+        }
+    }
+
+    /// Sends the next share of the large messages that wait.
+    pub(crate) fn begin_iteration(&mut self) {
+        self.large_sends.begin_iteration();
+        self.send_large_messages();
+    }
+
+    /// Whether messages wait for the next iteration.
+    pub(crate) fn has_unsent_messages(&self) -> bool {
+        !self.large_sends.is_empty()
+    }
+
+    fn send_large_messages(&mut self) {
+        while let Some(((to, link), envelope)) = self.large_sends.pop() {
+            // Like a queued frame, a message is lost with its link. A later link may lead to a new process.
+            if self.nodes.get(&to).is_some_and(|(current, ..)| *current == link) {
+                let frame = encode_peer(&envelope);
+                self.large_sends.note_encoded(frame.len());
+                self.send_to_node(to, LARGE_LANE, frame);
+            } else {
+                self.counters.sends_without_link += 1;
+            }
+        }
     }
 
     /// Sends a message to a node. A failure is only counted, because the state machine has its

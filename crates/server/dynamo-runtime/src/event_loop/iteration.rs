@@ -54,6 +54,7 @@ pub(super) struct Iteration<'a> {
     /// What the iteration has taken from its sources so far.
     scanned_rows: usize,
     result_bytes: usize,
+    large_bytes: usize,
     frame_bytes: usize,
 }
 
@@ -78,6 +79,7 @@ impl<'a> Iteration<'a> {
             batch_per_event,
             scanned_rows: 0,
             result_bytes: 0,
+            large_bytes: 0,
             frame_bytes: 0,
         }
     }
@@ -116,6 +118,11 @@ impl<'a> Iteration<'a> {
     pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources, arrived: Arrived) {
         self.take_results(&mut sources.results.others, |it| it.result_bytes < BYTES_PER_SOURCE_MAX);
         self.take_results(&mut sources.results.of_scans, |it| it.scanned_rows < SCANNED_ROWS_MAX);
+        while self.large_bytes < BYTES_PER_SOURCE_MAX
+            && let Ok(events) = sources.results.large.try_recv()
+        {
+            self.handle_large_results(events);
+        }
         if let Ok(work) = sources.finished.try_recv() {
             self.finish_long_work(work);
         }
@@ -153,15 +160,21 @@ impl<'a> Iteration<'a> {
             match &event {
                 Event::Scanned { rows, .. } => self.scanned_rows += rows.len(),
                 Event::Loaded { row: LoadedRow::Found(row), .. } => self.result_bytes += row.len(),
-                // Only a long reply is decoded on another thread.
-                Event::Received { .. } => self.result_bytes += BYTES_PER_SOURCE_MAX,
                 _ => {}
             }
-            // A message that was decoded on another thread must not follow the end of its link.
-            if matches!(&event, Event::Received { from, .. } if !self.executor.links.reaches(*from))
-            {
-                continue;
-            }
+            self.handle(event);
+        }
+    }
+
+    pub(super) fn handle_large_results(&mut self, events: Vec<Event>) {
+        for event in events {
+            self.large_bytes += match &event {
+                Event::Loaded { row: LoadedRow::Found(row), .. } => row.len(),
+                // A message that was decoded on another thread must not follow the end of its link.
+                Event::Received { from, .. } if !self.executor.links.reaches(*from) => continue,
+                // The lists of a long reply take a whole iteration.
+                _ => BYTES_PER_SOURCE_MAX,
+            };
             self.handle(event);
         }
     }

@@ -40,7 +40,7 @@ const QUEUED_BYTES: usize = 128;
 /// The event loop encodes all replies below this size itself: handing one on would cost as much.
 const SHORT_BYTES_MAX: usize = 32 << 10;
 /// What the event loop encodes of longer replies in one iteration: a few milliseconds.
-const ITERATION_BYTES_MAX: usize = 2 << 20;
+const ITERATION_BYTES_MAX: usize = 1 << 20;
 
 /// The replies that the event loop has encoded itself, or has handed on.
 #[derive(Debug, Default)]
