@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use dynamo_chaos::clock::{now, pass};
-use dynamo_messages::{Reply, Request};
+use dynamo_messages::Reply;
 use dynamo_testbed::redis::command;
 use dynamo_transport::EndpointConfig;
 use dynamo_types::RequestId;
@@ -158,14 +158,30 @@ fn start_clients(
             for _ in 0..count {
                 let target = Arc::clone(&target);
                 let id = || RequestId(REQUESTS.fetch_add(1, Ordering::Relaxed).into());
-                let requests = (0..repeats).map(move |_| make(&target, id()));
+                let mut frames =
+                    (0..repeats as u64).map(move |number| frame_of(number, make(&target, id())));
+                // Encoding the first requests of all clients may take this thread several seconds. That must happen
+                // before they connect, or their handshakes and links would time out meanwhile.
+                let frames = first_burst(&mut frames).into_iter().chain(frames);
                 let node = (stage.native_config()?, stage.cluster.quic(1));
-                clients.spawn(over_quic(node, requests, role.clone()));
+                clients.spawn(over_quic(node, frames, role.clone()));
             }
             return Ok(clients);
         }
     };
     Ok((0..count).map(|_| over_tcp(address, requests.clone(), role.clone())).collect())
+}
+
+/// Takes the frames that a client sends before it first yields.
+fn first_burst(frames: &mut impl Iterator<Item = Bytes>) -> Vec<Bytes> {
+    let (mut burst, mut bytes) = (Vec::new(), 0_usize);
+    while bytes < BURST_BYTES
+        && let Some(frame) = frames.next()
+    {
+        bytes += frame.len();
+        burst.push(frame);
+    }
+    burst
 }
 
 /// The words of a command. `KEY` is the key, and `OTHER` another one. `KEYS` is the key `count` times, `COUNT`
@@ -304,13 +320,12 @@ async fn over_tcp(address: SocketAddr, requests: Bytes, role: Role) -> Result<St
 
 async fn over_quic(
     (config, address): (EndpointConfig, SocketAddr),
-    requests: impl Iterator<Item = Request>,
+    requests: impl Iterator<Item = Bytes>,
     role: Role,
 ) -> Result<String> {
     let mut link = NativeLink::open(config, address).await?;
     let (mut unanswered, mut burst_bytes) = (0_usize, 0);
-    for (id, request) in (0..).zip(requests) {
-        let frame = frame_of(id, request);
+    for frame in requests {
         burst_bytes += frame.len();
         // The rest of a pipeline that outgrows the link's queue stays unsent.
         if !link.send(frame) {
