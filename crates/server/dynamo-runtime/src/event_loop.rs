@@ -65,10 +65,10 @@ impl Sources {
 
 /// The state machine with everything that it needs to run.
 pub(crate) struct EventLoop {
-    /// Boxed, because the event loop's future is moved and the state machine is its largest part.
+    /// Boxed like the executor, because the event loop's future is moved and these are its largest parts.
     node: Box<Node>,
     clock: Clock,
-    executor: EffectExecutor,
+    executor: Box<EffectExecutor>,
     survey: Survey,
     notices: Notices,
     /// When to stop at the latest. Set by [`Input::Stop`].
@@ -84,7 +84,8 @@ impl EventLoop {
         standing: Standing,
     ) -> Self {
         let notices = Notices::new(&node, clock.monotonic(), standing);
-        Self { node: Box::new(node), clock, executor, survey, notices, stop_at: None }
+        let (node, executor) = (Box::new(node), Box::new(executor));
+        Self { node, clock, executor, survey, notices, stop_at: None }
     }
 
     /// Runs until [`Input::Stop`] has arrived and no request is in progress, or until the time to
@@ -171,7 +172,7 @@ impl EventLoop {
     fn wake_at(&self) -> Option<Instant> {
         let machine = self.node.poll_timeout();
         let stop = self.stop_at.map(|_| self.clock.monotonic() + STOP_CHECK);
-        let EffectExecutor { admission, disk, .. } = &self.executor;
+        let EffectExecutor { admission, disk, .. } = &*self.executor;
         let all = [machine, stop, admission.wake_at(), disk.wake_at(), Some(self.survey.wake_at())];
         all.into_iter().flatten().min()
     }
