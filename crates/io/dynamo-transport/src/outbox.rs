@@ -43,7 +43,8 @@ pub(crate) enum Taken {
     Closed,
 }
 
-fn cost(payload: &Bytes) -> usize {
+/// The room that a frame takes in its lane's queue.
+pub(crate) fn cost(payload: &Bytes) -> usize {
     HEADER_BYTES + payload.len()
 }
 

@@ -6,9 +6,10 @@ use crate::clock;
 use crate::lane::Lane;
 use crate::rounds::{PIECE_BYTES, ROUNDS_PER_PERIOD, pass_rounds};
 
-/// The pacer allows this much for each millisecond of waiting, however long small requests make the rounds. The
-/// longest frame then waits for about half a second in total, which is well within its timeout.
-const BYTES_PER_MILLISECOND_MIN: usize = 32 << 10;
+/// The pacer allows this much for each millisecond of waiting, however long small requests make the rounds. A
+/// forwarded put of 16 MiB is paced on two hops, and then waits for half a second in total. That is half of the
+/// longest time for which the forwarding node waits by default.
+const BYTES_PER_MILLISECOND_MIN: usize = 64 << 10;
 /// The default window of a lane. A stall of the whole process must not earn an unlimited burst.
 const BURST_BYTES_MAX: usize = 2 << 20;
 
@@ -61,7 +62,7 @@ mod tests {
 
     #[test]
     fn long_periods_keep_the_minimum_rate_without_unlimited_bursts() {
-        let allowances = [0, 32, 60_000].map(|ms| allowance_after(Duration::from_millis(ms)));
+        let allowances = [0, 16, 60_000].map(|ms| allowance_after(Duration::from_millis(ms)));
         assert_eq!(allowances, [PIECE_BYTES, 1 << 20, BURST_BYTES_MAX]);
     }
 }

@@ -14,7 +14,7 @@ use crate::close::CloseCode;
 use crate::counters;
 use crate::frame;
 use crate::lane::Lane;
-use crate::outbox::Taken;
+use crate::outbox::{Taken, cost};
 use crate::rounds::{FREE_BYTES, PIECE_BYTES};
 
 /// How a writer spreads a batch of more than [`FREE_BYTES`] over time.
@@ -72,16 +72,20 @@ pub(super) async fn run(
         if bytes > FREE_BYTES && !matches!(pacing, Pacing::Off) {
             // Packing computes the checksums, which would take too long for a whole queue of long frames.
             for group in groups(&mut frames) {
+                let group_bytes: usize = group.iter().map(cost).sum();
                 write_paced(open, group, &mut pieces, &mut pacing, impatient).await?;
+                // A paced batch may take seconds, so each group frees its room for new frames.
+                group.fill(Bytes::new());
+                outbox.written(lane, group_bytes);
             }
         } else {
             frame::pack(&mut frames, &mut pieces);
             in_time(open.write_all_chunks(&mut pieces), impatient).await?;
             pieces.clear();
+            outbox.written(lane, bytes);
         }
         // Only now: a sender may count the memory of its payloads until they are dropped.
         frames.clear();
-        outbox.written(lane, bytes);
         counters::add(&tally.frames_sent, count as u64);
         counters::add(&tally.bytes_sent, bytes as u64);
     }

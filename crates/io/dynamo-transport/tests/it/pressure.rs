@@ -118,6 +118,23 @@ async fn short_frames_overtake_a_long_one_and_a_flood_of_them_does_not_starve_it
     assert!(short_bytes > 0, "the short frames have waited for the long one");
 }
 
+#[tokio::test]
+async fn a_paced_lane_frees_room_before_its_whole_batch_is_written() {
+    let world = World::new();
+    let roomy = Limits { lane_queue_bytes_max: 16 << 20, ..small() };
+    let ((_a, link), (mut b, _)) = world.linked_nodes_with(&roomy).await;
+    let lane = Lane::Foreground(1);
+    // The writer cannot run before this task waits, so it takes all frames as one batch.
+    for _ in 0..16 {
+        link.sender.send(lane, vec![0; 1 << 20].into()).unwrap();
+    }
+    b.frames(6).await;
+    until("room for the delivered frames", || link.sender.queued_bytes(lane) < 12 << 20).await;
+    assert!(link.sender.queued_bytes(lane) > 0, "the stalled consumer holds back the rest");
+    b.frames(10).await;
+    until("an empty queue", || link.sender.queued_bytes(lane) == 0).await;
+}
+
 /// A node that bounds the windows of its clients, and has room for one long frame.
 fn narrow_node(world: &World) -> Peer {
     let node = world.peer(Role::Node, "n", |config| config.limits.event_bytes_max = 256 * 1024);
