@@ -50,6 +50,9 @@ const RESULTS_MAX: usize = 8192;
 /// Otherwise many reads of a large key stall the loop until its links time out.
 const ITERATION_LOAD_BYTES_MAX: usize = 2 << 20;
 
+/// With rows of 16 MiB, this many threads hold up to 256 MiB outside the budget for reads.
+const LARGE_READ_THREADS_MAX: usize = 8;
+
 /// A reply of this size may list 30,000 members, which take a millisecond to decode.
 const QUICK_REPLY_BYTES_MAX: usize = 128 << 10;
 
@@ -136,8 +139,9 @@ impl EffectExecutor {
         let reads = ReadPool::start(&engine, limits)?;
         let yielding_scans =
             at_low_priority(|| ReadPool::start_named("storage-scan", &engine, limits))?;
-        // Each thread holds a row twice before it is charged.
-        let limits = ReadPoolLimits { threads: 2, ..ReadPoolLimits::default() };
+        // This pool is smaller, because each thread holds a row twice before it is charged.
+        let threads = (settings.read_threads / 2).clamp(2, LARGE_READ_THREADS_MAX);
+        let limits = ReadPoolLimits { threads, ..ReadPoolLimits::default() };
         let large_reads = ReadPool::start_named("storage-large", &engine, limits)?;
         // The state machine asks for one late sync at a time.
         let limits = ReadPoolLimits { threads: 1, queue_jobs: 1 };

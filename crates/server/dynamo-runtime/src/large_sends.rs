@@ -70,8 +70,7 @@ fn stored_value_bytes(message: &PeerMessage) -> usize {
             record.value_bytes()
         }
         PeerMessage::ForwardReply { reply, .. } => reply.value_bytes(),
-        // An estimate: the default limit on the size of a value.
-        PeerMessage::Vote(_) => 1 << 20,
+        PeerMessage::Vote(vote) => vote.ledger.value_bytes(),
         _ => 0,
     }
 }
