@@ -184,6 +184,16 @@ impl List {
         self.advance();
     }
 
+    /// Takes back a question that was not sent, because its node has turned out to run an older release.
+    /// The listing then asks that node about one partition at a time.
+    pub fn ask_as_older(&mut self, question: &Question) {
+        self.plan.older_nodes.insert(question.node);
+        let Some(work) = self.nodes.get_mut(&question.node) else { return };
+        work.open_questions = work.open_questions.saturating_sub(1);
+        work.unasked.extend(&question.partitions);
+        self.advance();
+    }
+
     /// Stops waiting for a node that will not answer, and asks others instead. The owner must drop
     /// the node's open questions.
     pub fn lost(&mut self, node: NodeId) {

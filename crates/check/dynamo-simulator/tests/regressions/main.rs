@@ -350,3 +350,12 @@ fn seed_1005844_a_joiner_that_hears_of_a_feed_late_has_a_whole_log() {
     let report = run_seed(drawn(1_005_844), false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
+
+/// A listing must ask a node of an older release, which it did not know as such at its start.
+#[test]
+fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_knows() {
+    for seed in [200_082, 200_655] {
+        let report = run_seed(SeedOptions::of_seed(seed, STORM), false);
+        assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
+    }
+}

@@ -98,6 +98,22 @@ fn one_question_to_r_nodes_lists_what_a_get_would_find() {
 }
 
 #[test]
+fn a_node_that_turns_out_to_be_older_is_asked_about_each_partition_separately() {
+    let mut list = List::new(plan(4, 10));
+    let [first, unsent] = questions(&mut list).try_into().unwrap();
+    list.ask_as_older(&unsent);
+    let singles = questions(&mut list);
+    let asked: Vec<_> = singles.iter().map(|it| (it.node, it.partitions.clone())).collect();
+    assert_eq!(asked, [0, 1, 2, 3].map(|id| (unsent.node, vec![PartitionId(id)])));
+    let [name] = names(1).try_into().unwrap();
+    list.answered(&first, reply(vec![], END));
+    for question in &singles {
+        list.answered(question, reply(vec![key(&name, 1, false)], END));
+    }
+    assert_eq!(page(&mut list), (vec![name], None));
+}
+
+#[test]
 fn only_refused_partitions_go_to_another_replica() {
     let mut list = List::new(plan(8, 10));
     let [first, second] = questions(&mut list).try_into().unwrap();

@@ -23,7 +23,7 @@ use dynamo_versioning::{Record, View};
 use super::records::{self, Named, RecordLoads};
 use super::walks::{Wait, Walk};
 use super::{Asker, Holder};
-use crate::effect::{Column, Lane, LoadId};
+use crate::effect::{Column, LoadId};
 use crate::event::LoadedRow;
 use crate::machines::base::Page;
 use crate::rows;
@@ -310,7 +310,7 @@ impl Holder<'_> {
                 .collect();
         }
         let Asker::Peer(node) = asker else { return Some(reply) };
-        self.base.send(node, Lane::Background, PeerMessage::Census(reply));
+        self.send_listing_reply(node, PeerMessage::Census(reply));
         None
     }
 }

@@ -10,6 +10,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_ledger::Version;
+use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::range::KeyRange;
 use dynamo_messages::{BucketScan, BucketScanReply, PeerMessage, ReplicaScan, ReplicaScanReply};
 use dynamo_replica::{IndexOrder, index_range, sorted_index_range};
@@ -260,13 +261,20 @@ impl Holder<'_> {
         let (operation, reached) = (question.operation, reached.unwrap_or(Position(0)));
         let reply = BucketScanReply { operation, keys, reached, refused };
         let Asker::Peer(node) = asker else { return Some(reply) };
-        let message = if scan.is_of_one_partition {
-            PeerMessage::ScanReply(self.of_one_partition(first, reply))
+        if scan.is_of_one_partition {
+            let reply = self.of_one_partition(first, reply);
+            self.base.send(node, Lane::Background, PeerMessage::ScanReply(reply));
         } else {
-            PeerMessage::BucketScanned(reply)
-        };
-        self.base.send(node, Lane::Background, message);
+            self.send_listing_reply(node, PeerMessage::BucketScanned(reply));
+        }
         None
+    }
+
+    /// Drops the reply if the asker has since restarted with a release that could not decode it.
+    pub(super) fn send_listing_reply(&mut self, to: NodeId, reply: PeerMessage) {
+        if self.membership.may_ask(to, LISTING_FROM) {
+            self.base.send(to, Lane::Background, reply);
+        }
     }
 
     fn of_one_partition(

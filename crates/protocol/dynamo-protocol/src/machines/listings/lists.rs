@@ -277,6 +277,14 @@ impl Listings<'_> {
                     return self.keep(id, Operation::List(list));
                 }
                 Some(ListEffect::Ask(question)) => {
+                    // Since the listing began, the node may have joined or restarted with an older release.
+                    if let AnyList::Ring(ring) = &mut list.machine
+                        && question.partitions.len() > 1
+                        && !self.knows_listing(question.node)
+                    {
+                        ring.ask_as_older(&question);
+                        continue;
+                    }
                     let operation = self.base.new_operation();
                     let deadline = list.listing.deadline;
                     self.keep(operation, Operation::ListQuestion { list: id, deadline });
