@@ -37,7 +37,7 @@ use crate::http::{Answer, Change, Explained, HttpClient, Query};
 use crate::nemesis::Journal;
 use crate::redis;
 use crate::run::{self, RunOptions, RunReport};
-use crate::starts::Protocol;
+use crate::starts::{CHECK_EVERY, Protocol};
 use crate::verdict::Verdict;
 use clients::{Ledger, PIPELINE};
 use history::{Command, Disk, Kind, Reply, Start};
@@ -224,6 +224,13 @@ impl Run {
         let listened = self.cluster.starts().latest(node).context("a started node has listened")?;
         self.starts.push(Start { node, disk, launched, listened: self.clock.at(listened) });
         self.journal.fault(fault, &format!("{node} listens: {fault}"));
+        // Connecting a native client can occupy this thread for longer than a request counts as early.
+        let has_sent = async || {
+            let is_waiting = self.ledger.lock().first_additions.contains_key(&node);
+            ensure!(!is_waiting, "the Redis client of {node} has not connected");
+            Ok(())
+        };
+        self.cluster.retry(clock::now() + STEP_WITHIN, CHECK_EVERY, has_sent).await?;
         let put = async |protocol| {
             let attempt = async || {
                 let reply = self.put(node, protocol, &bucket).await;
