@@ -180,8 +180,8 @@ pub fn describe(failure: &Failure) -> String {
         }
         Failure::Overloaded { .. } => {
             "the node did not apply this request: it has reached limits.requests_max or \
-             limits.bytes_in_flight_max, has too much work for timing.request_timeout, or is starting \
-             or leaving; try again"
+             limits.bytes_in_flight_max, has too much work for timing.request_timeout, is waiting for \
+             slow disks, or is starting or leaving; try again"
                 .to_owned()
         }
         Failure::StorageFull => {
