@@ -6,9 +6,8 @@ use crate::clock;
 use crate::lane::Lane;
 use crate::rounds::{PIECE_BYTES, ROUNDS_PER_PERIOD, pass_rounds};
 
-/// The pacer allows this much for each millisecond of waiting, however long small requests make the rounds. A
-/// forwarded put of 16 MiB is paced on two hops, and then waits for half a second in total. That is half of the
-/// longest time for which the forwarding node waits by default.
+/// The pacer allows this much for each millisecond of waiting, up to [`BURST_BYTES_MAX`] per period. On a node
+/// that small requests saturate, a value of 16 MiB then takes about a quarter of a second per hop.
 const BYTES_PER_MILLISECOND_MIN: usize = 64 << 10;
 /// The default window of a lane. A stall of the whole process must not earn an unlimited burst.
 const BURST_BYTES_MAX: usize = 2 << 20;
