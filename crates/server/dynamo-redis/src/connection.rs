@@ -9,7 +9,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf as _, BytesMut};
+use bytes::BytesMut;
 use dynamo_service::pace::Pace;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_service::slices::Allowance;
@@ -21,6 +21,7 @@ use tokio::time::Sleep;
 use crate::commands;
 use crate::error::Error;
 use crate::metrics::Closure;
+use crate::output::Output;
 use crate::pipeline::{Envelope, Pipeline};
 use crate::plan::Plan;
 use crate::reply::{Reply, Version};
@@ -52,9 +53,7 @@ pub(crate) struct Connection<S> {
     pipeline: Pipeline,
     phase: Phase,
     input: BytesMut,
-    output: BytesMut,
-    /// The written bytes that the output's allocation may still hold.
-    written: usize,
+    output: Output,
     /// What follows the output of a long array.
     rest: Option<ArrayRest>,
     /// Covers the input, and all requests that have no reply yet.
@@ -103,8 +102,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             pipeline: Pipeline::new(Arc::clone(&shared), budget),
             phase: Phase::Open,
             input: BytesMut::new(),
-            output: BytesMut::new(),
-            written: 0,
+            output: Output::default(),
             rest: None,
             request_room: Room::for_requests(),
             reply_room: Room::for_replies(),
@@ -147,7 +145,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
             }
             events = (events + 1) % EVENTS_PER_TURN;
-            if events == 0 || self.output.len() > PIECE_BYTES {
+            if events == 0 || self.output.held_bytes() > PIECE_BYTES {
                 tokio::task::yield_now().await;
             }
         }
@@ -229,9 +227,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         ready!(self.allowance.poll_allows(cx, EVENT_BYTES));
         self.allowance.spend(EVENT_BYTES);
-        let buffered = self.output.len();
+        let buffered = self.output.held_bytes();
         if let Poll::Ready(elements) = self.poll_reply(cx) {
-            let encoded = self.output.len().saturating_sub(buffered);
+            let encoded = self.output.held_bytes().saturating_sub(buffered);
             self.allowance.spend(encoded + elements * LINE_BYTES);
             return Poll::Ready(Ok(()));
         }
@@ -255,7 +253,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.rest.is_some() {
             return self.put_piece();
         }
-        let (door, buffered) = (&self.shared.door, self.output.len());
+        let (door, buffered) = (&self.shared.door, self.output.held_bytes());
         let fits = self.reply_room.fit(door, buffered + self.pipeline.outcome_bytes());
         if buffered > SMALL_BYTES_MAX && !(fits && self.may_buffer(buffered)) {
             return Poll::Pending;
@@ -277,7 +275,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     && self.reply_room.fit(&self.shared.door, buffered + bytes) =>
             {
                 if is_array {
-                    Reply::ArrayHead(elements.len()).encode(version, &mut self.output);
+                    self.output.push(&Reply::ArrayHead(elements.len()), version);
                 }
                 self.rest = Some(ArrayRest { lists: vec![elements.into_iter()], bytes, version });
             }
@@ -288,27 +286,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Encodes further elements of a long array, once the output is nearly written.
     fn put_piece(&mut self) -> Poll<usize> {
-        let Some(mut rest) = self.rest.take_if(|_| self.output.len() <= SMALL_BYTES_MAX) else {
+        let Some(mut rest) = self.rest.take_if(|_| self.output.held_bytes() <= SMALL_BYTES_MAX)
+        else {
             return Poll::Pending;
         };
         let mut count = 0;
-        while self.output.len() < PIECE_BYTES
+        while self.output.held_bytes() < PIECE_BYTES
             && let Some(list) = rest.lists.last_mut()
         {
             match list.next().map(|element| (element.bulk_bytes(), element)) {
                 Some((PIECE_BYTES.., Reply::Array(inner))) => {
-                    Reply::ArrayHead(inner.len()).encode(rest.version, &mut self.output);
+                    self.output.push(&Reply::ArrayHead(inner.len()), rest.version);
                     rest.lists.push(inner.into_iter());
                 }
                 Some((bytes, element)) => {
                     (rest.bytes, count) = (rest.bytes - bytes, count + 1 + element.element_count());
-                    element.encode(rest.version, &mut self.output);
+                    self.output.push(&element, rest.version);
                 }
                 None => drop(rest.lists.pop()),
             }
         }
         // The reply has begun, so it goes on even without room.
-        self.reply_room.fit(&self.shared.door, self.output.len() + rest.bytes);
+        self.reply_room.fit(&self.shared.door, self.output.held_bytes() + rest.bytes);
         self.rest = rest.lists.iter().any(|list| list.len() > 0).then_some(rest);
         Poll::Ready(count)
     }
@@ -318,24 +317,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if let Reply::Sequence(replies) = reply {
             return replies.into_iter().for_each(|reply| self.put(reply, version));
         }
-        let before = self.output.len();
+        let before = self.output.held_bytes();
         let mut fits = |bytes| {
             bytes <= SMALL_BYTES_MAX || self.reply_room.fit(&self.shared.door, before + bytes)
         };
         // The values need room before they are copied. The exact size is known only afterwards.
-        let has_room = fits(reply.bulk_bytes()) && {
-            reply.encode(version, &mut self.output);
-            fits(self.output.len() - before)
-        };
-        if !has_room {
-            if self.output.len() > before {
-                self.output = BytesMut::from(&self.output[..before]);
+        if fits(reply.bulk_bytes()) {
+            let encoded = self.output.push(&reply, version);
+            if fits(encoded) {
+                return;
             }
-            let error = Error::reply_dropped();
-            let is_of_script = matches!(reply, Reply::Encoded(_));
-            Reply::Error(if is_of_script { error.loud() } else { error })
-                .encode(version, &mut self.output);
+            self.output.undo_push(encoded);
         }
+        let error = Error::reply_dropped();
+        let is_of_script = matches!(reply, Reply::Encoded(_));
+        self.output.push(&Reply::Error(if is_of_script { error.loud() } else { error }), version);
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
@@ -346,19 +342,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.output.is_empty() {
             ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
         } else {
-            ready!(self.allowance.poll_allows(cx, self.output.len()));
-            written = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.output))?;
-            if written == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-            }
-            self.output.advance(written);
+            ready!(self.allowance.poll_allows(cx, self.output.held_bytes()));
+            written = ready!(self.output.poll_write(cx, Pin::new(&mut self.socket)))?;
             self.allowance.spend(written);
             self.shared.metrics.count_written(written);
-            self.written += written;
-            // Only the rest is charged, so it must not keep a much larger allocation.
-            if self.written > self.output.len().max(SMALL_BYTES_MAX) {
-                (self.output, self.written) = (BytesMut::from(&self.output[..]), 0);
-            }
         }
         self.needs_flush = written > 0;
         Poll::Ready(Ok(written))
@@ -417,7 +404,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         tracing::debug!(peer = %self.session.peer, kind = closure.name(), "closing a connection");
         self.shared.metrics.count_closure(closure);
         (self.phase, self.needs_flush) = (Phase::Abandoned, false);
-        (self.input, self.output, self.rest) = (BytesMut::new(), BytesMut::new(), None);
+        (self.input, self.output, self.rest) = (BytesMut::new(), Output::default(), None);
     }
 
     fn has_output(&self) -> bool {

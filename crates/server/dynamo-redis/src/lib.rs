@@ -7,7 +7,7 @@
 //!    for one key, and the way from their outcomes to the reply. `transaction` joins several plans.
 //! 3. `pipeline` hands the steps to `queues`, as far as its `window` allows.
 //! 4. `queues` joins the waiting steps of a key into one update, and `store` asks the node.
-//! 5. `pipeline` collects the outcomes in the order of the requests, and `reply` encodes them.
+//! 5. `pipeline` collects the outcomes in the order of the requests, and `reply` encodes them into the `output`.
 //!
 //! A Lua script travels to its key's home as one command. There `interpreter` runs it, and `commands`
 //! translates its calls.
@@ -26,6 +26,7 @@ mod known_scripts;
 mod loaded_scripts;
 mod metrics;
 mod numbers;
+mod output;
 mod pipeline;
 mod plan;
 mod queues;
