@@ -12,6 +12,7 @@ use dynamo_service::input::{NodeHandle, NodeStatus};
 use dynamo_service::metrics::{NodeSources, Protocol};
 use dynamo_service::permissions::Operation;
 use dynamo_service::quota::Quota;
+use dynamo_service::slices::RoundLimit;
 use dynamo_service::sockets::stop_requested;
 use dynamo_service::{Door, MemberNames};
 use dynamo_tls::Acceptor;
@@ -19,7 +20,7 @@ use dynamo_types::{Limits, NodeId, Replication};
 use tokio::sync::watch;
 
 use crate::audit;
-use crate::limits::{BATCHED_GETS_MAX, FOLLOWERS_MAX};
+use crate::limits::{BATCHED_GETS_MAX, BATCHED_GETS_PER_ROUND, FOLLOWERS_MAX};
 use crate::metrics::HttpMetrics;
 use crate::page::LastCensus;
 use crate::problem::Problem;
@@ -55,6 +56,8 @@ pub struct HttpState {
     pub(crate) followers: Quota,
     /// The permits of [`BATCHED_GETS_MAX`].
     pub(crate) batched_gets: Quota,
+    /// Enforces [`BATCHED_GETS_PER_ROUND`].
+    pub(crate) batch_starts: RoundLimit,
     pub(crate) settings: Settings,
     pub(crate) metrics: HttpMetrics,
     pub(crate) sources: NodeSources,
@@ -100,6 +103,7 @@ impl HttpState {
             places: Quota::new(settings.http.requests_max),
             followers: Quota::new(FOLLOWERS_MAX),
             batched_gets: Quota::new(BATCHED_GETS_MAX),
+            batch_starts: RoundLimit::new(BATCHED_GETS_PER_ROUND),
             metrics: HttpMetrics::default(),
             sources,
             last_census: LastCensus::default(),

@@ -94,14 +94,44 @@ pub fn take_turn(
     turns: Arc<Semaphore>,
     hold: impl Future<Output = ()> + Send + 'static,
 ) -> oneshot::Receiver<()> {
+    take_turns(turns, 1, hold)
+}
+
+fn take_turns(
+    turns: Arc<Semaphore>,
+    count: u32,
+    hold: impl Future<Output = ()> + Send + 'static,
+) -> oneshot::Receiver<()> {
     let (grant, granted) = oneshot::channel();
     tokio::spawn(async move {
-        let _turn = turns.acquire().await;
+        let _turns = turns.acquire_many(count).await;
         if grant.send(()).is_ok() {
             hold.await;
         }
     });
     granted
+}
+
+/// Limits how much of one kind of work all connections together start in a round. Callers are served in order.
+#[derive(Debug)]
+pub struct RoundLimit {
+    room: Arc<Semaphore>,
+    per_round: u32,
+}
+
+impl RoundLimit {
+    /// Admits this amount in each round.
+    #[must_use]
+    pub fn new(per_round: u32) -> Self {
+        Self { room: Arc::new(Semaphore::new(per_round as usize)), per_round }
+    }
+
+    /// Waits for a round with room for this amount. An amount above the limit gets a round to itself.
+    pub async fn admit(&self, amount: usize) {
+        let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(self.per_round);
+        // The sender goes away only with the runtime.
+        let _granted = take_turns(Arc::clone(&self.room), amount, tokio::task::yield_now()).await;
+    }
 }
 
 /// A socket whose reads and writes keep to an [`Allowance`].
@@ -201,6 +231,22 @@ mod tests {
 
     fn allows_now(allowance: &mut Allowance, bytes: usize) -> bool {
         allowance.poll_allows(&mut Context::from_waker(Waker::noop()), bytes).is_ready()
+    }
+
+    #[tokio::test]
+    async fn each_round_admits_only_the_limit_and_an_oversized_amount_still_passes() {
+        let limit = Arc::new(RoundLimit::new(10));
+        let tasks = Vec::from_iter([5, 5, 5, 5, 5, 5, 1000].map(|amount| {
+            let limit = Arc::clone(&limit);
+            tokio::spawn(async move { limit.admit(amount).await })
+        }));
+        let mut admitted = 0;
+        while admitted < tasks.len() {
+            tokio::task::yield_now().await;
+            let now = tasks.iter().filter(|task| task.is_finished()).count();
+            assert!(now <= admitted + 2, "{admitted}, then {now}");
+            admitted = now;
+        }
     }
 
     #[tokio::test]

@@ -81,7 +81,14 @@ impl Reads {
         let _memory = state.door.reserve_request(key_bytes)?;
         let (mut width, mut room) = (FIRST_BATCH_KEYS, RESPONSE_BYTES);
         while let unread @ [_, ..] = &keys[writer.handled()..] {
-            let (count, _permits) = take_permits(&state.batched_gets, width.min(unread.len()));
+            let wanted = width.min(unread.len());
+            if writer.handled() > 0 {
+                state.batch_starts.admit(wanted).await;
+                if self.deadline.remaining(state).is_none() {
+                    break;
+                }
+            }
+            let (count, _permits) = take_permits(&state.batched_gets, wanted);
             let (mut batch, mut failure) = (Vec::with_capacity(count), None);
             let mut results = self.get_all(state, &unread[..count]).await.into_iter();
             while room > 0 && failure.is_none() {
