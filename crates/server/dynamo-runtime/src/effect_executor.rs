@@ -36,7 +36,7 @@ use crate::native::NativeServer;
 use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
-use crate::row_loader::{RowLoad, RowLoader};
+use crate::row_loader::{Purpose, RowLoad, RowLoader, admitted, report};
 use crate::runtime::Disk;
 use crate::waiters::{Waiter, Waiters};
 use crate::worker::Worker;
@@ -108,15 +108,6 @@ pub(crate) struct EffectExecutor {
     /// The most steps that commands have taken in one iteration.
     pub(crate) turn_steps_max: u64,
     format: DataFormat,
-}
-
-/// What a row is loaded for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    Read,
-    Write,
-    /// It has no memory limit: a refusal could recur at every attempt, and the work would never end.
-    Background,
 }
 
 impl EffectExecutor {
@@ -465,13 +456,6 @@ pub(crate) struct ScanRequest {
     pub(crate) bytes_max: u32,
 }
 
-pub(crate) fn admitted(row: Bytes, memory: Option<ReadMemory>) -> LoadedRow {
-    match memory {
-        Some(memory) => memory.admit(row),
-        None => LoadedRow::Found(row),
-    }
-}
-
 impl ScanRequest {
     fn run(self, engine: &dyn StorageEngine, mode: ScanMode) -> Event {
         let column = column_of_row(self.column, &self.from);
@@ -518,12 +502,6 @@ impl ScanRequest {
         };
         let failed = scanned.err().map(|error| error.to_string()).or(failed);
         Event::Scanned { scan: self.scan, rows, end: end && failed.is_none(), failed }
-    }
-}
-
-pub(crate) fn report(results: &mpsc::Sender<Vec<Event>>, events: Vec<Event>) {
-    if results.blocking_send(events).is_err() {
-        tracing::debug!("the event loop ended before a result of the disk arrived");
     }
 }
 

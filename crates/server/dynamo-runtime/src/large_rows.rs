@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
@@ -11,12 +11,9 @@ const QUICK_BYTES_MAX: usize = 512 << 10;
 /// So many large rows take over 512 MiB, which is more than the default caches hold. Their keys take at most 1 MiB.
 const KEYS_MAX: usize = 1024;
 
-/// The keys whose last load has found a large row. Clones share them.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct LargeRows(Arc<Shared>);
-
+/// The keys whose last load has found a large row.
 #[derive(Debug, Default)]
-struct Shared {
+pub(crate) struct LargeRows {
     /// Spares most nodes the lock.
     has_keys: AtomicBool,
     keys: Mutex<BTreeSet<Bytes>>,
@@ -24,7 +21,7 @@ struct Shared {
 
 impl LargeRows {
     pub(crate) fn contains(&self, key: &Bytes) -> bool {
-        self.0.has_keys.load(Ordering::Relaxed) && self.keys().contains(key)
+        self.has_keys.load(Ordering::Relaxed) && self.keys().contains(key)
     }
 
     /// Notes the size of a loaded row, which is 0 if there is none.
@@ -42,11 +39,11 @@ impl LargeRows {
         } else {
             keys.remove(key);
         }
-        self.0.has_keys.store(!keys.is_empty(), Ordering::Relaxed);
+        self.has_keys.store(!keys.is_empty(), Ordering::Relaxed);
     }
 
     fn keys(&self) -> MutexGuard<'_, BTreeSet<Bytes>> {
-        self.0.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

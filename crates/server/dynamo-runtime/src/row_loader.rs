@@ -9,9 +9,17 @@ use dynamo_storage::{Column, QueueFull, ReadPool, StorageEngine};
 use tokio::sync::mpsc;
 
 use crate::collections;
-use crate::effect_executor::{Purpose, admitted, report};
 use crate::large_rows::LargeRows;
 use crate::read_memory::ReadMemory;
+
+/// What a row is loaded for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Read,
+    Write,
+    /// It has no memory limit: a refusal could recur at every attempt, and the work would never end.
+    Background,
+}
 
 /// A row to load, and the memory budget that it counts against.
 pub(crate) struct RowLoad {
@@ -73,6 +81,21 @@ impl RowLoader {
             && matches!(&row, LoadedRow::Found(value) if value.len() > SMALL_BYTES_MAX);
         let results = if is_large { &self.large_results } else { &self.results };
         report(results, vec![Event::Loaded { load: load.id, row }]);
+    }
+}
+
+/// Counts a row against the budget, if there is one. The load fails if the budget has no room.
+pub(crate) fn admitted(row: Bytes, memory: Option<ReadMemory>) -> LoadedRow {
+    match memory {
+        Some(memory) => memory.admit(row),
+        None => LoadedRow::Found(row),
+    }
+}
+
+/// Sends events from a storage thread to the event loop, and blocks while the queue is full.
+pub(crate) fn report(results: &mpsc::Sender<Vec<Event>>, events: Vec<Event>) {
+    if results.blocking_send(events).is_err() {
+        tracing::debug!("the event loop ended before a result of the disk arrived");
     }
 }
 

@@ -23,8 +23,9 @@ use dynamo_types::{Instant, Now};
 use tokio::sync::mpsc;
 
 use super::{Arrived, Sources, status};
-use crate::effect_executor::{EffectExecutor, Purpose, ScanMode, ScanRequest};
+use crate::effect_executor::{EffectExecutor, ScanMode, ScanRequest};
 use crate::native;
+use crate::row_loader::Purpose;
 use crate::survey::{Shell, Survey, Topic, Viewer};
 use crate::waiters::{Waiter, is_long_poll};
 
