@@ -224,7 +224,7 @@ impl Run {
         let listened = self.cluster.starts().latest(node).context("a started node has listened")?;
         self.starts.push(Start { node, disk, launched, listened: self.clock.at(listened) });
         self.journal.fault(fault, &format!("{node} listens: {fault}"));
-        // Connecting a native client can occupy this thread for longer than a request counts as early.
+        // The early Redis commands go first, so that the work below cannot delay them on this thread.
         let has_sent = async || {
             let is_waiting = self.ledger.lock().first_additions.contains_key(&node);
             ensure!(!is_waiting, "the Redis client of {node} has not connected");

@@ -84,7 +84,7 @@ pub(super) async fn run(
             pieces.clear();
             outbox.written(lane, bytes);
         }
-        // Only now: a sender may count the memory of its payloads until they are dropped.
+        // Frames must outlive their write, because a sender may count their memory until they are dropped.
         frames.clear();
         counters::add(&tally.frames_sent, count as u64);
         counters::add(&tally.bytes_sent, bytes as u64);
