@@ -14,8 +14,8 @@ pub(crate) const FOLLOWERS_MAX: usize = 512;
 /// to 64 KiB count in no memory budget, so this bounds them to 32 MiB for each replica that answers.
 pub(crate) const BATCHED_GETS_MAX: usize = 512;
 
-/// How many of those gets start in one round of the runtime, apart from each request's first batch. This many
-/// take about 5 ms. Without the limit, single gets would queue behind hundreds of them.
+/// How many of those gets start in one round of the runtime, apart from each request's first batch.
+/// Without the limit, single gets would queue behind hundreds of them.
 pub(crate) const BATCHED_GETS_PER_ROUND: u32 = 128;
 
 impl From<NoRoom> for Problem {

@@ -21,7 +21,7 @@ const CHUNKS_PER_WRITE: usize = 32;
 /// [`Output::poll_write`] returns after this many bytes, so that other connections can run.
 const BURST_BYTES: usize = 1 << 20;
 
-/// The connection bounds its size.
+/// A queue of encoded replies. It has no limit of its own: the connection checks [`Self::held_bytes`].
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     /// The chunks that take no further replies, oldest first.
@@ -57,8 +57,8 @@ impl Output {
         self.last = BytesMut::from(&self.last[..self.last.len() - bytes]);
     }
 
-    /// Writes until the socket is full, and returns how many bytes it has accepted. A single write would not
-    /// suffice, because TLS accepts only 64 KiB of a vectored write.
+    /// Writes until the socket is full or has accepted [`BURST_BYTES`], and returns how many bytes it has
+    /// accepted. A single write would not suffice, because TLS accepts only 64 KiB of a vectored write.
     pub(crate) fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
