@@ -81,14 +81,16 @@ pub struct Admission {
     bulk_yields_until: Instant,
     /// Every get without an answer. The state machine bounds those that have started.
     gets: IdMap<ClientId, Get>,
-    /// The last request that has waited too long, and its copy.
-    late: [Option<Request>; 2],
+    /// The last request that has waited too long.
+    late: Option<Request>,
 }
 
 /// A get, kept in case it needs a second attempt.
 #[derive(Debug)]
 struct Get {
-    request: Request,
+    /// A copy of the request while it runs. A waiting get is only in its queue, because copying a request
+    /// with many set members takes milliseconds, and most requests of a large burst are refused without running.
+    running: Option<Request>,
     arrived: Instant,
     /// The shell's count when the get arrived.
     refused_reads: u64,
@@ -107,7 +109,7 @@ impl Admission {
             is_stopping: false,
             refused_reads: 0,
             bulk_yields_until: Instant::ZERO,
-            late: [None, None],
+            late: None,
             gets: IdMap::default(),
         }
     }
@@ -218,7 +220,7 @@ impl Admission {
                     Kind::Get => {
                         let is_large = self.keys.size_of(name) > 0;
                         let get = Get {
-                            request: request.clone(),
+                            running: (!is_large && !yields).then(|| request.clone()),
                             arrived,
                             refused_reads,
                             is_second_attempt: false,
@@ -249,7 +251,8 @@ impl Admission {
             let verdict = match exit {
                 Exit::Start => self.leave_queue(node, now, class, entry),
                 Exit::Refuse => {
-                    self.late = [Some(entry.request), self.forget(client)];
+                    self.forget(client);
+                    self.late = Some(entry.request);
                     Verdict::Refuse(Refusal::Busy)
                 }
             };
@@ -261,10 +264,10 @@ impl Admission {
         None
     }
 
-    /// The request that [`poll`](Self::poll) has just refused for its wait, and its copy. Freeing their lists may
+    /// The request that [`poll`](Self::poll) has just refused for its wait. Freeing its lists may
     /// take milliseconds, and hundreds may be late at once, so a shell can do that on another thread.
     pub fn take_late(&mut self) -> impl Iterator<Item = Request> + use<> {
-        core::mem::take(&mut self.late).into_iter().flatten()
+        self.late.take().into_iter()
     }
 
     /// When [`poll`](Self::poll) is due even if no request is answered.
@@ -283,7 +286,9 @@ impl Admission {
         refused_reads: u64,
     ) -> Option<Reply> {
         self.refused_reads = refused_reads;
-        let Some(mut get) = self.gets.remove(&client) else {
+        let get = self.gets.remove(&client);
+        let Some((mut request, get)) = get.and_then(|mut get| Some((get.running.take()?, get)))
+        else {
             self.release(client);
             return Some(reply);
         };
@@ -291,11 +296,11 @@ impl Admission {
         // this get ran, it probably lacked memory and not replicas.
         let lacks_replicas = matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }));
         if lacks_replicas && refused_reads != get.refused_reads {
-            return self.retry(now, client, get);
+            return self.retry(now, client, request, get);
         }
         self.release(client);
-        if let Some(bytes) = object_bytes(&get.request, &reply) {
-            let name = Access::of_kept(&mut get.request, &self.keys).name;
+        if let Some(bytes) = object_bytes(&request, &reply) {
+            let name = Access::of_kept(&mut request, &self.keys).name;
             self.keys.note_size(name, bytes);
         }
         Some(reply)
@@ -335,10 +340,10 @@ impl Admission {
         self.queues.iter_mut().for_each(|queue| queue.release(client));
     }
 
-    /// Drops all state of a refused request, and returns the copy that was kept if it is a get.
-    fn forget(&mut self, client: ClientId) -> Option<Request> {
+    /// Drops all state of a refused request.
+    fn forget(&mut self, client: ClientId) {
         self.release(client);
-        self.gets.remove(&client).map(|get| get.request)
+        self.gets.remove(&client);
     }
 
     /// Offers a new request to its queue. The verdict comes with a ticket if the request waits there.
@@ -384,6 +389,9 @@ impl Admission {
             Class::Administration | Class::Listings => Verdict::Start(request),
             Class::PipelinedReads => self.admit(node, now, client, request, self.refused_reads),
             Class::LargeWrites | Class::LargeReads | Class::Bulk => {
+                if let Some(get) = self.gets.get_mut(&client) {
+                    get.running = Some(request.clone());
+                }
                 // The wait is a part of the timeout.
                 let left = (arrived + timeout).saturating_since(now.monotonic);
                 let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
@@ -412,15 +420,21 @@ impl Admission {
 
     /// Lets a get that found no memory wait for one more attempt. After that its client should back
     /// off, and not suspect an outage.
-    fn retry(&mut self, now: Instant, client: ClientId, mut get: Get) -> Option<Reply> {
+    fn retry(
+        &mut self,
+        now: Instant,
+        client: ClientId,
+        mut request: Request,
+        get: Get,
+    ) -> Option<Reply> {
         self.queue(Class::LargeReads).pause_until(now + PAUSE);
-        let Access { name, options, .. } = Access::of_kept(&mut get.request, &self.keys);
+        let Access { name, options, .. } = Access::of_kept(&mut request, &self.keys);
         // Until a read shows the object's size, assume the worst.
         if self.keys.size_of(name) == 0 {
             self.keys.note_size(name, OBJECT_BYTES_MAX);
         }
         let timeout = self.limits.timeout(options).expect("only valid gets are kept");
-        let (request, arrived) = (get.request.clone(), get.arrived);
+        let arrived = get.arrived;
         let entry = Entry { client, request, weight: Weight::OfObject, space: 1, arrived, timeout };
         if get.is_second_attempt || !self.queue(Class::LargeReads).has_space_for(&entry) {
             self.release(client);
