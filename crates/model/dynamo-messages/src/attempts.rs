@@ -11,6 +11,12 @@ pub const ATTEMPTS_FROM: Format = Format(5);
 /// The format that introduced [`Attempt::Resent`].
 pub const RESENDING_FROM: Format = Format(6);
 
+/// The format that introduced [`PeerMessage::ReplacedRequests`](crate::PeerMessage::ReplacedRequests).
+pub const REPLACED_REQUESTS_FROM: Format = Format(6);
+
+/// The most versions in one such message. They take 24 KiB, so the message is never a large one.
+pub const REPLACED_REQUESTS_MAX: usize = 512;
+
 /// How an attempt relates to the other attempts at a write that its application has sent once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

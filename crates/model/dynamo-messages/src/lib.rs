@@ -34,7 +34,10 @@ pub mod repair;
 pub mod revocation;
 pub mod samples;
 
-pub use attempts::{ATTEMPTS_FROM, Attempt, Cancellation, RESENDING_FROM};
+pub use attempts::{
+    ATTEMPTS_FROM, Attempt, Cancellation, REPLACED_REQUESTS_FROM, REPLACED_REQUESTS_MAX,
+    RESENDING_FROM,
+};
 pub use batch::{BATCHES_FROM, Batch, CachedReply, EntryAnswer};
 pub use client::{ACTIVITY_FROM, RENEWALS_FROM, RESIZING_FROM};
 pub use client::{

@@ -3,7 +3,7 @@
 use dynamo_types::{Bucket, Format};
 use dynamo_versioning::{Content, Record};
 
-use crate::attempts::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
+use crate::attempts::{ATTEMPTS_FROM, Attempt, REPLACED_REQUESTS_FROM, RESENDING_FROM};
 use crate::batch::BATCHES_FROM;
 use crate::client::{
     ACTIVITY_FROM, EXTRAS_FROM, RENEWALS_FROM, RESIZING_FROM, Reply, ReplyExtras, Request,
@@ -196,6 +196,7 @@ impl PeerMessage {
             | Self::RegisterAnswer { .. }
             | Self::MoveProgress { .. }
             | Self::Repair(_) => Needs::Cluster(Format::FIRST),
+            Self::ReplacedRequests { .. } => Needs::Cluster(REPLACED_REQUESTS_FROM),
             Self::Replaced { .. } => Needs::Cluster(Format(2)),
             Self::FormatInUse { .. } | Self::AskClock { .. } | Self::Clock { .. } => {
                 Needs::Link(Format(2))

@@ -523,6 +523,16 @@ pub enum PeerMessage {
         /// As in `AskFigures`.
         round: u64,
     },
+    /// Precedes [`Replaced`](Self::Replaced), and reports which requests created those versions. The
+    /// receiver remembers the requests, hides their duplicate versions, and answers with `WriteReply`.
+    ReplacedRequests {
+        /// The sender's operation.
+        operation: OperationId,
+        /// The object.
+        name: ObjectName,
+        /// At most [`REPLACED_REQUESTS_MAX`](crate::REPLACED_REQUESTS_MAX) of the replaced versions.
+        versions: Vec<KnownRequest>,
+    },
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

@@ -56,7 +56,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Interpreter, Outcome};
-use dynamo_messages::{KnownRequest, OperationId, WriteOutcome};
+use dynamo_messages::{KnownRequest, OperationId, REPLACED_REQUESTS_FROM, WriteOutcome};
 use dynamo_types::{
     ActorId, Durability, Format, Instant, NodeId, Now, ObjectName, PartitionId, Position,
     RegisterTag, RequestId, WallTime,
@@ -522,12 +522,31 @@ impl Replica {
         self.retries.find(position, request)
     }
 
-    /// Lets the memory of requests age, if all members have been reachable for long enough. Call it at every
-    /// background tick.
+    /// One page of the remembered puts that this node may have minted into a hint for the object at this
+    /// position, starting at a request id. Also returns the request id at which the next page starts.
+    pub fn requests_in_hint(
+        &self,
+        position: Position,
+        from: RequestId,
+    ) -> (Vec<KnownRequest>, Option<RequestId>) {
+        self.retries.page_in_hint(position, from)
+    }
+
+    /// Lets the memory of requests age, if all members have been reachable for long enough and no request
+    /// waits to be reported with a hint. Call it at every background tick.
     pub fn age_requests(&mut self, now: Instant, away: usize, is_cluster_whole: bool) {
         self.retries.note_away(now, away);
         self.witness.forget_old_cancellations(now);
-        if is_cluster_whole {
+        if self.retries.has_puts_in_hints()
+            && self.hint_counts().next().is_none()
+            && self.hints_are_at_rest()
+        {
+            self.retries.note_hints_delivered();
+        }
+        // A reachable replica can refuse hints for a long time.
+        let awaits_handoff =
+            self.format >= REPLACED_REQUESTS_FROM && self.retries.has_puts_in_hints();
+        if is_cluster_whole && !awaits_handoff {
             self.retries.advance(now);
         }
     }

@@ -351,6 +351,13 @@ fn seed_1005844_a_joiner_that_hears_of_a_feed_late_has_a_whole_log() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
+/// A fallback mints the first of two duplicates after its list for the key is full (history 160).
+#[test]
+fn seed_213013_a_duplicate_of_an_unlisted_version_stays_deleted() {
+    let report = run_seed(SeedOptions::of_seed(213_013, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// A listing must ask a node of an older release, which it did not know as such at its start.
 #[test]
 fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_knows() {

@@ -33,7 +33,7 @@ use super::tables::{codec, messages, read_fields, structures, tuples};
 use super::values::{KeyDigest, OptionalTag};
 use super::variants::OptionalHint;
 use super::{batch, repair};
-use crate::attempts::Cancellation;
+use crate::attempts::{Cancellation, REPLACED_REQUESTS_MAX};
 use crate::batch::{CachedReply, EntryAnswer};
 use crate::client::*;
 use crate::comparison::{FINGERPRINTS_MAX, Fingerprint};
@@ -214,6 +214,11 @@ messages! {
         215 "scan range" => ScanRange(scan: RangeScan),
         216 "range scanned" => RangeScanned(reply: RangeScanReply),
         217 "ask activity" => AskActivity { round: u64 },
+        218 "replaced requests" => ReplacedRequests {
+            operation: OperationId,
+            name: ObjectName,
+            versions: List<KnownRequest, REPLACED_REQUESTS_MAX>,
+        },
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),

@@ -36,6 +36,8 @@ pub(crate) fn samples() -> Vec<(&'static str, PeerMessage)> {
     let question =
         AskCollected { operation, name: name.clone(), dots: vec![dot], remaining_ms: 1500 };
     let twins = vec![KnownRequest { request, digest, dot }];
+    let replaced =
+        PeerMessage::ReplacedRequests { operation, name: name.clone(), versions: twins.clone() };
     let cancellation = Cancellation::new(operation, name.clone(), request, NodeId(13), 500);
     vec![
         ("forward_cancellable", forward(Attempt::Cancellable(register))),
@@ -48,6 +50,7 @@ pub(crate) fn samples() -> Vec<(&'static str, PeerMessage)> {
         ("attempt_cancelled", PeerMessage::AttemptCancelled { operation, is_cancelled: true }),
         ("ask_outlived", PeerMessage::AskOutlived { question, twins }),
         ("forward_waits", PeerMessage::ForwardWaits { operation }),
+        ("replaced_requests", replaced),
         ("write_with_twins", PeerMessage::Write(write)),
     ]
 }

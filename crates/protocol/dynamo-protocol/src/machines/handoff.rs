@@ -10,7 +10,8 @@
 //!   38).
 //!
 //! If this node minted versions that were replaced within the hint, it names them to the members
-//! once these have the hint, and only then removes it (history 47).
+//! once these have the hint, and only then removes it (history 47). It also reports the request ids
+//! of those versions, so that the members can recognise duplicate versions of them (history 160).
 //!
 //! A hint that cannot be handed over stays. A leaving node waits for that, and is not removed
 //! before.
@@ -25,14 +26,16 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_coordination::put::Placement;
 use dynamo_membership::MemberStatus;
-use dynamo_messages::{OperationId, PeerMessage, WriteOutcome};
+use dynamo_messages::{
+    KnownRequest, OperationId, PeerMessage, REPLACED_REQUESTS_FROM, WriteOutcome,
+};
 use dynamo_repair::budget::Work;
 use dynamo_repair::hinted_handoff::{
     DeliveryId, HandoffConfig, HandoffEffect, HandoffEvent, HintRow, HintedHandoff,
 };
 use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
+use dynamo_types::{BucketKind, Instant, NodeId, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::{DotSet, Record};
 
 use crate::effect::Lane;
@@ -81,8 +84,17 @@ struct Delivery {
     /// The copies that take the place of the hint and are not confirmed, with the operation of each
     /// piece.
     open: BTreeMap<OperationId, Placement>,
-    /// The replaced versions that are still to be named, with each member that has to hear them.
-    unnamed: Vec<(NodeId, DotSet)>,
+    /// The replaced versions that are still to be named, for each member that has to hear them.
+    unnamed: Vec<Unnamed>,
+}
+
+/// The replaced versions of a hint that one member has yet to learn about.
+#[derive(Debug)]
+struct Unnamed {
+    member: NodeId,
+    dots: DotSet,
+    /// Where the next page of their request ids starts. `None` once only the dots are left to send.
+    requests_from: Option<RequestId>,
 }
 
 impl HandoffState {
@@ -239,7 +251,14 @@ impl Handoff<'_> {
             return self.handoff_event(HandoffEvent::Refused(delivery));
         };
         let own = copies.iter().filter(|copy| !copy.is_hint());
-        let unnamed = own.filter_map(|copy| Some((copy.member, replaced.clone()?))).collect();
+        let sends_requests = self.membership.format() >= REPLACED_REQUESTS_FROM
+            && name.bucket.kind() == BucketKind::Plain;
+        let requests_from = sends_requests.then_some(RequestId(0));
+        let unnamed = own
+            .filter_map(|copy| {
+                Some(Unnamed { member: copy.member, dots: replaced.clone()?, requests_from })
+            })
+            .collect();
         let mut open = BTreeMap::new();
         for copy in copies {
             if copy.holder == self.base.here {
@@ -316,24 +335,42 @@ impl Handoff<'_> {
         self.registers.holders(partition).into_iter().any(|member| self.base.is_reachable(member))
     }
 
-    /// Names the replaced versions of a hint to the next member that has taken it. Returns whether
-    /// there was such a member.
+    /// Sends the next message about a hint's replaced versions to a member that has taken the hint:
+    /// first their request ids, page by page, and then their dots. Returns whether there was such a
+    /// member.
     fn name_replaced(&mut self, delivery: DeliveryId) -> bool {
         let operation = self.base.new_operation();
         let Some(of) = self.state.deliveries.get_mut(&delivery) else { return false };
-        let Some((member, dots)) = of.unnamed.pop() else { return false };
+        let Some(Unnamed { member, dots, requests_from }) = of.unnamed.pop() else { return false };
         of.open.insert(operation, Placement::own(member));
         self.base.operations.begin(operation, Owner::Handoff(delivery));
-        let name = of.name.clone();
-        if member == self.base.here {
-            let reply_to = ReplyTo::Local(operation);
+        let (name, reply_to) = (of.name.clone(), ReplyTo::Local(operation));
+        let (mut versions, requests_from) = match requests_from {
+            Some(from) => self.base.replica.requests_in_hint(Position::of_object(&name), from),
+            None => (Vec::new(), None),
+        };
+        // The member has received the listed versions with the hint's record.
+        versions.retain(|&KnownRequest { request, digest, dot }| {
+            dots.contains(dot) && of.record.twins_of(request, digest).all(|listed| listed != dot)
+        });
+        let is_local = member == self.base.here;
+        if !versions.is_empty() || requests_from.is_some() {
+            of.unnamed.push(Unnamed { member, dots, requests_from });
+            // The member stores its row again with each page.
+            let bytes = of.record.encoded_len() + size_of_val(versions.as_slice());
+            self.base.spend(Work::Upkeep, units_of_record(bytes));
+            if is_local {
+                let job = Job::ReplacedRequests { versions, reply_to };
+                self.base.replica.submit(&name, Place::Own, job);
+            } else {
+                let message = PeerMessage::ReplacedRequests { operation, name, versions };
+                self.base.send(member, Lane::Background, message);
+            }
+        } else if is_local {
             self.base.replica.submit(&name, Place::Own, Job::Replaced { dots, reply_to });
         } else {
-            self.base.send(
-                member,
-                Lane::Background,
-                PeerMessage::Replaced { operation, name, dots },
-            );
+            let message = PeerMessage::Replaced { operation, name, dots };
+            self.base.send(member, Lane::Background, message);
         }
         true
     }

@@ -500,6 +500,9 @@ impl Node {
             PeerMessage::Replaced { operation, name, dots } => {
                 self.holder().replaced_received(from, operation, &name, dots);
             }
+            PeerMessage::ReplacedRequests { operation, name, versions } => {
+                self.holder().replaced_requests_received(from, operation, &name, versions);
+            }
             PeerMessage::Repair(message) => self
                 .anti_entropy_machine()
                 .repair_event(AntiEntropyEvent::Received { from, message }),

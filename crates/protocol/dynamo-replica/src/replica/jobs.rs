@@ -64,6 +64,13 @@ pub enum Job {
         /// Who waits for the outcome.
         reply_to: ReplyTo,
     },
+    /// Remember the requests of such versions, and connect them with the duplicates in the record.
+    ReplacedRequests {
+        /// The replaced versions, all of the slot's key.
+        versions: Vec<KnownRequest>,
+        /// Who waits for the outcome.
+        reply_to: ReplyTo,
+    },
     /// Delete a corrupt row that no other member could replace.
     DropCorrupt,
     /// Delete a corrupt hint for the named node.
@@ -256,6 +263,7 @@ impl Job {
             },
             Self::Write(write) => write.pieces.iter().map(|it| held_by(it, write.is_shared)).sum(),
             Self::HintTaken { record, .. } => record.value_bytes(),
+            Self::ReplacedRequests { versions, .. } => size_of_val(versions.as_slice()),
             Self::CheckCollected { .. }
             | Self::Collect
             | Self::DropVersions { .. }
@@ -299,6 +307,7 @@ impl Job {
             | Self::Collect
             | Self::DropVersions { .. }
             | Self::Replaced { .. }
+            | Self::ReplacedRequests { .. }
             | Self::DropCorrupt
             | Self::DropCorruptHint(_) => false,
         }
@@ -313,6 +322,7 @@ impl Job {
             | Self::CheckCollected { .. }
             | Self::HintTaken { .. }
             | Self::Replaced { .. }
+            | Self::ReplacedRequests { .. }
             | Self::DropCorrupt
             | Self::DropCorruptHint(_) => false,
         }
@@ -335,7 +345,8 @@ impl Job {
             // A stopped node answers this too: the write never reached its disk.
             Self::Write(IncomingWrite { reply_to, .. })
             | Self::DropVersions { reply_to, .. }
-            | Self::Replaced { reply_to, .. } => ReplicaEffect::Answer {
+            | Self::Replaced { reply_to, .. }
+            | Self::ReplacedRequests { reply_to, .. } => ReplicaEffect::Answer {
                 reply_to: reply_to.clone(),
                 outcome: WriteOutcome::Overloaded,
             },

@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_datatypes::Recap;
-use dynamo_messages::KnownRequest;
+use dynamo_messages::{KnownRequest, REPLACED_REQUESTS_MAX};
 use dynamo_types::{Bucket, Instant, Position, RequestId, WallTime};
 use dynamo_versioning::BodyDigest;
 
@@ -59,6 +59,12 @@ pub(super) struct Retries {
     departures: Vec<Instant>,
     /// How many versions of each key this node has listed as a fallback since then.
     listed: BTreeMap<Position, u8>,
+    /// The remembered puts that this node may have minted into a hint without listing them, ordered by
+    /// object. An entry is removed when its put is forgotten, so `known` and `set_aside` bound their number.
+    in_hints: BTreeSet<(Position, RequestId)>,
+    /// How many entries of `known` a fallback has reported. At most half of `count_max`, so that the report
+    /// after a long outage cannot evict all the puts that clients may still retry.
+    reported: usize,
     /// How many members were away at the last tick.
     away: usize,
     /// Puts whose store failed. The replica then stops, so the stores in flight bound their number.
@@ -71,6 +77,7 @@ struct Remembered {
     until: Instant,
     /// Whether a copy has reached the disk. A fallback can store one copy for each member.
     is_stored: bool,
+    is_reported: bool,
 }
 
 impl Retries {
@@ -83,6 +90,8 @@ impl Retries {
             set_aside: BTreeMap::new(),
             departures: Vec::new(),
             listed: BTreeMap::new(),
+            in_hints: BTreeSet::new(),
+            reported: 0,
             away: 0,
             in_doubt: BTreeSet::new(),
         }
@@ -92,7 +101,9 @@ impl Retries {
     pub(super) fn advance(&mut self, now: Instant) {
         let since_start = now.saturating_since(Instant::ZERO);
         self.expired_by = since_start.saturating_sub(NOTICED_WITHIN).into();
-        self.set_aside.clear();
+        for key in core::mem::take(&mut self.set_aside).into_keys() {
+            self.note_forgotten(key);
+        }
         self.departures.clear();
         self.listed.clear();
     }
@@ -130,8 +141,29 @@ impl Retries {
     pub(super) fn remember(&mut self, now: Instant, position: Position, put: KnownRequest) {
         let key = (put.request, position);
         if self.known.get(&key).is_none() {
-            self.insert(key, Remembered { put, until: now + self.window, is_stored: false });
+            let until = now + self.window;
+            self.insert(key, Remembered { put, until, is_stored: false, is_reported: false });
         }
+    }
+
+    /// Remembers a put that a fallback has reported, unless it is known or reports have used up their
+    /// share of the memory. Returns whether the put was added.
+    pub(super) fn remember_reported(
+        &mut self,
+        now: Instant,
+        position: Position,
+        put: KnownRequest,
+    ) -> bool {
+        self.evict();
+        let is_added = self.reported < self.count_max.div_ceil(2)
+            && self.find(position, put.request).is_none();
+        if is_added {
+            self.reported += 1;
+            let known =
+                Remembered { put, until: now + self.window, is_stored: false, is_reported: true };
+            self.insert((put.request, position), known);
+        }
+        is_added
     }
 
     /// Whether to remember a version that a refill brings, and that was written at this time.
@@ -153,17 +185,52 @@ impl Retries {
         if let Some(known) = self.known.get_mut(&key) {
             known.is_stored = true;
         } else {
-            self.insert(key, Remembered { put, until, is_stored: true });
+            self.insert(key, Remembered { put, until, is_stored: true, is_reported: false });
         }
     }
 
     /// Forgets a version whose store failed, because it cannot be sent again. A put stays known if
-    /// another copy of it was stored.
+    /// another copy of it was stored, here or at the fallback that has reported it.
     pub(super) fn forget(&mut self, position: Position, put: &KnownRequest) {
         let key = (put.request, position);
         let Some(known) = self.known.get(&key) else { return };
-        if known.put.dot == put.dot && !known.is_stored {
+        if known.put.dot == put.dot && !known.is_stored && !known.is_reported {
             self.known.forget_key(&key);
+            self.note_forgotten(key);
+        }
+    }
+
+    /// Marks a remembered put as minted into a hint, so that hinted handoff can report it.
+    pub(super) fn note_in_hint(&mut self, position: Position, request: RequestId) {
+        if self.find(position, request).is_some() {
+            self.in_hints.insert((position, request));
+        }
+    }
+
+    /// Removes all marks. Call it when the node has no hints.
+    pub(super) fn note_hints_delivered(&mut self) {
+        self.in_hints.clear();
+    }
+
+    pub(super) fn has_puts_in_hints(&self) -> bool {
+        !self.in_hints.is_empty()
+    }
+
+    /// At most `REPLACED_REQUESTS_MAX` marked puts of one object, and the request id of the next one.
+    pub(super) fn page_in_hint(
+        &self,
+        position: Position,
+        from: RequestId,
+    ) -> (Vec<KnownRequest>, Option<RequestId>) {
+        let marked = self.in_hints.range((position, from)..=(position, RequestId(u128::MAX)));
+        let mut requests = marked.map(|(_, request)| *request);
+        let page = requests.by_ref().take(REPLACED_REQUESTS_MAX);
+        (page.filter_map(|request| self.find(position, request)).collect(), requests.next())
+    }
+
+    fn note_forgotten(&mut self, (request, position): (RequestId, Position)) {
+        if self.has_puts_in_hints() && self.find(position, request).is_none() {
+            self.in_hints.remove(&(position, request));
         }
     }
 
@@ -189,10 +256,16 @@ impl Retries {
 
     fn insert(&mut self, key: (RequestId, Position), known: Remembered) {
         self.known.push_back(key, known);
+        self.evict();
+    }
+
+    /// Forgets the oldest puts while they are expired or exceed the bound.
+    fn evict(&mut self) {
         while let Some(oldest) = self.known.front()
             && (oldest.until < self.expired_by || self.known.len() > self.count_max)
             && let Some((key, oldest)) = self.known.pop_front()
         {
+            self.reported -= usize::from(oldest.is_reported);
             let is_near = |departure: &Instant| {
                 let until = *departure + self.window;
                 until <= oldest.until + NOTICED_WITHIN && oldest.until <= until + NOTICED_WITHIN
@@ -202,6 +275,8 @@ impl Retries {
                 && self.set_aside.len() < self.count_max / 2
             {
                 self.set_aside.insert(key, oldest.put);
+            } else {
+                self.note_forgotten(key);
             }
         }
     }
@@ -301,6 +376,41 @@ mod tests {
         );
         retries.advance(Duration::from_secs(600).into());
         assert!(!is_known(&retries, 100), "the cluster is whole again");
+    }
+
+    #[test]
+    fn the_puts_in_a_hint_are_reported_in_pages_until_they_are_forgotten() {
+        let count = REPLACED_REQUESTS_MAX as u64 + 2;
+        let mut retries = Retries::new(1000, Duration::from_nanos(WINDOW), HashKey::derive(&[1]));
+        for (position, number) in (0..count).map(|number| (9, number)).chain([(8, 1), (10, 1)]) {
+            remember(&mut retries, 0, position, number);
+            retries.note_in_hint(Position(position), RequestId(number.into()));
+        }
+        remember(&mut retries, 0, 9, count);
+        retries.forget(Position(9), &put(0));
+
+        let (first, next) = retries.page_in_hint(Position(9), RequestId(0));
+        let (second, end) = retries.page_in_hint(Position(9), next.unwrap());
+        assert_eq!((first.len(), end), (REPLACED_REQUESTS_MAX, None));
+        assert_eq!([first, second].concat(), (1..count).map(put).collect::<Vec<_>>());
+
+        remember(&mut retries, 2 * WINDOW, 7, 1);
+        assert!(retries.in_hints.is_empty());
+    }
+
+    #[test]
+    fn reported_puts_take_at_most_half_of_the_memory() {
+        let mut retries = Retries::new(4, Duration::from_nanos(WINDOW), HashKey::derive(&[1]));
+        (1..=4).for_each(|number| remember(&mut retries, 0, 9, number));
+        let added =
+            [4, 5, 6, 7].map(|it| retries.remember_reported(Instant(0), Position(9), put(it)));
+        assert_eq!(added, [false, true, true, false]);
+        assert_eq!(retries.find(Position(9), RequestId(3)), Some(put(3)));
+        retries.forget(Position(9), &put(5));
+        assert_eq!(retries.find(Position(9), RequestId(5)), Some(put(5)), "after a failed store");
+
+        retries.advance(Instant(2 * WINDOW) + NOTICED_WITHIN);
+        assert!(retries.remember_reported(Instant(2 * WINDOW), Position(9), put(7)));
     }
 
     #[test]

@@ -225,6 +225,9 @@ impl<'a> Turn<'a> {
             Job::Replaced { dots, reply_to } => {
                 self.take_replaced(&before.stored.record, &dots, reply_to)
             }
+            Job::ReplacedRequests { versions, reply_to } => {
+                self.take_replaced_requests(held, &versions, reply_to);
+            }
             // Delete the row, unless a write has filled it again.
             Job::DropCorrupt => self.result.changed |= held.stored.record.is_empty(),
             Job::DropCorruptHint(_) => self.result.changed |= before.corrupt,
@@ -234,7 +237,9 @@ impl<'a> Turn<'a> {
     fn note_mention(&mut self, job: &Job) {
         let mut mention = match job {
             Job::Write(IncomingWrite { register: Some(_), .. }) => Mention::Always,
-            Job::Put(_) | Job::Write(IncomingWrite { state_of: None, .. }) => Mention::IfChanged,
+            Job::Put(_)
+            | Job::Write(IncomingWrite { state_of: None, .. })
+            | Job::ReplacedRequests { .. } => Mention::IfChanged,
             _ if self.copies.logs_exchanges(self.partition) => Mention::IfChanged,
             _ => Mention::Never,
         };

@@ -18,7 +18,7 @@ const CHANGE_BYTES: usize = 16 + 16 + 1 + 8;
 /// One version that a write batch stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JournalEntry {
-    /// Whether the version was stored as a hint. If so, no clock includes it.
+    /// Whether the version was stored as a hint, or only reported by a fallback. If so, no clock includes it.
     pub hint: bool,
     /// The object's partition. Its clock includes the dot, except that of a hint.
     pub partition: PartitionId,

@@ -1,7 +1,9 @@
 //! A put that was sent once gets two versions, because its first coordinator falls silent (protocol rule 15).
 
 use dynamo_checker::history::HostIndex;
-use dynamo_messages::{Attempt, Mutation, Options, Reply, Request, RequestExtras};
+use dynamo_messages::{
+    Attempt, Mutation, Options, REPLACED_REQUESTS_MAX, Reply, Request, RequestExtras,
+};
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::{Script, Traffic};
 use dynamo_types::{Format, Profile};
@@ -195,6 +197,71 @@ fn history_136_a_first_version_that_is_deleted_in_its_hint_takes_its_twin_along(
     assert_eq!(script.read(replicas[0], "k").values, [""; 0]);
     script.wait(HOUR);
     assert_eq!(script.holders("k"), []);
+}
+
+#[test]
+fn history_160_a_fallback_with_a_full_list_reports_the_request_of_a_deleted_version() {
+    for second_coordinator in 0..3 {
+        for restarts in [false, true] {
+            let values = after_unlisted_duplicate(Programs::New, 70, second_coordinator, restarts);
+            assert_eq!(values, [""; 0]);
+        }
+    }
+    let several_pages = 2 * REPLACED_REQUESTS_MAX;
+    assert_eq!(after_unlisted_duplicate(Programs::New, several_pages, 0, false), [""; 0]);
+    // Format 5 has only the list, so this shows that the history needs the report.
+    assert_eq!(after_unlisted_duplicate(Programs::Old(Format(5)), 70, 0, false), ["v"]);
+}
+
+/// An isolated fallback coordinates many puts, and then one that a replica repeats. The client deletes
+/// the key at the fallback. The replica with the duplicate returns last, so the duplicate reaches the
+/// hint's target after the hint, unless that replica is the target.
+fn after_unlisted_duplicate(
+    programs: Programs,
+    puts: usize,
+    second_coordinator: usize,
+    restarts: bool,
+) -> Vec<String> {
+    let mut script = Script::lockstep_with(4, 3, |options| options.programs = programs);
+    script.config().retries_remembered_max = 10 * REPLACED_REQUESTS_MAX;
+    for host in script.hosts() {
+        script.restart(host);
+        script.await_start(host);
+    }
+    script.wait(10 * SECOND);
+    let (replicas, others) = script.replicas_of("k");
+    let (fallback, second) = (others[0], replicas[second_coordinator]);
+    let restart = |script: &mut Script, host: HostIndex| {
+        if restarts {
+            script.restart(host);
+            script.await_start(host);
+        }
+    };
+    script.isolate(fallback, true);
+    script.isolate(second, true);
+    script.wait(10 * SECOND);
+    let alone = Options { w: Some(1), ..Options::default() };
+    let mut context = stored(&script.mutate(fallback, "k", Some("old"), &[], alone));
+    for _ in 0..puts {
+        context = stored(&script.mutate(fallback, "k", Some("old"), &[&context], alone));
+    }
+    let put = Mutation { options: alone, ..script.mutation("k", Some("v"), &[&context]) };
+    let context = stored(&script.request(fallback, Request::Mutate(put.clone())));
+    let mut extras = RequestExtras::default();
+    extras.attempt = Some(Attempt::InDoubt { age_ms: 1000 });
+    stored(&script.request(second, Request::Mutate(Mutation { retry: true, ..put }).with(extras)));
+    stored(&script.mutate(fallback, "k", None, &[&context], alone));
+    restart(&mut script, fallback);
+
+    script.isolate(fallback, false);
+    script.wait(MINUTE);
+    for replica in replicas.into_iter().filter(|replica| *replica != second) {
+        restart(&mut script, replica);
+    }
+    script.isolate(second, false);
+    script.wait(MINUTE);
+    let reply = script.get(second, "k", Some(3));
+    shown(&reply).unwrap().iter().map(ToString::to_string).collect()
 }
 
 #[test]

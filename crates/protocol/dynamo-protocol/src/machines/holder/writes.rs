@@ -1,8 +1,11 @@
 //! Writes that other nodes send: the versions of puts, read repairs, hints and orphaned data.
 
+use alloc::vec::Vec;
+
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{
-    OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, VersionName, WriteOutcome,
+    KnownRequest, OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, VersionName,
+    WriteOutcome,
 };
 use dynamo_register::requests;
 use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
@@ -137,6 +140,20 @@ impl Holder<'_> {
         let reply_to =
             ReplyTo::Peer { node: from, operation, bucket: name.bucket.clone(), syncs_late: false };
         self.base.replica.submit(name, Place::Own, Job::Replaced { dots, reply_to });
+    }
+
+    /// A fallback reports which requests created the versions that were replaced within its hint
+    /// (history 160).
+    pub(crate) fn replaced_requests_received(
+        &mut self,
+        from: NodeId,
+        operation: OperationId,
+        name: &ObjectName,
+        versions: Vec<KnownRequest>,
+    ) {
+        let reply_to =
+            ReplyTo::Peer { node: from, operation, bucket: name.bucket.clone(), syncs_late: false };
+        self.base.replica.submit(name, Place::Own, Job::ReplacedRequests { versions, reply_to });
     }
 
     pub(crate) fn send_write_reply(

@@ -60,6 +60,7 @@ impl MembershipState {
             }
             PeerMessage::RegistersFingerprint { .. }
             | PeerMessage::Replaced { .. }
+            | PeerMessage::ReplacedRequests { .. }
             | PeerMessage::RegisterGroups { .. }
             | PeerMessage::AskRegisterGroups { .. } => is_known,
             _ => false,

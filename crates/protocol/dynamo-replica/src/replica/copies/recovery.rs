@@ -179,6 +179,10 @@ impl Replica {
         self.copies.add_versions(&journal, |id| is_uncovered(covered, id, number));
         for entry in &journal.entries {
             self.retries.remember_entry(until, entry);
+            // The journal does not record which node minted a version. Hinted handoff filters by dot.
+            if entry.hint {
+                self.retries.note_in_hint(entry.position, entry.request);
+            }
         }
         for change in &journal.changes {
             let id = self.copies.partitions.count.partition_of(change.position);

@@ -2,13 +2,15 @@
 
 use alloc::vec::Vec;
 
-use dynamo_messages::{ATTEMPTS_FROM, KnownRequest};
-use dynamo_types::{BucketKind, RequestId, WallTime};
+use dynamo_messages::{ATTEMPTS_FROM, KnownRequest, WriteOutcome};
+use dynamo_types::{BucketKind, Durability, RequestId, WallTime};
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Record, Sibling, apply_renewal};
 
 use super::Turn;
+use crate::replica::ReplyTo;
 use crate::replica::salts::ends_with;
-use crate::replica::slots::{Place, RowContent};
+use crate::replica::slots::{Place, RowContent, SlotKey};
+use crate::rows::JournalEntry;
 
 impl Turn<'_> {
     /// Adds the twins that this replica remembers, replaces outlived versions, and drops the lists that
@@ -46,6 +48,46 @@ impl Turn<'_> {
                 self.result.changed |= record.add_twin(write.dot, twin);
             }
         }
+    }
+
+    /// Remembers the requests of versions that a fallback minted and that were replaced in its hint, as if
+    /// those versions had arrived here. A duplicate of such a version is then outlived, whether the record
+    /// holds it already or receives it later (history 160).
+    pub(super) fn take_replaced_requests(
+        &mut self,
+        held: &mut RowContent,
+        versions: &[KnownRequest],
+        reply_to: ReplyTo,
+    ) {
+        let (partition, &SlotKey { position, place, .. }) = (self.partition, self.key);
+        if self.copies.is_stale(partition, place, None)
+            || self.copies.defers_delayed(partition, place)
+        {
+            return self.refuse_write(reply_to, WriteOutcome::Overloaded);
+        }
+        let record = &mut held.stored.record;
+        for &version in versions {
+            let KnownRequest { request, digest, dot } = version;
+            let is_duplicate = |write: &&Sibling| {
+                write.request == request && write.dot != dot && ends_with(write.digest, digest)
+            };
+            let duplicates: Vec<Dot> =
+                record.writes().filter(is_duplicate).map(|write| write.dot).collect();
+            for duplicate in duplicates {
+                self.result.changed |= record.add_twin(duplicate, dot);
+            }
+            // Journal entries are stored together with a row. Without a row, the request is kept only
+            // in memory. `hint` keeps the dot out of the dot clock, which `take_replaced` updates.
+            if self.retries.remember_reported(self.now.monotonic, position, version)
+                && !record.is_empty()
+            {
+                let entry = JournalEntry { hint: true, partition, dot, position, request, digest };
+                self.result.entries.push(entry);
+                self.result.changed = true;
+            }
+        }
+        self.review_twins(held);
+        self.result.answer_when_stored(reply_to, Durability::Synced);
     }
 
     /// Drops the lists of twins that have served. Returns whether there were any.

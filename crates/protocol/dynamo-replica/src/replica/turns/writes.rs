@@ -139,9 +139,10 @@ impl Turn<'_> {
                     && self.format >= ATTEMPTS_FROM
                     && renews.is_none()
                     && !covers_all_held
-                    && self.key.name.bucket.kind() == BucketKind::Plain
-                    && self.retries.may_list(position);
-                if job.expects_twin || may_end_in_hint {
+                    && self.key.name.bucket.kind() == BucketKind::Plain;
+                let is_listed =
+                    may_end_in_hint && self.retries.may_list(position) || job.expects_twin;
+                if is_listed {
                     held.stored.record.expect_twin(applied.dot);
                     applied.write.expect_twin(applied.dot);
                 }
@@ -152,6 +153,9 @@ impl Turn<'_> {
                 self.copies.minted(partition, position, context, now.monotonic);
                 let known = KnownRequest { request, digest, dot };
                 self.retries.remember(now.monotonic, position, known);
+                if may_end_in_hint && !is_listed {
+                    self.retries.note_in_hint(position, request);
+                }
                 self.result.changed = true;
                 let hint = place != Place::Own;
                 held.acknowledging |= hint;
