@@ -36,8 +36,9 @@ use crate::native::NativeServer;
 use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
-use crate::row_loader::{Purpose, RowLoad, RowLoader, admitted, report};
+use crate::row_loader::{Purpose, RowLoad, RowLoader, admitted};
 use crate::runtime::Disk;
+use crate::storage_results::{Results, report};
 use crate::waiters::{Waiter, Waiters};
 use crate::worker::Worker;
 
@@ -58,16 +59,6 @@ const QUICK_REPLY_BYTES_MAX: usize = 128 << 10;
 
 /// Tells the database that the state machine has recorded the loss of data.
 pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + Send>;
-
-/// The results of the storage threads.
-pub(crate) struct Results {
-    /// Scan results have a queue of their own, so that the loads and stores of small requests pass them.
-    pub(crate) of_scans: mpsc::Receiver<Vec<Event>>,
-    /// Large rows for reads, and long replies. An iteration handles only a few, so a small request must not
-    /// queue behind them.
-    pub(crate) large: mpsc::Receiver<Vec<Event>>,
-    pub(crate) others: mpsc::Receiver<Vec<Event>>,
-}
 
 /// Everything that effects act on: the database, the links, the members and the waiting clients.
 pub(crate) struct EffectExecutor {

@@ -16,7 +16,8 @@ use dynamo_transport::Events;
 use dynamo_types::Instant;
 use tokio::sync::mpsc;
 
-use crate::effect_executor::{EffectExecutor, Results};
+use crate::effect_executor::EffectExecutor;
+use crate::storage_results::Results;
 use crate::survey::Survey;
 use crate::threads::pass_round;
 use iteration::Iteration;

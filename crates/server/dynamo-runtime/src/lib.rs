@@ -42,6 +42,7 @@ pub mod run_marker;
 mod runtime;
 mod samples;
 mod seeds;
+mod storage_results;
 mod survey;
 mod threads;
 mod waiters;

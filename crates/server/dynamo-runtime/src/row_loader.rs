@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use crate::collections;
 use crate::large_rows::LargeRows;
 use crate::read_memory::ReadMemory;
+use crate::storage_results::report;
 
 /// What a row is loaded for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,13 +90,6 @@ pub(crate) fn admitted(row: Bytes, memory: Option<ReadMemory>) -> LoadedRow {
     match memory {
         Some(memory) => memory.admit(row),
         None => LoadedRow::Found(row),
-    }
-}
-
-/// Sends events from a storage thread to the event loop, and blocks while the queue is full.
-pub(crate) fn report(results: &mpsc::Sender<Vec<Event>>, events: Vec<Event>) {
-    if results.blocking_send(events).is_err() {
-        tracing::debug!("the event loop ended before a result of the disk arrived");
     }
 }
 
