@@ -77,6 +77,7 @@ struct Remembered {
     until: Instant,
     /// Whether a copy has reached the disk. A fallback can store one copy for each member.
     is_stored: bool,
+    /// Whether this node knows the put only from a fallback's report.
     is_reported: bool,
 }
 
@@ -147,7 +148,8 @@ impl Retries {
     }
 
     /// Remembers a put that a fallback has reported, unless it is known or reports have used up their
-    /// share of the memory. Returns whether the put was added.
+    /// share of the memory. Returns whether the put needs a journal entry, which it does until one has
+    /// been stored.
     pub(super) fn remember_reported(
         &mut self,
         now: Instant,
@@ -155,6 +157,9 @@ impl Retries {
         put: KnownRequest,
     ) -> bool {
         self.evict();
+        if let Some(known) = self.known.get(&(put.request, position)) {
+            return known.is_reported && !known.is_stored && known.put == put;
+        }
         let is_added = self.reported < self.count_max.div_ceil(2)
             && self.find(position, put.request).is_none();
         if is_added {
@@ -411,6 +416,17 @@ mod tests {
 
         retries.advance(Instant(2 * WINDOW) + NOTICED_WITHIN);
         assert!(retries.remember_reported(Instant(2 * WINDOW), Position(9), put(7)));
+    }
+
+    #[test]
+    fn a_reported_put_needs_a_journal_entry_until_one_is_stored() {
+        let mut retries = at_most_three();
+        assert!(retries.remember_reported(Instant(0), Position(9), put(1)));
+        retries.forget(Position(9), &put(1));
+        assert!(retries.remember_reported(Instant(0), Position(9), put(1)), "after a failed store");
+        retries.remember_stored(Instant(WINDOW), Position(9), put(1));
+        assert!(!retries.remember_reported(Instant(0), Position(9), put(1)));
+        assert_eq!(retries.reported, 1);
     }
 
     #[test]

@@ -94,12 +94,17 @@ impl Turn<'_> {
     /// covers to the dot clock (history 47). No journal row has them, so the answer waits for a
     /// checkpoint.
     pub(super) fn take_replaced(&mut self, stored: &Record, dots: &DotSet, reply_to: ReplyTo) {
-        let (id, place) = (self.partition, self.key.place);
-        if self.copies.is_stale(id, place, None) || self.copies.defers_delayed(id, place) {
+        if self.defers_fallback_reports() {
             return self.refuse_write(reply_to, WriteOutcome::Overloaded);
         }
-        self.copies.incorporate_replaced(id, &dots.intersection(stored.context()));
+        self.copies.incorporate_replaced(self.partition, &dots.intersection(stored.context()));
         self.result.barriers.push(reply_to);
+    }
+
+    /// Whether this copy would refuse a hint now. It then also refuses the reports that follow a hint.
+    pub(super) fn defers_fallback_reports(&self) -> bool {
+        let (id, place) = (self.partition, self.key.place);
+        self.copies.is_stale(id, place, None) || self.copies.defers_delayed(id, place)
     }
 
     /// Drops versions that another member has collected, as if they had never arrived. If this copy

@@ -9,7 +9,7 @@ use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Record, Sibling, apply
 use super::Turn;
 use crate::replica::ReplyTo;
 use crate::replica::salts::ends_with;
-use crate::replica::slots::{Place, RowContent, SlotKey};
+use crate::replica::slots::{Place, RowContent};
 use crate::rows::JournalEntry;
 
 impl Turn<'_> {
@@ -59,10 +59,8 @@ impl Turn<'_> {
         versions: &[KnownRequest],
         reply_to: ReplyTo,
     ) {
-        let (partition, &SlotKey { position, place, .. }) = (self.partition, self.key);
-        if self.copies.is_stale(partition, place, None)
-            || self.copies.defers_delayed(partition, place)
-        {
+        let (partition, position) = (self.partition, self.key.position);
+        if self.defers_fallback_reports() {
             return self.refuse_write(reply_to, WriteOutcome::Overloaded);
         }
         let record = &mut held.stored.record;
