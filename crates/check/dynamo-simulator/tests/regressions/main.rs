@@ -358,6 +358,13 @@ fn seed_213013_a_duplicate_of_an_unlisted_version_stays_deleted() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
+/// The third attempts at two puts replace each other's duplicates across a partition (history 161).
+#[test]
+fn seed_227144_two_puts_with_three_attempts_do_not_remove_each_other() {
+    let report = run_seed(SeedOptions::of_seed(227_144, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// A listing must ask a node of an older release, which it did not know as such at its start.
 #[test]
 fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_knows() {

@@ -418,3 +418,30 @@ fn history_154_a_first_attempt_that_runs_late_loses_against_the_next_write() {
         assert_eq!(shown(&script.get(other, "k", Some(3))).unwrap(), ["next"]);
     }
 }
+
+#[test]
+fn history_161_a_third_attempt_replaces_nothing_that_was_written_after_the_first() {
+    let mut script = Script::lockstep(4, 3);
+    script.set_profile(Profile::Timestamp);
+    script.wait(SECOND);
+    let [mute, deaf, last, entry] = script.preference_list("k")[..] else { panic!() };
+    let links = [deaf, last, entry].map(|to| (mute, to));
+    script.faults().silent_links.extend(links);
+    script.faults().lost_messages.insert((entry, deaf, Traffic::Forwards));
+
+    let options = Options { w: Some(1), ..Options::default() };
+    let put = Mutation { options, ..script.mutation("k", Some("first"), &[]) };
+    let asked = script.ask(entry, Request::Mutate(put));
+    stored(&script.mutate(mute, "k", Some("second"), &[], options));
+    // A node whose clock was ahead can make timestamps stay this close for minutes.
+    script.wait(SECOND / 1_000_000);
+    stored(&script.mutate(last, "k", Some("third"), &[], options));
+    script.wait(2 * SECOND);
+    stored(script.answer(asked).expect("the third coordinator has answered"));
+    assert_eq!([mute, deaf, last].map(|at| script.counters(at).puts_coordinated), [2, 0, 2]);
+
+    script.faults().silent_links.clear();
+    script.faults().lost_messages.clear();
+    script.wait(MINUTE);
+    assert_eq!(shown(&script.get(last, "k", Some(3))).unwrap(), ["third"]);
+}

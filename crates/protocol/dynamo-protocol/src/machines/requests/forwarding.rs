@@ -183,7 +183,11 @@ impl ForwardOperation {
         // its own timestamp.
         let is_update = matches!(self.request.action, Action::Update { .. });
         let sent = if self.was_sent_before && !is_update { Hlc::ZERO } else { self.sent };
-        self.sent = just_after(sent);
+        // Each attempt at an update must beat the previous one. A put or delete replaces the writes up to
+        // `sent`, so for them it must stay below the timestamps of all attempts (history 161).
+        if is_update {
+            self.sent = just_after(sent);
+        }
         self.machine.has_attempt_in_doubt().then_some(Attempt::TakesOver {
             age_ms,
             sent,

@@ -133,7 +133,8 @@ pub(super) struct ForwardOperation {
     pub(super) request: KeyRequest,
     pub(super) deadline: Instant,
     pub(super) began: Instant,
-    /// The timestamp of the last attempt: the clock in its envelope, unless it had a rival.
+    /// The clock in the envelope of the last attempt that had no rival. For an update, each later attempt
+    /// advances it to that attempt's own timestamp.
     pub(super) sent: Hlc,
     /// Whether the request has reached this node as a retry.
     pub(super) was_sent_before: bool,
