@@ -60,6 +60,9 @@ pub(crate) struct Base {
     pub(crate) context_key: ContextKey,
     /// Whether this process has yet to try its peers (protocol rule 11). Only `start` changes it.
     pub(crate) is_starting: bool,
+    /// Requests that arrive before this time may have waited for a pause or a start to end. Only `start`
+    /// changes it.
+    pub(crate) backlog_until: Instant,
     /// Never 0, so a refusal follows the announcement that explains it on the lane for small messages.
     pub(crate) large_message_bytes: usize,
     large_writes: LargeWrites,
@@ -123,6 +126,7 @@ impl Base {
             operations: Operations::default(),
             context_key: ContextKey::derive(&config.cluster_secret),
             is_starting: true,
+            backlog_until: Instant::ZERO,
             large_message_bytes: lanes::LARGE_MESSAGE_BYTES,
             large_writes: LargeWrites::default(),
             outbox: Outbox::new(config.formats.in_use),

@@ -58,6 +58,13 @@ const REPEAT_TICKS: u32 = 5;
 /// second of the pause may precede the timer.
 const LONG_PAUSE: Duration = Duration::from_millis(1_900);
 
+/// A timer that is this late shows a pause in which native clients may have sent their writes to another
+/// node. They do so after half a second, and a tenth of a second of the pause may precede the timer.
+const SHORT_PAUSE: Duration = Duration::from_millis(300);
+
+/// How long the node may need to read the requests that have queued up, including retransmitted ones.
+const BACKLOG_TIME: Duration = Duration::from_secs(1);
+
 #[derive(Debug)]
 pub(crate) struct StartState {
     /// `None` once the start has ended.
@@ -127,10 +134,14 @@ impl StartState {
 }
 
 impl Start<'_> {
-    /// Begins the start again if a regular timer, which was due at `due`, shows a long pause. Call this
-    /// before any event is handled.
+    /// Detects a pause from a regular timer that was due at `due`, and begins the start again if the pause
+    /// was long. Call this before any event is handled.
     pub(crate) fn notice_pause(&mut self, due: Instant) {
         let now = self.base.now.monotonic;
+        if now < due + SHORT_PAUSE {
+            return;
+        }
+        self.base.backlog_until = now + BACKLOG_TIME;
         if now < due + LONG_PAUSE || self.state.paused_at == Some(due) {
             return;
         }
@@ -252,6 +263,9 @@ impl Start<'_> {
         self.state.briefings.clear();
         self.state.was_briefed = !core::mem::take(&mut self.state.briefed_by).is_empty();
         let (now, mut released) = (self.base.now.monotonic, Vec::new());
+        if self.state.holds_requests() || self.state.paused_at.is_some() {
+            self.base.backlog_until = now + BACKLOG_TIME;
+        }
         for held in core::mem::take(&mut self.state.held) {
             // After a pause of the process, too little of the timeout may be left.
             if held.can_wait_until(now) {

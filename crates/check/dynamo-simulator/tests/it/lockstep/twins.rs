@@ -445,3 +445,41 @@ fn history_161_a_third_attempt_replaces_nothing_that_was_written_after_the_first
     script.wait(MINUTE);
     assert_eq!(shown(&script.get(last, "k", Some(3))).unwrap(), ["third"]);
 }
+
+#[test]
+fn history_162_a_first_attempt_that_waited_for_a_paused_node_takes_no_later_write_with_it() {
+    for (pause, first) in [SECOND / 2, 10 * SECOND]
+        .into_iter()
+        .flat_map(|pause| [Some("first"), None].map(|first| (pause, first)))
+    {
+        let mut script = Script::lockstep(3, 3);
+        script.set_profile(Profile::Timestamp);
+        script.wait(10 * SECOND);
+        let [paused, other, _] = script.hosts()[..] else { panic!() };
+        keep_versions_from(&mut script, paused);
+        script.pause(paused);
+        script.wait(pause);
+
+        let write = script.mutation("k", first, &[]);
+        let mut extras = RequestExtras::default();
+        extras.attempt = Some(Attempt::InDoubt { age_ms: 500 });
+        let second_attempt = Mutation { retry: true, ..write.clone() };
+        let asked = script.ask(other, Request::Mutate(second_attempt).with(extras));
+        assert!(script.wait_for(SECOND, SECOND / 100, |script| script.answer(asked).is_some()));
+        stored(script.answer(asked).unwrap());
+        script.write(other, "k", "second", &[]);
+        script.wait(SECOND / 100);
+
+        script.resume(paused);
+        let third = script.mutation("k", Some("third"), &[]);
+        let asked = [third, write].map(|it| script.ask(paused, Request::Mutate(it)));
+        script.wait(5 * SECOND);
+        for asked in asked {
+            stored(script.answer(asked).expect("the resumed node has answered"));
+        }
+        script.faults().lost_messages.clear();
+        script.wait(MINUTE);
+        let reply = script.get(other, "k", Some(3));
+        assert_eq!(shown(&reply).unwrap(), ["third"], "{first:?} after {pause:?}");
+    }
+}

@@ -184,7 +184,7 @@ impl ForwardOperation {
         let is_update = matches!(self.request.action, Action::Update { .. });
         let sent = if self.was_sent_before && !is_update { Hlc::ZERO } else { self.sent };
         // Each attempt at an update must beat the previous one. A put or delete replaces the writes up to
-        // `sent`, so for them it must stay below the timestamps of all attempts (history 161).
+        // `sent`, so `sent` must not advance past its first attempt's timestamp (history 161).
         if is_update {
             self.sent = just_after(sent);
         }

@@ -213,7 +213,8 @@ impl Requests<'_> {
     fn expects_twin(&self, intent: &WriteIntent) -> bool {
         // A replica that remembers the first attempt makes a twin of an application's retry (history 146),
         // unless the retry has a salted digest.
-        let may_be_second = intent.earlier.lacks_answers
+        let may_be_second = intent.is_retry
+            && intent.earlier.lacks_answers
             && !matches!(intent.attempt, Some(Attempt::Resent { .. }))
             && self.is_last_write_wins(&intent.name);
         (intent.rivals == Rivals::InDoubt || may_be_second)
