@@ -483,3 +483,22 @@ fn history_162_a_first_attempt_that_waited_for_a_paused_node_takes_no_later_writ
         assert_eq!(shown(&reply).unwrap(), ["third"], "{first:?} after {pause:?}");
     }
 }
+
+#[test]
+fn after_a_pause_a_first_attempt_needs_no_answers_about_other_attempts() {
+    let mut script = Script::lockstep(5, 3);
+    script.set_profile(Profile::Timestamp);
+    script.wait(10 * SECOND);
+    let paused = script.preference_list("k")[0];
+    script.pause(paused);
+    script.wait(SECOND / 2);
+    for host in script.hosts().into_iter().filter(|host| *host != paused) {
+        script.faults().lost_messages.insert((paused, host, Traffic::Reads));
+    }
+    script.resume(paused);
+    let put = script.mutation("k", Some("v"), &[]);
+    let asked = script.ask(paused, Request::Mutate(put));
+    script.wait(SECOND / 2);
+    stored(script.answer(asked).expect("the put waits only briefly"));
+    assert!(!script.record(paused, "k").has_twins());
+}

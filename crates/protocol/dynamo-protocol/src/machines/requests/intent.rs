@@ -111,6 +111,11 @@ pub(super) struct WriteIntent {
 }
 
 impl WriteIntent {
+    /// Whether nothing in the request suggests that another attempt exists.
+    pub(super) fn is_first_attempt(&self) -> bool {
+        !self.is_retry && !self.sending.is_overdue && self.rivals == Rivals::None
+    }
+
     /// The request of a write that has not run.
     pub(super) fn into_request(self) -> KeyRequest {
         let Self { name, options, scope, contexts, is_retry, attempt, .. } = self;

@@ -20,7 +20,7 @@ use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
 use super::Requests;
 use super::gets::{GetPurpose, GetResult};
-use super::intent::{Write, WriteIntent};
+use super::intent::{EarlierAttempts, Write, WriteIntent};
 use super::operations::{Minting, Operation, RetryCheck};
 use super::rivals::Rivals;
 use super::terms::Terms;
@@ -83,8 +83,12 @@ impl Requests<'_> {
         // The earlier attempt may be in any site, so all sites are asked. After half the fallback
         // delay, the check needs only as many replies as the put needs copies, so that a network
         // partition does not fail the retry.
-        let fewest =
-            self.relaxed_quorum(&intent.name, &intent.options, intent.scope).fewest_nodes();
+        // A first attempt asks only as a precaution, so it goes on without any reply.
+        let fewest = if known.is_none() && intent.is_first_attempt() {
+            Some(0)
+        } else {
+            self.relaxed_quorum(&intent.name, &intent.options, intent.scope).fewest_nodes()
+        };
         let at = self.within(intent.deadline, self.base.config.timing.stand_in_delay / 2);
         let machine = KnownRequestCheck::knowing(plan, known)
             .lowering(fewest.map(|fewest| (at, fewest)))
@@ -113,6 +117,10 @@ impl Requests<'_> {
         self.end(id);
         let RetryCheck { machine, mut intent } = *check;
         match effect {
+            KnownRequestEffect::Unknown if intent.is_first_attempt() => {
+                intent.earlier = EarlierAttempts::default();
+                self.read_or_mint(intent);
+            }
             KnownRequestEffect::Unknown => {
                 // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
                 intent.earlier.lacks_answers = !(machine.all_answered() && self.all_are_healthy());
@@ -213,8 +221,7 @@ impl Requests<'_> {
     fn expects_twin(&self, intent: &WriteIntent) -> bool {
         // A replica that remembers the first attempt makes a twin of an application's retry (history 146),
         // unless the retry has a salted digest.
-        let may_be_second = intent.is_retry
-            && intent.earlier.lacks_answers
+        let may_be_second = intent.earlier.lacks_answers
             && !matches!(intent.attempt, Some(Attempt::Resent { .. }))
             && self.is_last_write_wins(&intent.name);
         (intent.rivals == Rivals::InDoubt || may_be_second)
