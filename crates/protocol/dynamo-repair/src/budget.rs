@@ -303,8 +303,9 @@ impl Budget {
         let learned = self.config.learned;
         if planted(PlantedBug::RepairWaitsForQuiet) {
             self.share = SHARE_MIN;
-            self.allowances[Work::Exchange as usize] =
-                Allowance { parts: 0, filled_at: now + Duration::from_secs(10) };
+            let postponed = Allowance { parts: 0, filled_at: now + Duration::from_secs(10) };
+            self.allowances[Work::Exchange as usize] = postponed;
+            self.allowances[Work::Transfer as usize] = postponed;
         }
         // Even at the least share, transfers run at their floor. The delays that they cause must
         // not count as usual.

@@ -12,14 +12,17 @@ use crate::arguments::Arguments;
 /// Seeds that have found a bug late in its search. The search tries such a seed first, and all its seeds if that
 /// one passes. So an outdated entry costs time, but changes no verdict.
 const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
-    (PlantedBug::TwinSurvives, 78),
-    (PlantedBug::CancelsAnswered, 90),
+    (PlantedBug::TwinSurvives, 79),
+    (PlantedBug::CancelsAnswered, 10),
+    (PlantedBug::RangeRefusalIsEmpty, 63),
+    (PlantedBug::RangeFrontierOfOne, 20),
     (PlantedBug::RangeResumesAtFrontier, 66),
-    (PlantedBug::DelayedFilterKeepsContext, 20),
+    (PlantedBug::ShortGetIgnoresDifference, 36),
+    (PlantedBug::DelayedFilterKeepsContext, 4),
     (PlantedBug::DamageLeavesComplete, 11),
-    (PlantedBug::DownStaysDown, 10),
-    (PlantedBug::SetsCountTogether, 12),
-    (PlantedBug::HintsWaitForFormerMembers, 78),
+    (PlantedBug::DownStaysDown, 5),
+    (PlantedBug::SetsCountTogether, 51),
+    (PlantedBug::HintsWaitForFormerMembers, 115),
     (PlantedBug::FormatToldToOldPrograms, 31),
     (PlantedBug::RepairWaitsForQuiet, 37),
     (PlantedBug::StartAnswersAlone, 11),
@@ -37,8 +40,8 @@ const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
     (PlantedBug::SmallerQuorumForBothSets, 93),
     (PlantedBug::QuorumsKeepTheirNumbers, 13),
     (PlantedBug::ShrinksWithoutCopying, 172),
-    (PlantedBug::LoneReplicaAsksNoMember, 21),
-    (PlantedBug::FeedOmitsRepairs, 1_000_078),
+    (PlantedBug::LoneReplicaAsksNoMember, 140),
+    (PlantedBug::FeedOmitsRepairs, 1_000_002),
 ];
 
 /// The planted bug with this name.
