@@ -42,12 +42,36 @@ pub struct Observations {
     pub sent: BTreeMap<WriteId, SentWrite>,
     /// The dots in answers with several values, and when those versions were written.
     pub shown: Vec<(KeyIndex, Dot, WriteId, WallTime)>,
+    /// The greatest timestamp in the context of the first answer with each of those dots.
+    pub(crate) shown_under: BTreeMap<(KeyIndex, Dot), Hlc>,
     /// The answers with one value that did not name its dot, in the order of their arrival.
     pub(crate) shown_alone: Vec<ShownAlone>,
     /// Descriptions of answers that break the interface.
     pub odd: Vec<String>,
     /// How many requests succeeded, failed, and had an unknown outcome.
     pub counts: [u64; 3],
+}
+
+impl Observations {
+    /// Records what an answer and its context reveal about the versions of its values.
+    fn note_versions(
+        &mut self,
+        key: KeyIndex,
+        values: &[ShownValue],
+        seen: &[Seen],
+        context: ClientContext,
+    ) {
+        for (shown, value) in values.iter().zip(seen) {
+            if let (Seen::Write(write), Some((dot, at))) = (value, shown.version) {
+                self.shown.push((key, dot, *write, at));
+                self.shown_under.entry((key, dot)).or_insert(context.hlc_max);
+            }
+        }
+        if let ([Seen::Write(value)], [ShownValue { version: None, .. }]) = (seen, values) {
+            let (covered, writes_before) = (context.dots, self.history.writes.len());
+            self.shown_alone.push(ShownAlone { key, value: *value, covered, writes_before });
+        }
+    }
 }
 
 /// An answer with one value and without its dot.
@@ -258,27 +282,10 @@ impl Recorder {
     pub fn read(&self, begun: Read, host: HostIndex, (values, context): Shown) -> Known {
         let (key, ended) = (begun.key, self.now());
         let mut observations = self.lock();
-        let mut seen = Vec::with_capacity(values.len());
-        for shown in &values {
-            let value = see(key, &shown.bytes);
-            if let (Seen::Write(write), Some((dot, at))) = (&value, shown.version) {
-                observations.shown.push((key, dot, *write, at));
-            }
-            seen.push(value);
-        }
-        if let [Seen::Write(value)] = seen[..]
-            && values[0].version.is_none()
-        {
-            let writes_before = observations.history.writes.len();
+        let seen: Vec<Seen> = values.iter().map(|shown| see(key, &shown.bytes)).collect();
+        if !values.is_empty() {
             match self.open(&context, &observations.history.key(key).name) {
-                Ok(ClientContext { dots: covered, .. }) => {
-                    observations.shown_alone.push(ShownAlone {
-                        key,
-                        value,
-                        covered,
-                        writes_before,
-                    });
-                }
+                Ok(opened) => observations.note_versions(key, &values, &seen, opened),
                 Err(error) => observations.odd.push(error),
             }
         }

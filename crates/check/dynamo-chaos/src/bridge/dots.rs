@@ -30,6 +30,13 @@ pub(super) fn latest(at: WallTime) -> Hlc {
     Hlc(Hlc::at(WallTime(at.0 + 1)).0.saturating_sub(1))
 }
 
+/// A context's timestamp, if it lies in the microsecond that an answer reports for a version. Answers omit
+/// the logical counter, which decides between two writes when one arrives late and is stamped just above
+/// the other.
+fn within(at: WallTime, of_context: Option<&Hlc>) -> Option<Hlc> {
+    of_context.copied().filter(|hlc| hlc.wall() == at)
+}
+
 impl Dots {
     pub(super) fn learn(observations: &Observations, audit: &Audit) -> Self {
         let mut dots = Self::default();
@@ -46,13 +53,17 @@ impl Dots {
             }
         }
         for (key, dot, write, at) in &observations.shown {
-            dots.note(*key, *dot, *write, Hlc::at(*at));
+            // Where the last write wins, the shown version has the greatest timestamp in the context.
+            let exact = within(*at, observations.shown_under.get(&(*key, *dot)));
+            dots.note(*key, *dot, *write, exact.unwrap_or(Hlc::at(*at)));
         }
         dots.learn_requests(audit);
         for (key, explained) in &audit.explained {
             for sibling in explained.siblings() {
                 if let Some(write) = dots.write_of(observations, *key, sibling) {
-                    dots.note(*key, sibling.dot, write, latest(sibling.written_at));
+                    let at = sibling.written_at;
+                    let exact = within(at, observations.acknowledged.get(&write).map(|it| &it.1));
+                    dots.note(*key, sibling.dot, write, exact.unwrap_or(latest(at)));
                 }
             }
         }

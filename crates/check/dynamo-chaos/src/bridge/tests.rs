@@ -480,3 +480,36 @@ fn a_dot_that_no_write_explains_does_not_excuse_a_deleted_value_on_the_disks() {
     let audit = story.look(&[(a_id, a)], &[a, d, unacknowledged]);
     assert_eq!(story.broken(audit), Some("deleted_stays_deleted"));
 }
+
+/// Two overlapping puts in a last-write-wins bucket get timestamps in one microsecond, and reads show
+/// the second. `counters` are the logical parts of their timestamps.
+fn broken_after_close_puts(counters: [u64; 2], holds_first: bool) -> Option<&'static str> {
+    let mut story = Story::new();
+    story.recorder.lock().history.keys[0].last_write_wins = true;
+    let [first_hlc, second_hlc] = counters.map(|counter| Hlc::at(WallTime(5)).0 + counter);
+    let [first, second] = [(); 2].map(|()| (story.begin(WriteKind::Value, vec![]), story.dot()));
+    // Each put has replaced a version of another node, so its acknowledgement does not identify its dot.
+    let older = Dot { actor: ActorId(8), counter: 1 };
+    for ((id, dot), hlc) in [(first, first_hlc), (second, second_hlc)] {
+        let context = seal(&set(&[older, dot]), hlc);
+        story.recorder.stored(id, HostIndex(0), (context, receipt())).unwrap();
+    }
+
+    let held = if holds_first { vec![first, second] } else { vec![second] };
+    let covered: Vec<Dot> = held.iter().map(|(_, dot)| *dot).chain([older]).collect();
+    let value = ShownValue { bytes: story.value(second.0), version: Some((second.1, WallTime(5))) };
+    let begun = Read { strict: true, ..story.recorder.begin_read(KEY, 1, 2) };
+    story.recorder.read(begun, HostIndex(0), (vec![value], seal(&set(&covered), second_hlc)));
+    let audit = story.look(&held, &covered);
+    // The audit's read shows only the winner.
+    story.recorder.lock().history.reads.last_mut().unwrap().values = vec![Seen::Write(second.0)];
+    story.broken(audit)
+}
+
+#[test]
+fn the_logical_counter_decides_between_puts_of_one_microsecond() {
+    for holds_first in [false, true] {
+        assert_eq!(broken_after_close_puts([1, 2], holds_first), None, "{holds_first}");
+        assert!(broken_after_close_puts([2, 1], holds_first).is_some(), "{holds_first}");
+    }
+}
