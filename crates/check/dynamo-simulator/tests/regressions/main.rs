@@ -365,6 +365,13 @@ fn seed_227144_two_puts_with_three_attempts_do_not_remove_each_other() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
+/// A fallback replaces the first version of a last-write-wins delete in its hint (history 163).
+#[test]
+fn seed_230527_the_duplicates_of_a_delete_end_with_its_version_in_a_hint() {
+    let report = run_seed(SeedOptions::of_seed(230_527, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// A listing must ask a node of an older release, which it did not know as such at its start.
 #[test]
 fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_knows() {

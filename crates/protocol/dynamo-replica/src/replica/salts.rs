@@ -36,6 +36,6 @@ pub(super) fn ends_with(version: BodyDigest, other: BodyDigest) -> bool {
     is_same_body(version, other) && !is_later
 }
 
-fn salt_of(digest: BodyDigest) -> Option<u32> {
+pub(super) fn salt_of(digest: BodyDigest) -> Option<u32> {
     ((digest.0 >> 32) as u32 == MARK).then_some(digest.0 as u32)
 }

@@ -502,3 +502,58 @@ fn after_a_pause_a_first_attempt_needs_no_answers_about_other_attempts() {
     stored(script.answer(asked).expect("the put waits only briefly"));
     assert!(!script.record(paused, "k").has_twins());
 }
+
+#[test]
+fn history_163_a_late_duplicate_does_not_win_against_a_write_in_a_hint() {
+    // After 70 puts the fallback's list is full, so only its report names the first version.
+    let cases = [(Programs::New, 0), (Programs::New, 70), (Programs::Old(Format(5)), 0)];
+    for ((programs, earlier_puts), next) in
+        cases.into_iter().flat_map(|case| [None, Some("next")].map(|next| (case, next)))
+    {
+        let mut script = Script::lockstep_with(4, 3, |options| options.programs = programs);
+        script.set_profile(Profile::Timestamp);
+        let (replicas, others) = script.replicas_of("k");
+        let fallback = others[0];
+        script.isolate(fallback, true);
+        script.wait(10 * SECOND);
+        let alone = Options { w: Some(1), ..Options::default() };
+        for _ in 0..earlier_puts {
+            stored(&script.mutate(fallback, "k", Some("old"), &[], alone));
+        }
+        let put = Mutation { options: alone, ..script.mutation("k", Some("v"), &[]) };
+        let context = stored(&script.request(fallback, Request::Mutate(put.clone())));
+        stored(&script.mutate(fallback, "k", next, &[&context], alone));
+
+        script.wait(SECOND);
+        let mut extras = RequestExtras::default();
+        extras.attempt = Some(Attempt::InDoubt { age_ms: 500 });
+        let second_attempt = Request::Mutate(Mutation { retry: true, ..put }).with(extras);
+        stored(&script.request(replicas[0], second_attempt));
+        script.isolate(fallback, false);
+        script.wait(MINUTE);
+        let reply = script.get(replicas[0], "k", Some(3));
+        let case = format!("{programs:?} after {earlier_puts} puts");
+        assert_eq!(shown(&reply).unwrap(), Vec::from_iter(next), "{case}");
+    }
+}
+
+#[test]
+fn a_late_original_ends_with_its_retry_that_was_deleted_in_a_hint() {
+    let mut script = Script::lockstep(4, 3);
+    script.set_profile(Profile::Timestamp);
+    let (replicas, others) = script.replicas_of("k");
+    let fallback = others[0];
+    script.isolate(fallback, true);
+    script.wait(10 * SECOND);
+    let alone = Options { w: Some(1), ..Options::default() };
+    let original = Mutation { options: alone, ..script.mutation("k", Some("v"), &[]) };
+    let retry = Mutation { retry: true, ..original.clone() };
+    let context = stored(&script.request(fallback, Request::Mutate(retry)));
+    stored(&script.mutate(fallback, "k", None, &[&context], alone));
+
+    script.wait(SECOND);
+    stored(&script.request(replicas[0], Request::Mutate(original)));
+    script.isolate(fallback, false);
+    script.wait(MINUTE);
+    assert_eq!(shown(&script.get(replicas[0], "k", Some(3))).unwrap(), [""; 0]);
+}

@@ -17,6 +17,7 @@ use super::Turn;
 use super::updates::Ran;
 use crate::replica::copies::collected_of;
 use crate::replica::retries::NO_REQUEST;
+use crate::replica::salts::salt_of;
 use crate::replica::slots::{Place, RowContent, SlotKey};
 use crate::replica::{
     IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplicaEffect, ReplyTo, recap_in,
@@ -118,7 +119,6 @@ impl Turn<'_> {
             self.copies.settled_history(partition, place, &held.stored.record, &job.put.context);
         // An update has added its outcomes to the digest.
         let ((mut own_clock, wall), digest) = (self.clock_for(&job), job.put.digest);
-        let covers_all_held = job.put.covers_all_held;
         let (mint, known) = self.copies.mint_for(partition, position);
         let (stored, clock) = (&mut held.stored, &mut own_clock);
         let applied = match renews {
@@ -133,15 +133,16 @@ impl Turn<'_> {
             Ok(mut applied) => {
                 self.clock.observe(own_clock.last());
                 self.counters.puts_in_doubt += u64::from(job.expects_twin);
-                // A delete may replace this version before any replica has seen it (history 136). Where
-                // the last write wins, the delete's timestamp beats the twin.
+                // Another write may replace this version before any replica has seen it (histories 136
+                // and 163).
                 let may_end_in_hint = place != Place::Own
                     && self.format >= ATTEMPTS_FROM
                     && renews.is_none()
-                    && !covers_all_held
                     && self.key.name.bucket.kind() == BucketKind::Plain;
+                // The list connects only equal digests. A report also connects a retry with its original.
                 let is_listed =
-                    may_end_in_hint && self.retries.may_list(position) || job.expects_twin;
+                    may_end_in_hint && salt_of(digest).is_none() && self.retries.may_list(position)
+                        || job.expects_twin;
                 if is_listed {
                     held.stored.record.expect_twin(applied.dot);
                     applied.write.expect_twin(applied.dot);
