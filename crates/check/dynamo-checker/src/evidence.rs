@@ -187,7 +187,7 @@ pub struct Evidence {
     pub sent_again: BTreeSet<WriteId>,
     /// Writes that were sent while some node used a format below 5.
     pub below_format_5: BTreeSet<WriteId>,
-    /// Writes of which a version was replaced before any record had listed it as a twin.
+    /// Writes of which a version was replaced by a coordinator that did not know it as a twin.
     pub replaced_unlisted: BTreeSet<WriteId>,
     /// When each node first reported a version of a write as stored.
     pub stored: BTreeMap<(WriteId, HostIndex), Instant>,

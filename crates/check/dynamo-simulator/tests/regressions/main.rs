@@ -372,6 +372,14 @@ fn seed_230527_the_duplicates_of_a_delete_end_with_its_version_in_a_hint() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
+/// An isolated replica holds the first duplicate, and coordinates a put that replaces the second.
+/// Reads may show the first until the replicas converge.
+#[test]
+fn seed_234782_an_isolated_replica_cannot_connect_two_duplicates() {
+    let report = run_seed(SeedOptions::of_seed(234_782, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// A listing must ask a node of an older release, which it did not know as such at its start.
 #[test]
 fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_knows() {

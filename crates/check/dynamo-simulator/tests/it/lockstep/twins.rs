@@ -127,6 +127,16 @@ fn a_get_leaves_out_the_second_version_before_it_has_reached_the_first_coordinat
 }
 
 #[test]
+fn a_put_over_the_second_version_at_the_first_coordinator_removes_both_once_the_cut_heals() {
+    let mut twins = Twins::new(Profile::BusinessLogic);
+    let alone = Options { r: Some(1), w: Some(1), ..strict() };
+    stored(&twins.script.mutate(twins.mute, "k", Some("next"), &[&twins.context], alone));
+    // Nothing at this node says that its version and the replaced one are the same write.
+    assert_eq!(shown(&twins.script.get_with(twins.mute, "k", alone)).unwrap(), ["next", "v"]);
+    twins.heal_and_expect(&["next"]);
+}
+
+#[test]
 fn both_versions_show_as_one_and_the_list_goes_with_the_next_put() {
     for profile in PROFILES {
         let mut twins = Twins::new(profile);
