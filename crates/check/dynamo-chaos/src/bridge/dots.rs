@@ -30,11 +30,20 @@ pub(super) fn latest(at: WallTime) -> Hlc {
     Hlc(Hlc::at(WallTime(at.0 + 1)).0.saturating_sub(1))
 }
 
-/// A context's timestamp, if it lies in the microsecond that an answer reports for a version. Answers omit
-/// the logical counter, which decides between two writes when one arrives late and is stamped just above
-/// the other.
-fn within(at: WallTime, of_context: Option<&Hlc>) -> Option<Hlc> {
-    of_context.copied().filter(|hlc| hlc.wall() == at)
+/// The timestamp of a version that an answer reports as written in the microsecond `at`.
+///
+/// Answers omit the logical counter, which decides between two writes if one arrives late and is stamped
+/// just above the other. A context has the counter of its greatest timestamp. Where the last write wins,
+/// that is the timestamp of the version that was shown or acknowledged.
+fn timestamp(observations: &Observations, write: WriteId, dot: Dot, at: WallTime) -> Hlc {
+    let shown = observations.shown_under.get(&(observations.history.write(write).key, dot));
+    let acknowledged = observations.acknowledged.get(&write).map(|(_, hlc)| hlc);
+    shown
+        .into_iter()
+        .chain(acknowledged)
+        .copied()
+        .find(|hlc| hlc.wall() == at)
+        .unwrap_or(latest(at))
 }
 
 impl Dots {
@@ -53,17 +62,14 @@ impl Dots {
             }
         }
         for (key, dot, write, at) in &observations.shown {
-            // Where the last write wins, the shown version has the greatest timestamp in the context.
-            let exact = within(*at, observations.shown_under.get(&(*key, *dot)));
-            dots.note(*key, *dot, *write, exact.unwrap_or(Hlc::at(*at)));
+            dots.note(*key, *dot, *write, timestamp(observations, *write, *dot, *at));
         }
         dots.learn_requests(audit);
         for (key, explained) in &audit.explained {
             for sibling in explained.siblings() {
                 if let Some(write) = dots.write_of(observations, *key, sibling) {
-                    let at = sibling.written_at;
-                    let exact = within(at, observations.acknowledged.get(&write).map(|it| &it.1));
-                    dots.note(*key, sibling.dot, write, exact.unwrap_or(latest(at)));
+                    let hlc = timestamp(observations, write, sibling.dot, sibling.written_at);
+                    dots.note(*key, sibling.dot, write, hlc);
                 }
             }
         }

@@ -503,7 +503,6 @@ fn broken_after_close_puts(counters: [u64; 2], holds_first: bool) -> Option<&'st
     let audit = story.look(&held, &covered);
     // The audit's read shows only the winner.
     story.recorder.lock().history.reads.last_mut().unwrap().values = vec![Seen::Write(second.0)];
-    story.recorder.lock().shown.truncate(1);
     story.broken(audit)
 }
 
