@@ -1,6 +1,5 @@
 //! Observes every record in messages and stores, and records which dot each write got.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -22,8 +21,8 @@ pub struct Observer {
     /// For each replaced write: whether its record listed the version that was replaced first as a twin.
     /// Also false if a coordinator replaced one version while it held another, and had never seen a list.
     pub listed_when_replaced: BTreeMap<WriteId, bool>,
-    /// The writes that each node has stored in a record that lists them as twins.
-    listed_at: BTreeSet<(WriteId, HostIndex)>,
+    /// The writes that each node has stored with a list of twins, or beside the replacement of a twin.
+    twins_met: BTreeSet<(WriteId, HostIndex)>,
     /// When each node first reported a version of a write as stored.
     pub stored: BTreeMap<(WriteId, HostIndex), Instant>,
     /// Dots that were seen with two different versions.
@@ -135,32 +134,29 @@ impl Observer {
 
     /// Notes that a node reported a record as stored. Only the first report of each write counts.
     pub fn stored(&mut self, now: Instant, host: HostIndex, record: &Record) {
-        let listed = record.siblings_with_twins().filter_map(|it| WriteId::of_request(it.request));
-        self.listed_at.extend(listed.map(|write| (write, host)));
-        let mut has_coordinated = false;
         for sibling in record.siblings() {
-            if let Some(write) = WriteId::of_request(sibling.request)
-                && let Entry::Vacant(first) = self.stored.entry((write, host))
-            {
-                first.insert(now);
-                has_coordinated |= self.actors.get(&sibling.dot.actor) == Some(&host);
+            if let Some(write) = WriteId::of_request(sibling.request) {
+                self.stored.entry((write, host)).or_insert(now);
+                self.note_twins(host, write, sibling, record);
             }
-        }
-        if has_coordinated {
-            self.note_unknown_twins(host, record);
         }
     }
 
-    /// Notes the writes of which a coordinator holds one version and has replaced another, without ever
-    /// having stored their list. A client's context names only dots, so it cannot connect the two.
-    fn note_unknown_twins(&mut self, host: HostIndex, record: &Record) {
-        let is_replaced = |it: &Minted| record.covers(it.dot) && record.sibling(it.dot).is_none();
-        for write in record.writes().filter_map(|it| WriteId::of_request(it.request)) {
-            if !self.listed_at.contains(&(write, host))
-                && self.minted.get(&write).is_some_and(|versions| versions.iter().any(is_replaced))
-            {
-                self.listed_when_replaced.insert(write, false);
-            }
+    /// Notes how a node first learns about another version of a write that it holds. If that is through
+    /// the context of a put that it coordinates, it cannot connect the two, because a context has only dots.
+    fn note_twins(&mut self, host: HostIndex, write: WriteId, held: &Sibling, record: &Record) {
+        if record.twins_of(held.request, held.digest).next().is_some() {
+            self.twins_met.insert((write, host));
+            return;
+        }
+        let mut versions = self.minted.get(&write).into_iter().flatten().map(|it| it.dot);
+        let is_replaced = |dot: &Dot| record.covers(*dot) && record.sibling(*dot).is_none();
+        let Some(replaced) = versions.find(is_replaced) else { return };
+        let is_own = |dot: Dot| self.actors.get(&dot.actor) == Some(&host);
+        if self.twins_met.insert((write, host))
+            && record.pieces().any(|piece| piece.covers(replaced) && piece.dots().all(is_own))
+        {
+            self.listed_when_replaced.insert(write, false);
         }
     }
 
