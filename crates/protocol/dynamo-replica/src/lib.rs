@@ -45,7 +45,8 @@ pub use replica::{
     LocalUpdate, Logs, Maintenance, MetaTag, NotesWait, Overflow, PAGE_BYTES, PAGE_ROWS,
     PendingVote, Place, PutKind, PutRefusal, Reading, Replica, ReplicaEffect, ReplyTo,
     ReportVerdict, Role, Sightings, SlotKey, Standing, Task, TaskResult, Trial, Waiter,
-    decode_own_row, held_by, may_merge, recap_in, salt_at, shows_all, with_recap, with_salt,
+    decode_own_row, held_by, is_salted, may_merge, recap_in, salt_at, shows_all, with_recap,
+    with_salt,
 };
 pub use rows::index::{IndexOrder, index_end, index_key_behind, index_range, sorted_index_range};
 pub use rows::logs::log_entries_range;

@@ -97,7 +97,7 @@ pub use loads::LoadOwner;
 pub use logs::Logs;
 pub use reading::Reading;
 pub use retries::{recap_in, with_recap};
-pub use salts::{salt_at, with_salt};
+pub use salts::{is_salted, salt_at, with_salt};
 pub use schedule::{Overflow, Trial, Waiter};
 pub use sightings::Sightings;
 pub use slots::{Place, SlotKey};

@@ -33,7 +33,7 @@ use dynamo_repair::budget::Work;
 use dynamo_repair::hinted_handoff::{
     DeliveryId, HandoffConfig, HandoffEffect, HandoffEvent, HintRow, HintedHandoff,
 };
-use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
+use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo, is_salted};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{BucketKind, Instant, NodeId, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::{DotSet, Record};
@@ -349,9 +349,11 @@ impl Handoff<'_> {
             Some(from) => self.base.replica.requests_in_hint(Position::of_object(&name), from),
             None => (Vec::new(), None),
         };
-        // The member has received the listed versions with the hint's record.
+        // The member has received the listed versions with the hint's record. The list does not connect
+        // a salted version with its original, though.
         versions.retain(|&KnownRequest { request, digest, dot }| {
-            dots.contains(dot) && of.record.twins_of(request, digest).all(|listed| listed != dot)
+            let is_listed = of.record.twins_of(request, digest).any(|listed| listed == dot);
+            dots.contains(dot) && (!is_listed || is_salted(digest))
         });
         let is_local = member == self.base.here;
         if !versions.is_empty() || requests_from.is_some() {

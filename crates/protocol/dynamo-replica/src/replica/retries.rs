@@ -59,7 +59,7 @@ pub(super) struct Retries {
     departures: Vec<Instant>,
     /// How many versions of each key this node has listed as a fallback since then.
     listed: BTreeMap<Position, u8>,
-    /// The remembered puts that this node may have minted into a hint without listing them, ordered by
+    /// The remembered puts that this node may have minted into a hint and must report, ordered by
     /// object. An entry is removed when its put is forgotten, so `known` and `set_aside` bound their number.
     in_hints: BTreeSet<(Position, RequestId)>,
     /// How many entries of `known` a fallback has reported. At most half of `count_max`, so that the report

@@ -22,6 +22,13 @@ pub fn with_salt(body: BodyDigest, salt: u32) -> BodyDigest {
     BodyDigest(body.0 >> 64 << 64 | u128::from(MARK) << 32 | u128::from(salt))
 }
 
+/// Whether a digest has a salt. A record's list of twins does not connect such a version with its original,
+/// because their digests differ.
+#[inline]
+pub fn is_salted(digest: BodyDigest) -> bool {
+    salt_of(digest).is_some()
+}
+
 pub(super) fn is_same_body(a: BodyDigest, b: BodyDigest) -> bool {
     a == b || a.0 >> 64 == b.0 >> 64 && salt_of(a).or(salt_of(b)).is_some()
 }
@@ -36,6 +43,6 @@ pub(super) fn ends_with(version: BodyDigest, other: BodyDigest) -> bool {
     is_same_body(version, other) && !is_later
 }
 
-pub(super) fn salt_of(digest: BodyDigest) -> Option<u32> {
+fn salt_of(digest: BodyDigest) -> Option<u32> {
     ((digest.0 >> 32) as u32 == MARK).then_some(digest.0 as u32)
 }

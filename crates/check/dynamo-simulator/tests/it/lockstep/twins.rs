@@ -549,21 +549,38 @@ fn history_163_a_late_duplicate_does_not_win_against_a_write_in_a_hint() {
 
 #[test]
 fn a_late_original_ends_with_its_retry_that_was_deleted_in_a_hint() {
-    let mut script = Script::lockstep(4, 3);
-    script.set_profile(Profile::Timestamp);
-    let (replicas, others) = script.replicas_of("k");
-    let fallback = others[0];
-    script.isolate(fallback, true);
-    script.wait(10 * SECOND);
-    let alone = Options { w: Some(1), ..Options::default() };
-    let original = Mutation { options: alone, ..script.mutation("k", Some("v"), &[]) };
-    let retry = Mutation { retry: true, ..original.clone() };
-    let context = stored(&script.request(fallback, Request::Mutate(retry)));
-    stored(&script.mutate(fallback, "k", None, &[&context], alone));
+    for is_in_doubt in [false, true] {
+        let mut script = Script::lockstep(6, 3);
+        script.set_profile(Profile::Timestamp);
+        script.wait(SECOND);
+        let [deaf, b, c, fallback, spare, entry] = script.preference_list("k")[..] else {
+            panic!()
+        };
+        script.isolate(deaf, !is_in_doubt);
+        script.split(&[b, c], true);
+        script.wait(10 * SECOND);
+        // While a replica is connected, the entry node tries it first and gets no reply.
+        script.faults().silent_links.extend([fallback, spare, entry].map(|from| (from, deaf)));
+        // No other node learns of the retry's version before it is deleted.
+        let lost = [spare, entry].map(|to| (fallback, to, Traffic::Writes));
+        script.faults().lost_messages.extend(lost);
+        let alone = Options { w: Some(1), ..Options::default() };
+        let original = Mutation { options: alone, ..script.mutation("k", Some("v"), &[]) };
+        let retry = Request::Mutate(Mutation { retry: true, ..original.clone() });
+        let asked = script.ask(if is_in_doubt { entry } else { fallback }, retry);
+        assert!(script.wait_for(SECOND, SECOND / 100, |script| script.answer(asked).is_some()));
+        let context = stored(script.answer(asked).expect("the fallback has answered"));
+        assert_eq!(script.counters(fallback).puts_in_doubt, u64::from(is_in_doubt));
+        stored(&script.mutate(fallback, "k", None, &[&context], alone));
 
-    script.wait(SECOND);
-    stored(&script.request(replicas[0], Request::Mutate(original)));
-    script.isolate(fallback, false);
-    script.wait(MINUTE);
-    assert_eq!(shown(&script.get(replicas[0], "k", Some(3))).unwrap(), [""; 0]);
+        script.isolate(deaf, true);
+        script.wait(10 * SECOND);
+        stored(&script.request(b, Request::Mutate(original)));
+        script.faults().silent_links.clear();
+        script.faults().lost_messages.clear();
+        script.hosts().into_iter().for_each(|host| script.isolate(host, false));
+        script.wait(MINUTE);
+        let reply = script.get(b, "k", Some(3));
+        assert_eq!(shown(&reply).unwrap(), [""; 0], "in doubt: {is_in_doubt}");
+    }
 }

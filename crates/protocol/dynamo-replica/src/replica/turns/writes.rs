@@ -17,7 +17,7 @@ use super::Turn;
 use super::updates::Ran;
 use crate::replica::copies::collected_of;
 use crate::replica::retries::NO_REQUEST;
-use crate::replica::salts::salt_of;
+use crate::replica::salts::is_salted;
 use crate::replica::slots::{Place, RowContent, SlotKey};
 use crate::replica::{
     IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplicaEffect, ReplyTo, recap_in,
@@ -141,7 +141,7 @@ impl Turn<'_> {
                     && self.key.name.bucket.kind() == BucketKind::Plain;
                 // The list connects only equal digests. A report also connects a retry with its original.
                 let is_listed =
-                    may_end_in_hint && salt_of(digest).is_none() && self.retries.may_list(position)
+                    may_end_in_hint && !is_salted(digest) && self.retries.may_list(position)
                         || job.expects_twin;
                 if is_listed {
                     held.stored.record.expect_twin(applied.dot);
@@ -154,7 +154,7 @@ impl Turn<'_> {
                 self.copies.minted(partition, position, context, now.monotonic);
                 let known = KnownRequest { request, digest, dot };
                 self.retries.remember(now.monotonic, position, known);
-                if may_end_in_hint && !is_listed {
+                if may_end_in_hint && (!is_listed || is_salted(digest)) {
                     self.retries.note_in_hint(position, request);
                 }
                 self.result.changed = true;
