@@ -340,7 +340,10 @@ impl Budget {
         let samples = self.stores.samples + self.reads.samples;
         let is_idle = samples < SAMPLES_MIN && store_since.is_none();
         let is_known = self.stores.is_known(learned) || self.reads.is_known(learned);
-        if self.has_rested(now, self.worked_at) {
+        // The wait after a large record can last longer than a rest. Counting it as one would keep
+        // the repair of large records at the starting share, even on an idle node.
+        let has_debt = self.allowances.iter().any(|allowance| allowance.parts < 0);
+        if self.has_rested(now, self.worked_at) && !has_debt {
             self.share = self.config.start.clamp(SHARE_MIN, 100);
         } else if is_slow {
             self.share = (before / 2).max(SHARE_MIN);

@@ -380,6 +380,13 @@ fn seed_234782_an_isolated_replica_cannot_connect_two_duplicates() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
+/// Repair waits for the background budget after a large record, for longer than a rest.
+#[test]
+fn seed_240509_an_idle_node_speeds_up_repair_after_a_large_record() {
+    let report = run_seed(SeedOptions::of_seed(240_509, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// A listing must ask a node of an older release, which it did not know as such at its start.
 #[test]
 fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_knows() {

@@ -133,6 +133,23 @@ fn the_usual_latency_is_learned_at_rest_or_at_the_least_share() {
 }
 
 #[test]
+fn the_share_keeps_growing_while_work_waits_after_a_large_record() {
+    let mut world = World::used();
+    let largest_record = u32::try_from((16 << 20) / BYTES_PER_UNIT).unwrap();
+    world.budget.spend(world.now, Work::Exchange, largest_record);
+    let mut windows = 0;
+    while !world.budget.has_room(world.now, Work::Exchange) {
+        let before = world.budget.share();
+        world.window(40, USUAL, false);
+        windows += 1;
+        if !world.budget.has_room(world.now, Work::Exchange) {
+            assert_eq!(world.budget.share(), before + STEP, "in window {windows}");
+        }
+    }
+    assert!(WINDOW * windows > BudgetConfig::default().rest, "the wait was as long as a rest");
+}
+
+#[test]
 fn after_a_rest_work_begins_anew() {
     let mut world = World::used();
     world.budget.spend(world.now, Work::Exchange, 1);
