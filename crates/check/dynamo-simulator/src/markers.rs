@@ -300,6 +300,8 @@ markers! {
     OnlyCopyReturned = "long life: only copy returned", at_least 150;
     /// A lone replica lost its disk, and the operator forced.
     OnlyCopyGivenUp = "long life: only copy given up", at_least 100;
+    /// A typed update ran on an outdated copy without a majority read, and made no version.
+    OutdatedCopyRead = "update that only reads an outdated copy", at_least 0;
 }
 
 /// Among fewer seeds of a theme, one odd seed could fail a batch.

@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_checker::typed::TypedKey;
+use dynamo_checker::typed::{Run, TypedKey};
 use dynamo_datatypes::Command;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{Request, Update};
@@ -141,20 +141,36 @@ impl Cluster {
     /// Whether a node has waited for its peers in vain, and now serves a copy of this partition that it
     /// does not know to be outdated: its disk was set back, or the others have replaced it.
     pub(super) fn has_outdated_copy_in_service(&self, partition: PartitionId) -> bool {
-        let nodes = || self.hosts.iter().filter_map(|host| host.machine.as_ref());
-        let latest = nodes().max_by_key(|node| node.register_version(partition));
-        self.host_indices().any(|host| {
-            let Host { id, machine: Some(node), started_at, .. } = &self.hosts[host.index()] else {
-                return false;
-            };
-            let is_unnoticed = node.counters().rollbacks_noticed == 0
-                && self.evidence.rollbacks.iter().any(|(_, of)| *of == host);
-            let is_replaced = self.is_removed_anywhere(host)
-                || latest.is_some_and(|latest| !latest.replica_set(partition).contains(*id));
-            self.now >= *started_at + WAIT_FOR_PEERS_MIN
-                && node.replica_set(partition).contains(*id)
-                && (is_unnoticed || is_replaced)
-        })
+        self.host_indices().any(|host| self.serves_outdated_copy(host, partition))
+    }
+
+    /// Whether a run only reads an outdated copy, as a degraded get may (history 81): it makes no
+    /// version, its node has stopped waiting for its peers, and no majority has answered.
+    pub(super) fn is_read_of_outdated_copy(
+        &self,
+        host: HostIndex,
+        partition: PartitionId,
+        run: &Run,
+    ) -> bool {
+        run.version.is_none()
+            && !run.has_read_quorum
+            && self.hosts[host.index()].machine.as_ref().is_some_and(|node| !node.is_starting())
+            && self.serves_outdated_copy(host, partition)
+    }
+
+    fn serves_outdated_copy(&self, host: HostIndex, partition: PartitionId) -> bool {
+        let Host { id, machine: Some(node), started_at, .. } = &self.hosts[host.index()] else {
+            return false;
+        };
+        let nodes = self.hosts.iter().filter_map(|host| host.machine.as_ref());
+        let latest = nodes.max_by_key(|node| node.register_version(partition));
+        let is_unnoticed = node.counters().rollbacks_noticed == 0
+            && self.evidence.rollbacks.iter().any(|(_, of)| *of == host);
+        let is_replaced = self.is_removed_anywhere(host)
+            || latest.is_some_and(|latest| !latest.replica_set(partition).contains(*id));
+        self.now >= *started_at + WAIT_FOR_PEERS_MIN
+            && node.replica_set(partition).contains(*id)
+            && (is_unnoticed || is_replaced)
     }
 }
 

@@ -149,6 +149,12 @@ impl Cluster {
                 self.maybe_stall_coordinator(host);
             }
             let partition = self.options.partitions.partition_of(Position::of_object(&name));
+            let is_outdated = is_complete
+                && run.as_ref().is_some_and(|it| self.is_read_of_outdated_copy(host, partition, it));
+            if is_outdated {
+                self.markers.hit(Marker::OutdatedCopyRead);
+            }
+            let is_complete = is_complete && !is_outdated;
             let made = run.as_ref().and_then(|run| Some(run.version.as_ref()?.0));
             let made = made.filter(|_| self.has_outdated_copy_in_service(partition));
             if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {

@@ -380,6 +380,13 @@ fn seed_234782_an_isolated_replica_cannot_connect_two_duplicates() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
+/// An isolated node with an old disk rejects an increment because of a value that was deleted since.
+#[test]
+fn seed_236394_an_update_that_fails_on_an_isolated_old_disk_is_a_stale_read() {
+    let report = run_seed(SeedOptions::of_seed(236_394, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// Repair waits for the background budget after a large record, for longer than a rest.
 #[test]
 fn seed_240509_an_idle_node_speeds_up_repair_after_a_large_record() {

@@ -2,7 +2,7 @@
 
 use dynamo_checker::history::HostIndex;
 use dynamo_datatypes::Outcome::Integer;
-use dynamo_datatypes::{Command, Kind};
+use dynamo_datatypes::{Command, CommandError, Kind, Outcome};
 use dynamo_messages::{Failure, Options, Reply, Request, RequestExtras};
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::{self, Asked, Script};
@@ -102,6 +102,23 @@ fn history_81_an_old_disk_lends_no_deleted_member_to_the_first_update() {
     cluster.script.wait(MINUTE);
     assert!(updated(cluster.script.answer(asked).unwrap()).receipt.is_some());
     assert_eq!(cluster.members(home), members(&["new"]));
+}
+
+#[test]
+fn history_81_an_update_that_fails_on_an_isolated_old_disk_is_degraded_and_restores_nothing() {
+    let mut cluster = Typed::new(3);
+    let home = cluster.with_deleted_set_on_old_disk();
+    cluster.script.isolate(home, true);
+    cluster.script.restore(home);
+    cluster.script.wait(10 * SECOND);
+    let (reply, extras) = cluster.reply(home, &[INCR]).into_parts();
+    assert_eq!(updated(&reply).outcomes, [Outcome::Failed(CommandError::WrongKind)]);
+    assert_eq!(extras.quorum, QuorumMet::Degraded);
+
+    cluster.script.isolate(home, false);
+    cluster.script.wait(MINUTE);
+    assert!(cluster.replicas.iter().all(|at| cluster.record(*at).is_empty()));
+    assert_eq!(cluster.run(home, INCR), Integer(1));
 }
 
 /// The old disk reaches only a node that is no replica, and so cannot notice the rollback.
