@@ -208,6 +208,8 @@ pub struct Budget {
     window_began: Instant,
     worked_at: Option<Instant>,
     transferred_at: Option<Instant>,
+    /// The end of the last window in which repair had to wait for its allowance.
+    indebted_at: Option<Instant>,
     /// One for each kind of [`Work`].
     allowances: [Allowance; 3],
     rates: RepairRates,
@@ -256,6 +258,7 @@ impl Budget {
             window_began: now,
             worked_at: None,
             transferred_at: None,
+            indebted_at: None,
             allowances: [Allowance { parts: BURST_UNITS_MIN * UNIT, filled_at: now }; 3],
             rates: RepairRates::default(),
             paid_at: now,
@@ -340,10 +343,12 @@ impl Budget {
         let samples = self.stores.samples + self.reads.samples;
         let is_idle = samples < SAMPLES_MIN && store_since.is_none();
         let is_known = self.stores.is_known(learned) || self.reads.is_known(learned);
+        if self.is_repair_in_debt() {
+            self.indebted_at = Some(now);
+        }
         // The wait after a large record can last longer than a rest. Counting it as one would keep
-        // the repair of large records at the starting share, even on an idle node.
-        let has_debt = self.allowances.iter().any(|allowance| allowance.parts < 0);
-        if self.has_rested(now, self.worked_at) && !has_debt {
+        // the repair of large records at the starting share.
+        if self.has_rested(now, self.worked_at.max(self.indebted_at)) {
             self.share = self.config.start.clamp(SHARE_MIN, 100);
         } else if is_slow {
             self.share = (before / 2).max(SHARE_MIN);
@@ -394,6 +399,14 @@ impl Budget {
     #[must_use]
     pub fn next_room(&self, work: Work) -> Instant {
         self.allowances[work as usize].next(self.rate(work))
+    }
+
+    /// Ignores [`Work::Upkeep`]: hints are charged without waiting for room, so their debt has no
+    /// bound, and the share could reach 100 while no work runs.
+    fn is_repair_in_debt(&self) -> bool {
+        [Work::Transfer, Work::Exchange]
+            .into_iter()
+            .any(|work| self.allowances[work as usize].parts < 0)
     }
 
     fn has_rested(&self, now: Instant, since: Option<Instant>) -> bool {

@@ -142,11 +142,27 @@ fn the_share_keeps_growing_while_work_waits_after_a_large_record() {
         let before = world.budget.share();
         world.window(40, USUAL, false);
         windows += 1;
-        if !world.budget.has_room(world.now, Work::Exchange) {
-            assert_eq!(world.budget.share(), before + STEP, "in window {windows}");
-        }
+        assert_eq!(world.budget.share(), before + STEP, "in window {windows}");
     }
-    assert!(WINDOW * windows > BudgetConfig::default().rest, "the wait was as long as a rest");
+    let BudgetConfig { rest, start, .. } = BudgetConfig::default();
+    assert!(WINDOW * windows > rest, "the wait was as long as a rest");
+
+    let rested_at = world.now + rest;
+    while world.now < rested_at {
+        world.window(40, USUAL, false);
+    }
+    assert_eq!(world.budget.share(), start, "the rest begins when the debt is paid");
+}
+
+#[test]
+fn the_debt_of_a_large_handoff_does_not_bypass_the_slow_start() {
+    let mut world = World::used();
+    world.budget.spend(world.now, Work::Upkeep, 100_000);
+    for _ in 0..100 {
+        world.window(40, USUAL, false);
+    }
+    assert!(!world.budget.has_room(world.now, Work::Upkeep));
+    assert_eq!(world.budget.share(), BudgetConfig::default().start);
 }
 
 #[test]
