@@ -145,16 +145,22 @@ impl Cluster {
     }
 
     /// Whether a run only reads an outdated copy, as a degraded get may (history 81): it makes no
-    /// version, its node has stopped waiting for its peers, and no majority has answered.
+    /// version, and its node has stopped waiting for its peers and has no link to another replica.
     pub(super) fn is_read_of_outdated_copy(
         &self,
         host: HostIndex,
         partition: PartitionId,
         run: &Run,
     ) -> bool {
+        let Host { id, machine: Some(node), .. } = &self.hosts[host.index()] else { return false };
+        let is_isolated = || {
+            let unreachable = node.unreachable_members();
+            node.replica_set(partition).iter().all(|it| it == *id || unreachable.contains(&it))
+        };
         run.version.is_none()
             && !run.has_read_quorum
-            && self.hosts[host.index()].machine.as_ref().is_some_and(|node| !node.is_starting())
+            && !node.is_starting()
+            && is_isolated()
             && self.serves_outdated_copy(host, partition)
     }
 

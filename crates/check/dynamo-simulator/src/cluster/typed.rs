@@ -150,7 +150,9 @@ impl Cluster {
             }
             let partition = self.options.partitions.partition_of(Position::of_object(&name));
             let is_outdated = is_complete
-                && run.as_ref().is_some_and(|it| self.is_read_of_outdated_copy(host, partition, it));
+                && run
+                    .as_ref()
+                    .is_some_and(|it| self.is_read_of_outdated_copy(host, partition, it));
             if is_outdated {
                 self.markers.hit(Marker::OutdatedCopyRead);
             }
