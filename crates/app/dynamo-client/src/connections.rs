@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::clock;
-use crate::health::Health;
+use crate::health::{Health, Status};
 use crate::outcome::AttemptError;
 use crate::routing::{Candidate, Latency};
 
@@ -69,7 +69,8 @@ struct LinkState {
     /// Since when the node has owed a reply and has sent none. A caller that gives up does not reset it.
     unanswered_since: Option<Instant>,
     health: Health,
-    /// The id of the latest probe. Probes count only for `health`, and not for the fields above.
+    /// The id of the latest probe. Probes count only for `health`, except that the probe which completes
+    /// a recovery also resets `unanswered_since`.
     probe_id: Option<u64>,
 }
 
@@ -284,7 +285,12 @@ impl NodeLink {
                 self.replied.notify_waiters();
             }
             if is_probe {
+                let was_avoided = state.health.status() != Status::Healthy;
                 state.health.probe_answered(now);
+                if was_avoided && state.health.status() == Status::Healthy {
+                    // Linearizable requests skip a silent leader, so none of them would end its silence.
+                    state.unanswered_since = owes_more.then_some(now);
+                }
                 return state.health.reply_arrived(now, owes_more);
             }
             state.health.reply_arrived(now, owes_more);

@@ -11,6 +11,8 @@ use crate::fake_cluster::{Behaviour, FakeCluster, healthy, in_turn, object, unti
 async fn patient_client(cluster: &FakeCluster) -> Client {
     let mut config = cluster.config();
     (config.timeout, config.attempt_timeout) = (Duration::from_secs(20), Duration::MAX);
+    // A reply to a refresh would also show that a node has recovered.
+    config.refresh_interval = Duration::from_secs(3600);
     let client = Client::connect(config).await.unwrap();
     until("all nodes are connected", || client.connected_nodes().len() == 3).await;
     client
