@@ -10,6 +10,8 @@ use crate::peer::{OperationId, ScannedKey};
 
 /// The format that introduced these questions, and the requests and replies that build on them.
 pub const LISTING_FROM: Format = Format(3);
+/// The format that introduced [`PeerMessage::BucketScannedWithSizes`](crate::PeerMessage::BucketScannedWithSizes).
+pub const ROW_SIZES_FROM: Format = Format(6);
 /// The partitions of one [`BucketScan`]. This many take a quarter of a megabyte.
 pub const SCANNED_PARTITIONS_MAX: usize = 1 << 14;
 /// The buckets of one page of sizes.

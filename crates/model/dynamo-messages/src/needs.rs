@@ -13,7 +13,7 @@ use crate::comparison::COMPARISONS_FROM;
 use crate::feed::FEEDS_FROM;
 use crate::health::HEALTH_FROM;
 use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
-use crate::listing::{BucketScanReply, LISTING_FROM};
+use crate::listing::{BucketScanReply, LISTING_FROM, ROW_SIZES_FROM};
 use crate::patches::{PATCHES_FROM, has_patchable};
 use crate::peer::{
     FORWARDED_SETTINGS_FROM, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply,
@@ -132,6 +132,7 @@ impl PeerMessage {
             }
             Self::CatchUp { .. } => Needs::Link(CATCH_UP_FROM),
             Self::ScanRange(_) | Self::RangeScanned(_) => Needs::Cluster(RANGES_FROM),
+            Self::BucketScannedWithSizes { .. } => Needs::Cluster(ROW_SIZES_FROM),
             Self::Health(_) => Needs::Link(HEALTH_FROM),
             Self::AskActivity { .. } => Needs::Link(ACTIVITY_FROM),
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),

@@ -533,6 +533,14 @@ pub enum PeerMessage {
         /// At most [`REPLACED_REQUESTS_MAX`](crate::REPLACED_REQUESTS_MAX) of the replaced versions.
         versions: Vec<KnownRequest>,
     },
+    /// Replaces [`BucketScanned`](Self::BucketScanned) if the scan found large values. A node that
+    /// empties the bucket then deletes fewer keys concurrently.
+    BucketScannedWithSizes {
+        /// The answer to the scan.
+        reply: BucketScanReply,
+        /// The position of each large value among the answer's keys, and the bytes of its stored row.
+        sizes: Vec<(Position, u32)>,
+    },
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

@@ -12,6 +12,9 @@ use crate::large_keys::LargeKeys;
 /// A listing takes one further permit for this many keys of its page. A page of a thousand keys takes
 /// the event loop about 10 ms, and a small get may wait for all pages that are in progress.
 const KEYS_PER_PERMIT: u32 = 200;
+/// A deletion lists a full page, and then loads up to 16 MiB of values at a time. It holds its permits for up to a
+/// second, so with the permits of a full page, ten clients that empty buckets would make other listings time out.
+const DELETION_PERMITS: usize = 3;
 
 /// What a request asks of the node.
 pub(crate) enum Work<'a> {
@@ -78,7 +81,8 @@ impl<'a> Work<'a> {
                 let keys = (*limit).min(LIST_LIMIT_MAX);
                 Self::Listing { permits: 1 + (keys / KEYS_PER_PERMIT) as usize }
             }
-            Request::BucketSizes { .. } | Request::DeleteKeys { .. } => Self::Listing { permits: 1 },
+            Request::DeleteKeys { .. } => Self::Listing { permits: DELETION_PERMITS },
+            Request::BucketSizes { .. } => Self::Listing { permits: 1 },
             Request::Explain { .. }
             | Request::PutBucket { .. }
             | Request::RemoveBucket { .. }

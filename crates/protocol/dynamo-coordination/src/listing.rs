@@ -158,6 +158,22 @@ impl List {
 
     /// Takes the answer to a question.
     pub fn answered(&mut self, question: &Question, reply: BucketScanReply) {
+        self.merge_answer(question, reply);
+        self.advance();
+    }
+
+    /// Like [`answered`](Self::answered), for an owner that has enough keys with this answer. The page's
+    /// limit falls to the number of keys found so far, whether or not r replicas have confirmed them yet.
+    pub fn answered_with_enough(&mut self, question: &Question, reply: BucketScanReply) {
+        self.merge_answer(question, reply);
+        let unconfirmed = self.ahead.values().filter(|record| self.has_value(record)).count();
+        // A page ends only when it gains a key, so the limit must stay above its length.
+        let found = u32::try_from(self.keys.len() + unconfirmed.max(1)).unwrap_or(u32::MAX);
+        self.plan.limit = self.plan.limit.min(found);
+        self.advance();
+    }
+
+    fn merge_answer(&mut self, question: &Question, reply: BucketScanReply) {
         let node = question.node;
         let Some(work) = self.nodes.get_mut(&node) else { return };
         work.open_questions = work.open_questions.saturating_sub(1);
@@ -181,7 +197,10 @@ impl List {
                 self.ahead.entry((position, key)).or_default().merge(&record);
             }
         }
-        self.advance();
+    }
+
+    fn has_value(&self, record: &Record) -> bool {
+        !View::of(record, self.plan.reconciliation, self.plan.wall).visible.is_empty()
     }
 
     /// Takes back a question that was not sent, because its node has turned out to run an older release.
@@ -324,7 +343,7 @@ impl List {
             && Some(first.key().0) <= self.settled
         {
             let ((_, key), record) = first.remove_entry();
-            if View::of(&record, self.plan.reconciliation, self.plan.wall).visible.is_empty() {
+            if !self.has_value(&record) {
                 continue;
             }
             self.keys.push(ScannedKey { key: key.clone(), record });

@@ -219,6 +219,10 @@ messages! {
             name: ObjectName,
             versions: List<KnownRequest, REPLACED_REQUESTS_MAX>,
         },
+        219 "bucket scanned with sizes" => BucketScannedWithSizes {
+            reply: BucketScanReply,
+            sizes: List<(Position, u32), SCANNED_KEYS_MAX>,
+        },
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),

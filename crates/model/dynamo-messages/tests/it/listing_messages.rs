@@ -24,11 +24,16 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     };
     let keys = vec![ScannedKey { key: name().key, record: record().without_values() }];
     let scanned = BucketScanReply { operation, keys, reached: position, refused: vec![partition] };
+    let with_sizes = PeerMessage::BucketScannedWithSizes {
+        reply: scanned.clone(),
+        sizes: vec![(position, 0x0004_0506)],
+    };
     let after = Some(name().bucket);
     let census = CensusReply { operation, partitions: vec![partition], sizes: sizes(), more: true };
     vec![
         ("scan_bucket", PeerMessage::ScanBucket(scan)),
         ("bucket_scanned", PeerMessage::BucketScanned(scanned)),
+        ("bucket_scanned_with_sizes", with_sizes),
         ("ask_census", PeerMessage::AskCensus { operation, after, remaining_ms: 1600 }),
         ("census", PeerMessage::Census(census)),
     ]

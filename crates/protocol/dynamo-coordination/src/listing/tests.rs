@@ -86,6 +86,17 @@ fn page(list: &mut List) -> (Vec<Key>, Option<Key>) {
 }
 
 #[test]
+fn a_page_with_enough_keys_counts_neither_tombstones_nor_later_empty_answers() {
+    let (mut list, names) = (List::new(plan(1, 100)), names(5));
+    let asked = questions(&mut list);
+    let keys = names.iter().enumerate().map(|(index, name)| key(name, 1, index < 2)).collect();
+    list.answered_with_enough(&asked[0], reply(keys, position(&names[4])));
+    assert_eq!(questions(&mut list), []);
+    list.answered_with_enough(&asked[1], reply(Vec::new(), END));
+    assert_eq!(page(&mut list), (names[2..].to_vec(), Some(names[4].clone())));
+}
+
+#[test]
 fn one_question_to_r_nodes_lists_what_a_get_would_find() {
     let mut list = List::new(plan(1024, 10));
     let [stale, alive] = names(2).try_into().unwrap();

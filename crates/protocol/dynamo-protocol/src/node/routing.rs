@@ -380,7 +380,12 @@ impl Node {
             PeerMessage::ScanRange(scan) => self.holder().range_scan_received(from, scan),
             PeerMessage::RangeScanned(reply) => self.listings().range_scan_answered(from, reply),
             PeerMessage::ScanBucket(scan) => self.holder().bucket_scan_received(from, scan),
-            PeerMessage::BucketScanned(reply) => self.listings().bucket_scan_answered(from, reply),
+            PeerMessage::BucketScanned(reply) => {
+                self.listings().bucket_scan_answered(from, reply, &[]);
+            }
+            PeerMessage::BucketScannedWithSizes { reply, sizes } => {
+                self.listings().bucket_scan_answered(from, reply, &sizes);
+            }
             PeerMessage::AskCensus { operation, after, remaining_ms } => {
                 self.holder().census_asked(from, operation, after, remaining_ms);
             }
@@ -656,7 +661,9 @@ impl Node {
     fn own_walk_ended(&mut self, reply: Option<OwnReply>) {
         let here = self.base.here;
         match reply {
-            Some(OwnReply::Scan(reply)) => self.listings().bucket_scan_answered(here, reply),
+            Some(OwnReply::Scan((reply, sizes))) => {
+                self.listings().bucket_scan_answered(here, reply, &sizes);
+            }
             Some(OwnReply::Range(reply)) => self.listings().range_scan_answered(here, reply),
             Some(OwnReply::Census(reply)) => self.listings().census_answered(here, reply),
             None => {}

@@ -351,6 +351,49 @@ fn a_slow_deletion_stops_in_time_and_says_where_to_go_on() {
     assert_eq!(delete_page(&mut script, next), Reply::KeysDeleted { deleted: 22, next: None });
 }
 
+/// A cluster with `count` values whose rows take just under 2 MiB, and one copy of each.
+fn with_large_values(nodes: u8, count: usize, programs: Programs) -> Script {
+    let mut script = Script::lockstep_with(nodes, 1, |options| {
+        options.programs = programs;
+        options.limits.value_bytes_max = 2 << 20;
+    });
+    script.wait(SECOND);
+    let value = "v".repeat((2 << 20) - 1000);
+    for key in keys("k", count) {
+        script.write(node(1), &key, &value, &[]);
+    }
+    script
+}
+
+#[test]
+fn a_deletion_begins_only_16_mib_of_large_values_whichever_node_holds_them() {
+    let mut script = with_large_values(3, 12, Programs::New);
+    script.faults().held_disks.extend([1, 2, 3].map(node));
+    let options = Options::default();
+    let asked = script.ask(node(1), Request::DeleteKeys { bucket: bucket(), after: None, options });
+    script.wait(SECOND * 11 / 10);
+    script.release_disks();
+    let Some(Reply::KeysDeleted { deleted: 8, next }) = script.answer(asked).cloned() else {
+        panic!("{:?}", script.answer(asked))
+    };
+    assert_eq!(delete_page(&mut script, next), Reply::KeysDeleted { deleted: 4, next: None });
+}
+
+#[test]
+fn a_deletion_of_large_values_lists_only_one_answer_ahead() {
+    let mut script = with_large_values(1, 35, Programs::New);
+    // A replica's answer ends after 64 MiB.
+    let Reply::KeysDeleted { deleted: 33, next } = delete_page(&mut script, None) else { panic!() };
+    assert_eq!(delete_page(&mut script, next), Reply::KeysDeleted { deleted: 2, next: None });
+    assert_eq!(list(&mut script, node(1), None), BTreeSet::new());
+}
+
+#[test]
+fn large_values_are_deleted_in_a_format_that_cannot_report_their_sizes() {
+    let mut script = with_large_values(3, 4, Programs::Old(Format(5)));
+    assert_eq!(delete_page(&mut script, None), Reply::KeysDeleted { deleted: 4, next: None });
+}
+
 #[test]
 fn a_bucket_whose_settings_cannot_be_removed_yet_keeps_its_keys() {
     let mut script =

@@ -53,6 +53,13 @@ fn fewer_long_pages_than_short_ones_are_in_progress() {
 }
 
 #[test]
+fn six_deletions_are_in_progress_at_most() {
+    let (bucket, options) = (name().bucket, Options::default());
+    let deletion = Request::DeleteKeys { bucket, after: None, options };
+    assert_eq!(flood(&mut Shell::new(), &deletion, 20), 6);
+}
+
+#[test]
 fn a_listing_waits_until_another_ends_or_is_slow_and_administration_overtakes_it() {
     let mut shell = Shell::new();
     assert_eq!(flood(&mut shell, &sizes(None), 18), 16);

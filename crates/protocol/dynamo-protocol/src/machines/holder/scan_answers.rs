@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use dynamo_ledger::Version;
 use dynamo_messages::ScannedKey;
 use dynamo_register::requests;
-use dynamo_types::{Instant, ObjectName, PartitionId, Position, RegisterTag};
+use dynamo_types::{Instant, ObjectName, PartitionId, Position, Reconciliation, RegisterTag};
 use dynamo_versioning::{Record, View};
 
 use super::records::Named;
@@ -23,6 +23,11 @@ const UNPUBLISHED_MAX: usize = 2048;
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Bytes of the records that one answer may load. Their values are read although none is sent.
 const READ_BYTES_MAX: usize = 64 << 20;
+/// An answer reports the sizes of larger rows. At most 1,024 of them fit into [`READ_BYTES_MAX`].
+const SMALL_ROW_BYTES_MAX: usize = 64 << 10;
+
+/// The positions of large values, each with the bytes of its stored row.
+pub(crate) type RowSizes = Vec<(Position, u32)>;
 
 #[derive(Debug)]
 pub(super) struct ScanAnswer {
@@ -35,6 +40,7 @@ pub(super) struct ScanAnswer {
     pub(super) stop_at: Instant,
     /// Whether the scan has reached a bound or an unreadable row.
     pub(super) is_over: bool,
+    pub(super) sizes: RowSizes,
     refused: Vec<PartitionId>,
     keys: Vec<ScannedKey>,
     /// The keys that only ledgers hold, wherever they lie. At most [`UNPUBLISHED_MAX`].
@@ -100,6 +106,7 @@ impl Holder<'_> {
             missing: limit,
             stop_at: self.base.deadline_in(remaining_ms / 2),
             is_over: false,
+            sizes: Vec::new(),
             refused: Vec::new(),
             keys: Vec::new(),
             unpublished: Vec::new(),
@@ -144,8 +151,13 @@ impl Holder<'_> {
             return;
         }
         let reconciliation = self.buckets.get(&name.bucket).settings.reconciliation;
-        let view = View::of(&record, reconciliation, self.base.now.wall);
-        answer.missing = answer.missing.saturating_sub((!view.visible.is_empty()).into());
+        let has_value = |by| !View::of(&record, by, self.base.now.wall).visible.is_empty();
+        answer.missing = answer.missing.saturating_sub(has_value(reconciliation).into());
+        // Emptying a bucket also deletes the values that its reconciliation hides.
+        if row_bytes > SMALL_ROW_BYTES_MAX && has_value(Reconciliation::Siblings) {
+            let bytes = u32::try_from(row_bytes).unwrap_or(u32::MAX);
+            answer.sizes.push((Position::of_object(&name), bytes));
+        }
         answer.read_bytes += row_bytes;
         answer.reply_bytes +=
             name.key.as_bytes().len() + row_bytes.saturating_sub(record.value_bytes());

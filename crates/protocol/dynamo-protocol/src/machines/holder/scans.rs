@@ -10,14 +10,14 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_ledger::Version;
-use dynamo_messages::listing::LISTING_FROM;
+use dynamo_messages::listing::{LISTING_FROM, ROW_SIZES_FROM};
 use dynamo_messages::range::KeyRange;
 use dynamo_messages::{BucketScan, BucketScanReply, PeerMessage, ReplicaScan, ReplicaScanReply};
 use dynamo_replica::{IndexOrder, index_range, sorted_index_range};
 use dynamo_types::{Key, NodeId, ObjectName, PartitionId, Position};
 
 use super::records::{self, Loaded, Named, RecordLoads};
-use super::scan_answers::{PAGE_ROWS, ScanAnswer};
+use super::scan_answers::{PAGE_ROWS, RowSizes, ScanAnswer};
 use super::walks::{Wait, Walk};
 use super::{Asker, Holder};
 use crate::effect::{Column, Lane, LoadId};
@@ -251,21 +251,24 @@ impl Holder<'_> {
     }
 
     /// Returns the answer if this node has asked itself.
-    pub(super) fn answer_scan(&mut self, scan: ScanWalk) -> Option<BucketScanReply> {
+    pub(super) fn answer_scan(&mut self, scan: ScanWalk) -> Option<(BucketScanReply, RowSizes)> {
         let ScanWalk { question, mut answer, .. } = scan;
         self.refuse_unfit(&mut answer);
         let reached = scan.reached.filter(|reached| Some(*reached) > question.after);
         let (asker, first) = (answer.asker, answer.partitions.first().map(|(id, _)| *id));
         answer.refuse(|_| reached.is_none());
+        let sizes = core::mem::take(&mut answer.sizes);
         let (keys, refused) = answer.finish(|(at, _)| Some(*at) <= reached);
         let (operation, reached) = (question.operation, reached.unwrap_or(Position(0)));
         let reply = BucketScanReply { operation, keys, reached, refused };
-        let Asker::Peer(node) = asker else { return Some(reply) };
+        let Asker::Peer(node) = asker else { return Some((reply, sizes)) };
         if scan.is_of_one_partition {
             let reply = self.of_one_partition(first, reply);
             self.base.send(node, Lane::Background, PeerMessage::ScanReply(reply));
-        } else {
+        } else if sizes.is_empty() || self.membership.format() < ROW_SIZES_FROM {
             self.send_listing_reply(node, PeerMessage::BucketScanned(reply));
+        } else {
+            self.send_listing_reply(node, PeerMessage::BucketScannedWithSizes { reply, sizes });
         }
         None
     }

@@ -11,6 +11,7 @@ use dynamo_messages::{BucketScanReply, CensusReply};
 use super::Holder;
 use super::census::CensusWalk;
 use super::ranges::RangeWalk;
+use super::scan_answers::RowSizes;
 use super::scans::ScanWalk;
 use super::unpublished::{HeldWalk, LedgerWalk};
 use crate::effect::{Column, LoadId, ScanId};
@@ -53,7 +54,7 @@ impl Wait {
 
 /// The answer to a question that this node has asked of itself.
 pub(crate) enum OwnReply {
-    Scan(BucketScanReply),
+    Scan((BucketScanReply, RowSizes)),
     Range(RangeScanReply),
     Census(CensusReply),
 }

@@ -5,7 +5,7 @@
 //! that nobody can see.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -26,6 +26,12 @@ use crate::event::ClientId;
 /// Deletes of one request that are under way: enough to share syncs and hide round trips, and a
 /// small part of the requests that a node admits.
 const DELETES_MAX: usize = 128;
+/// The bytes of large values that one request deletes concurrently. Each replica loads the value,
+/// and a typed one is also sent and decoded, so [`DELETES_MAX`] large values would time out together.
+const DELETING_BYTES_MAX: u64 = 16 << 20;
+/// The listing ends its page once it has found this many bytes of large values. Otherwise it would
+/// spend the request's time on keys that the next request has to list again.
+const PAGE_BYTES_MAX: u64 = 32 << 20;
 
 /// A page that is being deleted.
 #[derive(Debug)]
@@ -37,7 +43,12 @@ pub(super) struct Deletion {
     needed: u8,
     /// At most one page.
     waiting: VecDeque<ScannedKey>,
+    /// The row sizes of the large values that the listing has found. Bounded like the listing's keys.
+    sizes: BTreeMap<Position, u32>,
     under_way: usize,
+    /// The bytes of the large values that are being deleted. A reply does not identify its key, so
+    /// this is reset only when all deletes in progress have ended.
+    begun_bytes: u64,
     deleted: u32,
     /// Where the next page begins, once `waiting` is deleted.
     next: Option<Key>,
@@ -47,6 +58,23 @@ pub(super) struct Deletion {
     /// No delete begins after this time, so that all end before the deadline.
     stop_at: Instant,
     pub(super) deadline: Instant,
+}
+
+impl Deletion {
+    /// Takes the next key, if there is room for its delete. A value of any size may be deleted alone.
+    fn begin_next(&mut self) -> Option<ScannedKey> {
+        let key = &self.waiting.front().filter(|_| self.under_way < DELETES_MAX)?.key;
+        let bytes = self.sizes.get(&Position::of(&self.bucket, key)).copied().map_or(0, u64::from);
+        if self.under_way == 0 {
+            self.begun_bytes = 0;
+        } else if self.begun_bytes + bytes > DELETING_BYTES_MAX {
+            return None;
+        }
+        self.begun_bytes += bytes;
+        self.under_way += 1;
+        self.last_begun = Some(key.clone());
+        self.waiting.pop_front()
+    }
 }
 
 impl Listings<'_> {
@@ -96,7 +124,9 @@ impl Listings<'_> {
             bucket,
             needed: quorums.w(shown),
             waiting: VecDeque::new(),
+            sizes: BTreeMap::new(),
             under_way: 0,
+            begun_bytes: 0,
             deleted: 0,
             next: None,
             last_begun: None,
@@ -107,6 +137,22 @@ impl Listings<'_> {
         self.keep(id, Operation::Deletion(Box::new(deletion)));
         self.begin_list(listing);
         Ok(())
+    }
+
+    /// Records the sizes that a replica has reported. Returns whether the page has enough large values.
+    pub(super) fn note_sizes_to_delete(
+        &mut self,
+        id: OperationId,
+        sizes: &[(Position, u32)],
+    ) -> bool {
+        let Some(mut deletion) = self.take_deletion(id) else { return false };
+        for &(position, bytes) in sizes {
+            let known = deletion.sizes.entry(position).or_default();
+            *known = bytes.max(*known);
+        }
+        let total: u64 = deletion.sizes.values().copied().map(u64::from).sum();
+        self.keep(id, Operation::Deletion(deletion));
+        total >= PAGE_BYTES_MAX
     }
 
     pub(super) fn keys_to_delete_listed(
@@ -144,19 +190,13 @@ impl Listings<'_> {
         if deletion.failure.is_some() {
             deletion.waiting.clear();
         }
-        let room = DELETES_MAX - deletion.under_way;
-        let keys: Vec<_> = deletion.waiting.drain(..room.min(deletion.waiting.len())).collect();
-        deletion.under_way += keys.len();
-        if deletion.under_way == 0 {
+        if deletion.under_way == 0 && deletion.waiting.is_empty() {
             self.end(id);
             return self.finish_deletion(*deletion);
         }
-        if let Some(last) = keys.last() {
-            deletion.last_begun = Some(last.key.clone());
-        }
         let timeout_ms = Some(self.base.remaining_ms(deletion.deadline));
         let options = Options { timeout_ms, ..deletion.options };
-        for ScannedKey { key, record } in keys {
+        while let Some(ScannedKey { key, record }) = deletion.begin_next() {
             let name = ObjectName { bucket: deletion.bucket.clone(), key };
             let delete = self.delete_of(name, &record, options);
             self.state.deletes.push_back((id, delete));

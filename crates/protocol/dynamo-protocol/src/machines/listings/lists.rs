@@ -90,8 +90,9 @@ struct OpenQuestion {
     time_limit: Duration,
 }
 
-enum Answer {
-    Ring(BucketScanReply),
+enum Answer<'a> {
+    /// Also has the sizes of the large rows, if the replica has reported them.
+    Ring(BucketScanReply, &'a [(Position, u32)]),
     Range(RangeScanReply),
 }
 
@@ -389,8 +390,13 @@ impl Listings<'_> {
     }
 
     /// A node, which may be this one, answered a question of a listing.
-    pub(crate) fn bucket_scan_answered(&mut self, from: NodeId, reply: BucketScanReply) {
-        self.question_answered(from, reply.operation, |_| Answer::Ring(reply));
+    pub(crate) fn bucket_scan_answered(
+        &mut self,
+        from: NodeId,
+        reply: BucketScanReply,
+        sizes: &[(Position, u32)],
+    ) {
+        self.question_answered(from, reply.operation, |_| Answer::Ring(reply, sizes));
     }
 
     pub(crate) fn range_scan_answered(&mut self, from: NodeId, reply: RangeScanReply) {
@@ -401,20 +407,21 @@ impl Listings<'_> {
     pub(crate) fn scan_answered(&mut self, from: NodeId, reply: ReplicaScanReply) {
         let ReplicaScanReply { operation, keys, reached, complete } = reply;
         self.question_answered(from, operation, |question| {
-            Answer::Ring(BucketScanReply {
+            let reply = BucketScanReply {
                 operation,
                 keys,
                 reached: reached.map_or(Position(u128::MAX), |(position, _)| position),
                 refused: if complete { Vec::new() } else { question.partitions.clone() },
-            })
+            };
+            Answer::Ring(reply, &[])
         });
     }
 
-    fn question_answered(
+    fn question_answered<'a>(
         &mut self,
         from: NodeId,
         operation: OperationId,
-        reply: impl FnOnce(&Question) -> Answer,
+        reply: impl FnOnce(&Question) -> Answer<'a>,
     ) {
         let Some(&Operation::ListQuestion { list: id, .. }) = self.state.operations.get(operation)
         else {
@@ -423,7 +430,7 @@ impl Listings<'_> {
         let Some(mut list) = self.take_list(id) else { return };
         if let Some(open) = list.questions.get(&operation).filter(|it| it.question.node == from) {
             let reply = reply(&open.question);
-            let (Answer::Ring(BucketScanReply { refused, .. })
+            let (Answer::Ring(BucketScanReply { refused, .. }, _)
             | Answer::Range(RangeScanReply { refused, .. })) = &reply;
             if refused.len() < open.question.partitions.len() {
                 list.pace.note_scan(from);
@@ -437,7 +444,15 @@ impl Listings<'_> {
             let open = list.questions.remove(&operation).expect("a restart closes no question");
             self.end(operation);
             match (&mut list.machine, reply) {
-                (AnyList::Ring(ring), Answer::Ring(reply)) => ring.answered(&open.question, reply),
+                (AnyList::Ring(ring), Answer::Ring(reply, sizes)) => {
+                    if let ListPurpose::Delete(deletion) = list.listing.purpose
+                        && self.note_sizes_to_delete(deletion, sizes)
+                    {
+                        ring.answered_with_enough(&open.question, reply);
+                    } else {
+                        ring.answered(&open.question, reply);
+                    }
+                }
                 (AnyList::Range(range), Answer::Range(reply)) => {
                     range.answered(&open.question, reply)
                 }
