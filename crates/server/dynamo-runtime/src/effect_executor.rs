@@ -16,6 +16,7 @@ use dynamo_protocol::{
     ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
     StoreWrite,
 };
+use dynamo_service::clock::Clock;
 use dynamo_service::memory::Memory;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_storage::priority::at_low_priority;
@@ -107,6 +108,7 @@ impl EffectExecutor {
         Disk { engine, acknowledge_recovery, format }: Disk,
         settings: &Settings,
         memory: &Memory,
+        clock: Clock,
         (native, peers, worker): (NativeServer, Peers, Worker),
     ) -> std::io::Result<(Self, Results)> {
         let (results, others) = mpsc::channel(RESULTS_MAX);
@@ -138,6 +140,7 @@ impl EffectExecutor {
             large_reads: Arc::new(large_reads),
             loader: Arc::new(RowLoader {
                 large_rows: LargeRows::default(),
+                clock,
                 results: results.clone(),
                 large_results,
             }),
@@ -291,7 +294,7 @@ impl EffectExecutor {
         purpose: Purpose,
     ) -> Option<Event> {
         let memory = match purpose {
-            Purpose::Read => Some(self.read_memory.clone()),
+            Purpose::Read { .. } => Some(self.read_memory.clone()),
             Purpose::Write => Some(self.write_load_memory.clone()),
             Purpose::Background => None,
         };
@@ -539,7 +542,6 @@ mod tests {
     use std::sync::Weak;
 
     use dynamo_service::MemberNames;
-    use dynamo_service::clock::Clock;
     use dynamo_service::input::NodeHandle;
     use dynamo_storage::DirectoryStamp;
     use dynamo_types::{Format, NodeId};
@@ -576,6 +578,7 @@ mod tests {
             disk,
             &settings,
             &Memory::new(0),
+            Clock::start(),
             (native, peers, Worker::start(crate::OnPanic::Abort).unwrap().0),
         )
         .unwrap();

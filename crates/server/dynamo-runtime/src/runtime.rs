@@ -96,7 +96,7 @@ impl Runtime {
         let memory = handle.memory(settings.bytes_in_flight_max);
         let (worker, finished) = Worker::start(on_panic)?;
         let (executor, results) =
-            EffectExecutor::start(disk, settings, memory, (native, peers, worker))?;
+            EffectExecutor::start(disk, settings, memory, clock, (native, peers, worker))?;
         let event_loop = EventLoop::new(machine, clock, executor, survey, handle.standing());
         let watch =
             |seed: &String| seeds::watch(Arc::clone(endpoint), directory.clone(), seed.clone());

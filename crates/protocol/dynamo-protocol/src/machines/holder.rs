@@ -17,6 +17,7 @@ mod writes;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use core::time::Duration;
 
 use dynamo_ledger::LedgerNames;
 use dynamo_messages::range::Order;
@@ -72,6 +73,11 @@ impl HolderState {
     /// Whether the I/O driver can read the sorted index in this order.
     pub(crate) fn can_scan(&self, order: Order) -> bool {
         order == Order::Ascending || self.has_backward_scans
+    }
+
+    /// `None` unless the load belongs to a read of one key.
+    pub(crate) fn read_time_limit(&self, load: LoadId) -> Option<Duration> {
+        self.reads.get(&load).map(|read| read.time_limit())
     }
 
     /// A link has broken, perhaps with messages in it.

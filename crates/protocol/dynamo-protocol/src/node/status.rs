@@ -267,6 +267,13 @@ impl Node {
         matches!(self.base.replica.load_owner(load), Some(LoadOwner::Read | LoadOwner::Walk))
     }
 
+    /// For a load that serves a read of one key: the time after which its coordinator no longer waits.
+    /// The runtime may fail such a load if it is still queued by then.
+    #[must_use]
+    pub fn read_time_limit(&self, load: LoadId) -> Option<Duration> {
+        self.holder.read_time_limit(load)
+    }
+
     /// Whether the index of names covers all records. Until then, a listing reads the records of all
     /// buckets.
     #[must_use]

@@ -311,7 +311,8 @@ impl<'a> Iteration<'a> {
             while let Some(effect) = node.poll_effect() {
                 let result = match effect {
                     Effect::Load { load, column, key } if node.loads_for_read(load) => {
-                        executor.load(load, column, key, Purpose::Read)
+                        let time_limit = node.read_time_limit(load);
+                        executor.load(load, column, key, Purpose::Read { time_limit })
                     }
                     Effect::Load { load, column, key } if node.loads_for_background(load) => {
                         executor.load(load, column, key, Purpose::Background)

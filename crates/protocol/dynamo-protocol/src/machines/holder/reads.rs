@@ -49,6 +49,11 @@ pub(crate) struct PendingRead {
 }
 
 impl PendingRead {
+    /// How long the asker was still waiting when it sent the question.
+    pub(super) fn time_limit(&self) -> Duration {
+        Duration::from_millis(self.question.remaining_ms.into())
+    }
+
     /// Whether a get reads this node's own copy. An explanation names no configuration, and must
     /// show what the disk holds.
     fn uses_cache(&self) -> bool {
