@@ -12,8 +12,8 @@ use crate::large_keys::LargeKeys;
 /// A listing takes one further permit for this many keys of its page. A page of a thousand keys takes
 /// the event loop about 10 ms, and a small get may wait for all pages that are in progress.
 const KEYS_PER_PERMIT: u32 = 200;
-/// A deletion lists a full page, and then loads up to 16 MiB of values at a time. It holds its permits for up to a
-/// second, so with the permits of a full page, ten clients that empty buckets would make other listings time out.
+/// A deletion lists a page, and then loads up to 16 MiB of values at a time. It takes fewer than the six permits of a
+/// full page, because it holds them for up to a second and would otherwise starve other listings.
 const DELETION_PERMITS: usize = 3;
 
 /// What a request asks of the node.

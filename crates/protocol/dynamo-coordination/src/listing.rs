@@ -164,10 +164,11 @@ impl List {
 
     /// Like [`answered`](Self::answered), for an owner that has enough keys with this answer. The page's
     /// limit falls to the number of keys found so far, whether or not r replicas have confirmed them yet.
+    /// It stays at least one above the number of confirmed keys.
     pub fn answered_with_enough(&mut self, question: &Question, reply: BucketScanReply) {
         self.merge_answer(question, reply);
         let unconfirmed = self.ahead.values().filter(|record| self.has_value(record)).count();
-        // A page ends only when it gains a key, so the limit must stay above its length.
+        // A page reaches its limit only when it gains a key.
         let found = u32::try_from(self.keys.len() + unconfirmed.max(1)).unwrap_or(u32::MAX);
         self.plan.limit = self.plan.limit.min(found);
         self.advance();

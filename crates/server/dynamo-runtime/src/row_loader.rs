@@ -83,8 +83,8 @@ impl RowLoader {
         load.purpose.is_read() && self.large_rows.contains(&load.key)
     }
 
-    /// A full queue of large rows takes many seconds to load. Reads that time out in it are skipped, or the
-    /// reads behind them would time out too.
+    /// A full queue of large rows takes many seconds to load. Reads that time out in it are skipped, so that
+    /// they do not delay the reads that arrive after a burst.
     fn queue_in(self: &Arc<Self>, pool: &ReadPool, load: RowLoad) -> Result<(), QueueFull> {
         let (loader, queued_at) = (Arc::clone(self), self.clock.monotonic());
         pool.submit(Box::new(move |engine| {

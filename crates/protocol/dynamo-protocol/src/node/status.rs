@@ -267,8 +267,8 @@ impl Node {
         matches!(self.base.replica.load_owner(load), Some(LoadOwner::Read | LoadOwner::Walk))
     }
 
-    /// For a load that serves a read of one key: the time after which its coordinator no longer waits.
-    /// The runtime may fail such a load if it is still queued by then.
+    /// For a load that serves a read of one key: how long its coordinator waits at most, measured from
+    /// the `Effect::Load`. The runtime may fail such a load if it is still queued after that time.
     #[must_use]
     pub fn read_time_limit(&self, load: LoadId) -> Option<Duration> {
         self.holder.read_time_limit(load)

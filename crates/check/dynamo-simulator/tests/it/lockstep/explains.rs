@@ -5,6 +5,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{Explanation, Failure, Invalid, ReplicaState, Reply, Request};
+use dynamo_protocol::LoadId;
 use dynamo_simulator::script::{Script, name};
 
 use super::{id, node};
@@ -116,6 +117,18 @@ fn a_replica_that_is_silent_or_lost_midway_does_not_hold_up_the_answer() {
     let client = script.ask(node(1), request());
     script.isolate(node(2), true);
     assert!(matches!(script.answer(client), Some(Reply::Explanation(_))));
+}
+
+#[test]
+fn the_loads_of_an_explanation_are_needed_for_a_second_however_long_its_timeout_is() {
+    let mut script = Script::lockstep(3, 3);
+    script.write(node(1), "k", "milk", &[]);
+    script.faults().held_loads.extend([1, 2, 3].map(node));
+    script.ask(node(1), Request::Explain { name: name("k"), timeout_ms: Some(60_000) });
+    for host in script.hosts() {
+        let limits = (0..10_000).filter_map(|id| script.node(host).read_time_limit(LoadId(id)));
+        assert_eq!(limits.collect::<Vec<_>>(), [Duration::from_secs(1)], "{host}");
+    }
 }
 
 #[test]

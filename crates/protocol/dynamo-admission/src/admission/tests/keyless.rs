@@ -53,7 +53,7 @@ fn fewer_long_pages_than_short_ones_are_in_progress() {
 }
 
 #[test]
-fn six_deletions_are_in_progress_at_most() {
+fn six_deletions_take_all_permits() {
     let (bucket, options) = (name().bucket, Options::default());
     let deletion = Request::DeleteKeys { bucket, after: None, options };
     assert_eq!(flood(&mut Shell::new(), &deletion, 20), 6);

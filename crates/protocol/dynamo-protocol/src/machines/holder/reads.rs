@@ -49,7 +49,7 @@ pub(crate) struct PendingRead {
 }
 
 impl PendingRead {
-    /// How long the asker was still waiting when it sent the question.
+    /// The coordinator's remaining timeout when it sent the read.
     pub(super) fn time_limit(&self) -> Duration {
         Duration::from_millis(self.question.remaining_ms.into())
     }
@@ -81,7 +81,7 @@ impl Holder<'_> {
     /// Asks a replica, which may be this node, what it has of the object at this position.
     pub(crate) fn ask_replica(&mut self, to: NodeId, position: Position, question: ReplicaRead) {
         if to == self.base.here {
-            // The read needs no deadline, because the operation that waits for it has one.
+            // The answer needs no deadline, because the operation that waits for it has one.
             self.load(self.pending_read(Asker::Here, position, question, Instant(u64::MAX)));
         } else {
             self.base.send(to, self.base.lane_of(to, position), PeerMessage::Read(question));

@@ -55,13 +55,14 @@ impl Listings<'_> {
         while let Some(effect) = explain.machine.poll_effect() {
             match effect {
                 ExplainEffect::Ask { node } => {
+                    let waits_until = explain.machine.poll_timeout().unwrap_or(explain.deadline);
                     let question = ReplicaRead {
                         operation: id,
                         name: explain.name.clone(),
                         value_bytes_max: VALUE_BYTES_MAX,
                         register: None,
                         known: None,
-                        remaining_ms: self.base.remaining_ms(explain.deadline),
+                        remaining_ms: self.base.remaining_ms(waits_until),
                     };
                     self.holder().ask_replica(node, Position::of_object(&explain.name), question);
                 }
