@@ -6,7 +6,9 @@
 //! also stops no writes for them, and deletes go on. The rounds of `reclaim` check their own space.
 
 use std::io;
+use std::time::Duration;
 
+use super::backlog::SAMPLE_PAUSE;
 use super::columns::{Columns, Database};
 use super::compaction_threads;
 use super::instance::Common;
@@ -28,6 +30,21 @@ const DISABLES: &str = "disable_auto_compactions";
 /// its input a moment later, which usually ends the pause.
 const IDLE_REVIEWS: u32 = 10;
 
+/// How fast compactions may use up free space: about what two threads write to a fast disk. While one
+/// compaction waits for a processor, RocksDB deletes no table that the others have replaced.
+const FILL_BYTES_PER_SECOND: f64 = (512 << 20) as f64;
+
+/// The shortest pause between two reviews, which bounds their CPU time on a disk that stays full.
+const REVIEW_PAUSE_MIN: Duration = Duration::from_millis(5);
+
+/// The pause before the next review. While compactions are on, it ends before they can have used up
+/// the space beyond `needed_bytes`.
+fn review_pause(free_bytes: u64, needed_bytes: u64) -> Duration {
+    let Some(spare_bytes) = free_bytes.checked_sub(needed_bytes) else { return SAMPLE_PAUSE };
+    Duration::from_secs_f64(spare_bytes as f64 / FILL_BYTES_PER_SECOND)
+        .clamp(REVIEW_PAUSE_MIN, SAMPLE_PAUSE)
+}
+
 /// Switches RocksDB's own compactions on and off. They are off when the database opens, and in a new
 /// column.
 #[derive(Default)]
@@ -40,13 +57,14 @@ pub(super) struct CompactionSwitch {
 }
 
 impl CompactionSwitch {
-    /// Switches the compactions if the free space and the last measurement demand it.
+    /// Switches the compactions if the free space and the last measurement demand it. Returns the
+    /// pause before the next review.
     pub(super) fn review(
         &mut self,
         db: &Database,
         columns: &Columns,
         common: &Common,
-    ) -> io::Result<()> {
+    ) -> io::Result<Duration> {
         let needed_bytes = common.reserve.working_space().to_compact(self.is_on);
         let free_bytes = common.reserve.free().bytes;
         let is_on = free_bytes >= needed_bytes;
@@ -76,6 +94,18 @@ impl CompactionSwitch {
                 "compaction pauses because the disk is too full; free some space or delete data"
             );
         }
-        Ok(())
+        Ok(review_pause(free_bytes, needed_bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reviews_are_frequent_only_while_compactions_could_soon_fill_the_disk() {
+        let pause_ms = |free_mib: u64| review_pause(free_mib << 20, 100 << 20).as_millis();
+        assert_eq!([99, 100, 164, 1000].map(pause_ms), [200, 5, 125, 200]);
+        assert_eq!(review_pause(u64::MAX, 0), SAMPLE_PAUSE);
     }
 }

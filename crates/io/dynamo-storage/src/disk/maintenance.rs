@@ -34,7 +34,7 @@ const RELOCATES: &str = "enable_blob_garbage_collection";
 /// The threads. Dropping this value ends them, and with them all of RocksDB's background work.
 pub(super) struct Maintenance {
     db: Arc<Database>,
-    _workers: [Worker; 4],
+    _workers: [Worker; 5],
 }
 
 impl Maintenance {
@@ -57,13 +57,13 @@ impl Maintenance {
         Ok(Self { db: Arc::clone(&instance.db), _workers: workers })
     }
 
-    fn start_workers(parts: Parts, is_reopened: bool) -> io::Result<[Worker; 4]> {
+    fn start_workers(parts: Parts, is_reopened: bool) -> io::Result<[Worker; 5]> {
         // The disk may be full already, so the first write must find the real reserve.
         headroom::measure(&parts.db, &parts.columns, &parts.common)?;
         // The last opening's links would keep the input of the first compactions on disk.
         removal::release_if_needed(&parts.common);
         let mut switch = CompactionSwitch::default();
-        switch.review(&parts.db, &parts.columns, &parts.common)?;
+        let review_pause = switch.review(&parts.db, &parts.columns, &parts.common)?;
         let mut compactor = Compactor {
             parts: parts.clone(),
             shapes: BTreeMap::new(),
@@ -71,12 +71,14 @@ impl Maintenance {
             written: VecDeque::new(),
             cautious_looks: if is_reopened { CAUTIOUS_LOOKS } else { 0 },
         };
-        let (sampled, watched) = (parts.clone(), parts.clone());
+        let (reviewed, sampled, watched) = (parts.clone(), parts.clone(), parts.clone());
         Ok([
             // A round can take minutes, so the compactor shares its thread with nothing.
             Worker::repeat("storage-compact", LOOK_PAUSE, move || compactor.look())?,
+            Worker::repeat_at_own_pace("storage-switch", review_pause, move || {
+                switch.review(&reviewed.db, &reviewed.columns, &reviewed.common)
+            })?,
             Worker::repeat("storage-backlog", SAMPLE_PAUSE, move || {
-                switch.review(&sampled.db, &sampled.columns, &sampled.common)?;
                 sampled.common.backlog.sample(&sampled.db, &sampled.columns)
             })?,
             Worker::repeat("storage-space", LOOK_PAUSE, move || {

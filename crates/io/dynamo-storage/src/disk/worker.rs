@@ -26,10 +26,19 @@ impl Worker {
         pause: Duration,
         mut step: impl FnMut() -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
+        Self::repeat_at_own_pace(name, pause, move || step().map(|()| pause))
+    }
+
+    /// Like [`repeat`](Self::repeat), but each `step` returns the next pause. An error keeps the last.
+    pub(super) fn repeat_at_own_pace(
+        name: &'static str,
+        mut pause: Duration,
+        mut step: impl FnMut() -> io::Result<Duration> + Send + 'static,
+    ) -> io::Result<Self> {
         Self::start(name, move |stop| {
             let mut logged = None;
             while !stop.wait(pause) {
-                let failed = step().err().map(|error| error.to_string());
+                let failed = step().map(|next| pause = next).err().map(|error| error.to_string());
                 if let Some(error) = failed.as_ref().filter(|_| failed != logged) {
                     tracing::warn!(error, thread = name, "the database's maintenance failed");
                 }
