@@ -9,6 +9,8 @@ use dynamo_storage::conformance::{OBJECTS, ROWS};
 use dynamo_storage::{
     Batch, Column, Durability, OpenOptions, Recovery, RocksDbEngine, StorageEngine, WriteError,
 };
+use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
+use nix::unistd::Pid;
 use tempfile::{NamedTempFile, TempDir};
 
 use super::garbage::{replace, value, wait_until};
@@ -265,8 +267,20 @@ fn a_compacted_database_may_take_most_of_the_disk() {
     (10_000..16_000).for_each(|number| write(number, Some(value(number, 3000))));
 }
 
+/// Confines this thread, and the threads that it starts, to its current processor.
+///
+/// The reserve assumes that all compaction threads advance at about the same speed, because one
+/// compaction keeps the input of all others on disk until it ends. On different busy processors, one
+/// thread can wait for 40 ms, in which the other rewrites the whole reserve of a tiny disk.
+fn share_one_processor() {
+    let mut processors = CpuSet::new();
+    processors.set(sched_getcpu().unwrap()).unwrap();
+    sched_setaffinity(Pid::from_raw(0), &processors).unwrap();
+}
+
 #[test]
 fn puts_at_full_speed_leave_room_for_every_compaction() {
+    share_one_processor();
     let Some(disk) = Small::mount("size=64m") else { return };
     let options = OpenOptions { write_buffer_bytes: 1 << 20, ..disk.options(1) };
     let engine = RocksDbEngine::open(&options).unwrap();
