@@ -35,7 +35,8 @@ pub struct TypedKey {
     /// The versions that were made while a node, cut off from the other replicas, served an outdated
     /// copy: its disk was set back, or they had replaced it.
     pub made_beside_outdated_copy: BTreeSet<Dot>,
-    /// When an old disk first brought back a replaced version, in a cluster that keeps one copy.
+    /// When an outdated copy first brought back a replaced version, and was the only copy that its node
+    /// could read: either the cluster keeps one copy, or the node updated the key while it was isolated.
     pub revived_in_only_copy_at: Option<Instant>,
     /// What a right clock showed after healing, and the versions that each replica held then.
     pub healed: Option<(WallTime, Vec<Vec<Dot>>)>,

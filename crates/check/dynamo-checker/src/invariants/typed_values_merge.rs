@@ -13,7 +13,8 @@
 //! - A node has relied on a settled version, and a concurrent one reached its first replica more than
 //!   a settling period later. It waited in a hint, or a node made it from an outdated copy while it
 //!   was cut off.
-//! - An old disk has brought back a replaced version, and no other replica exists to correct it.
+//! - An outdated copy has brought back a replaced version, and no other replica could correct it. Either
+//!   none exists, or the node updated the key while it reached none.
 
 use std::collections::{BTreeMap, BTreeSet};
 

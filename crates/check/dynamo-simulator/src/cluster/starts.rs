@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_checker::typed::{Run, TypedKey};
+use dynamo_checker::typed::TypedKey;
 use dynamo_datatypes::Command;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{Request, Update};
@@ -144,24 +144,19 @@ impl Cluster {
         self.host_indices().any(|host| self.serves_outdated_copy(host, partition))
     }
 
-    /// Whether a run only reads an outdated copy, as a degraded get may (history 81): it makes no
-    /// version, and its node has stopped waiting for its peers and has no link to another replica.
-    pub(super) fn is_read_of_outdated_copy(
+    /// Whether a node serves an outdated copy that nobody can correct (history 81): it has stopped
+    /// waiting for its peers, and has no link to another replica.
+    pub(super) fn serves_isolated_outdated_copy(
         &self,
         host: HostIndex,
         partition: PartitionId,
-        run: &Run,
     ) -> bool {
         let Host { id, machine: Some(node), .. } = &self.hosts[host.index()] else { return false };
         let is_isolated = || {
             let unreachable = node.unreachable_members();
             node.replica_set(partition).iter().all(|it| it == *id || unreachable.contains(&it))
         };
-        run.version.is_none()
-            && !run.has_read_quorum
-            && !node.is_starting()
-            && is_isolated()
-            && self.serves_outdated_copy(host, partition)
+        !node.is_starting() && is_isolated() && self.serves_outdated_copy(host, partition)
     }
 
     fn serves_outdated_copy(&self, host: HostIndex, partition: PartitionId) -> bool {

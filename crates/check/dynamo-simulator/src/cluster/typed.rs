@@ -149,18 +149,27 @@ impl Cluster {
                 self.maybe_stall_coordinator(host);
             }
             let partition = self.options.partitions.partition_of(Position::of_object(&name));
-            let is_outdated = is_complete
-                && run
-                    .as_ref()
-                    .is_some_and(|it| self.is_read_of_outdated_copy(host, partition, it));
-            if is_outdated {
+            let is_outdated = run.as_ref().is_some_and(|it| !it.has_read_quorum)
+                && self.serves_isolated_outdated_copy(host, partition);
+            let made = run.as_ref().and_then(|run| Some(run.version.as_ref()?.0));
+            let is_get = made.is_none() && run.as_ref().is_some_and(|it| it.request.is_none());
+            let is_stale_read = is_complete && is_outdated && made.is_none();
+            if is_stale_read {
                 self.markers.hit(Marker::OutdatedCopyRead);
             }
-            let is_complete = is_complete && !is_outdated;
-            let made = run.as_ref().and_then(|run| Some(run.version.as_ref()?.0));
             let made = made.filter(|_| self.has_outdated_copy_in_service(partition));
             if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
                 key.made_beside_outdated_copy.extend(made);
+                if is_outdated && merges_forgotten_version(key, &base) {
+                    if is_get {
+                        // A get shows the old contents, but spreads nothing.
+                        continue;
+                    }
+                    if is_complete {
+                        key.revived_in_only_copy_at.get_or_insert(self.now);
+                    }
+                }
+                let is_complete = is_complete && !is_stale_read;
                 let wall = WallClock::default().at(self.now);
                 key.steps.push(Step { at: self.now, wall, base, settled, is_complete, run });
             }
@@ -182,10 +191,13 @@ impl Cluster {
     /// Notes a replica's new row, if it is that of a typed key.
     pub(super) fn observe_typed_row(&mut self, host: HostIndex, row: &Bytes, record: &Record) {
         let Some((position, name)) = rows::parse_object_key(row) else { return };
+        let partition = self.options.partitions.partition_of(position);
+        let is_merge = record.siblings().len() > 1;
+        let is_outdated = is_merge && self.serves_isolated_outdated_copy(host, partition);
         if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
             key.holders.insert(host);
-            key.rows.push((self.now, record.dots().collect()));
-            let partition = self.options.partitions.partition_of(position);
+            let dots: Vec<Dot> = record.dots().collect();
+            key.rows.push((self.now, dots.clone()));
             // A node learns during its start that its disk is old.
             let has_old_disk = self.evidence.rollbacks.iter().any(|(_, of)| *of == host);
             let is_complete = |node: &Node| {
@@ -193,8 +205,10 @@ impl Cluster {
                     && node.incomplete_copies().all(|id| id != partition)
             };
             let machine = self.hosts[host.index()].machine.as_ref();
-            if record.siblings().len() > 1 && machine.is_some_and(is_complete) {
-                key.merges.insert(record.dots().collect());
+            // An isolated old disk may keep a deleted version next to a newer one from a hint.
+            let is_stale = is_outdated && merges_forgotten_version(key, &dots);
+            if is_merge && !is_stale && machine.is_some_and(is_complete) {
+                key.merges.insert(dots);
             }
         }
     }
@@ -356,4 +370,15 @@ fn draw_commands(random: &mut Stream, mut of: Use) -> Vec<Command> {
         }
     };
     vec![command]
+}
+
+/// Whether `dots` are several versions, of which one was already replaced or collected, and was then
+/// taken as settled. Newer versions no longer record its removal, so the merge restores its contents.
+fn merges_forgotten_version(key: &TypedKey, dots: &[Dot]) -> bool {
+    let removes_base = |step: &&Step| step.run.as_ref().is_none_or(|run| run.version.is_some());
+    let is_forgotten = |dot: &Dot| {
+        key.steps.iter().filter(removes_base).any(|step| step.base.contains(dot))
+            && key.steps.iter().any(|step| step.settled.contains(*dot))
+    };
+    dots.len() > 1 && dots.iter().any(is_forgotten)
 }

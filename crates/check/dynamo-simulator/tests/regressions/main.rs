@@ -394,6 +394,14 @@ fn seed_240509_an_idle_node_speeds_up_repair_after_a_large_record() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
+/// A node with an old disk reaches only fallbacks. Their hints put a recent counter next to a deleted
+/// one, and an increment merges both. The guarantees list this exception (history 81).
+#[test]
+fn seed_255866_an_isolated_old_disk_revives_a_counter_next_to_newer_hints() {
+    let report = run_seed(SeedOptions::of_seed(255_866, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// A listing must ask a node of an older release, which it did not know as such at its start.
 #[test]
 fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_knows() {
