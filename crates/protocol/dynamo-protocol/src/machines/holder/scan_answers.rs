@@ -151,13 +151,8 @@ impl Holder<'_> {
             return;
         }
         let reconciliation = self.buckets.get(&name.bucket).settings.reconciliation;
-        let has_value = |by| !View::of(&record, by, self.base.now.wall).visible.is_empty();
-        answer.missing = answer.missing.saturating_sub(has_value(reconciliation).into());
-        // Emptying a bucket also deletes the values that its reconciliation hides.
-        if row_bytes > SMALL_ROW_BYTES_MAX && has_value(Reconciliation::Siblings) {
-            let bytes = u32::try_from(row_bytes).unwrap_or(u32::MAX);
-            answer.sizes.push((Position::of_object(&name), bytes));
-        }
+        let has_value = self.has_value(&record, reconciliation);
+        answer.missing = answer.missing.saturating_sub(has_value.into());
         answer.read_bytes += row_bytes;
         answer.reply_bytes +=
             name.key.as_bytes().len() + row_bytes.saturating_sub(record.value_bytes());
@@ -166,5 +161,16 @@ impl Holder<'_> {
             || answer.keys.len() >= KEYS_MAX
             || answer.reply_bytes >= REPLY_BYTES_MAX
             || answer.read_bytes >= READ_BYTES_MAX;
+    }
+
+    /// The size that a scan in ring order reports for a row, if it is large and has a value to delete.
+    pub(super) fn reported_size(&self, (record, row_bytes): &(Record, usize)) -> Option<u32> {
+        // Emptying a bucket also deletes the values that its reconciliation hides.
+        (*row_bytes > SMALL_ROW_BYTES_MAX && self.has_value(record, Reconciliation::Siblings))
+            .then(|| u32::try_from(*row_bytes).unwrap_or(u32::MAX))
+    }
+
+    fn has_value(&self, record: &Record, reconciliation: Reconciliation) -> bool {
+        !View::of(record, reconciliation, self.base.now.wall).visible.is_empty()
     }
 }

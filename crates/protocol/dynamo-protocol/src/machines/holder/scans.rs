@@ -227,6 +227,7 @@ impl Holder<'_> {
             return;
         };
         scan.reached = Some(position);
+        scan.answer.sizes.extend(self.reported_size(&record).map(|bytes| (position, bytes)));
         self.add_record(&mut scan.answer, name, record);
     }
 
