@@ -30,19 +30,19 @@ const DISABLES: &str = "disable_auto_compactions";
 /// its input a moment later, which usually ends the pause.
 const IDLE_REVIEWS: u32 = 10;
 
-/// How fast compactions may use up free space: about what two threads write to a fast disk. While one
-/// compaction waits for a processor, RocksDB deletes no table that the others have replaced.
-const FILL_BYTES_PER_SECOND: f64 = (512 << 20) as f64;
+/// How fast one compaction thread may use up free space on a fast disk. While one compaction waits for
+/// a processor, RocksDB deletes no table that the others have replaced.
+const FILL_BYTES_PER_SECOND: f64 = (256 << 20) as f64;
 
-/// The shortest pause between two reviews, which bounds their CPU time on a disk that stays full.
-const REVIEW_PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The shortest interval between two reviews, which bounds their CPU time on a nearly full disk.
+const REVIEW_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
-/// The pause before the next review. While compactions are on, it ends before they can have used up
-/// the space beyond `needed_bytes`.
-fn review_pause(free_bytes: u64, needed_bytes: u64) -> Duration {
+/// The time until the next review. While compactions are on, it is about the time in which they could
+/// use up the space beyond `needed_bytes`.
+fn review_interval(free_bytes: u64, needed_bytes: u64, threads: u8) -> Duration {
     let Some(spare_bytes) = free_bytes.checked_sub(needed_bytes) else { return SAMPLE_PAUSE };
-    Duration::from_secs_f64(spare_bytes as f64 / FILL_BYTES_PER_SECOND)
-        .clamp(REVIEW_PAUSE_MIN, SAMPLE_PAUSE)
+    Duration::from_secs_f64(spare_bytes as f64 / (FILL_BYTES_PER_SECOND * f64::from(threads)))
+        .clamp(REVIEW_INTERVAL_MIN, SAMPLE_PAUSE)
 }
 
 /// Switches RocksDB's own compactions on and off. They are off when the database opens, and in a new
@@ -58,7 +58,7 @@ pub(super) struct CompactionSwitch {
 
 impl CompactionSwitch {
     /// Switches the compactions if the free space and the last measurement demand it. Returns the
-    /// pause before the next review.
+    /// time until the next review.
     pub(super) fn review(
         &mut self,
         db: &Database,
@@ -78,8 +78,8 @@ impl CompactionSwitch {
             let compacting = columns.iter().take(std::mem::take(&mut self.compacting_columns));
             compacting.for_each(|column| column.set(db, &[(DISABLES, "true")]));
         }
-        let running = db.property_int_value("rocksdb.num-running-compactions");
-        let is_working = is_on || running.map_err(io::Error::other)? != Some(0);
+        let running = || db.property_int_value("rocksdb.num-running-compactions");
+        let is_working = is_on || running().map_err(io::Error::other)? != Some(0);
         self.reviews_to_report =
             if is_working { IDLE_REVIEWS } else { self.reviews_to_report.saturating_sub(1) };
         let was_paused = common.backlog.get().is_compaction_paused;
@@ -94,7 +94,7 @@ impl CompactionSwitch {
                 "compaction pauses because the disk is too full; free some space or delete data"
             );
         }
-        Ok(review_pause(free_bytes, needed_bytes))
+        Ok(review_interval(free_bytes, needed_bytes, compaction_threads::count()))
     }
 }
 
@@ -104,8 +104,9 @@ mod tests {
 
     #[test]
     fn reviews_are_frequent_only_while_compactions_could_soon_fill_the_disk() {
-        let pause_ms = |free_mib: u64| review_pause(free_mib << 20, 100 << 20).as_millis();
-        assert_eq!([99, 100, 164, 1000].map(pause_ms), [200, 5, 125, 200]);
-        assert_eq!(review_pause(u64::MAX, 0), SAMPLE_PAUSE);
+        let millis = |free_mib: u64| review_interval(free_mib << 20, 100 << 20, 2).as_millis();
+        assert_eq!([99, 100, 164, 1000].map(millis), [200, 5, 125, 200]);
+        assert_eq!(review_interval(64 << 20, 0, 8).as_millis(), 31);
+        assert_eq!(review_interval(u64::MAX, 0, 2), SAMPLE_PAUSE);
     }
 }

@@ -63,7 +63,7 @@ impl Maintenance {
         // The last opening's links would keep the input of the first compactions on disk.
         removal::release_if_needed(&parts.common);
         let mut switch = CompactionSwitch::default();
-        let review_pause = switch.review(&parts.db, &parts.columns, &parts.common)?;
+        let review_interval = switch.review(&parts.db, &parts.columns, &parts.common)?;
         let mut compactor = Compactor {
             parts: parts.clone(),
             shapes: BTreeMap::new(),
@@ -75,7 +75,7 @@ impl Maintenance {
         Ok([
             // A round can take minutes, so the compactor shares its thread with nothing.
             Worker::repeat("storage-compact", LOOK_PAUSE, move || compactor.look())?,
-            Worker::repeat_at_own_pace("storage-switch", review_pause, move || {
+            Worker::repeat_at_own_pace("storage-switch", review_interval, move || {
                 switch.review(&reviewed.db, &reviewed.columns, &reviewed.common)
             })?,
             Worker::repeat("storage-backlog", SAMPLE_PAUSE, move || {

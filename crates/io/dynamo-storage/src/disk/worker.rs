@@ -29,7 +29,8 @@ impl Worker {
         Self::repeat_at_own_pace(name, pause, move || step().map(|()| pause))
     }
 
-    /// Like [`repeat`](Self::repeat), but each `step` returns the next pause. An error keeps the last.
+    /// Like [`repeat`](Self::repeat), but each `step` returns the time until the next step. After an
+    /// error, the previous interval is reused.
     pub(super) fn repeat_at_own_pace(
         name: &'static str,
         mut pause: Duration,

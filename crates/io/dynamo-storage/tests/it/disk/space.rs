@@ -267,7 +267,8 @@ fn a_compacted_database_may_take_most_of_the_disk() {
     (10_000..16_000).for_each(|number| write(number, Some(value(number, 3000))));
 }
 
-/// Confines this thread, and the threads that it starts, to its current processor.
+/// Confines this thread, and the threads that it starts, to its current processor. That includes the
+/// compaction threads only if no other test has started them, as under nextest.
 ///
 /// The reserve assumes that all compaction threads advance at about the same speed, because one
 /// compaction keeps the input of all others on disk until it ends. On different busy processors, one
