@@ -340,6 +340,8 @@ pub struct Cluster {
     pub(crate) object_rows_written: u64,
     /// The content of each version of a typed value that a disk has had.
     typed_contents: BTreeMap<(ObjectName, Dot, Hlc), Content>,
+    /// The versions of typed values that each host had replaced, and got back with an old disk.
+    restored_versions: BTreeSet<(HostIndex, ObjectName, Dot)>,
     /// The dots in the contexts that each write carried.
     contexts: BTreeMap<WriteId, DotSet>,
     observer: Observer,

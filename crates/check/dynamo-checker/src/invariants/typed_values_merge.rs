@@ -14,7 +14,7 @@
 //!   a settling period later. It waited in a hint, or a node made it from an outdated copy while it
 //!   was cut off.
 //! - An outdated copy has brought back a replaced version, and no other replica could correct it. Either
-//!   none exists, or the node updated the key while it reached none.
+//!   N is 1, or the node updated the key while it was isolated.
 
 use std::collections::{BTreeMap, BTreeSet};
 

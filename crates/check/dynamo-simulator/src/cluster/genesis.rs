@@ -1,6 +1,6 @@
 //! Builds a seed's cluster: members, layout, keys and clients.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::history::{History, HostIndex, KeyFacts, KeyIndex};
@@ -108,6 +108,7 @@ impl Cluster {
             rows_vanished_in: BTreeMap::new(),
             object_rows_written: 0,
             typed_contents: BTreeMap::new(),
+            restored_versions: BTreeSet::new(),
             contexts: BTreeMap::new(),
             observer: Observer::default(),
             spares,

@@ -149,27 +149,27 @@ impl Cluster {
                 self.maybe_stall_coordinator(host);
             }
             let partition = self.options.partitions.partition_of(Position::of_object(&name));
-            let is_outdated = run.as_ref().is_some_and(|it| !it.has_read_quorum)
-                && self.serves_isolated_outdated_copy(host, partition);
+            let is_degraded = run.as_ref().is_some_and(|it| !it.has_read_quorum);
             let made = run.as_ref().and_then(|run| Some(run.version.as_ref()?.0));
-            let is_get = made.is_none() && run.as_ref().is_some_and(|it| it.request.is_none());
-            let is_stale_read = is_complete && is_outdated && made.is_none();
-            if is_stale_read {
+            let is_revival = is_degraded && self.merges_forgotten_version(host, &name, &base);
+            if is_revival && made.is_none() && run.as_ref().is_some_and(|it| it.request.is_none()) {
+                // A get shows the old contents, but writes no version.
+                continue;
+            }
+            let is_outdated = is_complete
+                && is_degraded
+                && made.is_none()
+                && self.serves_isolated_outdated_copy(host, partition);
+            if is_outdated {
                 self.markers.hit(Marker::OutdatedCopyRead);
             }
+            let is_complete = is_complete && !is_outdated;
             let made = made.filter(|_| self.has_outdated_copy_in_service(partition));
             if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
                 key.made_beside_outdated_copy.extend(made);
-                if is_outdated && merges_forgotten_version(key, &base) {
-                    if is_get {
-                        // A get shows the old contents, but spreads nothing.
-                        continue;
-                    }
-                    if is_complete {
-                        key.revived_in_only_copy_at.get_or_insert(self.now);
-                    }
+                if is_revival && is_complete && made.is_some() {
+                    key.revived_in_only_copy_at.get_or_insert(self.now);
                 }
-                let is_complete = is_complete && !is_stale_read;
                 let wall = WallClock::default().at(self.now);
                 key.steps.push(Step { at: self.now, wall, base, settled, is_complete, run });
             }
@@ -191,13 +191,12 @@ impl Cluster {
     /// Notes a replica's new row, if it is that of a typed key.
     pub(super) fn observe_typed_row(&mut self, host: HostIndex, row: &Bytes, record: &Record) {
         let Some((position, name)) = rows::parse_object_key(row) else { return };
-        let partition = self.options.partitions.partition_of(position);
-        let is_merge = record.siblings().len() > 1;
-        let is_outdated = is_merge && self.serves_isolated_outdated_copy(host, partition);
+        let dots: Vec<Dot> = record.dots().collect();
+        let is_revival = self.merges_forgotten_version(host, &name, &dots);
         if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
             key.holders.insert(host);
-            let dots: Vec<Dot> = record.dots().collect();
             key.rows.push((self.now, dots.clone()));
+            let partition = self.options.partitions.partition_of(position);
             // A node learns during its start that its disk is old.
             let has_old_disk = self.evidence.rollbacks.iter().any(|(_, of)| *of == host);
             let is_complete = |node: &Node| {
@@ -205,9 +204,7 @@ impl Cluster {
                     && node.incomplete_copies().all(|id| id != partition)
             };
             let machine = self.hosts[host.index()].machine.as_ref();
-            // An isolated old disk may keep a deleted version next to a newer one from a hint.
-            let is_stale = is_outdated && merges_forgotten_version(key, &dots);
-            if is_merge && !is_stale && machine.is_some_and(is_complete) {
+            if dots.len() > 1 && !is_revival && machine.is_some_and(is_complete) {
                 key.merges.insert(dots);
             }
         }
@@ -260,17 +257,31 @@ impl Cluster {
     }
 
     /// Notes the keys in which an old disk has brought back a replaced version. `newer` is what the disk
-    /// held before. This matters only with n = 1, where no other replica can correct the node.
+    /// held before. With n = 1, no other replica can correct the node, so the versions stay.
     pub(super) fn observe_revived_versions(&mut self, host: HostIndex, newer: &[Vec<Dot>]) {
-        if self.options.replication.get() > 1 {
-            return;
-        }
         let older = self.typed_versions_on(host);
         for ((key, older), newer) in self.evidence.typed_keys.iter_mut().zip(older).zip(newer) {
-            if older.iter().any(|dot| !newer.contains(dot)) {
-                key.revived_in_only_copy_at.get_or_insert(self.now);
+            for dot in older.into_iter().filter(|dot| !newer.contains(dot)) {
+                self.restored_versions.insert((host, key.name.clone(), dot));
+                if self.options.replication.get() == 1 {
+                    key.revived_in_only_copy_at.get_or_insert(self.now);
+                }
             }
         }
+    }
+
+    /// Whether an isolated node has a forgotten version from its old disk as a sibling of another
+    /// version, such as a newer one that a fallback has delivered (history 81).
+    fn merges_forgotten_version(&self, host: HostIndex, name: &ObjectName, dots: &[Dot]) -> bool {
+        let is_restored_and_forgotten = |dot: &Dot| {
+            let mut keys = self.evidence.typed_keys.iter();
+            self.restored_versions.contains(&(host, name.clone(), *dot))
+                && keys.any(|key| key.name == *name && is_forgotten(key, *dot))
+        };
+        let partition = || self.options.partitions.partition_of(Position::of_object(name));
+        dots.len() > 1
+            && dots.iter().any(is_restored_and_forgotten)
+            && self.serves_isolated_outdated_copy(host, partition())
     }
 
     /// Notes what the healed replicas hold. Then deletes every typed key, and waits until no disk has
@@ -372,13 +383,12 @@ fn draw_commands(random: &mut Stream, mut of: Use) -> Vec<Command> {
     vec![command]
 }
 
-/// Whether `dots` are several versions, of which one was already replaced or collected, and was then
-/// taken as settled. Newer versions no longer record its removal, so the merge restores its contents.
-fn merges_forgotten_version(key: &TypedKey, dots: &[Dot]) -> bool {
-    let removes_base = |step: &&Step| step.run.as_ref().is_none_or(|run| run.version.is_some());
-    let is_forgotten = |dot: &Dot| {
-        key.steps.iter().filter(removes_base).any(|step| step.base.contains(dot))
-            && key.steps.iter().any(|step| step.settled.contains(*dot))
-    };
-    dots.len() > 1 && dots.iter().any(is_forgotten)
+/// Whether a version was collected, or replaced by one below the GC watermark. Newer versions then no
+/// longer record its removal, so merging it with them restores its contents.
+fn is_forgotten(key: &TypedKey, dot: Dot) -> bool {
+    let is_settled = |dot: Dot| key.steps.iter().any(|step| step.settled.contains(dot));
+    key.steps.iter().filter(|step| step.base.contains(&dot)).any(|step| match &step.run {
+        None => true,
+        Some(run) => run.version.as_ref().is_some_and(|(newer, ..)| is_settled(*newer)),
+    })
 }

@@ -394,8 +394,9 @@ fn seed_240509_an_idle_node_speeds_up_repair_after_a_large_record() {
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 
-/// A node with an old disk reaches only fallbacks. Their hints put a recent counter next to a deleted
-/// one, and an increment merges both. The guarantees list this exception (history 81).
+/// A node with an old disk reaches only fallbacks that hold no partition. Their hints make a recent counter
+/// a sibling of a deleted one, and an increment merges both. The guarantees allow this
+/// (history 81).
 #[test]
 fn seed_255866_an_isolated_old_disk_revives_a_counter_next_to_newer_hints() {
     let report = run_seed(SeedOptions::of_seed(255_866, STORM), false);
