@@ -4,7 +4,7 @@
 //! profile, and keeps them in the cache of [`shared_cache`](crate::shared_cache):
 //!
 //! ```text
-//! ~/.cache/dynamo/release-0.1.4-c556a68-dev/
+//! ~/.cache/dynamo/release-0.1.5-8e75b85-dev/
 //!     dynamo
 //!     dynamo-node
 //! ```
@@ -22,8 +22,8 @@ use crate::workspace::{Workspace, create_empty, must_succeed};
 use crate::{optimise, setup};
 
 /// The release, and its commit.
-pub(crate) const VERSION: &str = "0.1.4";
-const COMMIT: &str = "c556a68d7a2938497217b66503a159fb94234e16";
+pub(crate) const VERSION: &str = "0.1.5";
+const COMMIT: &str = "8e75b85f662c4e2caf6758348198d6d07f681d9e";
 const PROGRAMS: [Program; 2] = [NODE, COMMAND];
 
 /// Builds the release's programs in a Cargo profile, unless they are there, and returns their

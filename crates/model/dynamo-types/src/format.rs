@@ -13,8 +13,8 @@ impl Format {
     /// The format of release 0.1.0.
     pub const FIRST: Self = Self(1);
 
-    /// The newest format that this release reads and writes. Release 0.1.4 knows formats 1 to 5.
-    pub const NEWEST: Self = Self(6);
+    /// The newest format that this release reads and writes. Release 0.1.5 knows formats 1 to 6.
+    pub const NEWEST: Self = Self(7);
 
     /// The format that follows.
     #[must_use]
