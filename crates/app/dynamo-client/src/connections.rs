@@ -1,6 +1,7 @@
 //! Links to nodes, and the requests that wait for replies on them.
 
 mod probes;
+mod time;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -72,6 +73,7 @@ struct LinkState {
     /// The id of the latest probe. Probes count only for `health`, except that the probe which completes
     /// a recovery also resets `unanswered_since`.
     probe_id: Option<u64>,
+    clock: time::NodeClock,
 }
 
 #[derive(Debug)]
@@ -82,7 +84,7 @@ struct Pending {
 }
 
 impl NodeLink {
-    fn new(node: NodeId, link: &Link, health: Health, wake_monitor: Arc<Notify>) -> Self {
+    fn new(node: NodeId, link: &Link, health: Health, of: &Connections) -> Self {
         let state = LinkState {
             waiting: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -94,6 +96,7 @@ impl NodeLink {
             unanswered_since: None,
             health,
             probe_id: None,
+            clock: time::NodeClock::new(of.origin),
         };
         Self {
             node,
@@ -103,7 +106,7 @@ impl NodeLink {
             state: Mutex::new(state),
             replied: Notify::new(),
             suspected: Notify::new(),
-            wake_monitor,
+            wake_monitor: of.wake_monitor.clone(),
         }
     }
 
@@ -279,6 +282,10 @@ impl NodeLink {
     fn answer(&self, id: u64, reply: Reply) {
         let waiting = {
             let (now, mut state) = (clock::now(), self.state());
+            let time = if let Reply::Time(time) = reply { Some(time) } else { None };
+            if state.clock.take_reply(id, time, now) {
+                return;
+            }
             let waiting = state.waiting.remove(&id).or_else(|| state.held.remove(&id));
             let (is_probe, owes_more) = (state.probe_id == Some(id), !state.waiting.is_empty());
             if state.health.is_probing() {
@@ -358,6 +365,7 @@ fn lane_of(request: &Request) -> Lane {
         | Request::Overview
         | Request::Measurements { .. }
         | Request::Activity
+        | Request::Time
         | Request::PlanChange { .. }
         | Request::CommitChange { .. }
         | Request::CancelMoves
@@ -380,6 +388,7 @@ pub(crate) struct Connections {
     pub(crate) broken: Notify,
     /// The first such reason. A client keeps its certificate, so the reason stays true.
     pub(crate) certificate_problem: OnceLock<String>,
+    pub(crate) origin: clock::Origin,
     /// Notified when a link may have stopped being idle.
     wake_monitor: Arc<Notify>,
 }
@@ -433,8 +442,8 @@ impl Connections {
                         .remove(&node)
                         .or_else(|| self.link(node)?.state().health.after_reconnect())
                         .unwrap_or_else(|| Health::new(link.sender.statistics().rtt));
-                    let connected =
-                        Arc::new(NodeLink::new(node, &link, health, self.wake_monitor.clone()));
+                    let connected = Arc::new(NodeLink::new(node, &link, health, &self));
+                    connected.refresh_clock();
                     links.insert(link.id, connected.clone());
                     self.nodes().insert(node, connected);
                     self.connected.notify_waiters();
@@ -529,6 +538,7 @@ fn is_of_format_2(request: &Request) -> bool {
         | Request::Renew { .. }
         | Request::Measurements { .. }
         | Request::Activity
+        | Request::Time
         | Request::Update(_)
         | Request::ListFrom { .. }
         | Request::ListRange(_)

@@ -103,6 +103,7 @@ pub fn gather(mut observations: Observations, audit: Audit, nodes: &[NodeId]) ->
         let by_application = write.attempts.iter().filter(|attempt| attempt.host != NATIVE);
         evidence.sent_again.extend((by_application.count() > 1).then_some(id));
         evidence.below_format_5.extend(audit.had_old_programs.then_some(id));
+        evidence.below_format_7.extend(audit.had_old_programs.then_some(id));
     }
     evidence.history = observations.history;
     add_retries(&mut evidence, &audit.retried, &audit.covered);

@@ -187,6 +187,10 @@ pub struct Evidence {
     pub sent_again: BTreeSet<WriteId>,
     /// Writes that were sent while some node used a format below 5.
     pub below_format_5: BTreeSet<WriteId>,
+    /// Writes that were sent while some node used a format below 7.
+    pub below_format_7: BTreeSet<WriteId>,
+    /// The difference between the largest and the smallest error of any node's wall clock during the run.
+    pub clock_error: Duration,
     /// Writes of which a version was replaced by a coordinator that did not know it as a twin.
     pub replaced_unlisted: BTreeSet<WriteId>,
     /// When each node first reported a version of a write as stored.

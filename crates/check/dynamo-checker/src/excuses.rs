@@ -35,6 +35,10 @@ excuses! {
         "If no replica that remembers the first attempt answers in time, the retry becomes a second write.";
     OLD_FORMAT: "below format 5",
         "Below format 5, the second attempt is treated as if the application had retried the write.";
+    BEFORE_TIME_LIMITS: "below format 7",
+        "Below format 7, a delayed attempt or hint can win against a later write in a last-write-wins bucket.";
+    CLOCK_ERROR: "clock error",
+        "If the nodes' clocks differ, an earlier write can win against a later one.";
     TWIN_UNKNOWN: "a read before the twins had met",
         "If a client overwrites the first duplicate, reads can still return the second until it reaches a replica that [remembers](#retries) the first.";
     OVERWROTE_TWICE: "a SET or DEL ran twice",

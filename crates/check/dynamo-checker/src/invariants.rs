@@ -11,6 +11,7 @@
 //! | a retried put stays one version | [`one_version_per_put`] |
 //! | a dot names one version | [`no_dot_twice`] |
 //! | a deleted value stays deleted | [`deleted_stays_deleted`] |
+//! | a last-write-wins key ends with the last write | [`last_write_wins`] |
 //! | no renewed value expires early | [`renewed_values_last`] |
 //! | typed values merge as specified, and lose no update | [`typed_values_merge`] |
 //! | at rest, one node orders the updates of a key | [`one_home_at_rest`] |
@@ -34,6 +35,7 @@ pub(crate) mod examples;
 pub mod failed_means_not_applied;
 pub mod healed_cluster_serves;
 pub mod hints_are_handed_over;
+pub mod last_write_wins;
 pub mod local_reads_see_local_writes;
 pub mod members_agree;
 pub mod no_dot_twice;
@@ -110,7 +112,7 @@ impl fmt::Debug for Invariant {
 }
 
 /// All invariants, in the order in which a run checks them.
-pub const ALL: [Invariant; 17] = [
+pub const ALL: [Invariant; 18] = [
     Invariant { name: no_dot_twice::NAME, check: no_dot_twice::check },
     Invariant { name: typed_values_merge::NAME, check: typed_values_merge::check },
     Invariant { name: no_invention::NAME, check: no_invention::check },
@@ -124,6 +126,7 @@ pub const ALL: [Invariant; 17] = [
     Invariant { name: acked_write_survives::NAME, check: acked_write_survives::check },
     Invariant { name: no_false_overwrite::NAME, check: no_false_overwrite::check },
     Invariant { name: deleted_stays_deleted::NAME, check: deleted_stays_deleted::check },
+    Invariant { name: last_write_wins::NAME, check: last_write_wins::check },
     Invariant { name: renewed_values_last::NAME, check: renewed_values_last::check },
     Invariant {
         name: local_reads_see_local_writes::NAME,

@@ -30,6 +30,7 @@ mod shells;
 mod sites;
 mod snapshots;
 mod starts;
+mod time_limits;
 mod turn;
 mod typed;
 
@@ -331,6 +332,7 @@ pub struct Cluster {
     linearizable: linearizable::Linearizable,
     followers: followers::Followers,
     range_reader: ranges::RangeReader,
+    node_clocks: time_limits::NodeClocks,
     healed_at: Instant,
     /// The node whose `meta` rows were damaged.
     meta_damaged_at: Option<HostIndex>,

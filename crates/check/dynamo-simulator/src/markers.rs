@@ -146,6 +146,8 @@ markers! {
     ReplyLost = "reply lost", at_least 200;
     /// A client sent a request to a second node before the first had answered.
     RequestDoubled = "request doubled", at_least 200;
+    /// A native client's request was delayed for about as long as the client waits, or longer.
+    RequestDelayed = "request delayed", at_least 200;
     /// A client tried again under the same request id.
     Retried = "retry", at_least 500;
     /// A fallback stored a hint.

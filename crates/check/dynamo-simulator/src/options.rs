@@ -152,6 +152,8 @@ pub struct WorkloadKnobs {
     pub reads_ranges: bool,
     /// Forwarded updates in a thousand whose coordinator stalls right after running them.
     pub stalls_per_mille: u32,
+    /// Requests of native clients in a thousand that the network delays beyond the client's failover.
+    pub delayed_per_mille: u32,
 }
 
 /// Values that expire, and one node whose wall clock is wrong during the whole run.
@@ -356,6 +358,7 @@ impl SeedOptions {
                 changes_settings: false,
                 reads_ranges: true,
                 stalls_per_mille: 0,
+                delayed_per_mille: 0,
             },
             faults,
             fault_pause_max: milliseconds(random.magnitude(400, 6_400)),
@@ -463,11 +466,12 @@ fn odds(random: &mut Stream, harsh: bool, most: u64) -> u32 {
 /// The newest format that the seed's old program supports.
 ///
 /// Extending the list would change the draw of existing regression seeds and of the planted bugs'
-/// likely seeds. Format 5 therefore takes remainders that affect none of those seeds. The divisor is
-/// prime so that the format is combined with every theme.
+/// likely seeds. Formats 5 and 6 therefore take remainders that affect none of those seeds. The divisors are
+/// prime so that each format is combined with every theme.
 fn draw_old_format(seed: u64) -> Format {
-    match seed % 13 {
-        6 | 9 | 10 => Format(5),
+    match (seed % 43, seed % 13) {
+        (15 | 17 | 19 | 26 | 30 | 38 | 40, _) => Format(6),
+        (_, 6 | 9 | 10) => Format(5),
         _ => Format(*Stream::new(seed, "old release").pick(&[1, 2, 3, 4])),
     }
 }

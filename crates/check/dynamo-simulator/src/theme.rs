@@ -44,6 +44,9 @@ pub enum Theme {
     Linearizable,
     /// A single node grows to three or four nodes with as many copies, and then loses its disk.
     Growth,
+    /// All buckets are last-write-wins, and each key is written only for a few seconds. Faults outlast garbage
+    /// collection, and the requests of native clients are delayed.
+    Sessions,
     /// Faults come one after the other, until every member was replaced several times.
     LongLife,
 }
@@ -58,7 +61,7 @@ const LONG_LIFE_REMAINDERS: Range<u64> = 234..302;
 const LONG_LIFE_DIVISOR: u64 = 331;
 
 impl Theme {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::TinyCluster,
         Self::ManyReplicas,
         Self::TwoLostDisks,
@@ -73,6 +76,7 @@ impl Theme {
         Self::Restarts,
         Self::Linearizable,
         Self::Growth,
+        Self::Sessions,
     ];
 
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
@@ -189,6 +193,7 @@ impl Theme {
                 options.partitions =
                     PartitionCount::new(*random.pick(&[1, 4, 8])).expect("powers of two");
             }
+            Self::Sessions => shape_sessions(options, &mut random),
             Self::LongLife => shape_long_life(options, &mut random),
             Self::Restarts => {
                 options.zones = None;
@@ -229,6 +234,26 @@ fn use_typed_values(options: &mut SeedOptions, random: &mut Stream) {
     // Only the scrub finds expired values, and it reads one partition at a time.
     timing.background_interval = Duration::from_millis(50);
     timing.scrub_interval = Duration::from_millis(20);
+}
+
+/// Enough fallbacks to acknowledge writes on their own, quick garbage collection, and mostly exact clocks.
+fn shape_sessions(options: &mut SeedOptions, random: &mut Stream) {
+    use FaultClass as Fault;
+    resize(options, *random.pick(&[3, 5, 6, 7]), 3);
+    (options.programs, options.expiry) = (Programs::New, None);
+    options.partitions = PartitionCount::new(*random.pick(&[1, 8])).expect("powers of two");
+    options.clock_offset_max = Duration::from_millis(*random.pick(&[0, 0, 0, 20]));
+    options.faults.retain(|fault| *fault != Fault::ClockJump && !fault.harms_copies());
+    options.faults.extend([Fault::SplitGroups; 12]);
+    options.faults.extend([Fault::ClogLinks; 4]);
+    options.faults.extend([Fault::Isolate, Fault::Pause]);
+    options.fault_pause_max = Duration::from_secs(random.between(4, 12));
+    let workload = &mut options.workload;
+    (workload.keys_per_bucket, workload.large_per_mille) = (24, 0);
+    workload.patience = Duration::from_millis(random.magnitude(300, 1_200));
+    workload.delayed_per_mille = 150;
+    options.timing.checkpoint_interval = Duration::from_millis(200);
+    options.timing.background_interval = Duration::from_millis(50);
 }
 
 /// Few nodes and partitions, so that most faults meet the replicas of a hot key.
@@ -353,7 +378,7 @@ mod tests {
     fn a_fifth_of_the_seeds_has_a_long_life_and_every_other_theme_stays() {
         let count = |theme| (1..=10_000).filter(|seed| Theme::of_seed(*seed) == theme).count();
         assert!(count(Some(Theme::LongLife)) >= 2_000);
-        assert!(count(None) >= 950);
+        assert!(count(None) >= 480);
         assert!(Theme::ALL.into_iter().all(|theme| count(Some(theme)) >= 480));
     }
 }

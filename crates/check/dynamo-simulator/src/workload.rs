@@ -1,11 +1,13 @@
 //! The clients: what they remember of each key, and what they do next.
 
+use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
+use dynamo_messages::TimeLimit;
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Degraded, Durability, Expiry, Instant, Profile,
-    QuorumScope, Replication, Sla,
+    QuorumScope, Reconciliation, Replication, Sla,
 };
 
 use crate::options::ExpiryKnobs;
@@ -57,6 +59,13 @@ pub fn buckets(n: Replication, random: &mut Stream) -> Vec<WorkloadBucket> {
             WorkloadBucket { bucket, settings, policy, put_expiry: None, declared, share }
         })
         .collect()
+}
+
+/// Keeps only the buckets in which the last write wins, with equal shares.
+pub fn keep_last_write_wins(buckets: &mut Vec<WorkloadBucket>) {
+    buckets.retain(|of| of.settings.reconciliation == Reconciliation::LastWriteWins);
+    let share = 100 / buckets.len() as u64;
+    buckets.iter_mut().for_each(|of| of.share = share);
 }
 
 /// Gives most declared buckets a local quorum, and lets half of them serve degraded.
@@ -228,6 +237,10 @@ pub struct Operation {
     pub attempts_max: usize,
     /// The node of the first attempt.
     pub first_host: HostIndex,
+    /// The least time between a native client's first attempt at a write and its next one.
+    pub failover_after: Duration,
+    /// The time limit of a native client's latest attempt at a put or delete.
+    pub time_limit: Option<TimeLimit>,
 }
 
 impl Operation {

@@ -212,6 +212,9 @@ pub enum Request {
     /// Asks for the slow and failed requests of all members, and for their most notable keys. Only links
     /// of [`ACTIVITY_FROM`] or later carry this request.
     Activity,
+    /// Asks for the node's time, from which a client computes [`RequestExtras::time_limit`]. Only links of
+    /// [`TIME_LIMITS_FROM`](crate::TIME_LIMITS_FROM) or later carry this request.
+    Time,
 }
 
 /// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
@@ -378,6 +381,8 @@ pub enum Reply {
     },
     /// The JSON document of `GET /v1/activity`.
     Activity(String),
+    /// The time that the timestamp of a new version would have at this node.
+    Time(WallTime),
 }
 
 impl Reply {

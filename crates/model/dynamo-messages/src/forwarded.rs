@@ -107,7 +107,9 @@ impl Forwarded {
         use PeerMessage as M;
         let Self { operation, remaining_ms, request, mut extras, is_in_doubt, settings, answer } =
             self;
-        let is_ordinary = request.linearizable_bucket().is_none() && extras.attempt.is_none();
+        let is_ordinary = request.linearizable_bucket().is_none()
+            && extras.attempt.is_none()
+            && extras.time_limit.is_none();
         let answer = answer.filter(|it| extras.attempt == Some(Attempt::Cancellable(it.register)));
         match (request, settings) {
             (Request::Update(update), settings) if let Some(answer) = answer => {

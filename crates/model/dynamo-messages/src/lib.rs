@@ -33,6 +33,7 @@ pub mod range;
 pub mod repair;
 pub mod revocation;
 pub mod samples;
+pub mod time_limit;
 
 pub use attempts::{
     ATTEMPTS_FROM, Attempt, Cancellation, REPLACED_REQUESTS_FROM, REPLACED_REQUESTS_MAX,
@@ -71,3 +72,4 @@ pub use repair::RepairMessage;
 pub use revocation::{REVOCATIONS_FROM, Revocation};
 
 pub use dynamo_datatypes as datatypes;
+pub use time_limit::{ClockReading, TIME_LIMITS_FROM, TimeLimit};

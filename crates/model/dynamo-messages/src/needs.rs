@@ -21,6 +21,7 @@ use crate::peer::{
 use crate::range::RANGES_FROM;
 use crate::repair::{CATCH_UP_FROM, RepairMessage, StateMessage};
 use crate::revocation::REVOCATIONS_FROM;
+use crate::time_limit::TIME_LIMITS_FROM;
 
 /// The nodes that must know a format before a node may send a message of that format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,9 +78,13 @@ impl PeerMessage {
     pub fn needs(&self) -> Needs {
         if let Self::ForwardToHome { request, .. } = self
             && let Request::Extended { extras, .. } = &**request
-            && matches!(extras.attempt, Some(Attempt::Resent { .. }))
         {
-            return Needs::Cluster(RESENDING_FROM);
+            if extras.time_limit.is_some() {
+                return Needs::Cluster(TIME_LIMITS_FROM);
+            }
+            if matches!(extras.attempt, Some(Attempt::Resent { .. })) {
+                return Needs::Cluster(RESENDING_FROM);
+            }
         }
         if self.has_record(Record::has_lifetimes) {
             return Needs::Cluster(LIFETIMES_FROM);

@@ -32,6 +32,8 @@ pub enum Finder {
     LongLives,
     /// The simulator's seeds that have followers of feeds.
     Followers,
+    /// The simulator's seeds whose clients write sessions in last-write-wins buckets.
+    Sessions,
 }
 
 macro_rules! planted_bugs {
@@ -275,6 +277,10 @@ planted_bugs! {
     SkipsProbe = "skips_probe" by Scripts,
     /// A forwarded write counts as new when it arrives, however long it was delayed.
     LateAttemptIsFresh = "late_attempt_is_fresh" by Scripts,
+    /// A last-write-wins bucket collects a tombstone while an older put may still be in a hint.
+    TombstoneSkipsWatermark = "tombstone_skips_watermark" by Sessions,
+    /// A coordinator ignores the time limit of a native client's attempt.
+    TimeLimitIgnored = "time_limit_ignored" by Sessions,
 }
 
 #[cfg(planted_bugs)]

@@ -103,7 +103,7 @@ pub use dot_set::{DecodeDotSetError, DotSet};
 pub use encoded_record::EncodedRecord;
 pub use hybrid_clock::{Hlc, HybridClock};
 pub use object_size::{ObjectTooLarge, check_object_size};
-pub use put::{Applied, Put, TooManySiblings, apply_put};
+pub use put::{Applied, Put, TooManySiblings, apply_late_put, apply_put};
 pub use receive::{Received, drop_refused, receive_delayed, receive_state};
 pub use record::{DecodeRecordError, Record, RecordPartsError};
 pub use renew::{apply_renewal, later_expiry};

@@ -89,6 +89,41 @@ pub fn apply_put(
     put: Put,
     siblings_max: usize,
 ) -> Result<Applied, TooManySiblings> {
+    let mut covered_hlc = put.context_hlc.max(stored.record.hlc_max());
+    if planted(PlantedBug::HlcByClockAlone) {
+        covered_hlc = Hlc::ZERO;
+    }
+    add_version(stored, mint, put, siblings_max, || clock.tick(wall, covered_hlc))
+}
+
+/// Like [`apply_put`], for a put that belongs at an earlier `time`. Its timestamp directly follows `time`,
+/// unless it must be greater to exceed those of the versions that it replaces. Where the last write wins,
+/// the put therefore loses against the later siblings that it has not seen.
+///
+/// # Errors
+/// As for [`apply_put`].
+pub fn apply_late_put(
+    stored: &mut StoredRecord,
+    mint: &mut DotMint,
+    time: Hlc,
+    put: Put,
+    siblings_max: usize,
+) -> Result<Applied, TooManySiblings> {
+    let is_seen = |it: &&Sibling| put.covers_all_held || put.context.contains(it.dot);
+    let seen = stored.record.siblings().iter().filter(is_seen);
+    let above = seen.map(|it| it.hlc).fold(time.max(put.context_hlc), Hlc::max);
+    add_version(stored, mint, put, siblings_max, || Hlc(above.0.saturating_add(1)))
+}
+
+/// Calls `timestamp` only if the put is accepted.
+#[inline]
+fn add_version(
+    stored: &mut StoredRecord,
+    mint: &mut DotMint,
+    put: Put,
+    siblings_max: usize,
+    timestamp: impl FnOnce() -> Hlc,
+) -> Result<Applied, TooManySiblings> {
     let held = stored.record.siblings().len();
     // The renewals of a replaced version go with it. If they stayed, puts and renewals would claim
     // alternating dots, and each would add an interval.
@@ -103,11 +138,7 @@ pub fn apply_put(
         return Err(TooManySiblings { held, max: siblings_max });
     }
 
-    let mut covered_hlc = put.context_hlc.max(stored.record.hlc_max());
-    if planted(PlantedBug::HlcByClockAlone) {
-        covered_hlc = Hlc::ZERO;
-    }
-    let hlc = clock.tick(wall, covered_hlc);
+    let hlc = timestamp();
     let own_end = stored.extendable_end(mint).filter(|_| put.may_extend);
     let dot = mint.next();
     // The new version also replaces what the replaced versions had replaced. The request's context

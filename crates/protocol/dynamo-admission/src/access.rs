@@ -75,6 +75,8 @@ impl<'a> Work<'a> {
             Request::Renew { .. }
             // The state machine bounds the change feeds, and a long poll must not hold a permit.
             | Request::Changes(_)
+            // A wait would make the client's reading of the time less exact.
+            | Request::Time
             // This is a single lookup, and native clients use it as their liveness probe.
             | Request::GetBucket { .. } => Self::Exempt,
             Request::List { limit, .. } | Request::ListFrom { limit, .. } | Request::ListRange(RangeRequest { limit, .. }) => {

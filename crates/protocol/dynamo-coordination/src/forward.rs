@@ -74,6 +74,8 @@ pub struct Forward {
     /// The last certain failure.
     failure: Option<Failure>,
     hop_ends: Instant,
+    /// See [`waiting_out_hops`](Self::waiting_out_hops).
+    waits_out_hops: bool,
     done: bool,
     effects: VecDeque<ForwardEffect>,
 }
@@ -90,11 +92,19 @@ impl Forward {
             uncertain: false,
             failure: None,
             hop_ends: now,
+            waits_out_hops: false,
             done: false,
             effects: VecDeque::new(),
         };
         forward.try_next(now);
         forward
+    }
+
+    /// If `waits`, a broken connection does not shorten the `hop_timeout` of its attempt. That attempt may
+    /// still run until then as if it were the only one, and replace the writes that follow the next attempt.
+    #[must_use]
+    pub fn waiting_out_hops(self, waits: bool) -> Self {
+        Self { waits_out_hops: waits, ..self }
     }
 
     /// Updates the put with an event. Events after the reply change nothing.
@@ -107,7 +117,10 @@ impl Forward {
             ForwardEvent::Lost { node } => {
                 if self.close(node) {
                     (self.uncertain, self.retry) = (true, true);
-                    self.try_next(now);
+                    let has_next = self.next < self.plan.candidates.len();
+                    if !(self.waits_out_hops && has_next && now < self.hop_ends) {
+                        self.try_next(now);
+                    }
                 }
             }
         }
@@ -230,6 +243,7 @@ impl Forward {
             | Reply::Overview(_)
             | Reply::Measurements(_)
             | Reply::Activity(_)
+            | Reply::Time(_)
             | Reply::Ring(_)
             | Reply::Revoked { .. }
             | Reply::Revocations(_)

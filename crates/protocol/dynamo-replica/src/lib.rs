@@ -41,7 +41,7 @@ pub use disk::{put_meta, record_in};
 pub use long_work::SHORT_STEPS_MAX;
 pub use replica::{
     Attempt, Chains, CheckOrigin, CheckVerdict, ComparedPage, Comparison, Computation, Copies,
-    Divergence, DivergentKey, Garbage, IncomingWrite, IndexPage, Job, LoadOwner, LocalPut,
+    Cutoff, Divergence, DivergentKey, Garbage, IncomingWrite, IndexPage, Job, LoadOwner, LocalPut,
     LocalUpdate, Logs, Maintenance, MetaTag, NotesWait, Overflow, PAGE_BYTES, PAGE_ROWS,
     PendingVote, Place, PutKind, PutRefusal, Reading, Replica, ReplicaEffect, ReplyTo,
     ReportVerdict, Role, Sightings, SlotKey, Standing, Task, TaskResult, Trial, Waiter,

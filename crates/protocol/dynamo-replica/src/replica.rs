@@ -90,8 +90,8 @@ pub use divergence::{ComparedPage, Divergence, DivergentKey};
 pub use hint_space::HintCount;
 pub use index::IndexPage;
 pub use jobs::{
-    CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PendingVote, PutKind, PutRefusal,
-    ReplyTo, held_by,
+    CheckOrigin, CheckVerdict, Cutoff, IncomingWrite, Job, LocalPut, PendingVote, PutKind,
+    PutRefusal, ReplyTo, held_by,
 };
 pub use loads::LoadOwner;
 pub use logs::Logs;

@@ -55,6 +55,7 @@ operations! {
     Monitor "Activity": Request::Activity,
     Read "Cluster": Request::Cluster,
     Read "Ring": Request::Ring,
+    Read "Time": Request::Time,
     Read "Transfers": Request::Transfers,
     Admin "PlanChange": Request::PlanChange { .. },
     Admin "CommitChange": Request::CommitChange { .. },

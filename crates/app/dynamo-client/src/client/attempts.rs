@@ -3,9 +3,9 @@
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dynamo_messages::{Attempt as NamedAttempt, Reply, Request, RequestExtras};
+use dynamo_messages::{Attempt as NamedAttempt, Failure, Reply, Request, RequestExtras, TimeLimit};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
-use dynamo_types::{NodeId, ObjectName, QuorumScope};
+use dynamo_types::{BucketKind, NodeId, ObjectName, QuorumScope, WallTime};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::debug;
 
@@ -64,6 +64,8 @@ pub(crate) struct CallOptions {
     pub(crate) once: bool,
     /// Whether this is a read-modify-write update. A retry can only look up its first attempt.
     pub(crate) reads_first: bool,
+    /// Whether this is a put or delete.
+    pub(crate) is_mutation: bool,
 }
 
 impl CallOptions {
@@ -85,6 +87,13 @@ impl CallOptions {
         self.name.is_some() && !self.reads_first && !self.is_linearizable()
     }
 
+    /// Whether the request may be a put or delete in a last-write-wins bucket. The client does not know
+    /// the settings of buckets.
+    fn needs_time_limit(&self) -> bool {
+        self.is_mutation
+            && self.name.as_ref().is_some_and(|name| name.bucket.kind() == BucketKind::Plain)
+    }
+
     fn is_linearizable(&self) -> bool {
         self.name.as_ref().is_some_and(|name| name.bucket.is_linearizable())
     }
@@ -103,6 +112,8 @@ pub(crate) struct Attempt {
     pub(crate) wait_ms: u32,
     /// Whether the client has named its zone, and the node is in another one.
     is_abroad: bool,
+    /// The latest timestamp that this attempt at a put or delete may get.
+    time_limit: Option<WallTime>,
 }
 
 impl Attempt {
@@ -124,6 +135,7 @@ impl Attempt {
     /// the nodes must not let two of its attempts take effect.
     pub(crate) fn extras_of_write(self, mut extras: RequestExtras) -> RequestExtras {
         extras.attempt = self.is_retry.then_some(NamedAttempt::InDoubt { age_ms: self.age_ms });
+        extras.time_limit = self.time_limit;
         self.extras(extras)
     }
 }
@@ -160,6 +172,7 @@ impl Client {
 
         let (mut attempts, mut preferred) = (0, options.preferred);
         let (mut asked, mut first_began) = (options.avoided.clone(), None);
+        let (mut limit, mut slowest_refusal) = (None::<TimeLimit>, Duration::ZERO);
         loop {
             let Some(link) = self.reach_live(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
@@ -175,7 +188,19 @@ impl Client {
             let timeout_ms =
                 u32::try_from(allowed.as_millis()).unwrap_or(u32::MAX).clamp(1, TIMEOUT_MS_MAX);
             let age = began.saturating_duration_since(*first_began.get_or_insert(began));
+            let node_clock =
+                options.needs_time_limit().then(|| inner.connections.clock_of(&link)).flatten();
+            let now = inner.connections.origin.until(began);
+            if failed.certain {
+                // A node refuses a first attempt that is late and meets a later write. The next attempt
+                // allows for that delay, which is usual for a large value on a slow link.
+                let patience = WRITE_FAILOVER_MIN.min(allowed / 2) + slowest_refusal;
+                limit = node_clock.map(|it| TimeLimit::of_first_attempt(it, now, patience));
+            } else if let Some((earlier, node_clock)) = limit.zip(node_clock) {
+                limit = Some(earlier.of_next_attempt(node_clock, now));
+            }
             let attempt = Attempt {
+                time_limit: limit.and_then(|limit| node_clock.map(|_| limit.time())),
                 is_retry: !failed.certain,
                 age_ms: u32::try_from(age.as_millis()).unwrap_or(u32::MAX),
                 timeout_ms,
@@ -194,6 +219,9 @@ impl Client {
             debug!(node = %link.node, attempts, ?error, "an attempt failed");
             let next = error.next(attempt.is_retry);
             let repeatable = error.is_certain() || !once;
+            if matches!(error, AttemptError::Refused(Failure::Overloaded { .. })) {
+                slowest_refusal = slowest_refusal.max(clock::now() - began);
+            }
             failed.add(error);
             let at_least = match next {
                 Next::SameFirst if repeatable => Duration::ZERO,
@@ -211,7 +239,11 @@ impl Client {
             if attempts >= inner.attempts_max || !inner.budgets().spend(&failed.last, was_silent) {
                 return Err(failed);
             }
-            let again_at = clock::now() + pause(attempts, at_least, rand::random());
+            let mut again_at = clock::now() + pause(attempts, at_least, rand::random());
+            if let Some(limit) = limit.filter(|_| !failed.certain) {
+                // Until its limit, the attempt in doubt may run as if it were the only one.
+                again_at = again_at.max(began + limit.passed_at().saturating_since(now));
+            }
             if again_at >= deadline {
                 return Err(failed);
             }
@@ -250,6 +282,9 @@ impl Client {
         let age_max = if can_fail_over { IDLE_MAX } else { PROMPT };
         loop {
             let link = self.reach(options, preferred, asked, deadline).await?;
+            if options.needs_time_limit() {
+                link.refresh_clock();
+            }
             if options.changes
                 && options.only.is_none()
                 && self.inner.connections.count() > 1

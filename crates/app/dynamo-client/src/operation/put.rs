@@ -56,7 +56,12 @@ impl Change {
             repeats: false,
             options: Options::default(),
             extras: RequestExtras::default(),
-            call: CallOptions { name: Some(name.clone()), changes: true, ..CallOptions::default() },
+            call: CallOptions {
+                name: Some(name.clone()),
+                changes: true,
+                is_mutation: true,
+                ..CallOptions::default()
+            },
             name,
         }
     }

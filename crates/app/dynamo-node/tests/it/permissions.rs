@@ -162,6 +162,7 @@ fn samples() -> Vec<Request> {
         Request::Overview,
         Request::Measurements { bucket: bucket() },
         Request::Activity,
+        Request::Time,
         Request::Cluster,
         Request::Ring,
         Request::Transfers,

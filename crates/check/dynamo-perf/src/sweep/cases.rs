@@ -256,6 +256,7 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
     (NONE, "ListBuckets", |_, _| Request::ListBuckets),
     (NONE, "Overview", |_, _| Request::Overview),
     (NONE, "Activity", |_, _| Request::Activity),
+    (NONE, "Time", |_, _| Request::Time),
     (NONE, "Cluster", |_, _| Request::Cluster),
     (NONE, "Ring", |_, _| Request::Ring),
     (NONE, "Transfers", |_, _| Request::Transfers),

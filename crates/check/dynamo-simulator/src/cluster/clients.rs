@@ -10,7 +10,7 @@ use dynamo_checker::typed::End;
 use dynamo_checker::value::{self, Provenance};
 use dynamo_messages::{
     ATTEMPTS_FROM, Attempt as NamedAttempt, Failure, Invalid, Mutation, ObjectReply, Options,
-    Reply, Request, RequestExtras,
+    Reply, Request, RequestExtras, TIME_LIMITS_FROM, TimeLimit,
 };
 use dynamo_protocol::{ClientId, Event};
 use dynamo_types::{Bucket, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
@@ -18,6 +18,8 @@ use dynamo_versioning::{ClientContext, Content};
 
 use super::{Answer, Attempt, Cluster, Happening};
 use crate::markers::Marker;
+use crate::random::nanoseconds;
+use crate::theme::Theme;
 use crate::workload::{Goal, Intent, Known, Operation, Standing, Then, draw_intent};
 
 /// Keys with this index modulo 4 also see deletes without context. The checks cannot judge those
@@ -27,6 +29,8 @@ const UNSEEN_DELETES_REMAINDER: u16 = 3;
 const ANY_QUORUM_REMAINDER: u16 = 1;
 /// An upper bound on the length of a value without its padding.
 const PROVENANCE_BYTES_MAX: usize = 64 << 10;
+/// How long the real native client lets a first attempt run as the only one.
+const FAILOVER_MIN: Duration = Duration::from_millis(500);
 
 impl Cluster {
     pub(super) fn key_of_name(&self, name: &ObjectName) -> Option<KeyIndex> {
@@ -57,7 +61,9 @@ impl Cluster {
         if self.begin_renewal(client, key) {
             return;
         }
-        let intent = draw_intent(&mut self.clients[client].random);
+        let random = &mut self.clients[client].random;
+        let logs_out = self.options.theme == Some(Theme::Sessions) && random.chance(250);
+        let intent = if logs_out { Intent::UnseenDelete } else { draw_intent(random) };
         self.begin_intent(client, key, intent);
     }
 
@@ -74,7 +80,13 @@ impl Cluster {
         }
         let count = self.options.workload.keys_per_bucket;
         let hot = random.chance(self.options.workload.hot_per_mille);
-        let within = if hot { 0 } else { random.below(u64::from(count)) };
+        let mut within = if hot { 0 } else { random.below(u64::from(count)) };
+        if self.options.theme == Some(Theme::Sessions) {
+            // Each key is written for a short while and then left alone, so later writes cannot hide a
+            // wrong result. The next key's period overlaps that of the present one.
+            let period = nanoseconds(self.options.duration) / u64::from(count);
+            within = (self.now.0 + random.below(period)) / period % u64::from(count);
+        }
         let bucket = u16::try_from(bucket).expect("few buckets");
         KeyIndex(bucket * count + u16::try_from(within).expect("few keys"))
     }
@@ -236,6 +248,8 @@ impl Cluster {
         let attempts_max = usize::try_from(state.random.between(1, 3)).expect("small");
         let doubles = matches!(goal, Goal::Write(_) | Goal::Update { .. })
             && state.random.chance(self.options.workload.double_per_mille);
+        let double_after =
+            doubles.then(|| self.random.duration(Duration::ZERO, Duration::from_millis(50)));
         state.current = Some(Operation {
             serial,
             goal,
@@ -245,9 +259,11 @@ impl Cluster {
             retries: std::collections::BTreeMap::new(),
             attempts_max,
             first_host: host,
+            failover_after: double_after
+                .unwrap_or(self.options.workload.patience.min(FAILOVER_MIN)),
+            time_limit: None,
         });
-        if doubles {
-            let wait = self.random.duration(Duration::ZERO, Duration::from_millis(50));
+        if let Some(wait) = double_after {
             self.schedule(wait, Happening::Double { client, serial });
         }
         self.attempt(client, host);
@@ -290,16 +306,25 @@ impl Cluster {
         let age_ms = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
         extras.attempt =
             (is_write && is_retry && is_native).then_some(NamedAttempt::InDoubt { age_ms });
+        let mut wait = Duration::ZERO;
+        if is_native && matches!(goal, Goal::Write(_)) {
+            (extras.time_limit, wait) = self.limit_attempt(client, host, is_retry);
+        }
         let request = request.with(extras);
         let waiting = Attempt { client: Some((client, serial)), host, process: None };
         self.attempts.insert(attempt, waiting);
         self.trace
             .line(now, || format!("client {client} asks {host}, attempt {attempt}: {request:?}"));
-        let latency = self.client_latency();
+        let (mut latency, patience) = (self.client_latency(), self.options.workload.patience);
+        let delayed_per_mille = self.options.workload.delayed_per_mille;
+        if is_native && self.storm && delayed_per_mille > 0 && self.random.chance(delayed_per_mille)
+        {
+            self.markers.hit(Marker::RequestDelayed);
+            latency += self.random.duration(patience / 2, 4 * patience);
+        }
         let request = Box::new(request);
-        self.schedule(latency, Happening::RequestArrives { attempt, request });
-        let patience = self.options.workload.patience;
-        self.schedule(patience, Happening::AttemptTimesOut { attempt });
+        self.schedule(wait + latency, Happening::RequestArrives { attempt, request });
+        self.schedule(wait + patience, Happening::AttemptTimesOut { attempt });
     }
 
     /// Notes what may let a write take effect twice. Returns whether the goal is a write.
@@ -312,6 +337,9 @@ impl Cluster {
         self.evidence.sent_again.extend(is_sent_again.then_some(id));
         if self.hosts.iter().any(|host| host.disk.format < ATTEMPTS_FROM) {
             self.evidence.below_format_5.insert(id);
+        }
+        if self.hosts.iter().any(|host| host.disk.format < TIME_LIMITS_FROM) {
+            self.evidence.below_format_7.insert(id);
         }
         true
     }
@@ -396,7 +424,12 @@ impl Cluster {
     }
 
     pub(super) fn double(&mut self, client: usize, serial: u64) {
-        if self.clients[client].current.as_ref().is_some_and(|o| o.serial == serial) {
+        let operation = self.clients[client].current.as_ref().filter(|o| o.serial == serial);
+        let passes_at = operation.and_then(|it| it.time_limit).map(TimeLimit::passed_at);
+        if let Some(at) = passes_at.filter(|at| self.now < *at) {
+            // A native client goes on waiting for the first reply until its time limit has passed.
+            self.schedule(at.saturating_since(self.now), Happening::Double { client, serial });
+        } else if operation.is_some() {
             self.markers.hit(Marker::RequestDoubled);
             let host = self.draw_other_host(client);
             self.attempt(client, host);
@@ -417,6 +450,7 @@ impl Cluster {
             self.linearizable_call_answered(attempt, &answer);
             self.follower_answered(attempt, &answer);
             self.page_answered(attempt, &answer);
+            self.time_answered(attempt, &answer);
             self.audit_answers.insert(attempt, answer);
             return;
         }

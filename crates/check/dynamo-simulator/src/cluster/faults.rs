@@ -42,6 +42,10 @@ impl Cluster {
     pub(super) fn begin_storm(&mut self) {
         (self.storm, self.clients_work) = (true, true);
         self.network.begin_storm();
+        self.note_clock_errors();
+        for host in self.host_indices() {
+            self.refresh_clock(host);
+        }
         for client in 0..self.clients.len() {
             self.schedule(Duration::from_millis(1), Happening::ClientWakes(client));
         }
@@ -85,7 +89,11 @@ impl Cluster {
     /// Draws how long a fault lasts: mostly briefly, so that clients make progress, and sometimes
     /// longer than any timeout of the nodes.
     fn draw_fault_duration(&mut self) -> Duration {
-        let (low, high) = (Duration::from_millis(20), Duration::from_millis(6_000));
+        let (low, high) = match self.options.theme {
+            // Many of these outlast the garbage collection of a delete.
+            Some(Theme::Sessions) => (Duration::from_secs(1), Duration::from_secs(15)),
+            _ => (Duration::from_millis(20), Duration::from_millis(6_000)),
+        };
         self.fault_random.duration_by_magnitude(low, high)
     }
 
@@ -124,7 +132,9 @@ impl Cluster {
                 let jump = self.fault_random.between(0, 2 * most);
                 let jump =
                     i64::try_from(jump).expect("hours") - i64::try_from(most).expect("hours");
+                self.note_clock_errors();
                 self.host(host).wall.offset_microseconds += jump;
+                self.note_clock_errors();
                 let window = self.options.timing.retry_window.as_micros();
                 if u128::try_from(jump).is_ok_and(|ahead| ahead >= window / 2) {
                     let now = self.now;
@@ -203,7 +213,8 @@ impl Cluster {
         }
     }
 
-    /// Cuts all links between two groups of nodes. The bridge node still reaches both.
+    /// Cuts all links between two groups of nodes. The bridge node still reaches both, except among sessions:
+    /// it would deliver its hints before any tombstone is collected.
     fn split_groups(&mut self, bridge: HostIndex) {
         let others: Vec<HostIndex> = self.host_indices().filter(|other| *other != bridge).collect();
         let first = self.fault_random.index(others.len());
@@ -212,8 +223,14 @@ impl Cluster {
             let joins = !two.is_empty() && self.fault_random.chance(500);
             if joins { &mut one } else { &mut two }.push(*other);
         }
-        self.markers.hit(Marker::GroupsSplit);
-        self.trace.line(self.now, || format!("{one:?} and {two:?} are connected only by {bridge}"));
+        if self.options.theme == Some(Theme::Sessions) {
+            one.push(bridge);
+            self.trace.line(self.now, || format!("{one:?} and {two:?} are partitioned"));
+        } else {
+            self.markers.hit(Marker::GroupsSplit);
+            self.trace
+                .line(self.now, || format!("{one:?} and {two:?} are connected only by {bridge}"));
+        }
         let duration = self.draw_fault_duration();
         for a in &one {
             for b in &two {
@@ -490,6 +507,7 @@ impl Cluster {
         if self.clients_work {
             self.heal_under_load();
         }
+        self.note_clock_errors();
         self.await_transfers();
     }
 

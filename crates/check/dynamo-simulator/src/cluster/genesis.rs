@@ -23,9 +23,12 @@ use crate::observer::Observer;
 use crate::options::SeedOptions;
 use crate::queue::EventQueue;
 use crate::random::{Stream, nanoseconds};
+use crate::theme::Theme;
 use crate::trace::Trace;
 use crate::wall_clock::WallClock;
-use crate::workload::{Client, WorkloadBucket, buckets, expire, spread_over_sites, state_slas};
+use crate::workload::{
+    Client, WorkloadBucket, buckets, expire, keep_last_write_wins, spread_over_sites, state_slas,
+};
 
 impl Cluster {
     /// Builds the cluster that a seed decides. `readable` keeps the trace as text.
@@ -37,6 +40,9 @@ impl Cluster {
         let nodes: Vec<NodeId> = (0..options.nodes).map(id).map(NodeId).collect();
         let (config, genesis, spares) = configure(&options, &nodes, &mut random);
         let mut buckets = buckets(options.replication, &mut random);
+        if options.theme == Some(Theme::Sessions) {
+            keep_last_write_wins(&mut buckets);
+        }
         let retry_window = Some(options.timing.retry_window);
         let mut evidence = Evidence { retry_window, ..Evidence::default() };
         let mut markers = Markers::default();
@@ -102,6 +108,7 @@ impl Cluster {
             linearizable: Default::default(),
             followers: Default::default(),
             range_reader: RangeReader::new(seed),
+            node_clocks: Default::default(),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,
             rows_damaged_in: BTreeMap::new(),
@@ -273,6 +280,9 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
     let drawn = random.below(u64::try_from(2 * most + 1).expect("positive"));
     let wrong = options.expiry.filter(|knobs| usize::from(knobs.wrong_host) == index);
     let wrong = wrong.map_or(0, |knobs| knobs.offset_microseconds);
+    let drift = i64::try_from(random.below(400)).expect("small") - 200;
+    // With exact clocks, nothing excuses a wrong order of writes.
+    let is_exact = options.theme == Some(Theme::Sessions) && most == 0;
     Host {
         id,
         machine: None,
@@ -286,7 +296,7 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
         disk: Disk::new(options.disk.clone(), Stream::new(options.seed, &format!("disk {index}"))),
         wall: WallClock {
             offset_microseconds: i64::try_from(drawn).expect("hours") - most + wrong,
-            drift_per_million: i64::try_from(random.below(400)).expect("small") - 200,
+            drift_per_million: if is_exact { 0 } else { drift },
         },
         seed: 0,
         snapshot: None,

@@ -242,6 +242,7 @@ pub(crate) fn calm(nodes: u8) -> SeedOptions {
             changes_settings: false,
             reads_ranges: false,
             stalls_per_mille: 0,
+            delayed_per_mille: 0,
         },
         faults: Vec::new(),
         fault_pause_max: Duration::ZERO,

@@ -18,6 +18,7 @@ mod journal_histories;
 mod known_requests;
 mod lanes;
 mod large;
+mod last_write_wins;
 mod leaving;
 pub(crate) mod linearizable;
 mod listings;

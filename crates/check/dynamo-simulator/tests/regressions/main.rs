@@ -26,7 +26,9 @@ fn without_later_load(mut options: SeedOptions) -> SeedOptions {
 }
 
 fn drawn(seed: u64) -> SeedOptions {
-    without_later_load(SeedOptions::of_seed(seed, STORM))
+    // These seeds had no theme when they found their bugs.
+    let theme = SeedOptions::of_seed(seed, STORM).theme.filter(|theme| *theme != Theme::Sessions);
+    without_later_load(SeedOptions::with_theme(seed, STORM, theme))
 }
 
 /// Runs a seed with the options of [`drawn`], except that N stays.
@@ -376,7 +378,7 @@ fn seed_230527_the_duplicates_of_a_delete_end_with_its_version_in_a_hint() {
 /// Reads may show the first until the replicas converge.
 #[test]
 fn seed_234782_an_isolated_replica_cannot_connect_two_duplicates() {
-    let report = run_seed(SeedOptions::of_seed(234_782, STORM), false);
+    let report = run_seed(SeedOptions::with_theme(234_782, STORM, None), false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
 

@@ -6,7 +6,9 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope, Replication, Retention};
+use dynamo_types::{
+    BucketPolicy, Expiry, Format, QuorumMet, QuorumScope, Replication, Retention, WallTime,
+};
 use dynamo_versioning::Dot;
 
 use super::{Reply, Request, TypedVersion};
@@ -44,13 +46,25 @@ pub struct RequestExtras {
     /// For [`Request::PutBucket`]: turns the bucket's feed of changes on or off. Without it, the bucket keeps
     /// its feed. Only links of format 5 or later carry it.
     pub feed: Option<FeedSetting>,
+    /// For a put or delete in a last-write-wins bucket: the [latest timestamp](crate::TimeLimit) that this
+    /// attempt may get. Other buckets ignore it. Only links of format 7 or later carry it.
+    pub time_limit: Option<WallTime>,
 }
 
 impl RequestExtras {
     /// Whether the extras ask only for what a cluster below [`EXTRAS_FROM`] does anyway.
     #[must_use]
     pub fn suit_older_formats(&self) -> bool {
-        let Self { expiry, quorum, policy, condition, attempt: _, replication: _, feed } = *self;
+        let Self {
+            expiry,
+            quorum,
+            policy,
+            condition,
+            attempt: _,
+            replication: _,
+            feed,
+            time_limit: _,
+        } = *self;
         expiry.is_none()
             && feed.and_then(FeedSetting::retention).is_none()
             && condition.is_none()

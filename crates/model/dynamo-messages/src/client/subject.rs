@@ -87,6 +87,7 @@ impl Request {
             | Self::Ring
             | Self::Overview
             | Self::Activity
+            | Self::Time
             | Self::Measurements { .. }
             | Self::PlanChange { .. }
             | Self::CommitChange { .. }
@@ -119,6 +120,7 @@ impl Request {
             | Self::Ring
             | Self::Overview
             | Self::Activity
+            | Self::Time
             | Self::Measurements { .. }
             | Self::PlanChange { .. }
             | Self::CommitChange { .. }

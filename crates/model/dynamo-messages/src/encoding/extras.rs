@@ -29,7 +29,7 @@ structures! {
         expiry: Option<Expiry>,
         quorum: Option<QuorumScope>,
         policy: Option<BucketPolicy>,
-    } [condition] [attempt] [replication] [feed]
+    } [condition] [attempt] [replication] [feed] [time_limit]
     ReplyExtras {
         quorum: QuorumMet,
         policies: List<BucketPolicy, BUCKETS_MAX>,
@@ -206,6 +206,9 @@ macro_rules! wrapper {
 
 wrapper! {
     90 "extended request", Request.request, RequestExtras,
+    115 with time_limit and feed and replication and condition and attempt,
+        ((condition, attempt), ((replication, feed), time_limit)):
+        ((Option<Precondition>, Option<Attempt>), ((Option<Replication>, Option<FeedSetting>), WallTime));
     100 with feed and replication and condition and attempt,
         ((condition, attempt), (replication, feed)):
         ((Option<Precondition>, Option<Attempt>), (Option<Replication>, FeedSetting));

@@ -386,6 +386,7 @@ messages! {
         110 "revoke" => Revoke { key: KeyDigest, holder: Text<HOLDER_BYTES_MAX> },
         111 "revocations" => Revocations,
         113 "activity" => Activity,
+        114 "time" => Time,
     } else |head| {
         Self::Extended { request, extras } => encode_request(head, request, extras),
     }
@@ -451,6 +452,7 @@ messages! {
         171 "revocations" => Revocations(revocations: List<Revocation, REVOCATIONS_MAX>),
         172 "range" => Range(page: RangePage),
         174 "activity" => Activity(json: Text<OVERVIEW_BYTES_MAX>),
+        175 "time" => Time(time: WallTime),
         173 "range refused" => RangeRefused { reason: RangeRefusal, detail: Text<TEXT_BYTES_MAX> },
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),

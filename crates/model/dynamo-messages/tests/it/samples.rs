@@ -263,6 +263,10 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     requests.extend(listing_messages::requests());
     requests.extend(crate::range_messages::requests());
     requests.push(("request_activity", Request::Activity));
+    requests.push(("request_time", Request::Time));
+    let mut limited = RequestExtras::default();
+    limited.time_limit = Some(WallTime(1_800_000_000_500_000));
+    requests.push(("request_mutate_with_time_limit", Request::Mutate(mutation()).with(limited)));
     requests.extend(crate::revocation_messages::requests());
     requests.extend(change_messages::requests());
     requests.extend(renewal_messages::requests());
@@ -348,6 +352,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     replies.extend(crate::update_messages::replies());
     replies.extend(listing_messages::replies());
     replies.extend(crate::range_messages::replies());
+    replies.push(("reply_time", Reply::Time(WallTime(1_800_000_000_000_000))));
     replies.push(("reply_activity", Reply::Activity("{}".into())));
     replies.extend(crate::feed_messages::replies());
     replies.extend(crate::revocation_messages::replies());

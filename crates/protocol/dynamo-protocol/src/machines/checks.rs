@@ -82,6 +82,7 @@ impl Checks<'_> {
             | Request::Overview
             | Request::Measurements { .. }
             | Request::Activity
+            | Request::Time
             | Request::PlanChange { .. }
             | Request::CommitChange { .. }
             | Request::CancelMoves
@@ -96,6 +97,7 @@ impl Checks<'_> {
         checked.seen = self.open_contexts(&checked.name, &checked.contexts)?;
         (checked.scope, checked.condition) = (extras.quorum, extras.condition);
         checked.attempt = extras.attempt.filter(|_| !checked.name.bucket.is_linearizable());
+        checked.time_limit = extras.time_limit.filter(|_| !checked.name.bucket.is_linearizable());
         Ok(checked)
     }
 

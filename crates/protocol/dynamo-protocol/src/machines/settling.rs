@@ -21,8 +21,9 @@ use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::registers::Registers;
 
-/// The longest wait for a node outside the replica set. It may hold hints, but a dead node must not
-/// fill the disks of all others with expired data.
+/// The longest wait for a node outside the replica set, if it is the only absent member. It may hold hints,
+/// but with w = 2 another node has each acknowledged write too. A dead node must not fill the disks of all
+/// others with expired data.
 const DISTANT_WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Notes in one settling period.
 const NOTES_PER_PERIOD: u32 = 30;
@@ -119,12 +120,12 @@ impl Settling<'_> {
 
     fn advance_points(&mut self) {
         let members = self.placement.admitted_members(self.membership, self.registers);
-        let have_all_stayed = members.into_iter().all(|node| self.has_stayed(node));
+        let absent = members.into_iter().filter(|node| !self.has_stayed(*node)).count();
         let before = self.base.replica.copies.settled_as_of();
         let partitions: Vec<PartitionId> =
             self.base.replica.copies.own_partitions().iter().copied().collect();
         for id in partitions {
-            let (wait, now) = (self.wait_of(id, have_all_stayed), self.base.now.monotonic);
+            let (wait, now) = (self.wait_of(id, absent), self.base.now.monotonic);
             let exchanged = |node| self.anti_entropy.settled_with(node, id);
             self.base.replica.copies.advance_settled_point(id, now, wait, exchanged);
         }
@@ -132,7 +133,7 @@ impl Settling<'_> {
         self.base.counters.settled_advances += u64::from(has_advanced);
     }
 
-    fn wait_of(&self, id: PartitionId, have_all_stayed: bool) -> NotesWait {
+    fn wait_of(&self, id: PartitionId, absent: usize) -> NotesWait {
         let others = self.base.replica.copies.others_of(id);
         let is_older = |node: &NodeId| {
             self.base.is_reachable(*node) && !self.membership.may_ask(*node, RENEWALS_FROM)
@@ -143,9 +144,12 @@ impl Settling<'_> {
             // That replica collects at once. This one would send it the same records in every
             // exchange of a whole period.
             NotesWait::Not
-        } else if !others.into_iter().chain([self.base.here]).all(|node| self.has_stayed(node)) {
-            NotesWait::ForReplicas
-        } else if have_all_stayed {
+        } else if absent > 1
+            || !others.into_iter().chain([self.base.here]).all(|node| self.has_stayed(node))
+        {
+            // Two nodes behind a network partition may hold the only copies of acknowledged writes.
+            NotesWait::ForNodes
+        } else if absent == 0 {
             NotesWait::For(self.state.period)
         } else {
             NotesWait::For(self.state.period.max(DISTANT_WAIT_MAX))

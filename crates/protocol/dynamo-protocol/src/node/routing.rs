@@ -148,6 +148,10 @@ impl Node {
                 self.revocations().revoke_requested(client, key, holder)?;
             }
             Request::Revocations => return Ok(Some(self.revocations.list_reply())),
+            Request::Time => {
+                let timestamp = self.base.replica.last_timestamp();
+                return Ok(Some(Reply::Time(timestamp.wall().max(self.base.now.wall))));
+            }
             Request::Cluster => return Ok(Some(Reply::Cluster(self.cluster_view()))),
             Request::Ring => return Ok(Some(Reply::Ring(self.ring_view()))),
             Request::Transfers => return Ok(Some(Reply::Transfers(self.transfers_view()))),

@@ -43,7 +43,7 @@ use core::ops::RangeInclusive;
 use bytes::Bytes;
 use dynamo_membership::ClusterTime;
 use dynamo_merkle::TreeKey;
-use dynamo_types::{ActorId, Bucket, Instant, ObjectName, PartitionId, Position, WallTime};
+use dynamo_types::{ActorId, Bucket, Format, Instant, ObjectName, PartitionId, Position, WallTime};
 use dynamo_versioning::{Dot, DotClock, DotMint, DotSet, Hlc, Record};
 
 use super::slots::{Place, SlotKey};
@@ -91,6 +91,8 @@ pub struct Copies {
     dead_count: usize,
     /// Buckets where the last write wins, as far as this node knows.
     last_write_wins: BTreeSet<Bucket>,
+    /// The format that the cluster uses.
+    format: Format,
     /// A large typed record with several settled versions. The next sweep finds any others again.
     to_merge: Option<(ObjectName, Hlc)>,
     /// A version may be removed only if it expired by this time.
@@ -134,6 +136,7 @@ impl Copies {
             lagging: BTreeSet::new(),
             dead_count: 0,
             last_write_wins: BTreeSet::new(),
+            format: config.format,
             to_merge: None,
             expired_by: WallTime(0),
             latest_time: WallTime(0),

@@ -175,6 +175,7 @@ impl Replica {
         self.index.kept = IndexOrder::kept_in(format);
         self.format = format;
         self.chains.format_raised(format);
+        self.copies.format_raised(format);
     }
 
     /// Removes a row of the index whose record was not found. The key's slot looks again, because a

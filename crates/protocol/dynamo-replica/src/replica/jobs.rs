@@ -100,10 +100,23 @@ pub struct LocalPut {
     pub expects_twin: bool,
     /// Takes the place of the present time in the version's timestamp.
     pub stamp: Option<Hlc>,
-    /// For a put or delete with a `stamp`: from when it is refused if the record has a later write.
-    pub overdue_at: Option<Instant>,
+    /// Set for a put or delete in a last-write-wins bucket whose sender may make several attempts.
+    pub cutoff: Option<Cutoff>,
     /// The version also replaces the held writes up to this timestamp, which lose against each of its twins.
     pub covers_until: Option<Hlc>,
+}
+
+/// From when a write may have been acknowledged through another attempt (protocol rule 15). An attempt that
+/// runs after its cutoff is *late*, and must lose against the writes that have begun since.
+#[derive(Debug, Clone, Copy)]
+pub struct Cutoff {
+    /// The moment on this node's monotonic clock.
+    pub at: Instant,
+    /// The timestamp of a late attempt. It lies between the beginning of the write and `at`.
+    pub timestamp: Hlc,
+    /// Whether the sender had no other attempt in doubt. If a late first attempt meets a later write, it is
+    /// refused and does not lose: it may only seem late because of a wrong clock.
+    pub is_first_attempt: bool,
 }
 
 /// How the slot makes the version of a [`LocalPut`].

@@ -15,6 +15,7 @@
 //!
 //! Any other change is a new [`Job`], and the compiler names the matches that need an arm.
 
+mod attempts;
 mod garbage;
 mod twins;
 mod updates;

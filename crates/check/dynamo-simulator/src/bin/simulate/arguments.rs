@@ -36,8 +36,11 @@ pub(crate) struct Arguments {
     /// Give every seed the theme of a long life, in which all members are replaced several times.
     #[arg(long, global = true, conflicts_with = "linearizable")]
     pub(crate) long_life: bool,
+    /// Give every seed the theme of sessions in last-write-wins buckets.
+    #[arg(long, global = true, conflicts_with_all = ["linearizable", "long_life"])]
+    pub(crate) sessions: bool,
     /// Inject exactly one fault per seed, and check availability and the sequential model.
-    #[arg(long, conflicts_with_all = ["linearizable", "long_life", "seconds"])]
+    #[arg(long, conflicts_with_all = ["linearizable", "long_life", "sessions", "seconds"])]
     pub(crate) one_bad_node: bool,
     /// Inject this fault in every seed.
     #[arg(long, requires = "one_bad_node")]
@@ -98,7 +101,8 @@ impl Arguments {
             duration: core::time::Duration::from_secs(self.seconds),
             stop_at_failure: !self.keep_going,
             theme: (self.linearizable.then_some(Theme::Linearizable))
-                .or(self.long_life.then_some(Theme::LongLife)),
+                .or(self.long_life.then_some(Theme::LongLife))
+                .or(self.sessions.then_some(Theme::Sessions)),
         }
     }
 }

@@ -79,7 +79,10 @@ pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
     let name = arguments.planted.as_deref().unwrap_or("all");
     let bugs = if name == "all" {
         let found_here = |bug: &&PlantedBug| {
-            matches!(bug.finder(), Finder::Simulator | Finder::LongLives | Finder::Followers)
+            matches!(
+                bug.finder(),
+                Finder::Simulator | Finder::LongLives | Finder::Followers | Finder::Sessions
+            )
         };
         PlantedBug::ALL.iter().filter(found_here).copied().collect()
     } else {
@@ -107,6 +110,7 @@ fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
     let mut plan = BatchPlan { runs: arguments.expect_found_within, ..arguments.plan() };
     match bug.finder() {
         Finder::LongLives => plan.theme = plan.theme.or(Some(Theme::LongLife)),
+        Finder::Sessions => plan.theme = plan.theme.or(Some(Theme::Sessions)),
         Finder::Followers => plan.first_seed += SEEDS_WITHOUT_FOLLOWERS,
         _ => {}
     }

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use dynamo_datatypes::Command;
 use dynamo_messages::{
     ATTEMPTS_FROM, Attempt, EntryAnswer, Forwarded, Mutation, OperationId, Options, PeerMessage,
-    Precondition, Request, RequestExtras, Update,
+    Precondition, Request, RequestExtras, TIME_LIMITS_FROM, Update,
 };
 use dynamo_replica::with_salt;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId};
+use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId, WallTime};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Hlc};
 
 /// A get, put, delete, renewal or update, in any kind of bucket.
@@ -40,6 +40,8 @@ pub(crate) struct KeyRequest {
     pub(crate) attempt: Option<Attempt>,
     /// When another node has forwarded it, by that node's hybrid clock. Known from format 5.
     pub(crate) forwarded_at: Option<Hlc>,
+    /// The latest timestamp that the client allows this attempt, if the last write wins.
+    pub(crate) time_limit: Option<WallTime>,
     /// What the forwarding node would answer to the get of an update.
     pub(crate) entry_answer: Option<EntryAnswer>,
 }
@@ -85,6 +87,7 @@ impl KeyRequest {
             is_retry: false,
             attempt: None,
             forwarded_at: None,
+            time_limit: None,
             entry_answer: None,
         }
     }
@@ -179,6 +182,7 @@ impl KeyRequest {
         }
         (extras.quorum, extras.condition) = (self.scope, self.condition);
         extras.attempt = self.attempt.filter(|_| format >= ATTEMPTS_FROM);
+        extras.time_limit = self.time_limit.filter(|_| format >= TIME_LIMITS_FROM);
         let mut forwarded = Forwarded::new(operation, remaining_ms, request, extras);
         forwarded.is_in_doubt =
             matches!(self.attempt, Some(Attempt::InDoubt { .. } | Attempt::TakesOver { .. }));

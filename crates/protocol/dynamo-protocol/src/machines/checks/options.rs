@@ -116,6 +116,7 @@ impl Checks<'_> {
                 Request::Mutate(Mutation { retry: true, .. })
                     | Request::Update(Update { retry: true, .. })
             );
+        let is_mutation = matches!(request, Request::Mutate(_));
         let is_of_object = request.object().is_some();
         let is_of_settings = matches!(request, Request::PutBucket { .. });
         let takes_n = is_of_settings
@@ -134,6 +135,7 @@ impl Checks<'_> {
             ("a local quorum", extras.quorum.is_some(), is_of_object, "a get, put or delete"),
             ("a bucket policy", extras.policy.is_some(), is_of_settings, "a change of settings"),
             ("`changes_ms`", extras.feed.is_some(), is_of_settings, "a change of settings"),
+            ("a time limit", extras.time_limit.is_some(), is_mutation, "a put or delete"),
             ("an attempt in doubt", extras.attempt.is_some(), is_repeated, "the retry of a write"),
         ];
         for (option, _, applies, requests) in options.into_iter().filter(|option| option.1) {

@@ -33,7 +33,7 @@ impl Requests<'_> {
             (self.base.now.monotonic, candidates.first().copied().zip(register));
         let plan = ForwardPlan { candidates, hop_timeout, deadline, retry, needed };
         let forward = ForwardOperation {
-            machine: Forward::new(plan, began),
+            machine: Forward::new(plan, began).waiting_out_hops(self.competes_by_time(&request)),
             age_at_client_ms: match request.attempt {
                 Some(Attempt::InDoubt { age_ms }) => Some(age_ms),
                 _ => None,
@@ -60,8 +60,11 @@ impl Requests<'_> {
                     forward.request.is_retry = retry;
                     forward.request.attempt = forward.next_attempt(node, self.base.now.monotonic);
                     if node == self.base.here {
-                        self.note_sending(&mut forward);
-                        here = Some(KeyRequest { entry_answer: None, ..forward.request.clone() });
+                        let sent = self.note_sending(&mut forward);
+                        let is_timed = self.competes_by_time(&forward.request);
+                        let (forwarded_at, request) =
+                            (is_timed.then_some(sent), forward.request.clone());
+                        here = Some(KeyRequest { entry_answer: None, forwarded_at, ..request });
                     } else {
                         self.send_attempt(id, &mut forward, node);
                     }
@@ -98,7 +101,7 @@ impl Requests<'_> {
     }
 
     /// Advances the hybrid clock, so that the envelope tells the coordinator when an attempt was sent.
-    fn note_sending(&mut self, forward: &mut ForwardOperation) {
+    fn note_sending(&mut self, forward: &mut ForwardOperation) -> Hlc {
         let now = self.base.replica.next_timestamp(self.base.now.wall, Hlc::ZERO);
         if matches!(
             forward.request.attempt,
@@ -106,6 +109,7 @@ impl Requests<'_> {
         ) {
             forward.sent = now;
         }
+        now
     }
 
     fn send_attempt(&mut self, id: OperationId, forward: &mut ForwardOperation, node: NodeId) {
@@ -169,8 +173,9 @@ impl ForwardOperation {
         if let Some((_, register)) = self.cancellable.filter(|(first, _)| *first == node) {
             return Some(Attempt::Cancellable(register));
         }
-        if let Some(Attempt::Resent { salt, .. }) = self.request.attempt {
-            let takes_over = self.machine.has_attempt_in_doubt().then_some(self.sent);
+        if let Some(Attempt::Resent { salt, takes_over }) = self.request.attempt {
+            let takes_over =
+                takes_over.or(self.machine.has_attempt_in_doubt().then_some(self.sent));
             return Some(Attempt::Resent { salt, takes_over });
         }
         let cancellable = self.cancellable.take();

@@ -128,7 +128,8 @@ impl WriteIntent {
         // Without the client's contexts, `context` holds only what the write's own get has read.
         let seen = if contexts.is_empty() { ClientContext::default() } else { self.context };
         let (id, first) = (Some(self.request), KeyRequest::new(name, action, options));
-        KeyRequest { scope, contexts, seen, id, is_retry, attempt, ..first }
+        let time_limit = self.sending.time_limit;
+        KeyRequest { scope, contexts, seen, id, is_retry, attempt, time_limit, ..first }
     }
 }
 

@@ -14,7 +14,9 @@ use dynamo_coordination::put::{Copy, Placement};
 use dynamo_messages::{
     ATTEMPTS_FROM, Attempt, Failure, Invalid, KnownRequest, OperationId, ReplicaRead,
 };
-use dynamo_replica::{IncomingWrite, Job, LocalPut, Place, PutKind, PutRefusal, ReplyTo, recap_in};
+use dynamo_replica::{
+    Cutoff, IncomingWrite, Job, LocalPut, Place, PutKind, PutRefusal, ReplyTo, recap_in,
+};
 use dynamo_types::{Durability, Expiry, NodeId, ObjectName, QuorumScope, Reconciliation};
 use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
@@ -180,13 +182,18 @@ impl Requests<'_> {
             intent.scope = Some(QuorumScope::Any);
         }
         let spares_versions = self.is_last_write_wins(&intent.name) && self.expects_twin(&intent);
+        // A late attempt may have read writes that began after its own was acknowledged.
+        let is_late_retry = |it: Cutoff| !it.is_first_attempt && self.base.now.monotonic >= it.at;
+        let may_lose = spares_versions && intent.sending.cutoff.is_some_and(is_late_retry);
         match &mut intent.write {
             Write::Put { .. } | Write::Delete { .. } => {
                 // A delete that its twin may outlive hides what it has read by its timestamp alone (history 151).
                 if !spares_versions {
                     intent.context.dots.union_with(&record.context_of_reader());
                 }
-                intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
+                if !may_lose {
+                    intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
+                }
                 self.mint(intent);
             }
             &mut Write::Renew { expiry, .. } => self.renew(intent, expiry, &record),
@@ -301,7 +308,7 @@ impl Requests<'_> {
             format,
             expects_twin,
             stamp: intent.sending.stamp.or(forwarded_at),
-            overdue_at: forwarded_at.and_then(|_| self.overdue_at(intent.sending)),
+            cutoff: intent.sending.cutoff.filter(|_| competes_by_time),
             covers_until: (is_last_write_wins && expects_twin).then_some(intent.sending.first),
         };
         let name = intent.name.clone();
@@ -428,11 +435,11 @@ impl Requests<'_> {
                     "concurrent updates have made this value too large to change; delete the key";
                 invalid(Invalid::ValueTooLarge, detail.into())
             }
-            PutRefusal::Overtaken => {
+            PutRefusal::Overtaken if intent.write.commands().is_some() => {
                 return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
             }
             PutRefusal::RequestIdReused => request_id_reused(),
-            PutRefusal::Overloaded | PutRefusal::Stale => OVERLOADED,
+            PutRefusal::Overloaded | PutRefusal::Stale | PutRefusal::Overtaken => OVERLOADED,
             PutRefusal::HintsFull => Failure::StorageFull,
             PutRefusal::Stopped => Failure::StorageFailed,
         };

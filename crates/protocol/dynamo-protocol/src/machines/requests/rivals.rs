@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use dynamo_datatypes::Command;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
-use dynamo_replica::salt_at;
+use dynamo_replica::{Cutoff, salt_at};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, RegisterTag, WallTime};
 use dynamo_versioning::Hlc;
@@ -33,12 +33,16 @@ pub(super) struct Sending {
     pub(super) is_overdue: bool,
     /// From when that holds for a forwarded attempt, by the cluster's time.
     pub(super) overdue_from: Option<WallTime>,
+    /// Known for an attempt that was forwarded, or that has a time limit.
+    pub(super) cutoff: Option<Cutoff>,
     /// No attempt's version has an earlier timestamp. Zero if that is unknown.
     pub(super) first: Hlc,
     /// For an update that may run twice: the timestamp with which it does not win against a later write.
     pub(super) stamp: Option<Hlc>,
     /// When another node forwarded this attempt, by that node's hybrid clock.
     pub(super) forwarded_at: Option<Hlc>,
+    /// The latest timestamp that the client allows this attempt.
+    pub(super) time_limit: Option<WallTime>,
 }
 
 impl Rivals {
@@ -56,9 +60,12 @@ impl Rivals {
 
 impl Requests<'_> {
     pub(super) fn sending_of(&mut self, request: &KeyRequest, deadline: Instant) -> Sending {
-        let KeyRequest { attempt, mut forwarded_at, .. } = *request;
+        let KeyRequest { attempt, mut forwarded_at, mut time_limit, .. } = *request;
         if planted(PlantedBug::LateAttemptIsFresh) {
             forwarded_at = None;
+        }
+        if planted(PlantedBug::TimeLimitIgnored) {
+            time_limit = None;
         }
         let now = || self.time.cluster_time().likely;
         let overdue_from = forwarded_at.map(|sent| {
@@ -68,6 +75,7 @@ impl Requests<'_> {
             WallTime(sent.wall().0.saturating_add(micros))
         });
         let is_overdue = overdue_from.is_some_and(|from| now() >= from);
+        let cutoff = self.cutoff_of(attempt, forwarded_at.zip(overdue_from), time_limit);
         // The second attempt beats the first, because later commands build on the one that has answered.
         let (first, stamp) = match attempt {
             Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
@@ -90,13 +98,46 @@ impl Requests<'_> {
         let (replica, wall) = (&mut self.base.replica, self.base.now.wall);
         let stamp =
             overwrites.then(|| stamp.unwrap_or_else(|| replica.next_timestamp(wall, Hlc::ZERO)));
-        Sending { is_overdue, overdue_from, first, stamp, forwarded_at }
+        Sending { is_overdue, overdue_from, cutoff, first, stamp, forwarded_at, time_limit }
+    }
+
+    /// The earlier of the client's time limit and the moment from which the forwarding node may have an
+    /// answer to another attempt. `forwarded` has the time of forwarding, and when the attempt is overdue.
+    fn cutoff_of(
+        &self,
+        attempt: Option<Attempt>,
+        forwarded: Option<(Hlc, WallTime)>,
+        time_limit: Option<WallTime>,
+    ) -> Option<Cutoff> {
+        let is_first_attempt =
+            matches!(attempt, None | Some(Attempt::Resent { takes_over: None, .. }));
+        // The reply to an attempt in doubt may arrive at any moment, so each further attempt is late as soon
+        // as it is sent.
+        let by_node = forwarded
+            .map(|(sent, overdue)| (sent, if is_first_attempt { overdue } else { sent.wall() }));
+        let by_client = time_limit.map(|limit| (Hlc::at(limit), limit));
+        let both = by_node.into_iter().chain(by_client);
+        let (timestamp, time) = both.reduce(|a, b| (a.0.min(b.0), a.1.min(b.1)))?;
+        Some(Cutoff { at: self.moment_of(time), timestamp, is_first_attempt })
     }
 
     /// When a forwarded attempt becomes overdue, or the present time if it is overdue already.
     pub(super) fn overdue_at(&self, sending: Sending) -> Option<Instant> {
-        let micros_left = sending.overdue_from?.0.saturating_sub(self.time.cluster_time().likely.0);
-        Some(self.base.now.monotonic + Duration::from_micros(micros_left))
+        sending.overdue_from.map(|time| self.moment_of(time))
+    }
+
+    /// When the cluster's time reaches `time`, or the present moment if it has done so.
+    fn moment_of(&self, time: WallTime) -> Instant {
+        let micros_left = time.0.saturating_sub(self.time.cluster_time().likely.0);
+        self.base.now.monotonic + Duration::from_micros(micros_left)
+    }
+
+    /// Whether the request is a put or delete whose timestamp decides if it wins, in a format that tells
+    /// coordinators when it was forwarded.
+    pub(super) fn competes_by_time(&self, request: &KeyRequest) -> bool {
+        matches!(request.action, Action::Put { .. } | Action::Delete)
+            && self.membership.format() >= ATTEMPTS_FROM
+            && self.is_last_write_wins(&request.name)
     }
 
     /// Marks an application's possible retry of a put or delete as a write of its own, if the last write
@@ -105,12 +146,13 @@ impl Requests<'_> {
         // The native client gives the greatest age to its own retries of such a write.
         if request.is_retry
             && matches!(request.attempt, None | Some(Attempt::InDoubt { age_ms: u32::MAX }))
-            && matches!(request.action, Action::Put { .. } | Action::Delete)
             && self.membership.format() >= RESENDING_FROM
-            && self.is_last_write_wins(&request.name)
+            && self.competes_by_time(request)
         {
             let salt = salt_at(self.base.now.wall);
-            request.attempt = Some(Attempt::Resent { salt, takes_over: None });
+            // The time limit of such a retry has already passed, so it must not count as a first attempt.
+            let takes_over = request.attempt.and(request.time_limit).map(|_| Hlc::ZERO);
+            request.attempt = Some(Attempt::Resent { salt, takes_over });
         }
     }
 

@@ -214,10 +214,11 @@ impl Requests<'_> {
                 Write::Update(commands)
             }
         };
-        // A first attempt replaces all versions of a last-write-wins key. If it has waited for this node and
-        // another attempt has run meanwhile, those versions would be lost together with it (history 162).
-        let may_be_late =
-            self.base.now.monotonic < self.base.backlog_until && self.is_last_write_wins(&name);
+        // A client of an older release sends no time limit, so only this node's own pause suggests that its
+        // first attempt is late (history 162).
+        let may_be_late = sending.cutoff.is_none()
+            && self.base.now.monotonic < self.base.backlog_until
+            && self.is_last_write_wins(&name);
         let mut looks_back =
             (is_retry || sending.is_overdue || may_be_late) && write.must_run_once();
         if planted(PlantedBug::RetryMintsAgain) {

@@ -5,9 +5,11 @@ use alloc::vec::Vec;
 
 use dynamo_datatypes::{Budget, State};
 use dynamo_ledger::latest;
+use dynamo_messages::TIME_LIMITS_FROM;
 use dynamo_types::limits::TIMEOUT_MS_MAX;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
-    Bucket, BucketKind, ObjectName, PartitionId, Position, Reconciliation, WallTime,
+    Bucket, BucketKind, Format, ObjectName, PartitionId, Position, Reconciliation, WallTime,
 };
 use dynamo_versioning::{
     Dot, DotClock, DotSet, Hlc, Record, Sibling, StoredRecord, collectable, replace_lost,
@@ -40,11 +42,31 @@ impl Copies {
         };
     }
 
+    pub(in crate::replica) fn format_raised(&mut self, format: Format) {
+        self.format = format;
+    }
+
+    /// Whether a bucket's tombstones wait for the GC watermark. Where the last write wins, a tombstone also
+    /// hides the older puts that it does not cover, and a fallback may still hold one of them (history 164).
+    /// Replicas of an older release collect immediately, so waiting would only make the copies differ.
+    pub(in crate::replica) fn delays_deletes(&self, bucket: &Bucket) -> bool {
+        if planted(PlantedBug::TombstoneSkipsWatermark) {
+            return false;
+        }
+        self.format >= TIME_LIMITS_FROM && self.last_write_wins.contains(bucket)
+    }
+
+    /// Whether a record of tombstones waits for the settled point, like an expired one: a renewed version, a
+    /// twin or an older put may still be on its way.
+    pub(super) fn waits_until_settled(&self, bucket: &Bucket, record: &Record) -> bool {
+        record.has_renewals() || record.has_twins() || self.delays_deletes(bucket)
+    }
+
     /// Whether a delete hides the whole record: all its versions are tombstones, or the newest one
     /// is, and the last write wins.
     fn is_deleted(&self, name: &ObjectName, record: &Record) -> bool {
         if record.siblings().iter().all(Sibling::is_tombstone) {
-            return !waits_until_settled(record);
+            return !self.waits_until_settled(&name.bucket, record);
         }
         record.newest().is_some_and(Sibling::is_tombstone)
             && self.last_write_wins.contains(&name.bucket)
@@ -118,8 +140,8 @@ impl Copies {
         outlived
     }
 
-    /// Whether a record may be removed. Deletes need only be causally stable. Everything that expires
-    /// must be settled, because another node may hold a renewal of it (history 63).
+    /// Whether a record may be removed. Most deletes need only be causally stable. Everything that
+    /// expires must be settled, because another node may hold a renewal of it (history 63).
     pub(in crate::replica) fn may_collect(
         &self,
         id: PartitionId,
@@ -127,8 +149,8 @@ impl Copies {
         record: &Record,
     ) -> bool {
         let Some(partition) = self.partitions.get(id) else { return false };
-        let is_stable_enough =
-            !waits_until_settled(record) && record.siblings().iter().all(Sibling::is_tombstone);
+        let is_stable_enough = record.siblings().iter().all(Sibling::is_tombstone)
+            && !self.waits_until_settled(bucket, record);
         if is_stable_enough {
             return collectable(record, self.expired_by, &partition.stable);
         }
@@ -284,12 +306,6 @@ impl Copies {
 pub fn may_merge(record: &Record, settled: WallTime, now: WallTime) -> bool {
     let latest = WallTime(now.0.saturating_add(MERGED_WITHIN_MICROS));
     record.siblings().iter().filter_map(|it| it.expires_at).all(|at| at <= settled || at > latest)
-}
-
-/// Whether a record of tombstones waits for the settled point, like an expired one: a renewed version or a
-/// twin may still be on its way.
-fn waits_until_settled(record: &Record) -> bool {
-    record.has_renewals() || record.has_twins()
 }
 
 /// Whether an expired value stays until a home has replaced it. If one replica removed it by its own

@@ -54,8 +54,8 @@ impl Note {
 pub enum NotesWait {
     /// For this long after each was taken, and then for an exchange with every other replica.
     For(Duration),
-    /// Until all replicas have been reachable for a settling period.
-    ForReplicas,
+    /// Until all replicas, and all other members but one, have been reachable for a settling period.
+    ForNodes,
     /// Until a transfer has ended. No note is taken meanwhile.
     ForTransfer,
     /// For nothing: a replica runs an older release, so no renewal exists.
@@ -196,7 +196,7 @@ impl Copies {
                 settled.ripen(now, Duration::ZERO);
                 awaited = &[];
             }
-            NotesWait::ForReplicas | NotesWait::ForTransfer => {}
+            NotesWait::ForNodes | NotesWait::ForTransfer => {}
         }
         // If no replica is awaited, ripe notes settle at once.
         let with_all = awaited.iter().map(|node| exchanged(*node)).min();

@@ -11,7 +11,7 @@ use crate::rows;
 pub enum Garbage {
     /// Less than an eighth.
     Little,
-    /// Less than an eighth, but at least that much has expired and waits for the settled point.
+    /// Less than an eighth, but at least that much is dead and waits for the settled point.
     Coming,
     /// An eighth or more.
     Much,
@@ -45,7 +45,9 @@ impl Copies {
                 let record = &stored.record;
                 if self.note_if_collectable(&name, record) {
                     dead = (dead.0 + 1, dead.1 + size);
-                } else if record.value_bytes() > 0 && !record.has_living_value(self.expired_by) {
+                } else if !record.has_living_value(self.expired_by)
+                    && (record.value_bytes() > 0 || self.waits_until_settled(&name.bucket, record))
+                {
                     expired = (expired.0 + 1, expired.1 + size);
                 }
             }

@@ -9,8 +9,8 @@ use dynamo_messages::{ATTEMPTS_FROM, KnownRequest, WriteOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{BucketKind, RequestId, WallTime};
 use dynamo_versioning::{
-    BodyDigest, Content, Dot, DotClock, DotSet, Put, Record, Sibling, apply_put, apply_renewal,
-    check_object_size, receive_delayed, receive_state,
+    BodyDigest, Content, Dot, DotClock, DotSet, Put, Record, Sibling, apply_late_put, apply_put,
+    apply_renewal, check_object_size, receive_delayed, receive_state,
 };
 
 use super::Turn;
@@ -23,10 +23,6 @@ use crate::replica::{
     IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplicaEffect, ReplyTo, recap_in,
 };
 use crate::rows::{Hint, JournalEntry};
-
-/// A record that lists this many twins takes no further write in doubt. The list travels with each version
-/// of its key, and has about 11 KiB then.
-const TWINS_MAX: usize = 256;
 
 impl Turn<'_> {
     /// Gives a put its dot and applies it to the record, unless the put is refused or an earlier
@@ -64,24 +60,11 @@ impl Turn<'_> {
                 refused(PutRefusal::RequestIdReused)
             });
         }
-        // Another coordinator may have answered by now. A version's timestamp exceeds all others in its
-        // record, so this one would win against the client's next write (history 154).
-        if job.overdue_at.is_some_and(|at| now.monotonic >= at)
-            && Some(held.stored.record.hlc_max().max(job.put.context_hlc)) > job.stamp
-        {
-            return self.effects.push_back(refused(PutRefusal::Overtaken));
-        }
         self.result.changed |= self.forget_twins(&mut held.stored.record);
-        if job.expects_twin && held.stored.record.twin_count() >= TWINS_MAX {
-            return self.effects.push_back(refused(PutRefusal::Overloaded));
-        }
-        // In a last-write-wins bucket, an attempt in doubt replaces only what its client has seen
-        // and what is older than the first attempt. Later writes must survive if this version is
-        // discarded as a duplicate.
-        if let Some(until) = job.covers_until {
-            let losers = held.stored.record.writes().filter(|write| write.hlc <= until);
-            job.put.context.union_with(&losers.map(|write| write.dot).collect());
-        }
+        let late_at = match self.order_attempt(&held.stored.record, &mut job) {
+            Ok(late_at) => late_at,
+            Err(refusal) => return self.effects.push_back(refused(refusal)),
+        };
         let renews = match core::mem::replace(&mut job.kind, PutKind::Given) {
             PutKind::Given => None,
             PutKind::Renewal(version) => Some(version),
@@ -121,9 +104,10 @@ impl Turn<'_> {
         let ((mut own_clock, wall), digest) = (self.clock_for(&job), job.put.digest);
         let (mint, known) = self.copies.mint_for(partition, position);
         let (stored, clock) = (&mut held.stored, &mut own_clock);
-        let applied = match renews {
-            None => apply_put(stored, mint, clock, wall, job.put, job.siblings_max),
-            Some(version) => {
+        let applied = match (renews, late_at) {
+            (None, None) => apply_put(stored, mint, clock, wall, job.put, job.siblings_max),
+            (None, Some(time)) => apply_late_put(stored, mint, time, job.put, job.siblings_max),
+            (Some(version), _) => {
                 // The clock of this node's own copy says nothing about a hint.
                 let known = if place == Place::Own { known } else { &DotClock::new() };
                 Ok(apply_renewal(stored, mint, clock, wall, job.put, version, known))
@@ -131,7 +115,7 @@ impl Turn<'_> {
         };
         match applied {
             Ok(mut applied) => {
-                self.clock.observe(own_clock.last());
+                self.clock.observe(applied.reply_hlc);
                 self.counters.puts_in_doubt += u64::from(job.expects_twin);
                 // Another write may replace this version before any replica has seen it (histories 136
                 // and 163).
@@ -246,7 +230,9 @@ impl Turn<'_> {
             if !hint && self.is_collectable_here(held, piece) {
                 self.counters.versions_obsolete += piece.siblings().len() as u64;
                 refused.extend(piece.dots());
-                if job.state_of.is_some() && !piece.siblings().iter().all(Sibling::is_tombstone) {
+                let has_waited = !piece.siblings().iter().all(Sibling::is_tombstone)
+                    || self.copies.delays_deletes(&self.key.name.bucket);
+                if job.state_of.is_some() && has_waited {
                     self.copies.note_lagging(partition);
                 }
                 continue;

@@ -1,0 +1,86 @@
+//! How native clients limit the timestamps of their puts and deletes, and how wrong the nodes' clocks are.
+
+use core::ops::RangeInclusive;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::{ClockReading, Reply, Request, TIME_LIMITS_FROM, TimeLimit};
+use dynamo_types::{Instant, WallTime};
+
+use super::{Answer, Cluster};
+use crate::wall_clock::WallClock;
+
+/// As in the real client.
+const READ_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What the native clients know of the nodes' clocks. They share one connection to each node.
+#[derive(Debug, Default)]
+pub(super) struct NodeClocks {
+    readings: BTreeMap<HostIndex, ClockReading>,
+    /// The attempt number and the time of the last question to each node.
+    questions: BTreeMap<HostIndex, (u64, Instant)>,
+    /// The errors that wall clocks have had, in microseconds.
+    errors: Option<RangeInclusive<i128>>,
+}
+
+impl Cluster {
+    /// Asks a node for its time, unless that was done recently or the node would not understand.
+    pub(super) fn refresh_clock(&mut self, host: HostIndex) {
+        let asked = self.node_clocks.questions.get(&host);
+        if self.hosts[host.index()].newest >= TIME_LIMITS_FROM
+            && asked.is_none_or(|(_, at)| self.now >= *at + READ_INTERVAL)
+        {
+            let attempt = self.send_request(host, Request::Time);
+            self.node_clocks.questions.insert(host, (attempt, self.now));
+        }
+    }
+
+    pub(super) fn time_answered(&mut self, attempt: u64, answer: &Answer) {
+        let Answer::Reply(Reply::Time(time)) = answer else { return };
+        let NodeClocks { readings, questions, .. } = &mut self.node_clocks;
+        if let Some((host, (_, asked))) = questions.iter().find(|(_, (id, _))| *id == attempt) {
+            let new = ClockReading::new(*asked, *time, self.now);
+            readings.entry(*host).and_modify(|old| *old = old.updated(new)).or_insert(new);
+        }
+    }
+
+    /// The time limit of a native client's attempt, and how long the client waits before it sends the attempt.
+    pub(super) fn limit_attempt(
+        &mut self,
+        client: usize,
+        host: HostIndex,
+        is_retry: bool,
+    ) -> (Option<WallTime>, Duration) {
+        self.refresh_clock(host);
+        let readings = &self.node_clocks.readings;
+        let clock = readings.get(&host).or(readings.values().next()).copied();
+        let clock = clock.filter(|_| self.hosts[host.index()].newest >= TIME_LIMITS_FROM);
+        let Some(operation) = self.clients[client].current.as_mut() else {
+            return (None, Duration::ZERO);
+        };
+        let (now, earlier) = (self.now, operation.time_limit.filter(|_| is_retry));
+        let sent = earlier.map_or(now, |limit| limit.passed_at().max(now));
+        if !is_retry {
+            operation.time_limit = clock
+                .map(|clock| TimeLimit::of_first_attempt(clock, now, operation.failover_after));
+        } else if let Some((earlier, clock)) = earlier.zip(clock) {
+            operation.time_limit = Some(earlier.of_next_attempt(clock, sent));
+        }
+        (clock.and(operation.time_limit).map(TimeLimit::time), sent.saturating_since(now))
+    }
+
+    /// Adds the present errors of all wall clocks to the evidence. Between two jumps an error changes
+    /// linearly, so call this at the start, around each jump, and when the clients have ended.
+    pub(super) fn note_clock_errors(&mut self) {
+        let right = i128::from(WallClock::default().at(self.now).0);
+        for host in &self.hosts {
+            let error = i128::from(host.wall.at(self.now).0) - right;
+            let seen = self.node_clocks.errors.take().unwrap_or(error..=error);
+            let (least, most) = (error.min(*seen.start()), error.max(*seen.end()));
+            self.node_clocks.errors = Some(least..=most);
+            let spread = u64::try_from(most - least).expect("clocks are wrong by days at most");
+            self.evidence.clock_error = Duration::from_micros(spread);
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! A last-write-wins key ends with the last acknowledged write, whatever is delayed (protocol rules 5 and 15).
+
+use core::time::Duration;
+
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::{Attempt, Failure, Mutation, Options, Reply, Request, RequestExtras};
+use dynamo_simulator::script::{Script, Traffic};
+use dynamo_types::limits::OBJECT_BYTES_MAX;
+use dynamo_types::{Profile, WallTime};
+
+use super::{DAY, HOUR, MINUTE, SECOND};
+use crate::steps::{shown, stored};
+
+const ALONE: Options = Options { r: Some(1), w: Some(1), strict: false, timeout_ms: None };
+
+fn sessions(nodes: u8) -> Script {
+    let mut script =
+        Script::lockstep_with(nodes, 3, |options| options.settling_period = MINUTE / 2);
+    script.set_profile(Profile::Timestamp);
+    script.wait(10 * SECOND);
+    script
+}
+
+/// The time limit that a native client gives an attempt that it sends now.
+fn limit_in(script: &mut Script, at: HostIndex, patience: Duration) -> WallTime {
+    let Reply::Time(now) = script.request(at, Request::Time) else { panic!() };
+    WallTime(now.0 + u64::try_from(patience.as_micros()).unwrap())
+}
+
+fn first_attempt(write: &Mutation, limit: WallTime) -> Request {
+    let mut extras = RequestExtras::default();
+    extras.time_limit = Some(limit);
+    Request::Mutate(write.clone()).with(extras)
+}
+
+fn second_attempt(write: &Mutation, limit: WallTime) -> Request {
+    let (_, mut extras) = first_attempt(write, limit).into_parts();
+    extras.attempt = Some(Attempt::InDoubt { age_ms: 500 });
+    Request::Mutate(Mutation { retry: true, ..write.clone() }).with(extras)
+}
+
+fn final_values(script: &mut Script, at: HostIndex) -> Vec<String> {
+    script.wait(5 * MINUTE);
+    shown(&script.get(at, "k", Some(3))).unwrap().iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn history_164_a_delete_wins_against_an_older_put_on_two_fallbacks_however_long_they_are_away() {
+    for absence in [5 * MINUTE, DAY + HOUR] {
+        let mut script = sessions(5);
+        let (replicas, fallbacks) = script.replicas_of("k");
+        script.write(replicas[0], "k", "logged in", &[]);
+        script.split(&fallbacks, true);
+        script.wait(10 * SECOND);
+        script.write(fallbacks[0], "k", "still logged in", &[]);
+        script.wait(SECOND);
+        script.delete(replicas[0], "k", &[]);
+        script.wait(absence);
+        script.split(&fallbacks, false);
+        assert_eq!(final_values(&mut script, replicas[0]), [""; 0], "after {absence:?}");
+        assert!(script.wait_for(HOUR, MINUTE, |script| script.holders("k").is_empty()));
+    }
+}
+
+#[test]
+fn history_165_a_clients_late_first_attempt_takes_no_later_write_with_it() {
+    let kinds = [Some("first"), None];
+    for (first, third) in kinds.into_iter().flat_map(|it| [(it, Some("third")), (it, None)]) {
+        let mut script = sessions(3);
+        let [slow, other, _] = script.hosts()[..] else { panic!() };
+        let write = Mutation { options: ALONE, ..script.mutation("k", first, &[]) };
+        let limit = limit_in(&mut script, slow, SECOND / 2);
+        script.isolate(slow, true);
+        script.wait(SECOND / 2);
+        stored(&script.request(other, second_attempt(&write, limit)));
+        script.wait(SECOND / 10);
+        script.write(other, "k", "second", &[]);
+        script.wait(SECOND / 10);
+        stored(&script.mutate(slow, "k", third, &[], ALONE));
+
+        let reply = script.request(slow, first_attempt(&write, limit));
+        assert!(matches!(reply, Reply::Failed(Failure::Overloaded { .. })), "{reply:?}");
+        script.isolate(slow, false);
+        assert_eq!(final_values(&mut script, other), Vec::from_iter(third), "{first:?}");
+    }
+}
+
+#[test]
+fn a_late_attempt_loses_against_a_later_write_that_its_coordinator_has_or_lacks() {
+    for (value, is_second, is_held) in [
+        (Some("late"), false, false),
+        (Some("late"), true, false),
+        (Some("late"), true, true),
+        (None, true, true),
+    ] {
+        let mut script = sessions(3);
+        let [late, other, _] = script.hosts()[..] else { panic!() };
+        let write = Mutation { options: ALONE, ..script.mutation("k", value, &[]) };
+        let limit = limit_in(&mut script, late, SECOND / 2);
+        script.isolate(late, !is_held);
+        script.wait(SECOND);
+        script.write(other, "k", "later", &[]);
+        script.wait(SECOND);
+        let attempt = if is_second { second_attempt } else { first_attempt };
+        stored(&script.request(late, attempt(&write, limit)));
+        script.isolate(late, false);
+        assert_eq!(final_values(&mut script, other), ["later"], "{value:?} {is_second} {is_held}");
+    }
+}
+
+#[test]
+fn an_attempt_within_its_limit_wins_against_a_write_from_a_clock_that_is_ahead() {
+    let mut script = sessions(3);
+    let [here, ahead, _] = script.hosts()[..] else { panic!() };
+    let limit = limit_in(&mut script, here, SECOND / 2);
+    script.isolate(ahead, true);
+    script.shift_clock(ahead, 3600);
+    script.restart(ahead);
+    script.isolate(ahead, false);
+    script.await_start(ahead);
+    script.write(ahead, "k", "earlier", &[]);
+    let limit = limit.max(limit_in(&mut script, here, SECOND / 2));
+    let write = script.mutation("k", Some("later"), &[]);
+    stored(&script.request(here, first_attempt(&write, limit)));
+    assert_eq!(final_values(&mut script, here), ["later"]);
+}
+
+#[test]
+fn history_166_a_broken_connection_does_not_hurry_the_next_attempt() {
+    let mut script = sessions(4);
+    let [first, .., entry] = script.preference_list("k")[..] else { panic!() };
+    script.faults().held_messages.insert((entry, first, Traffic::Forwards));
+    let put = script.mutation("k", Some("v"), &[]);
+    let (asked, sent) = (script.ask(entry, Request::Mutate(put)), script.elapsed());
+    script.cut(entry, first, true);
+    assert!(script.wait_for(SECOND, SECOND / 100, |script| script.answer(asked).is_some()));
+    stored(script.answer(asked).unwrap());
+    // Until then, the first attempt would replace a write that follows this reply.
+    assert!(script.elapsed() - sent >= script.config().timing.hop_timeout);
+}
+
+#[test]
+fn history_167_a_hot_key_takes_any_number_of_failovers_and_stays_small() {
+    for (puts, bytes) in [(600, 10), (40, 1 << 20)] {
+        let mut script = Script::lockstep_with(4, 3, |options| {
+            (options.requests_max, options.limits.value_bytes_max) = (4096, 1 << 20);
+        });
+        script.config().bytes_in_flight_max = 1 << 30;
+        script.config().hint_bytes_max = 1 << 30;
+        for host in script.hosts() {
+            script.restart(host);
+            script.await_start(host);
+        }
+        script.set_profile(Profile::Timestamp);
+        script.wait(10 * SECOND);
+        let [paused, next, _, entry] = script.preference_list("k")[..] else { panic!() };
+        script.pause(paused);
+        let value = "v".repeat(bytes);
+        let ask = |_| {
+            let put = script.mutation("k", Some(&value), &[]);
+            script.ask(entry, Request::Mutate(put))
+        };
+        let asked: Vec<_> = (0..puts).map(ask).collect();
+        script.wait(2 * SECOND);
+        for asked in asked {
+            stored(script.answer(asked).unwrap());
+        }
+        let record = script.record(next, "k");
+        assert!(script.counters(next).puts_in_doubt > 10, "the puts have failed over");
+        assert!(record.siblings().len() <= 256 && record.twin_count() <= 256);
+        assert!(record.value_bytes() <= OBJECT_BYTES_MAX);
+
+        script.write(next, "k", "last", &[]);
+        script.resume(paused);
+        assert_eq!(final_values(&mut script, next), ["last"]);
+    }
+}
