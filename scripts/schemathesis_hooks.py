@@ -8,6 +8,7 @@ import schemathesis
 
 # A node that runs out of time rightly answers 503 or 504, which schemathesis takes for a bug.
 TIMEOUT_MS_MIN = 10_000
+FAR_DEADLINE = "9" * 19
 # A feed rightly stays silent for the whole wait, which schemathesis takes for a timeout.
 WAIT_MS_MAX = 50_000
 # Only an authority can make a certificate. schemathesis runs in the directory of the cluster.
@@ -25,6 +26,9 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
     wait = str(query.get("wait_ms"))
     if wait.isascii() and wait.isdigit() and 1 <= int(wait) <= WAIT_MS_MAX:
         query["wait_ms"] = 1
+    deadline = str(headers.get("Dynamo-Deadline"))
+    if deadline.isascii() and deadline.isdigit() and len(deadline) <= len(FAR_DEADLINE):
+        headers["Dynamo-Deadline"] = FAR_DEADLINE
     if case.meta is None or not case.meta.generation.mode.is_positive:
         return
 

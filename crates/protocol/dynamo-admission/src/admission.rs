@@ -114,6 +114,12 @@ impl Admission {
         }
     }
 
+    /// The timeout of a request that specifies none.
+    #[must_use]
+    pub fn default_timeout(&self) -> Duration {
+        self.limits.default_timeout
+    }
+
     /// Decides about a new request. Admission only asks `node` how slow the disks are.
     pub fn admit(
         &mut self,

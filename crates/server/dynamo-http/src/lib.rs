@@ -9,6 +9,7 @@
 //!   receives request bodies, and `limits` answers those that find no room.
 //! - `browsers` keeps foreign web pages out, and `write_headers` refuses headers that a write
 //!   cannot honour. `conditions` handles the entity tags of linearizable buckets.
+//!   `deadline` refuses requests that arrive too late.
 //! - `server` accepts connections, with or without TLS. `watched` adds a problem body to the
 //!   refusals that the HTTP library sends by itself. `abandoned` finishes the requests of clients
 //!   that have given up.
@@ -27,6 +28,7 @@ mod buckets;
 mod changes;
 mod cluster;
 mod conditions;
+mod deadline;
 mod explain;
 mod feed;
 mod health;

@@ -1,7 +1,7 @@
 //! The OpenAPI description, which utoipa derives from the handlers and their types.
 //!
 //! A handler describes its parameters, its bodies, and the error statuses that only it has. This module
-//! adds what follows from the list of routes: the token, the common problems, and HEAD.
+//! adds what follows from the list of routes: the token, the deadline, the common problems, and HEAD.
 
 mod commands;
 pub(crate) mod parameters;
@@ -18,7 +18,7 @@ use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, Secur
 use utoipa::openapi::{
     ComponentsBuilder, Content, HeaderBuilder, Info, ObjectBuilder, OpenApi, Paths, Ref, RefOr,
 };
-use utoipa::{ToSchema, openapi};
+use utoipa::{IntoParams as _, ToSchema, openapi};
 
 use crate::problem::{Problem, ProblemBody, ProblemKind};
 use crate::router::json_response;
@@ -91,11 +91,24 @@ fn add_common_parts(operation: &mut Operation, needs: Option<Permission>) {
         add_problems(operation, &[401]);
         operation.security = Some(vec![SecurityRequirement::new(TOKEN, [needs.name()])]);
     }
+    add_deadline(operation);
     // Every error has the same body.
     for (_, response) in operation.responses.responses.range_mut("400".to_owned()..) {
         if let RefOr::T(response) = response {
             let schema = Ref::from_schema_name(ProblemBody::name());
             response.content.insert(PROBLEM.to_owned(), Content::new(Some(schema)));
+        }
+    }
+}
+
+fn add_deadline(operation: &mut Operation) {
+    operation.parameters.get_or_insert_default().extend(parameters::Deadline::into_params(|| None));
+    let about = "With Dynamo-Deadline: the cluster time, in milliseconds since 1970.";
+    let time = HeaderBuilder::new().schema(schemas::number(0, u64::MAX)).description(Some(about));
+    let time = time.build();
+    for response in operation.responses.responses.values_mut() {
+        if let RefOr::T(response) = response {
+            response.headers.insert("Dynamo-Time".into(), time.clone());
         }
     }
 }

@@ -102,8 +102,9 @@ impl Problem {
     /// (history 41). A condition may fail because of an earlier attempt that no replica remembers.
     #[must_use]
     pub fn of_retry(mut self) -> Self {
-        use ProblemKind::{ConditionFailed, NotReady, Overloaded, Stopping};
-        if matches!(self.kind, ConditionFailed | NotReady | Overloaded | Stopping) {
+        use ProblemKind::{ConditionFailed, DeadlinePassed, NotReady, Overloaded, Stopping};
+        if matches!(self.kind, ConditionFailed | DeadlinePassed | NotReady | Overloaded | Stopping)
+        {
             self.detail += "; an earlier attempt with this Idempotency-Key may have been applied";
         } else if self.kind == ProblemKind::OutcomeUnknown && self.reached == Some(0) {
             self.detail += "; if this repeats, the key may have too many siblings or bytes (get it, \

@@ -22,7 +22,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::routes::{self, Routes, Shortcut};
 use crate::state::HttpState;
 use crate::watched::{ConnectionPhase, HangUp, WatchedBody};
-use crate::{activity, audit, browsers, objects, target, write_headers};
+use crate::{activity, audit, browsers, deadline, objects, target, write_headers};
 
 /// The requests that a connection may make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,11 @@ pub(crate) fn serve(
     let route = route_of(request.method(), request.uri().path());
     // Health checks take no place, so nothing would bound the abandoned ones.
     let abandoned = (route != Route::Health).then(|| connection.abandoned.clone());
-    RunToEnd::new(abandoned, respond(Arc::clone(connection), route, request))
+    let Some(header) = deadline::Header::of(request.headers()) else {
+        return RunToEnd::new(abandoned, respond(Arc::clone(connection), route, request));
+    };
+    let serving = respond(Arc::clone(connection), route, request);
+    RunToEnd::new(abandoned, header.apply_to(Arc::clone(&connection.state), serving))
 }
 
 /// Admission, the token, the route, the audit log and the metrics.
@@ -135,6 +139,7 @@ fn admit(
     if !request.method().is_safe() {
         write_headers::check(request.uri().path(), request.headers())?;
     }
+    deadline::check(state)?;
     match ticket.route() {
         // Monitoring matters most when the node is overloaded.
         Route::Health => Ok(()),

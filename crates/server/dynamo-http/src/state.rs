@@ -19,11 +19,11 @@ use dynamo_tls::Acceptor;
 use dynamo_types::{Limits, NodeId, Replication};
 use tokio::sync::watch;
 
-use crate::audit;
 use crate::limits::{BATCHED_GETS_MAX, BATCHED_GETS_PER_ROUND, FOLLOWERS_MAX};
 use crate::metrics::HttpMetrics;
 use crate::page::LastCensus;
 use crate::problem::Problem;
+use crate::{audit, deadline};
 
 /// What the HTTP interface knows of the cluster.
 #[derive(Debug, Clone)]
@@ -146,7 +146,9 @@ impl HttpState {
         let needs = Operation::of(&request).needs;
         let mutates = !only_plans && matches!(needs, Permission::Write | Permission::Admin);
         audit::note(&request);
-        self.node.ask(request).await.map_err(|error| Problem::of_ask(error, mutates))
+        let result = self.node.ask_until(request, deadline::current()).await;
+        deadline::check_refusal(self, &result)?;
+        result.map_err(|error| Problem::of_ask(error, mutates))
     }
 
     /// The N to which the r and w of requests refer now.

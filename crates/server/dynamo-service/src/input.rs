@@ -1,15 +1,17 @@
 //! The inputs of the event loop, and the handle that sends them.
 
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use dynamo_membership::ClockOffset;
 use dynamo_messages::{Failure, Reply, Request};
 use dynamo_protocol::RepairRates;
-use dynamo_types::{Instant, Replication};
+use dynamo_types::{Instant, Replication, WallTime};
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::audit::Audit;
+use crate::deadline::cluster_time;
 use crate::mailbox::Mailbox;
 use crate::memory::Memory;
 use crate::metrics::RequestMetrics;
@@ -51,7 +53,10 @@ pub type Replies = Mailbox<(usize, Result<Reply, AskError>)>;
 /// Where the reply to one request goes. If this is dropped unused, the request counts as
 /// [abandoned](AskError::Abandoned).
 #[derive(Debug)]
-pub struct ReplyTo(Option<Receiver>);
+pub struct ReplyTo {
+    receiver: Option<Receiver>,
+    deadline: Option<WallTime>,
+}
 
 #[derive(Debug)]
 enum Receiver {
@@ -69,14 +74,20 @@ impl ReplyTo {
         self.end(Ok(reply))
     }
 
+    /// The cluster time from which the request must not start, if its client has set one.
+    #[must_use]
+    pub fn deadline(&self) -> Option<WallTime> {
+        self.deadline
+    }
+
     /// Whether the task that asked has stopped waiting for the reply.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        matches!(&self.0, Some(Receiver::Task(task)) if task.is_closed())
+        matches!(&self.receiver, Some(Receiver::Task(task)) if task.is_closed())
     }
 
     fn end(&mut self, result: Result<Reply, AskError>) -> Result<(), ClientGone> {
-        match self.0.take().ok_or(ClientGone)? {
+        match self.receiver.take().ok_or(ClientGone)? {
             Receiver::Task(task) => task.send(result).map_err(|_| ClientGone),
             Receiver::Mailbox(replies, number) => {
                 replies.push((number, result));
@@ -128,6 +139,8 @@ pub struct Standing {
     is_removed: Arc<AtomicBool>,
     /// The shown N, or 0 until the event loop has told it.
     replication: Arc<AtomicU8>,
+    /// The [`ClockOffset`] of this node, or 0 while it is unknown.
+    clock_offset: Arc<AtomicI64>,
 }
 
 impl Standing {
@@ -145,6 +158,11 @@ impl Standing {
     /// Tells the listeners the N to which requests refer.
     pub fn set_replication(&self, n: Replication) {
         self.replication.store(n.get(), Ordering::Relaxed);
+    }
+
+    /// Tells the listeners how far this node's wall clock is ahead of the cluster time.
+    pub fn set_clock_offset(&self, offset: Option<ClockOffset>) {
+        self.clock_offset.store(offset.map_or(0, |offset| offset.0), Ordering::Relaxed);
     }
 
     /// A removal is final.
@@ -195,19 +213,29 @@ impl NodeHandle {
     /// # Errors
     /// The node did not take the request, or ended before it answered.
     pub async fn ask(&self, request: Request) -> Result<Reply, AskError> {
+        self.ask_until(request, None).await
+    }
+
+    /// Like [`ask`](Self::ask), with a [deadline](crate::deadline) that also ends the timeout. If the
+    /// deadline has passed, the node refuses the request as if it were overloaded.
+    pub async fn ask_until(
+        &self,
+        request: Request,
+        deadline: Option<WallTime>,
+    ) -> Result<Reply, AskError> {
         let (task, answered) = oneshot::channel();
-        self.send_request(request, Receiver::Task(task));
+        self.send_request(request, ReplyTo { receiver: Some(Receiver::Task(task)), deadline });
         self.explain(answered.await.map_err(|_| AskError::Abandoned)?)
     }
 
     /// Like [`ask`](Self::ask), for a task with many requests. Exactly one result arrives under this number. Pass
     /// it to [`explain`](Self::explain).
     pub fn ask_for(&self, request: Request, replies: &Replies, number: usize) {
-        self.send_request(request, Receiver::Mailbox(replies.clone(), number));
+        let receiver = Some(Receiver::Mailbox(replies.clone(), number));
+        self.send_request(request, ReplyTo { receiver, deadline: None });
     }
 
-    fn send_request(&self, request: Request, receiver: Receiver) {
-        let mut answer = ReplyTo(Some(receiver));
+    fn send_request(&self, request: Request, mut answer: ReplyTo) {
         match self.check_original().and_then(|()| self.place()) {
             Ok(place) => place.send(Input::Request { request, answer }),
             Err(error) => answer.end(Err(error)).expect("the task has only just asked"),
@@ -230,6 +258,12 @@ impl NodeHandle {
     #[must_use]
     pub fn replication(&self) -> Option<Replication> {
         Replication::new(self.standing.replication.load(Ordering::Relaxed)).ok()
+    }
+
+    /// Converts a reading of this node's wall clock to the cluster time.
+    #[must_use]
+    pub fn cluster_time(&self, wall: WallTime) -> WallTime {
+        cluster_time(wall, Some(ClockOffset(self.standing.clock_offset.load(Ordering::Relaxed))))
     }
 
     /// The flags that all clones of this handle share.
@@ -295,6 +329,15 @@ impl NodeHandle {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_handle_corrects_the_wall_clock_while_its_offset_is_known() {
+        let (handle, _inputs) = NodeHandle::channel(1);
+        handle.standing().set_clock_offset(Some(ClockOffset(3_000)));
+        assert_eq!(handle.cluster_time(WallTime(5_000)), WallTime(2_000));
+        handle.standing().set_clock_offset(None);
+        assert_eq!(handle.cluster_time(WallTime(5_000)), WallTime(5_000));
+    }
 
     #[tokio::test]
     async fn a_busy_node_is_not_ready_only_while_it_starts() {

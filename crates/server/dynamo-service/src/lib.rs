@@ -36,6 +36,7 @@
 
 pub mod audit;
 pub mod clock;
+pub mod deadline;
 mod door;
 mod expiries;
 pub mod input;

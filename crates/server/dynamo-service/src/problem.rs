@@ -123,6 +123,8 @@ problems! {
     Stopping = SERVICE_UNAVAILABLE, "stopping", "The node is stopping";
     /// Too few replicas have a complete sorted index for a range read.
     IndexBuilding = SERVICE_UNAVAILABLE, "index-building", "The sorted index is still being built";
+    /// The client's deadline passed before the request could start; this attempt was not applied.
+    DeadlinePassed = SERVICE_UNAVAILABLE, "deadline-passed", "The deadline has passed";
     /// It is not known whether the put takes effect.
     OutcomeUnknown = GATEWAY_TIMEOUT, "outcome-unknown", "The outcome is unknown";
     /// A disk, or the space for hints, is full; nothing was applied.

@@ -28,6 +28,7 @@ mod hints;
 mod http_access;
 mod http_browsers;
 mod http_changes;
+mod http_deadlines;
 mod http_errors;
 mod http_explain;
 mod http_input;

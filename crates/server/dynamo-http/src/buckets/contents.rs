@@ -13,7 +13,7 @@ use http::{Response, Uri};
 
 use super::{BucketBody, BucketsBody, ListedBucketBody};
 use crate::openapi::parameters::{AfterKey, InBucket, QuorumSizes, StrictQuorum, Timeout};
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, unexpected};
 use crate::state::HttpState;
 use crate::target::{self, Query};
@@ -116,10 +116,15 @@ pub(crate) async fn delete(
     let reply = state.ask(Request::DeleteKeys { bucket: bucket.clone(), after, options }).await?;
     let Reply::KeysDeleted { deleted, next } = reply else { return Err(unexpected(reply)) };
     if next.is_none() {
-        match state.ask(Request::RemoveBucket { bucket: bucket.clone() }).await?.into_parts().0 {
-            Reply::Bucket { .. } => {}
+        let removal = state.ask(Request::RemoveBucket { bucket: bucket.clone() }).await;
+        match removal.map(|reply| reply.into_parts().0) {
+            Ok(Reply::Bucket { .. }) => {}
             other => {
-                let mut problem = unexpected(other);
+                let mut problem = other.map_or_else(|problem| problem, unexpected);
+                // `deadline-passed` would promise that nothing was applied.
+                if problem.kind == ProblemKind::DeadlinePassed {
+                    problem = Problem::new(ProblemKind::OutcomeUnknown, "the deadline has passed");
+                }
                 problem
                     .detail
                     .insert_str(0, "the objects are deleted, but the settings may remain: ");

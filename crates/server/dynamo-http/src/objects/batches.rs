@@ -20,7 +20,7 @@ use super::{split_reply, typed};
 use crate::problem::Problem;
 use crate::router::unexpected;
 use crate::state::HttpState;
-use crate::target;
+use crate::{deadline, target};
 
 /// A response ends with the object that brings it to this size, before JSON encoding.
 const RESPONSE_BYTES: usize = 4 << 20;
@@ -42,7 +42,7 @@ impl Deadline {
     pub(super) fn new(state: &HttpState, options: Options) -> Self {
         let given = options.timeout_ms.map(|ms| Duration::from_millis(ms.into()));
         let timeout = given.unwrap_or(state.settings.timing.request_timeout);
-        Self { began: state.clock.monotonic(), timeout }
+        Self { began: state.clock.monotonic(), timeout: deadline::shorten(state, timeout) }
     }
 
     /// The time for the next batch, or `None` if its gets would probably time out.
@@ -128,6 +128,7 @@ impl Reads {
     /// Waits for every reply, even after a failure, so that no get outlives its permit.
     async fn get_all(&self, state: &HttpState, keys: &[Key]) -> Vec<Result<Found, Problem>> {
         let timeout = self.deadline.remaining(state).unwrap_or(self.deadline.batch_time_min());
+        let timeout = deadline::shorten(state, timeout);
         let options = Options { timeout_ms: Some(milliseconds(timeout)), ..self.options };
         let mailbox = Replies::default();
         for (index, key) in keys.iter().enumerate() {

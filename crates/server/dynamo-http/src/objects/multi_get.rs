@@ -57,6 +57,7 @@ pub(crate) async fn get(
     let options = query.options(state.replication())?;
     query.finish()?;
     let keys = receive_keys(&state, request).await?;
+    crate::deadline::check(&state)?;
     let reads = Reads { bucket, options, extras, deadline: Deadline::new(&state, options) };
     let writer = reads.run(&state, &keys, ObjectsWriter::default()).await?;
     let more = writer.handled() < keys.len();

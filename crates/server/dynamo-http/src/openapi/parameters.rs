@@ -104,6 +104,11 @@ groups! {
         Header "If-None-Match": one_of(&["*"]),
             "Only in a linearizable bucket: the key must have no value. It excludes If-Match.";
     }
+    Deadline {
+        Header "Dynamo-Deadline": text().pattern(Some("^(none|[0-9]{1,19})$")),
+            "Milliseconds since 1970 in the cluster time, from which the node no longer starts the \
+             request, or `none`. With either, the response has Dynamo-Time.";
+    }
     Retries {
         Header "Idempotency-Key":
             text().min_length(Some(1)).max_length(Some(IDEMPOTENCY_KEY_BYTES_MAX)),

@@ -17,9 +17,10 @@ use dynamo_admission::{Pipelined, Refusal, Verdict};
 use dynamo_messages::Request;
 use dynamo_protocol::{ClientId, Effect, Event, FinishedWork, LoadedRow, Node};
 use dynamo_service::clock::Clock;
+use dynamo_service::deadline::{cluster_time, shorten, time_left};
 use dynamo_service::input::Input;
 use dynamo_service::memory::discard;
-use dynamo_types::{Instant, Now};
+use dynamo_types::{Instant, Now, WallTime};
 use tokio::sync::mpsc;
 
 use super::{Arrived, Sources, status};
@@ -189,8 +190,9 @@ impl<'a> Iteration<'a> {
 
     pub(super) fn handle_input(&mut self, input: Input) {
         match input {
-            Input::Request { request, answer } => {
-                if self.stop_at.is_some() {
+            Input::Request { mut request, answer } => {
+                let is_late = answer.deadline().is_some_and(|at| !self.fit_to(at, &mut request));
+                if is_late || self.stop_at.is_some() {
                     // Refuse, so that the client asks another node. If the client has gone, nobody
                     // needs the answer.
                     let _sent = answer.send(native::overloaded());
@@ -218,6 +220,17 @@ impl<'a> Iteration<'a> {
                 self.handle(Event::Stopping);
             }
         }
+    }
+
+    /// Shortens the request's timeout to end by the deadline, or returns false if that has passed.
+    /// Later waits, for admission or for the end of a start, count towards the timeout.
+    fn fit_to(&self, deadline: WallTime, request: &mut Request) -> bool {
+        let offset = self.node.clock_offset(self.executor.peers.own());
+        let Some(left) = time_left(deadline, cluster_time(self.now.wall, offset)) else {
+            return false;
+        };
+        shorten(request, left, self.executor.admission.default_timeout());
+        true
     }
 
     fn admit_request(&mut self, waiter: Waiter, request: Request, pipelined: Option<Pipelined>) {

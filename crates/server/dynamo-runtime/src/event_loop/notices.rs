@@ -33,7 +33,9 @@ impl Notices {
 
     /// Reports all conditions that are new, or due to be repeated.
     pub(super) fn review(&mut self, node: &Node, own: NodeId, now: Instant) {
-        if let Some(seconds) = self.clock_warning.due(now, node.clock_offset(own)) {
+        let clock_offset = node.clock_offset(own);
+        self.standing.set_clock_offset(clock_offset);
+        if let Some(seconds) = self.clock_warning.due(now, clock_offset) {
             tracing::warn!(
                 %seconds,
                 "this machine's clock is ahead of the other nodes' clocks, or behind them if \
