@@ -173,12 +173,13 @@ fn samples() -> Vec<(&'static str, Bytes)> {
 }
 
 /// The seals of the released files, from format 1 on. Typed values begin with format 3, so the
-/// earlier folders must be missing. Format 5 has no samples in this crate either.
-const SEALS: [&str; 5] = [
+/// earlier folders must be missing. Formats 5 and 6 have no samples in this crate either.
+const SEALS: [&str; 6] = [
     "missing",
     "missing",
     "d7b4c40f1ec79c380d320378d72c48c4",
     "2ad3c66d6ce384788582587323b94c7b",
+    "missing",
     "missing",
 ];
 

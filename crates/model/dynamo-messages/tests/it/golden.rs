@@ -5,12 +5,13 @@ use dynamo_types::golden;
 use crate::samples;
 
 /// The seals of the released files, from format 1 on.
-const SEALS: [&str; 5] = [
+const SEALS: [&str; 6] = [
     "d5d47cd42ffb524f4dae090582a03a47",
     "737a58c2df28b323be3690234652024a",
     "fd7e0cc3e92c65abfc6841e800ca096e",
     "041a0b00e3f686d782cc0e80399e0860",
     "b05b81a46e418edf19c56aa540ef657f",
+    "4bfb31425aa42f64a0b2deea91b9e4a9",
 ];
 
 #[test]

@@ -28,12 +28,13 @@ use dynamo_versioning::{
 };
 
 /// The seals of the released files, from format 1 on. Format 5 has no samples in this crate.
-const SEALS: [&str; 5] = [
+const SEALS: [&str; 6] = [
     "f68195b7d71a66cd1047ac8894daecc3",
     "0451b000122b557b3eae4157ac28b005",
     "0a0a489cdc6eddedc476c6407db090b7",
     "dfa19c35bd281294e77c27417e65f39f",
     "missing",
+    "e1d59301f4828d5d87b12f8a815458dc",
 ];
 
 #[test]
