@@ -24,8 +24,9 @@ const FORMAT_2: Release = Release { format: Format(2), hints: [12, 7, 9] };
 const FORMAT_3: Release = Release { format: Format(3), hints: [13, 10, 11] };
 const FORMAT_4: Release = Release { format: Format(4), hints: [6, 13, 13] };
 const FORMAT_5: Release = Release { format: Format(5), hints: [20, 11, 15] };
+const FORMAT_6: Release = Release { format: Format(6), hints: [10, 20, 20] };
 
-/// The fencing token of the lock that is held in the clusters of formats 4 and 5.
+/// The fencing token of the lock that is held in the clusters from format 4 on.
 const FENCING_TOKEN: u64 = 3;
 
 /// A cluster of four nodes that a release left on disk.
@@ -71,6 +72,12 @@ impl Release {
         }
         if self.format >= FORMAT_5.format {
             objects.extend(products(&["early", "late"]));
+        }
+        if self.format >= FORMAT_6.format {
+            for i in 1..=8 {
+                objects.push((format!("sessions/closed-{i}"), vec![]));
+                objects.push((format!("sessions/retried-{i}"), vec![format!("once {i}")]));
+            }
         }
         objects
     }
@@ -276,14 +283,36 @@ fn a_cluster_of_format_4_opens_with_all_that_it_held_and_rises_to_the_newest() {
 fn a_cluster_of_format_5_opens_and_continues_its_feed_and_backup_series_in_the_newest_format() {
     let cluster = opens_and_rises(&FORMAT_5);
     assert_lock_continues(&cluster);
+    assert_series_continues(&cluster, &FORMAT_5);
+}
 
+#[test]
+fn a_cluster_of_format_6_opens_and_continues_its_retries_feed_and_series_in_the_newest_format() {
+    let cluster = opens_and_rises(&FORMAT_6);
+    assert_lock_continues(&cluster);
+    assert_series_continues(&cluster, &FORMAT_6);
+
+    // Only a node that recognises the release's write can refuse another body under the same key.
+    for i in 1..=8 {
+        let target = format!("/v1/kv/sessions/retried-{i}?timeout_ms=20000");
+        let id = format!("retry-{i}");
+        let headers = [("idempotency-key", id.as_str()), ("content-type", "text/plain")];
+        for (value, status) in [("other".to_owned(), 422), (format!("once {i}"), 204)] {
+            let retry = request(cluster.http(4), "PUT", &target, &headers, Some(value.as_bytes()));
+            assert_eq!(retry.status, status, "{target}: {retry:?}");
+        }
+    }
+}
+
+/// Adds an increment to a copy of the release's backup series, and restores the result.
+fn assert_series_continues(cluster: &Cluster, release: &Release) {
     let series = cluster.path("series");
-    let copied = Command::new("cp").args(["-R", &FORMAT_5.path("series")]).arg(&series).status();
+    let copied = Command::new("cp").args(["-R", &release.path("series")]).arg(&series).status();
     assert!(copied.unwrap().success());
     let series = series.to_str().unwrap();
     // By default, a chain this old would be followed by a full backup.
     let options = "--incremental --bucket products --full-every 1000y";
-    dynamo(&cluster, ["backup", series].into_iter().chain(options.split(' ')));
+    dynamo(cluster, ["backup", series].into_iter().chain(options.split(' ')));
 
     let manifest = fs::read_to_string(format!("{series}/000003/manifest.ndjson")).unwrap();
     let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap()["entry"].take();
@@ -328,8 +357,18 @@ fn a_backup_of_format_5_restores_all_that_it_holds() {
 }
 
 #[test]
+fn a_backup_of_format_6_restores_all_that_it_holds() {
+    restores(&FORMAT_6);
+}
+
+#[test]
 fn a_backup_series_of_format_5_restores_with_its_increment() {
     assert_series_restores(&FORMAT_5.path("series"), &products(&["early"]));
+}
+
+#[test]
+fn a_backup_series_of_format_6_restores_with_its_increment() {
+    assert_series_restores(&FORMAT_6.path("series"), &products(&["early"]));
 }
 
 /// Restores the newest backup of a series into an empty single-node cluster.
@@ -350,6 +389,16 @@ fn assert_cursor_continues(cluster: &Cluster, number: usize, release: &Release) 
     let changed: BTreeSet<String> =
         changed.map(|(name, _)| name.replace("products/", "")).collect();
     assert_eq!(catch_up(cluster.http(number), "products", &mut cursor), changed, "node {number}");
+}
+
+/// Checks that a node serves sorted ranges from the release's index, without the deleted keys.
+fn assert_sorted(cluster: &Cluster, number: usize, objects: &[Object]) {
+    assert_eq!(cluster.metric(number, "dynamo_sorted_index_complete"), 1, "node {number}");
+    let held = objects.iter().filter(|(_, values)| !values.is_empty());
+    let keys: BTreeSet<&str> =
+        held.filter_map(|(name, _)| name.strip_prefix("sessions/")).collect();
+    let page = get(cluster.http(number), "/v1/kv/sessions?order=desc&timeout_ms=20000").json();
+    assert_eq!(page["keys"], json!(keys.iter().rev().collect::<Vec<_>>()), "node {number}");
 }
 
 fn restores(release: &Release) {
@@ -385,6 +434,9 @@ fn opens_and_rises(release: &Release) -> Cluster {
     for number in 1..=3 {
         assert_holds(&cluster, number, release, &release.objects());
         assert_eq!(cluster.metric(number, "dynamo_format"), u64::from(release.format.0));
+        if release.format >= FORMAT_6.format {
+            assert_sorted(&cluster, number, &release.objects());
+        }
     }
 
     // Node 4 still has the old values of replaced and deleted objects. Now it gets its hints.
@@ -431,6 +483,9 @@ fn assert_whole(cluster: &Cluster, release: &Release) {
         assert_holds(cluster, number, release, &objects);
         if release.format >= FORMAT_5.format {
             assert_cursor_continues(cluster, number, release);
+        }
+        if release.format >= FORMAT_6.format {
+            assert_sorted(cluster, number, &objects);
         }
         let page = get(cluster.http(number), "/v1/kv/carts?timeout_ms=20000").json();
         let listed = page["keys"].as_array().unwrap().iter().map(|key| key.as_str().unwrap());
