@@ -10,11 +10,13 @@
 //! each must answer requests that need every replica of a key, and so must commands of the last
 //! release. A large set of the last release changes after each restart, and must stay equal on all nodes.
 //! Linearizable keys change through every node, by conditions and by a script. A change feed cursor
-//! taken before the first restart must report every later write to its bucket.
+//! taken before the first restart must report every later write to its bucket. Sorted ranges and
+//! multi-gets must follow retried puts and deletes, and every node must get all activity reports.
 
 mod data_files;
 mod feed;
 mod linearizable;
+mod ranges;
 mod requests;
 
 use std::path::PathBuf;
@@ -36,6 +38,7 @@ use crate::observations::Recorder;
 use data_files::DataFiles;
 use feed::FeedConsumer;
 use linearizable::Lasting;
+use ranges::SortedKeys;
 use requests::Requests;
 
 /// How often every node restarts: once without a change, then forward, back and forward.
@@ -55,7 +58,7 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(30);
 const BUCKET: &str = "upgrade";
 /// What the last release reports about data of a format that it does not know.
 const REFUSAL: [&str; 2] =
-    ["the data has format 6 and needs dynamo-node ", "this one knows formats up to 5"];
+    ["the data has format 7 and needs dynamo-node ", "this one knows formats up to 6"];
 
 /// The programs that an upgrade changes between.
 #[derive(Debug, Clone)]
@@ -82,6 +85,7 @@ pub struct UpgradeNemesis<'a> {
     sets: Vec<RollingSet>,
     lasting: Lasting,
     feed: FeedConsumer,
+    sorted: SortedKeys,
 }
 
 impl<'a> UpgradeNemesis<'a> {
@@ -108,6 +112,7 @@ impl<'a> UpgradeNemesis<'a> {
             sets,
             lasting,
             feed,
+            sorted: SortedKeys::default(),
         }
     }
 
@@ -126,6 +131,7 @@ impl<'a> UpgradeNemesis<'a> {
             self.sets.push(RollingSet::create(&self.http, address, key).await?);
         }
         self.start_feed().await?;
+        self.start_ranges().await?;
         let alone = self.restart_all("restart", &old, pace).await?;
         for (name, program) in [("upgrade", &new), ("return", &old), ("second upgrade", &last)] {
             let requests = self.restart_all(name, program, pace).await?;
@@ -144,7 +150,9 @@ impl<'a> UpgradeNemesis<'a> {
         self.journal.note("all nodes serve linearizable buckets");
         for node in nodes() {
             self.change_set(node).await?;
+            self.check_ranges(node).await?;
         }
+        self.check_activity().await?;
         self.check_feed().await?;
         self.journal.note("the feed cursor from the last release still reports every write");
         self.old_program_refuses_data().await
@@ -191,6 +199,8 @@ impl<'a> UpgradeNemesis<'a> {
         self.change_set(node).await?;
         self.continue_lasting_keys().await?;
         self.check_feed().await?;
+        self.check_ranges(node).await?;
+        self.check_activity().await?;
         let served = self.serves_linearizable(node, &format!("restart-{}", self.restarts)).await;
         served.context("it does not serve linearizable buckets")?;
         self.ask_with_old_command(node).await
@@ -214,6 +224,17 @@ impl<'a> UpgradeNemesis<'a> {
             Ok(())
         };
         self.cluster.wait_for_each(&self.cluster.members(), CALM_WITHIN, is_calm).await
+    }
+
+    /// Waits until every node gets the activity reports of all others.
+    async fn check_activity(&self) -> Result<()> {
+        let has_all = async |address| {
+            let missing: Vec<String> =
+                self.http.get_field(address, "/v1/activity", "missing_nodes").await?;
+            ensure!(missing.is_empty(), "it gets no activity report from {missing:?}");
+            Ok(())
+        };
+        self.cluster.wait_for_each(&self.cluster.members(), CALM_WITHIN, has_all).await
     }
 
     /// Puts an object through each node and gets it through the next one. Both requests need all
@@ -295,6 +316,7 @@ impl<'a> UpgradeNemesis<'a> {
         self.change_set(node).await?;
         self.continue_lasting_keys().await?;
         self.check_feed().await?;
+        self.check_ranges(node).await?;
         self.ask_every_node().await
     }
 }
