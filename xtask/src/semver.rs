@@ -102,11 +102,7 @@ fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result
     cargo.args(["doc", "--quiet", "--locked", "--no-deps", "--all-features", "--manifest-path"]);
     cargo.arg(tree.join("Cargo.toml")).args(["--config", &format!("profile.dev.debug={debug}")]);
     cargo.args(libraries.iter().flat_map(|library| ["--package", &library.name]));
-    // An older release lacks the crates that were split off later.
-    let present = crates::libraries(tree)?;
-    let mut split_off = SPLIT_OFF.to_vec();
-    split_off.retain(|(_, part)| present.iter().any(|library| library.name.as_str() == *part));
-    cargo.args(split_off.iter().flat_map(|(_, part)| ["--package", *part]));
+    cargo.args(SPLIT_OFF.iter().flat_map(|(_, part)| ["--package", *part]));
     // With these settings, Cargo reuses the dependencies that `cargo xtask crates` has compiled.
     cargo.args(programs::library_settings(workspace)?);
     cargo.env("CARGO_BUILD_BUILD_DIR", crates::build_directory(workspace));
@@ -118,7 +114,7 @@ fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result
     create_empty(&merged)?;
     for Package { name, .. } in libraries {
         let mut docs = read_json(&written_by_cargo.join(json_file(name)))?;
-        for (_, part) in split_off.iter().filter(|(library, _)| *library == name.as_str()) {
+        for (_, part) in SPLIT_OFF.iter().filter(|(library, _)| *library == name.as_str()) {
             merge::merge(&mut docs, read_json(&written_by_cargo.join(json_file(part)))?)
                 .with_context(|| format!("cannot merge the JSON of {part} into that of {name}"))?;
         }
