@@ -5,8 +5,8 @@
 //!
 //! ```text
 //! target/package/
-//!     dynamo_0.1.5-1_amd64.deb
-//!     dynamo-0.1.5-x86_64-linux.tar.gz
+//!     dynamo_0.1.6-1_amd64.deb
+//!     dynamo-0.1.6-x86_64-linux.tar.gz
 //!     contents/release/                  the files of both
 //! ```
 //!
