@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use dynamo_client::{Bucket, BucketSettings, Client, ClientConfig, Key, Profile};
@@ -12,7 +12,8 @@ use dynamo_messages::{
 };
 use dynamo_transport::certificates::Authority;
 use dynamo_transport::{PeerName, Role};
-use dynamo_types::{ClusterId, Format, NodeId, PartitionCount, Position, Replication};
+use dynamo_types::{ClusterId, Format, NodeId, PartitionCount, Position, Replication, WallTime};
+use tokio::time::Instant;
 
 use crate::fake_node;
 pub(crate) use crate::fake_node::Behaviour;
@@ -41,7 +42,7 @@ const PARTITIONS: u32 = 8;
 
 impl FakeCluster {
     /// Starts `count` nodes, numbered from 1. `script` decides how they answer every request except
-    /// probes and those for the members and the partition table.
+    /// probes and those for the time, the members and the partition table.
     pub(crate) fn start(
         count: u64,
         script: impl FnMut(NodeId, &Request) -> Behaviour + Send + 'static,
@@ -190,7 +191,7 @@ impl FakeCluster {
         config
     }
 
-    /// All requests so far, except probes and those for the members and the partition table.
+    /// All requests so far, except probes and those for the time, the members and the partition table.
     pub(crate) fn asked(&self) -> Vec<(NodeId, Request)> {
         self.state.lock().unwrap().asked.clone()
     }
@@ -207,6 +208,7 @@ impl State {
             Request::Cluster => {
                 Behaviour::Answer(Reply::Cluster(ClusterView { answered_by: node, ..view }))
             }
+            Request::Time => Behaviour::Answer(Reply::Time(node_time())),
             Request::Ring => Behaviour::Answer(Reply::Ring(ring)),
             other => {
                 self.asked.push((node, other.clone()));
@@ -215,6 +217,12 @@ impl State {
         };
         if self.paused == Some(node) { Behaviour::Silence } else { behaviour }
     }
+}
+
+/// The time of all fake nodes, which has nothing to do with the client's wall clock.
+pub(crate) fn node_time() -> WallTime {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    WallTime(1_000_000_000 + u64::try_from(START.elapsed().as_micros()).unwrap())
 }
 
 /// Waits until a condition holds. Fails after ten seconds.

@@ -14,5 +14,6 @@ mod outcomes;
 mod ranges;
 mod repeated_calls;
 mod routing;
+mod time_limits;
 mod timeouts;
 mod updates;

@@ -1,0 +1,58 @@
+//! The time limits that keep a delayed attempt from winning against later writes.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use dynamo_client::{Client, ClientConfig};
+use dynamo_messages::Failure;
+use dynamo_types::{Format, WallTime};
+
+use crate::fake_cluster::{Behaviour, FakeCluster, failed, healthy, in_turn, node_time, object};
+
+/// Puts a value with the default attempt timeout. Returns each attempt's limit, and the time of its arrival.
+async fn attempts(format: Format, behaviours: Vec<Behaviour>) -> Vec<(Option<WallTime>, WallTime)> {
+    let (arrivals, mut script) = (Arc::new(Mutex::new(Vec::new())), in_turn(behaviours));
+    let noted = arrivals.clone();
+    let cluster = FakeCluster::start_with_format(format, 3, move |node, request| {
+        noted.lock().unwrap().push((request.clone().into_parts().1.time_limit, node_time()));
+        script(node, request)
+    });
+    let config = ClientConfig { attempt_timeout: Duration::from_secs(2), ..cluster.config() };
+    let (bucket, key) = object(1);
+    Client::connect(config).await.unwrap().put(&bucket, &key, "v").await.unwrap();
+    arrivals.lock().unwrap().clone()
+}
+
+#[tokio::test]
+async fn after_a_broken_connection_the_next_attempt_waits_until_the_first_limit_has_passed() {
+    let unknown = failed(Failure::OutcomeUnknown { reached: 0, needed: 2 });
+    for doubt in [Behaviour::HangUp, unknown] {
+        let began = node_time();
+        let seen = attempts(Format::NEWEST, vec![doubt]).await;
+        let [(Some(first), _), (Some(second), arrived)] = seen[..] else { panic!("{seen:?}") };
+        assert!(began < first && first <= second && second <= arrived, "{began:?} {seen:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_attempt_after_a_refusal_gets_a_new_limit() {
+    let refusal = failed(Failure::Overloaded { retry_after_ms: 10 });
+    let seen = attempts(Format::NEWEST, vec![refusal]).await;
+    let [(Some(_), refused), (Some(second), _)] = seen[..] else { panic!("{seen:?}") };
+    assert!(second.0 >= refused.0 + 500_000, "{seen:?}");
+}
+
+#[tokio::test]
+async fn a_node_of_an_older_release_gets_no_limit() {
+    let seen = attempts(Format(6), vec![Behaviour::HangUp]).await;
+    assert!(matches!(seen[..], [(None, _), (None, _)]), "{seen:?}");
+}
+
+#[tokio::test]
+async fn a_linearizable_put_has_no_limit() {
+    let cluster = FakeCluster::start(3, healthy);
+    let (bucket, key) = (dynamo_client::Bucket::parse(":locks").unwrap(), object(1).1);
+    cluster.client().await.put(&bucket, &key, "v").await.unwrap();
+    let limits = cluster.asked().into_iter().map(|(_, it)| it.into_parts().1.time_limit);
+    assert_eq!(Vec::from_iter(limits), [None]);
+}
