@@ -241,7 +241,7 @@ fn shape_sessions(options: &mut SeedOptions, random: &mut Stream) {
     use FaultClass as Fault;
     resize(options, *random.pick(&[3, 5, 6, 7]), 3);
     (options.programs, options.expiry) = (Programs::New, None);
-    options.partitions = PartitionCount::new(*random.pick(&[1, 8])).expect("powers of two");
+    options.partitions = PartitionCount::new(*random.pick(&[1, 1, 8])).expect("powers of two");
     options.clock_offset_max = Duration::from_millis(*random.pick(&[0, 0, 0, 20]));
     options.faults.retain(|fault| *fault != Fault::ClockJump && !fault.harms_copies());
     options.faults.extend([Fault::SplitGroups; 12]);

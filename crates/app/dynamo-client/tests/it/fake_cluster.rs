@@ -195,6 +195,11 @@ impl FakeCluster {
     pub(crate) fn asked(&self) -> Vec<(NodeId, Request)> {
         self.state.lock().unwrap().asked.clone()
     }
+
+    /// Like [`asked`](Self::asked), without the extras of the requests.
+    pub(crate) fn asked_plain(&self) -> Vec<(NodeId, Request)> {
+        self.asked().into_iter().map(|(node, request)| (node, request.into_parts().0)).collect()
+    }
 }
 
 impl State {

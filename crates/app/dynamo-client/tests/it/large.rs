@@ -19,7 +19,7 @@ async fn an_object_that_fits_into_no_reply_can_be_deleted() {
     let refused = client.get(&bucket, &key).await.unwrap_err();
     assert!(matches!(refused, GetError::Invalid { .. }), "{refused:?}");
     client.delete(&bucket, &key).await.unwrap();
-    let Some((_, Request::Mutate(delete))) = cluster.asked().pop() else {
+    let Some((_, Request::Mutate(delete))) = cluster.asked_plain().pop() else {
         panic!("{:?}", cluster.asked());
     };
     assert_eq!(delete.contexts, Vec::<String>::new(), "the node covers what it finds");

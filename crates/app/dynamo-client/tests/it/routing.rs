@@ -31,7 +31,7 @@ async fn a_put_goes_to_the_replica_that_answered_the_get_and_carries_its_context
         let (bucket, key) = object(number);
         let seen = client.get(&bucket, &key).await.unwrap();
         client.put(&bucket, &key, "v").context(seen.context).await.unwrap();
-        let asked = cluster.asked();
+        let asked = cluster.asked_plain();
         let [.., (reader, _), (writer, Request::Mutate(mutation))] = &asked[..] else {
             panic!("a get and a put were asked");
         };
@@ -46,7 +46,7 @@ async fn a_delete_without_context_reads_first_and_covers_what_it_saw() {
     let (cluster, client) = connected(3, healthy).await;
     let (bucket, key) = object(1);
     client.delete(&bucket, &key).await.unwrap();
-    let asked = cluster.asked();
+    let asked = cluster.asked_plain();
     let [(_, Request::Get { .. }), (_, Request::Mutate(mutation))] = &asked[..] else {
         panic!("{asked:?}");
     };

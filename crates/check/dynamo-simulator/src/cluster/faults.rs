@@ -225,6 +225,11 @@ impl Cluster {
         }
         if self.options.theme == Some(Theme::Sessions) {
             one.push(bridge);
+            let replicas = &self.history.keys[0].replicas;
+            if replicas.len() + 2 <= self.hosts.len() && self.fault_random.chance(600) {
+                // Then only hints hold what one side acknowledges, while the other side collects garbage.
+                (one, two) = self.host_indices().partition(|host| replicas.contains(host));
+            }
             self.trace.line(self.now, || format!("{one:?} and {two:?} are partitioned"));
         } else {
             self.markers.hit(Marker::GroupsSplit);

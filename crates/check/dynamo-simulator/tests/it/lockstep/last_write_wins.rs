@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{Attempt, Failure, Mutation, Options, Reply, Request, RequestExtras};
+use dynamo_protocol::{Counters, Timing};
 use dynamo_simulator::script::{Script, Traffic};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Profile, WallTime};
@@ -14,8 +15,14 @@ use crate::steps::{shown, stored};
 const ALONE: Options = Options { r: Some(1), w: Some(1), strict: false, timeout_ms: None };
 
 fn sessions(nodes: u8) -> Script {
-    let mut script =
-        Script::lockstep_with(nodes, 3, |options| options.settling_period = MINUTE / 2);
+    sessions_with(nodes, |_| {})
+}
+
+fn sessions_with(nodes: u8, change: impl FnOnce(&mut Timing)) -> Script {
+    let mut script = Script::lockstep_with(nodes, 3, |options| {
+        options.settling_period = MINUTE / 2;
+        change(&mut options.timing);
+    });
     script.set_profile(Profile::Timestamp);
     script.wait(10 * SECOND);
     script
@@ -47,7 +54,12 @@ fn final_values(script: &mut Script, at: HostIndex) -> Vec<String> {
 #[test]
 fn history_164_a_delete_wins_against_an_older_put_on_two_fallbacks_however_long_they_are_away() {
     for absence in [5 * MINUTE, DAY + HOUR] {
-        let mut script = sessions(5);
+        // Rare timers make a day short enough to simulate.
+        let mut script = sessions_with(5, |timing| {
+            (timing.background_interval, timing.scrub_interval) = (5 * SECOND, 5 * SECOND);
+            (timing.gossip_period, timing.move_interval) = (20 * SECOND, 20 * SECOND);
+            (timing.probe_period, timing.news_period) = (20 * SECOND, 20 * SECOND);
+        });
         let (replicas, fallbacks) = script.replicas_of("k");
         script.write(replicas[0], "k", "logged in", &[]);
         script.split(&fallbacks, true);
@@ -153,7 +165,13 @@ fn history_167_a_hot_key_takes_any_number_of_failovers_and_stays_small() {
         }
         script.set_profile(Profile::Timestamp);
         script.wait(10 * SECOND);
-        let [paused, next, _, entry] = script.preference_list("k")[..] else { panic!() };
+        let (replicas, others) = script.replicas_of("k");
+        let entry = others[0];
+        script.write(entry, "k", "first", &[]);
+        let most = |script: &Script, count: fn(Counters) -> u64| {
+            *replicas.iter().max_by_key(|at| count(script.counters(**at))).unwrap()
+        };
+        let paused = most(&script, |it| it.puts_coordinated);
         script.pause(paused);
         let value = "v".repeat(bytes);
         let ask = |_| {
@@ -165,6 +183,7 @@ fn history_167_a_hot_key_takes_any_number_of_failovers_and_stays_small() {
         for asked in asked {
             stored(script.answer(asked).unwrap());
         }
+        let next = most(&script, |it| it.puts_in_doubt);
         let record = script.record(next, "k");
         assert!(script.counters(next).puts_in_doubt > 10, "the puts have failed over");
         assert!(record.siblings().len() <= 256 && record.twin_count() <= 256);
@@ -174,4 +193,33 @@ fn history_167_a_hot_key_takes_any_number_of_failovers_and_stays_small() {
         script.resume(paused);
         assert_eq!(final_values(&mut script, next), ["last"]);
     }
+}
+
+#[test]
+fn history_168_a_delete_that_may_be_outlived_does_not_replace_the_value_that_it_hides() {
+    let mut script = sessions(3);
+    let [first, second, third] = script.hosts()[..] else { panic!() };
+    let delete = Mutation { options: ALONE, ..script.mutation("k", None, &[]) };
+    let limit = limit_in(&mut script, first, SECOND / 2);
+    // The first coordinator hears everything and sends its reports, but its versions stay with it.
+    for to in [second, third] {
+        let lost = [Traffic::Writes, Traffic::Exchanges, Traffic::Reads];
+        script.faults().lost_messages.extend(lost.map(|traffic| (first, to, traffic)));
+        script.faults().lost_messages.extend(lost[1..].iter().map(|traffic| (to, first, *traffic)));
+    }
+    stored(&script.request(first, first_attempt(&delete, limit)));
+    stored(&script.mutate(first, "k", Some("earlier"), &[], ALONE));
+    script
+        .faults()
+        .held_messages
+        .extend([second, third].map(|from| (from, first, Traffic::Writes)));
+    script.wait(SECOND / 10);
+    script.write(second, "k", "later", &[]);
+    script.wait(SECOND / 2);
+    stored(&script.request(second, second_attempt(&delete, limit)));
+    script.release_messages();
+    script.wait(20 * SECOND);
+
+    script.faults().lost_messages.clear();
+    assert_eq!(final_values(&mut script, second), ["later"]);
 }

@@ -297,7 +297,11 @@ impl Copies {
         if !self.last_write_wins.contains(bucket) || !partition.standing.holds {
             return None;
         }
-        replace_lost(stored, &mut partition.mint, &partition.stable)
+        // Another replica may already know that a listed delete is outlived. It must then replace nothing,
+        // and the watermark shows that no such news is on its way (history 168).
+        let known =
+            if stored.record.has_twins() { partition.settled.dots() } else { &partition.stable };
+        replace_lost(stored, &mut partition.mint, known)
     }
 }
 
