@@ -158,7 +158,7 @@ async fn serve_connection(
         () = stop_requested(&mut stop) => None,
     };
     let Some(socket) = opened else { return };
-    let pace = Pace::new(http, state.clock);
+    let pace = Pace::of_reader(http, state.clock);
     let socket = Sliced::new(socket, state.door.allowance());
     let socket =
         WatchedIo::new(socket, Arc::clone(phase), Arc::clone(hang_up), http.header_timeout, pace);

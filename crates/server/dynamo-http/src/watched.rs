@@ -23,9 +23,6 @@ use tokio::time::Sleep;
 
 use crate::problem::{Problem, ProblemKind};
 
-/// The most that a flush sends. A peer that lets a flush end has read about as much.
-const TLS_BUFFER_BYTES: usize = 64 << 10;
-
 /// What a connection is doing.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionPhase(AtomicU8);
@@ -143,8 +140,6 @@ pub(crate) struct WatchedIo<T> {
     head_timer: Option<Pin<Box<Sleep>>>,
     /// How fast the peer reads responses.
     pace: Pace,
-    /// Whether a flush waits for the peer.
-    is_flushing: bool,
 }
 
 impl<T> WatchedIo<T> {
@@ -165,7 +160,6 @@ impl<T> WatchedIo<T> {
             head_timeout,
             head_timer: None,
             pace,
-            is_flushing: false,
         }
     }
 }
@@ -336,14 +330,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
         self.watch_for_hang_up(cx);
         ready!(self.poll_substitute(cx))?;
         // TLS buffers the end of a response, so a slow peer can also stall the flush.
-        let Poll::Ready(flushed) = Pin::new(&mut self.socket).poll_flush(cx) else {
-            self.is_flushing = true;
-            return self.watch_pace(cx, Poll::Pending).map_ok(drop);
-        };
-        flushed?;
-        if std::mem::take(&mut self.is_flushing) {
-            self.pace.advance(TLS_BUFFER_BYTES);
-        }
+        let flushed = Pin::new(&mut self.socket).poll_flush(cx).map_ok(|()| 0);
+        ready!(self.watch_pace(cx, flushed))?;
         self.phase.change(ANSWERED, IDLE);
         Poll::Ready(Ok(()))
     }

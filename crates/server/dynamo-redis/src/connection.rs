@@ -66,7 +66,10 @@ pub(crate) struct Connection<S> {
     has_input_ended: bool,
     /// Whether TLS may still hold written bytes.
     needs_flush: bool,
-    pace: Pace,
+    /// How fast the client sends a request that it has begun.
+    request_pace: Pace,
+    /// How fast the client reads. Requests count too, because many clients send a whole pipeline first.
+    reply_pace: Pace,
     allowance: Allowance,
     /// What parsing the last read takes of the allowance, while the parser waits for that.
     owed_bytes: usize,
@@ -109,7 +112,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             needs_input: true,
             has_input_ended: false,
             needs_flush: false,
-            pace: Pace::new(&shared.settings.http, shared.store.clock),
+            request_pace: Pace::new(&shared.settings.http, shared.store.clock),
+            reply_pace: Pace::of_reader(&shared.settings.http, shared.store.clock),
             allowance: shared.door.allowance(),
             owed_bytes: 0,
             idle_timer: None,
@@ -242,7 +246,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return self.poll_timeouts(cx).map(Err);
         };
         self.idle_timer = None;
-        Poll::Ready(transferred.map(|bytes| self.pace.advance(bytes)).map_err(|error| {
+        Poll::Ready(transferred.map(|bytes| self.reply_pace.advance(bytes)).map_err(|error| {
             tracing::debug!(%error, "a Redis connection has failed");
             Closure::Broken
         }))
@@ -367,6 +371,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             read => read?,
         };
         self.shared.metrics.count_read(bytes);
+        self.request_pace.advance(bytes);
         let lines = memchr::memchr_iter(b'\n', &self.input[self.input.len() - bytes..]).count();
         (self.has_input_ended, self.owed_bytes) = (bytes == 0, bytes + lines * LINE_BYTES);
         // If that is pending, the next event continues it.
@@ -383,11 +388,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn poll_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<Closure> {
-        if self.has_output() || (self.pipeline.is_empty() && !self.is_between_requests()) {
-            return self.pace.poll_exhausted(cx).map(|()| Closure::Slow);
+        if self.has_output() {
+            return self.reply_pace.poll_exhausted(cx).map(|()| Closure::Slow);
         }
         if !self.pipeline.is_empty() {
             return Poll::Pending;
+        }
+        if !self.is_between_requests() {
+            return self.request_pace.poll_exhausted(cx).map(|()| Closure::Slow);
         }
         let settings = &self.shared.settings;
         let is_anonymous = self.session.is_anonymous();

@@ -2,7 +2,8 @@
 //!
 //! A client starts with a credit of `http.body_timeout`. Waiting for the client uses the credit up,
 //! and every `http.body_rate_min` bytes restore one second of it. The credit never exceeds its
-//! initial value, so a fast start does not pay for a long trickle.
+//! initial value, so a fast start does not pay for a long trickle. A reader may hold more credit,
+//! because the node sees its progress only in large steps.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -13,6 +14,11 @@ use dynamo_types::Instant;
 use tokio::time::Sleep;
 
 use crate::clock::Clock;
+
+/// How much a client may read before the node can write again. Linux reopens a full receive window only
+/// once a sixteenth of the buffer is free, and a buffer can grow to 6 MiB. The socket's unsent bytes and
+/// the 64 KiB buffer of TLS add to that.
+const UNNOTICED_READ_BYTES_MAX: usize = 1 << 20;
 
 /// The credit of one client in one direction.
 #[derive(Debug)]
@@ -33,6 +39,14 @@ impl Pace {
         Self { clock, rate_min, credit_max: credit, credit, waiting: None }
     }
 
+    /// A client that reads responses. Written bytes may still wait in the buffers of both systems, so the
+    /// client keeps the time that it needs to read up to 1 MiB of them at the minimum rate.
+    #[must_use]
+    pub fn of_reader(settings: &HttpSettings, clock: Clock) -> Self {
+        let pace = Self::new(settings, clock);
+        Self { credit_max: pace.credit_max + pace.time_for(UNNOTICED_READ_BYTES_MAX), ..pace }
+    }
+
     /// Waits for the client. Ready once its credit is used up.
     pub fn poll_exhausted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let begin = || (self.clock.monotonic(), Box::pin(tokio::time::sleep(self.credit)));
@@ -40,16 +54,22 @@ impl Pace {
     }
 
     /// Ends the current wait, because the client has sent or read these bytes.
+    #[inline]
     pub fn advance(&mut self, bytes: usize) {
-        let waited =
-            self.waiting.take().map(|(since, _)| self.clock.monotonic().saturating_since(since));
-        self.settle(waited.unwrap_or_default(), bytes);
+        if let Some((since, _)) = self.waiting.take() {
+            self.settle(self.clock.monotonic().saturating_since(since), bytes);
+        } else if bytes > 0 && self.credit < self.credit_max {
+            self.settle(Duration::ZERO, bytes);
+        }
     }
 
     fn settle(&mut self, waited: Duration, bytes: usize) {
-        let earned =
-            Duration::from_micros((bytes as u64).saturating_mul(1_000_000) / self.rate_min);
+        let earned = self.time_for(bytes);
         self.credit = (self.credit.saturating_sub(waited) + earned).min(self.credit_max);
+    }
+
+    fn time_for(&self, bytes: usize) -> Duration {
+        Duration::from_micros((bytes as u64).saturating_mul(1_000_000) / self.rate_min)
     }
 }
 
@@ -68,5 +88,19 @@ mod tests {
         pace.settle(Duration::ZERO, 1 << 20);
         pace.settle(pause, 1);
         assert!(pace.credit < pause);
+    }
+
+    #[test]
+    fn a_reader_has_time_for_the_bytes_that_were_written_up_to_a_bound() {
+        let mut pace = Pace::of_reader(&Settings::defaults("/".as_ref()).http, Clock::start());
+        assert_eq!(pace.credit, Duration::from_secs(10));
+        // At 4 KiB/s, the client needs 128 s for each step.
+        for _ in 0..100 {
+            pace.advance(512 << 10);
+            assert_eq!(pace.credit, Duration::from_secs(138));
+            pace.settle(Duration::from_secs(128), 0);
+        }
+        pace.advance(1 << 30);
+        assert_eq!(pace.credit, Duration::from_secs(266));
     }
 }

@@ -16,12 +16,21 @@ const CLOSING_TIME: Duration = Duration::from_secs(1);
 /// descriptor.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// The unsent bytes that a socket accepts. By default Linux accepts 4 MiB, and reports the socket as writable
+/// only once a third of them is gone, which hides the progress of a slow reader for minutes. Bytes in flight
+/// do not count, so the bound does not slow down a distant client.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
 /// Listens with room for all clients to connect at once, as they do after a restart. Beyond the
 /// backlog, the system drops connections, and their clients try again only after a second.
 pub fn listen(address: SocketAddr, backlog: usize) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // A restarted node must get its port while the old connections are still closing.
     socket.set_reuseaddr(true)?;
+    // Accepted connections inherit the option.
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     socket.bind(address)?;
     socket.listen(u32::try_from(backlog).unwrap_or(u32::MAX))
 }
@@ -99,5 +108,19 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let connect = |_| std::net::TcpStream::connect_timeout(&address, Duration::from_secs(30));
         (0..300).map(connect).collect::<io::Result<Vec<_>>>().unwrap();
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_connection_accepts_little_for_a_client_that_does_not_read() {
+        let listener = listen(([127, 0, 0, 1], 0).into(), 1).unwrap();
+        let client = TcpSocket::new_v4().unwrap();
+        client.set_recv_buffer_size(64 << 10).unwrap();
+        let _client = client.connect(listener.local_addr().unwrap()).await.unwrap();
+        let (socket, _) = accept(&listener).await;
+        socket.writable().await.unwrap();
+        let piece = vec![0; 64 << 10];
+        let accepted: usize = std::iter::from_fn(|| socket.try_write(&piece).ok()).sum();
+        assert!(accepted < 512 << 10, "{accepted}");
     }
 }

@@ -177,6 +177,7 @@ fn a_connection_without_a_request_just_ends() {
 fn a_client_that_does_not_read_its_responses_is_disconnected() {
     let mut settings = settings();
     settings.http.body_timeout = Duration::from_millis(300);
+    settings.http.body_rate_min = 16 << 20;
     settings.http.connections_max = 1;
     let large = 16 << 20;
     let node = FakeNode::start_with(&settings, Vec::new(), move |_| Some(object(1, large)));
@@ -185,6 +186,24 @@ fn a_client_that_does_not_read_its_responses_is_disconnected() {
     // The server cuts off the client that does not read, and another client gets its place.
     until("somebody else is served", || get(node.address, "/v1/nothing").status == 404);
     assert!(deaf.read_to_end() < large);
+}
+
+#[test]
+fn a_reader_above_the_minimum_rate_gets_its_whole_response_although_writes_stall() {
+    let mut settings = settings();
+    settings.http.body_timeout = Duration::from_millis(200);
+    let large = 16 << 20;
+    let node = FakeNode::start_with(&settings, Vec::new(), move |_| Some(object(1, large)));
+    let mut slow = Connection::open(node.address);
+    slow.send(head("GET /v1/kv/b/k", ""));
+    assert_eq!(slow.peek_status(), 200);
+    // Each of these uploads is refused after the timeout, and the reader pauses meanwhile.
+    for _ in 0..2 {
+        let mut silent = Connection::open(node.address);
+        silent.send(head("PUT /v1/kv/b/k", "content-length: 1\r\n"));
+        assert_eq!(silent.response().status, 408);
+    }
+    assert_eq!(slow.response().body.len(), large);
 }
 
 #[test]

@@ -110,11 +110,28 @@ async fn a_client_that_does_not_read_is_disconnected() {
     let stage = start_serving(|settings| {
         settings.bytes_in_flight_max = 1 << 20;
         settings.http.body_timeout = Duration::from_millis(50);
+        settings.http.body_rate_min = 16 << 20;
     });
     let mut client = stage.connect().await;
     client.send(&with_large_word(&["SET", "k"], 50_000)).await;
     let gets = "GET k\r\n".repeat(1000);
     soon(async { while client.0.write_all(gets.as_bytes()).await.is_ok() {} }).await;
+}
+
+#[tokio::test]
+async fn a_reader_above_the_minimum_rate_gets_its_whole_reply_although_writes_stall() {
+    let stage = start_serving(|settings| settings.http.body_timeout = Duration::from_millis(200));
+    let (mut slow, size) = (stage.connect().await, 12 << 20);
+    slow.send(&with_large_word(&["ECHO"], size)).await;
+    slow.expect(&format!("${size}|")).await;
+    // Each of these clients is disconnected after the timeout, and the reader pauses meanwhile.
+    for _ in 0..2 {
+        let mut silent = stage.connect().await;
+        silent.send("*2|").await;
+        assert_eq!(silent.drain().await, 0);
+    }
+    slow.0.shutdown().await.unwrap();
+    assert_eq!(slow.drain().await, size + 2);
 }
 
 #[tokio::test]
