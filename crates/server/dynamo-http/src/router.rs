@@ -3,13 +3,15 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::Body;
 use axum::extract::State;
 use dynamo_messages::Reply;
 use dynamo_service::Ticket;
+use dynamo_service::input::AskError;
 use dynamo_service::metrics::Route;
-use http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use serde::Serialize;
@@ -41,6 +43,8 @@ pub(crate) struct Connection {
     pub(crate) phase: Arc<ConnectionPhase>,
     pub(crate) hang_up: Arc<HangUp>,
     pub(crate) abandoned: Abandoned,
+    /// Set once the node is stopping. New requests are then refused, and the next response is the last.
+    pub(crate) is_draining: AtomicBool,
 }
 
 /// Serves one request, to its end even if the client gives up before the first poll.
@@ -71,7 +75,7 @@ async fn respond(
     let client = Client::of(state, request.headers());
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let request_id = activity::request_id(request.headers());
-    let shortcut = admit(state, connection.admission, &client, &mut ticket, &request)
+    let shortcut = admit(&connection, &client, &mut ticket, &request)
         .and_then(|()| routes.shortcut(&client, &method, uri.path()));
     let with_body = |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
@@ -104,6 +108,9 @@ async fn respond(
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     // Any answer may be outdated by the next write, and browsers would keep a 300 for ever.
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if connection.is_draining.load(Ordering::Relaxed) {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     audit::record(state, &client, connection.address, (&method, uri.path()), &response);
     let problem = response.extensions().get::<ProblemKind>().copied();
     let took = state.door.finish(ticket, problem);
@@ -116,14 +123,17 @@ async fn respond(
 
 /// Runs the checks that precede every route, and gives the request its place.
 fn admit(
-    state: &HttpState,
-    admission: Admission,
+    connection: &Connection,
     client: &Client,
     ticket: &mut Ticket,
     request: &Request<Incoming>,
 ) -> Result<(), Problem> {
+    let Connection { state, admission, is_draining, .. } = connection;
     let is_health = ticket.route() == Route::Health;
-    if admission == Admission::HealthOnly && !is_health {
+    if is_draining.load(Ordering::Relaxed) && !is_health {
+        return Err(Problem::of_ask(AskError::Stopping, false));
+    }
+    if *admission == Admission::HealthOnly && !is_health {
         return Err(too_many_connections());
     }
     let is_public = routes::is_public(request.uri().path());

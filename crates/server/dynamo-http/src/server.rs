@@ -3,9 +3,13 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
+use dynamo_service::input::AskError;
 use dynamo_service::pace::Pace;
 use dynamo_service::slices::Sliced;
 use dynamo_service::sockets::{self, report_panic, stop_requested};
@@ -73,7 +77,7 @@ impl HttpServer {
     }
 
     /// Serves until `stop` is true or its sender is dropped. Requests in progress then have
-    /// `shutdown_grace` to finish.
+    /// `shutdown_grace` to finish, and further requests on open connections are refused.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let routes = Routes::new(&self.state);
         let stop_connection = stop.clone();
@@ -81,8 +85,17 @@ impl HttpServer {
             let (state, routes) = (Arc::clone(&self.state), routes.clone());
             let (phase, hang_up, abandoned) =
                 (Arc::default(), Arc::default(), Abandoned::default());
-            let shared =
-                Connection { state, routes, address, admission, phase, hang_up, abandoned };
+            let is_draining = AtomicBool::new(false);
+            let shared = Connection {
+                state,
+                routes,
+                address,
+                admission,
+                phase,
+                hang_up,
+                abandoned,
+                is_draining,
+            };
             serve_connection(Arc::new(shared), socket, stop_connection.clone())
         };
         let connections_max = self.state.settings.http.connections_max;
@@ -106,7 +119,10 @@ impl HttpServer {
                 },
             }
         }
-        drop(self.listener);
+        let room = connections_max.saturating_sub(connections.len());
+        for accepted in sockets::stop_listening(self.listener, room) {
+            connections.spawn(task(accepted, Admission::Regular));
+        }
         sockets::finish(connections, self.state.settings.shutdown_grace).await;
     }
 }
@@ -149,13 +165,14 @@ async fn serve_connection(
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
     let Connection { state, phase, hang_up, .. } = &*shared;
-    let http = &state.settings.http;
+    let (http, grace) = (&state.settings.http, state.settings.shutdown_grace);
     let is_regular = shared.admission == Admission::Regular;
     let handshake_time = if is_regular { http.header_timeout } else { RESERVED_HEAD_TIME };
     let opened = tokio::select! {
         biased;
         opened = open(state, socket, handshake_time) => opened,
-        () = stop_requested(&mut stop) => None,
+        // In TLS 1.3, a client sends its request before the server has finished the handshake.
+        () = sockets::drain_ended(&mut stop, grace) => None,
     };
     let Some(socket) = opened else { return };
     let pace = Pace::of_reader(http, state.clock);
@@ -173,18 +190,26 @@ async fn serve_connection(
         .half_close(true)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
-    let mut stopping = false;
-    let ended = loop {
-        tokio::select! {
-            biased;
-            ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => break ended,
-            () = stop_requested(&mut stop), if !stopping => {
-                stopping = true;
-                std::pin::Pin::new(&mut connection).graceful_shutdown();
-            }
+    let mut final_response = Vec::new();
+    let ended = tokio::select! {
+        biased;
+        ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => ended,
+        () = stop_requested(&mut stop) => {
+            // The next response ends the connection, and tells the client so.
+            shared.is_draining.store(true, Ordering::Relaxed);
+            let mut drain_ended = pin!(tokio::time::sleep(sockets::drain_time(grace)));
+            poll_fn(|cx| {
+                let ended = connection.poll_without_shutdown(cx);
+                if ended.is_pending() && phase.awaits_request() && drain_ended.as_mut().poll(cx).is_ready() {
+                    // A request may cross the closing. Its client then reads this as the response.
+                    final_response = closing_response(&Problem::of_ask(AskError::Stopping, false));
+                    return Poll::Ready(Ok(()));
+                }
+                ended
+            })
+            .await
         }
     };
-    let mut final_response = Vec::new();
     if let Err(error) = ended {
         tracing::debug!(%error, "an HTTP connection ended");
         state.metrics.connection_error(&error, phase.timed_out());
@@ -195,10 +220,6 @@ async fn serve_connection(
             let detail = "the head of the request did not arrive within http.header_timeout";
             final_response = closing_response(&Problem::new(ProblemKind::RequestTimeout, detail));
         }
-    }
-    if stopping && phase.is_idle() {
-        // No request or response is in progress, so the peer misses nothing.
-        return;
     }
     let socket = connection.into_parts().io.into_inner();
     // Many clients read a refusal only after they have sent their whole body.

@@ -44,9 +44,9 @@ impl ConnectionPhase {
         self.0.store(SERVING, Ordering::Relaxed);
     }
 
-    /// Whether the connection is between requests.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == IDLE
+    /// Whether every request that has reached a handler has its whole response.
+    pub(crate) fn awaits_request(&self) -> bool {
+        matches!(self.0.load(Ordering::Relaxed), IDLE | READING_HEAD)
     }
 
     /// Whether a request's head has begun but is not complete.

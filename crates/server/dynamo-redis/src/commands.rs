@@ -33,6 +33,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use dynamo_config::access::Permission;
+use dynamo_service::input::AskError;
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::SMALL_BYTES_MAX;
@@ -162,14 +163,7 @@ fn plan(
         if fits { Ok((spec, steps)) } else { Err(Error::no_room("requests")) }
     });
     let plan = match allowed {
-        Err(error) if request.words[0].eq_ignore_ascii_case(b"exec") => {
-            (session.transaction, session.watch) = (None, None);
-            let reason = format!("{} {}", error.code, error.text);
-            let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
-            let text = format!("Transaction discarded because of: {reason}").into();
-            Plan::reply(Error { code: "EXECABORT", text, ..error })
-        }
-        Err(error) => refuse(session, error),
+        Err(error) => refuse_request(session, &request, error),
         Ok((spec, _)) if session.transaction.is_some() && spec.waits_for_exec() => {
             bytes = 0;
             queue(session, request)
@@ -217,6 +211,14 @@ pub(crate) fn receive_skipped(session: &mut Session, reason: Skipped) -> (Plan, 
     (refuse(session, error), Envelope { route: Some(Route::Put), ..Envelope::new(session.version) })
 }
 
+/// Refuses a request that has arrived after the order to stop.
+pub(crate) fn receive_while_stopping(session: &mut Session, request: &Request) -> (Plan, Envelope) {
+    let spec = find(&request.words).ok();
+    let (route, command) = (spec.and_then(Spec::route), spec.map(|spec| spec.name));
+    let plan = refuse_request(session, request, Error::of_ask(AskError::Stopping, false));
+    (plan, Envelope { route, command, ..Envelope::new(session.version) })
+}
+
 fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
     let mut name = quoted(&words[0]).to_ascii_lowercase();
     let container = CONTAINERS.into_iter().find(|container| *container == name);
@@ -257,6 +259,18 @@ fn unknown(container: Option<&str>, words: &[Bytes]) -> Error {
             ))
         }
     }
+}
+
+/// Like [`refuse`], but a refused `EXEC` also ends its transaction.
+fn refuse_request(session: &mut Session, request: &Request, error: Error) -> Plan {
+    if !request.words[0].eq_ignore_ascii_case(b"exec") {
+        return refuse(session, error);
+    }
+    (session.transaction, session.watch) = (None, None);
+    let reason = format!("{} {}", error.code, error.text);
+    let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
+    let text = format!("Transaction discarded because of: {reason}").into();
+    Plan::reply(Error { code: "EXECABORT", text, ..error })
 }
 
 /// A refused command makes its transaction fail.

@@ -75,6 +75,17 @@ pub(crate) struct Connection<S> {
     owed_bytes: usize,
     /// Ends the connection, if it is idle and has a timeout.
     idle_timer: Option<Pin<Box<Sleep>>>,
+    /// Set once the node is stopping.
+    drain: Option<Drain>,
+}
+
+/// A stopping node refuses new commands, so that their client knows that they were not applied. The
+/// connection closes once every command has its reply, and either one was refused or the timer has ended.
+#[derive(Default)]
+struct Drain {
+    /// Starts after the last reply, because a client may answer that reply with its next command.
+    timer: Option<Pin<Box<Sleep>>>,
+    has_refused: bool,
 }
 
 /// The elements of an array, or the replies of a transaction, that are not encoded yet.
@@ -117,6 +128,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             allowance: shared.door.allowance(),
             owed_bytes: 0,
             idle_timer: None,
+            drain: None,
             shared,
         }
     }
@@ -135,13 +147,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             tokio::select! {
                 biased;
-                () = stopped.as_mut(), if self.phase == Phase::Open => {
-                    if self.pipeline.is_empty() && !self.has_output() && self.is_between_requests() {
-                        // The client misses nothing, and an idle one might never close its side.
-                        return;
-                    }
-                    self.phase = Phase::Closing;
-                }
+                () = stopped.as_mut(), if self.drain.is_none() => self.drain = Some(Drain::default()),
                 event = poll_fn(|cx| self.poll_event(cx)) => {
                     if let Err(closure) = event {
                         self.abandon(closure);
@@ -186,6 +192,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         let peer = self.session.peer;
                         tracing::warn!(%peer, "closing a Redis connection that speaks HTTP");
                         return self.abandon(Closure::Malformed);
+                    }
+                    Ok(Parsed::Request(request)) if let Some(drain) = &mut self.drain => {
+                        drain.has_refused = true;
+                        commands::receive_while_stopping(&mut self.session, &request)
                     }
                     Ok(Parsed::Request(request)) => {
                         commands::receive(&mut self.session, request, has_room)
@@ -243,6 +253,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         };
         let Poll::Ready(transferred) = transferred else {
             self.allowance.rest(self.has_output());
+            if self.poll_drained(cx).is_ready() {
+                self.phase = Phase::Closing;
+                return Poll::Ready(Ok(()));
+            }
             return self.poll_timeouts(cx).map(Err);
         };
         self.idle_timer = None;
@@ -385,6 +399,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.allowance.spend(std::mem::take(&mut self.owed_bytes));
         self.needs_input = false;
         Poll::Ready(())
+    }
+
+    /// Ready when a stopping node may close the connection. Call this only if the socket has no input.
+    fn poll_drained(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let is_quiet = self.drain.is_some()
+            && self.pipeline.is_empty()
+            && !self.has_output()
+            && self.is_between_requests();
+        match self.drain.as_mut().filter(|_| is_quiet) {
+            Some(drain) if drain.has_refused => Poll::Ready(()),
+            Some(drain) => {
+                let time = sockets::drain_time(self.shared.settings.shutdown_grace);
+                drain
+                    .timer
+                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(time)))
+                    .as_mut()
+                    .poll(cx)
+            }
+            None => Poll::Pending,
+        }
     }
 
     fn poll_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<Closure> {

@@ -74,11 +74,17 @@ impl RedisServer {
     }
 
     /// Serves until `stop` is true or its sender is dropped. Commands in progress then have
-    /// `shutdown_grace` to finish.
+    /// `shutdown_grace` to finish, and further commands on open connections are refused.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let Self { listener, shared, tls } = self;
         let stop_connection = stop.clone();
         let (mut connections, mut last_id) = (JoinSet::new(), 0);
+        let mut task = |socket, peer| {
+            last_id += 1;
+            shared.metrics.count_connection();
+            let session = Session::new(Arc::clone(&shared), last_id, peer);
+            serve(socket, session, tls.clone(), stop_connection.clone())
+        };
         loop {
             tokio::select! {
                 biased;
@@ -86,11 +92,7 @@ impl RedisServer {
                 Some(ended) = connections.join_next() => sockets::report_panic(ended),
                 (socket, peer) = sockets::accept(&listener) => {
                     if connections.len() < shared.settings.redis.connections_max {
-                        last_id += 1;
-                        shared.metrics.count_connection();
-                        let session = Session::new(Arc::clone(&shared), last_id, peer);
-                        let stop = stop_connection.clone();
-                        connections.spawn(serve(socket, session, tls.clone(), stop));
+                        connections.spawn(task(socket, peer));
                     } else {
                         shared.metrics.count_closure(Closure::Refused);
                         refuse(socket, tls.is_some());
@@ -99,7 +101,10 @@ impl RedisServer {
             }
             shared.metrics.set_connections(connections.len());
         }
-        drop(listener);
+        let room = shared.settings.redis.connections_max.saturating_sub(connections.len());
+        for (socket, peer) in sockets::stop_listening(listener, room) {
+            connections.spawn(task(socket, peer));
+        }
         sockets::finish(connections, shared.settings.shutdown_grace).await;
     }
 }
@@ -129,7 +134,8 @@ async fn serve(
     let stream = match tls {
         None => Ok(Stream::plain(socket)),
         Some(tls) => tokio::select! {
-            () = stop_requested(&mut stop) => return,
+            // In TLS 1.3, a client sends its command before the server has finished the handshake.
+            () = sockets::drain_ended(&mut stop, session.shared.settings.shutdown_grace) => return,
             stream = tls.accept(socket, session.shared.settings.http.header_timeout) => stream,
         },
     };

@@ -16,6 +16,10 @@ const CLOSING_TIME: Duration = Duration::from_secs(1);
 /// descriptor.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// How long a stopping node refuses new requests before it closes their connections. This covers a
+/// request in transit from another continent.
+const DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
+
 /// The unsent bytes that a socket accepts. By default Linux accepts 4 MiB, and reports the socket as writable
 /// only once a third of them is gone, which hides the progress of a slow reader for minutes. Bytes in flight
 /// do not count, so the bound does not slow down a distant client.
@@ -49,6 +53,40 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
 /// Waits for the order to stop. A dropped sender counts as this order.
 pub async fn stop_requested(stop: &mut watch::Receiver<bool>) {
     let _stopped = stop.wait_for(|stop| *stop).await;
+}
+
+/// How long a stopping node keeps idle connections open. A client may have sent a request already, and
+/// only a refusal tells it that the request was not applied. Most of `grace` remains for closing.
+#[must_use]
+pub fn drain_time(grace: Duration) -> Duration {
+    DRAIN_TIME_MAX.min(grace / 4)
+}
+
+/// Completes once [`drain_time`] has passed since the order to stop.
+pub async fn drain_ended(stop: &mut watch::Receiver<bool>, grace: Duration) {
+    stop_requested(stop).await;
+    tokio::time::sleep(drain_time(grace)).await;
+}
+
+/// Closes the listener, and returns up to `count_max` connections from its backlog. The system would
+/// reset them, although their clients may have sent a request.
+pub fn stop_listening(listener: TcpListener, count_max: usize) -> Vec<(TcpStream, SocketAddr)> {
+    let mut accepted = Vec::new();
+    // The runtime's listener would report only the connections that it has already noticed.
+    let ended = listener.into_std().and_then(|listener| {
+        while accepted.len() < count_max {
+            let (socket, address) = listener.accept()?;
+            socket.set_nonblocking(true)?;
+            accepted.push((TcpStream::from_std(socket)?, address));
+        }
+        Ok(())
+    });
+    if let Err(error) = ended
+        && error.kind() != io::ErrorKind::WouldBlock
+    {
+        tracing::warn!(%error, "cannot accept the last connections");
+    }
+    accepted
 }
 
 /// Logs a connection whose task did not end by itself.

@@ -112,6 +112,11 @@ impl FakeNode {
         Self { address, state, stop, thread: Some(thread) }
     }
 
+    /// Tells the server to stop.
+    pub(crate) fn begin_stop(&self) {
+        self.stop.send_replace(true);
+    }
+
     /// Tells the server to stop and waits until it has.
     pub(crate) fn stop(mut self) {
         self.finish();

@@ -276,6 +276,46 @@ fn a_stopping_server_finishes_what_is_under_way() {
 }
 
 #[test]
+fn a_stopping_server_refuses_the_requests_that_are_on_their_way() {
+    let (asked, was_asked) = std::sync::mpsc::channel();
+    let (answer, answers) = std::sync::mpsc::channel();
+    let node = FakeNode::start(move |_| {
+        asked.send(()).unwrap();
+        answers.recv().unwrap()
+    });
+    let [mut busy, mut prompt, mut late] = [(); 3].map(|()| {
+        let mut connection = Connection::open(node.address);
+        assert_eq!(connection.request("GET", "/healthz", &[], None).status, 200);
+        connection
+    });
+    busy.send(head("GET /v1/kv/b/k", ""));
+    // The fake blocks the server's thread until it answers, so this connection stays in the backlog.
+    was_asked.recv().unwrap();
+    let mut unaccepted = Connection::open(node.address);
+    let put = head("PUT /v1/kv/b/k", "content-length: 0\r\n");
+    unaccepted.send(&put);
+    node.begin_stop();
+    answer.send(Some(object(1, 1))).unwrap();
+    assert_eq!(busy.response().status, 200);
+    let assert_refused = |mut connection: Connection| {
+        let response = connection.response();
+        assert_eq!(response.problem(), "stopping");
+        assert_eq!(response.header("connection"), Some("close"));
+        assert_eq!(connection.read_to_end(), 0);
+    };
+    assert_refused(unaccepted);
+    prompt.send(&put);
+    assert_refused(prompt);
+    // This request crosses the end of its connection.
+    assert_eq!(late.peek_status(), 503);
+    late.send(&put);
+    assert_refused(late);
+    drop((busy, answer));
+    node.stop();
+    assert!(was_asked.try_recv().is_err(), "a refused request has reached the node");
+}
+
+#[test]
 fn a_node_that_ends_before_it_answers_leaves_the_outcome_of_a_put_unknown() {
     let mut grace = settings();
     grace.shutdown_grace = Duration::from_secs(10);

@@ -165,9 +165,30 @@ async fn a_stop_closes_idle_connections_and_answers_the_commands_in_progress() {
     assert_eq!(idle.drain().await, 0);
     busy.send("SET k 2|").await;
     node.serve(asked);
-    busy.expect("+OK|").await;
+    busy.expect("+OK|-TRYAGAIN stopping (the node is stopping)|").await;
     assert_eq!(busy.drain().await, 0);
     drop(busy);
+    soon(stage.server).await.unwrap();
+    assert!(node.arrived().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_stop_refuses_the_commands_that_are_on_their_way() {
+    let (stage, mut node) = start(|settings| settings.shutdown_grace = Duration::from_secs(600));
+    let (mut idle, mut queuing) = (stage.connect().await, stage.connect().await);
+    idle.check("PING|", "+PONG|").await;
+    queuing.check("MULTI|SET k 1|", "+OK|+QUEUED|").await;
+    // The listener shares this thread, and runs only when the test waits.
+    let mut unaccepted = stage.send_before_accept("SET k 4|");
+    stage.stop.send_replace(true);
+    idle.send("SET k 2|SET k 3|").await;
+    queuing.send("EXEC|").await;
+    idle.expect("-ERR stopping (the node is stopping)|-TRYAGAIN stopping").await;
+    queuing.expect("-EXECABORT Transaction discarded because of: TRYAGAIN stopping").await;
+    unaccepted.expect("-TRYAGAIN stopping").await;
+    for mut client in [idle, queuing, unaccepted] {
+        assert_eq!(client.drain().await, 0);
+    }
     soon(stage.server).await.unwrap();
     assert!(node.arrived().await.is_empty());
 }

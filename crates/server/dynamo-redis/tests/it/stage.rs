@@ -75,6 +75,14 @@ impl Stage {
     pub(crate) async fn connect(&self) -> Client {
         Client(BufReader::new(TcpStream::connect(self.address).await.unwrap()))
     }
+
+    /// Connects and sends without letting the listener run, so the connection stays in its backlog.
+    pub(crate) fn send_before_accept(&self, text: &str) -> Client {
+        let mut socket = std::net::TcpStream::connect(self.address).unwrap();
+        std::io::Write::write_all(&mut socket, text.replace('|', "\r\n").as_bytes()).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        Client(BufReader::new(TcpStream::from_std(socket).unwrap()))
+    }
 }
 
 impl Node {
