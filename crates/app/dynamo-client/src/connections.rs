@@ -25,7 +25,7 @@ use tracing::{debug, warn};
 
 use crate::clock;
 use crate::health::{Health, Status};
-use crate::outcome::AttemptError;
+use crate::outcome::{AttemptError, STOPPING_RETRY_AFTER_MS};
 use crate::routing::{Candidate, Latency};
 
 /// Puts with values of at least this size travel on the second lane, so that small requests need
@@ -288,6 +288,11 @@ impl NodeLink {
             }
             let waiting = state.waiting.remove(&id).or_else(|| state.held.remove(&id));
             let (is_probe, owes_more) = (state.probe_id == Some(id), !state.waiting.is_empty());
+            if let Reply::Failed(Failure::Overloaded { retry_after_ms: STOPPING_RETRY_AFTER_MS }) =
+                reply
+            {
+                state.health.stop_announced();
+            }
             if state.health.is_probing() {
                 self.replied.notify_waiters();
             }

@@ -37,6 +37,8 @@ pub(crate) enum Status {
     Suspected,
     /// The node has answered all probes in time since this moment. It may get retries.
     Recovering(Instant),
+    /// The node refuses new requests, and will soon close the link. It still answers those in progress.
+    Stopping,
 }
 
 /// The UDP bytes that a link has carried so far.
@@ -83,7 +85,7 @@ impl Health {
 
     /// The state for the node's next connection, if it must inherit a suspicion.
     pub(crate) fn after_reconnect(&self) -> Option<Self> {
-        (self.status != Status::Healthy)
+        matches!(self.status, Status::Suspected | Status::Recovering(_))
             .then(|| Self { status: Status::Suspected, ..Self::new(self.round_trip) })
     }
 
@@ -134,12 +136,16 @@ impl Health {
         self.probe_answered_at = Some(now);
         self.record_latency(now, now - sent_at);
         self.status = match self.status {
-            Status::Healthy => Status::Healthy,
+            Status::Healthy | Status::Stopping => self.status,
             _ if now - sent_at > self.round_trip + RECOVERY_PROBE_TIMEOUT => Status::Suspected,
             Status::Suspected => Status::Recovering(now),
             Status::Recovering(since) if now - since >= RECOVERY_TIME => Status::Healthy,
             Status::Recovering(since) => Status::Recovering(since),
         };
+    }
+
+    pub(crate) fn stop_announced(&mut self) {
+        self.status = Status::Stopping;
     }
 
     /// Disregards the silence so far, because something other than the node explains it.

@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use dynamo_messages::{Failure, Invalid};
 
+/// The `retry_after_ms` with which a stopping node refuses requests. No other refusal has this time.
+pub(crate) const STOPPING_RETRY_AFTER_MS: u32 = 0;
+
 /// Why one attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum AttemptError {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dynamo_messages::Failure;
 
-use crate::outcome::AttemptError;
+use crate::outcome::{AttemptError, STOPPING_RETRY_AFTER_MS};
 
 /// The tokens that each request earns: a tenth of the cost of a retry. The retries of one
 /// budget therefore add only a tenth to the load.
@@ -36,7 +36,11 @@ impl RetryBudgets {
     pub(crate) fn spend(&mut self, error: &AttemptError, was_silent: bool) -> bool {
         match error {
             // The node is gone, so the retry moves the request's load and does not add to it.
-            AttemptError::NotSent | AttemptError::Lost => true,
+            AttemptError::NotSent
+            | AttemptError::Lost
+            | AttemptError::Refused(Failure::Overloaded {
+                retry_after_ms: STOPPING_RETRY_AFTER_MS,
+            }) => true,
             AttemptError::TimedOut if was_silent => true,
             AttemptError::Refused(Failure::NotEnoughReplicas { .. }) => self.no_quorum.spend(),
             _ => self.others.spend(),

@@ -252,7 +252,6 @@ pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
     let stop_requested = supervise(listening, &mut background);
     let stopping = tokio::spawn(async move {
         stop_requested.await;
-        let by = clock.monotonic() + settings.shutdown_grace;
         state.begin_stopping();
         stop.send_replace(true);
         // Stop the listeners first, because their last requests still need the state machine.
@@ -261,7 +260,8 @@ pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
                 tracing::error!(%error, "a listener failed");
             }
         }
-        handle.stop(by).await;
+        // Native requests were accepted until now, so their grace period begins only here.
+        handle.stop(clock.monotonic() + settings.shutdown_grace).await;
     });
     let events = Box::pin(threads.run_event_loop(runtime.run())).await;
     if let Err(error) = stopping.await {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use dynamo_protocol::{Event, FinishedWork, Node};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::{Input, Standing};
+use dynamo_service::sockets::drain_time;
 use dynamo_transport::Events;
 use dynamo_types::Instant;
 use tokio::sync::mpsc;
@@ -72,8 +73,23 @@ pub(crate) struct EventLoop {
     executor: Box<EffectExecutor>,
     survey: Survey,
     notices: Notices,
-    /// When to stop at the latest. Set by [`Input::Stop`].
-    stop_at: Option<Instant>,
+    /// Set by [`Input::Stop`].
+    stop_at: Option<StopTimes>,
+}
+
+/// When a stopping event loop ends.
+#[derive(Debug, Clone, Copy)]
+struct StopTimes {
+    /// Until then, native clients and other nodes may send requests because they have not learned of the
+    /// stop. Closing their links would leave the outcome of those requests unknown.
+    drained: Instant,
+    latest: Instant,
+}
+
+impl StopTimes {
+    fn new(now: Instant, latest: Instant) -> Self {
+        Self { drained: now + drain_time(latest.saturating_since(now)), latest }
+    }
 }
 
 impl EventLoop {
@@ -183,7 +199,9 @@ impl EventLoop {
             let idle = self.executor.waiters.len() == 0
                 && self.executor.native.is_idle()
                 && self.node.is_idle();
-            idle || self.clock.monotonic() >= at
+            let (links, now) = (&self.executor.links, self.clock.monotonic());
+            let has_links = links.client_count() > 0 || links.nodes().next().is_some();
+            (idle && (now >= at.drained || !has_links)) || now >= at.latest
         })
     }
 }

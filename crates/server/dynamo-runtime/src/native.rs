@@ -203,7 +203,12 @@ fn refuse_link(links: &mut Links, link: LinkId, error: &dyn std::fmt::Display) {
     links.drop_client(link);
 }
 
-/// The answer to a request that finds no room, or a stopping node.
+/// The answer of a stopping node. No other refusal has a time of zero, so clients know to avoid the node.
+pub(crate) fn stopping() -> Reply {
+    Reply::Failed(Failure::Overloaded { retry_after_ms: 0 })
+}
+
+/// The answer to a request that finds no room.
 pub(crate) fn overloaded() -> Reply {
     Reply::Failed(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS })
 }

@@ -295,7 +295,7 @@ impl Client {
                 tokio::select! {
                     biased;
                     () = sleep_until(deadline) => return None,
-                    () = replied => {}
+                    () = replied => if link.status() == Status::Stopping { continue },
                     () = link.suspicion() => continue,
                     () = sleep_until(send_anyway_at), if can_fail_over => {}
                 }

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use dynamo_client::{Bucket, Client};
-use dynamo_messages::{Attempt, Request};
+use dynamo_messages::{Attempt, Failure, Request};
 
-use crate::fake_cluster::{Behaviour, FakeCluster, healthy, in_turn, object, until};
+use crate::fake_cluster::{Behaviour, FakeCluster, failed, healthy, in_turn, object, until};
 
 async fn patient_client(cluster: &FakeCluster) -> Client {
     let mut config = cluster.config();
@@ -83,4 +83,26 @@ async fn a_linearizable_write_at_a_suspected_node_ends_as_unknown_without_a_retr
     until("the put has ended", || put.is_finished()).await;
     assert!(!put.await.unwrap().unwrap_err().is_not_applied());
     assert_eq!(cluster.asked().len(), 1);
+}
+
+#[tokio::test]
+async fn a_stopping_node_gets_no_further_write_until_it_has_restarted() {
+    let stopping = failed(Failure::Overloaded { retry_after_ms: 0 });
+    let mut cluster = FakeCluster::start(3, in_turn(vec![stopping]));
+    let client = patient_client(&cluster).await;
+    let (bucket, key) = (Bucket::parse(":locks").unwrap(), object(1).1);
+    for _ in 0..10 {
+        client.put(&bucket, &key, "v").await.unwrap();
+    }
+    let primary = cluster.asked()[0].0;
+    assert_eq!(cluster.asked().iter().filter(|(node, _)| *node == primary).count(), 1);
+
+    cluster.stop(primary).await;
+    cluster.restart(primary).await;
+    let returns = async {
+        while cluster.asked().last().unwrap().0 != primary {
+            client.get(&bucket, &key).await.unwrap();
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), returns).await.unwrap();
 }

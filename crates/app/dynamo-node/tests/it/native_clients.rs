@@ -16,6 +16,7 @@ use dynamo_types::{
     Replication, RequestId,
 };
 use dynamo_versioning::Content;
+use nix::sys::signal::Signal;
 
 use crate::cluster::{Cluster, errors, run, try_get, until};
 use crate::hints::{PATIENT, replicas_of};
@@ -401,4 +402,23 @@ async fn a_request_whose_client_has_left_is_counted() {
     let node = cluster.http(1);
     let is_counted = move || metrics::counted(node, "get", "native", &["failed"]) == 1;
     tokio::task::spawn_blocking(move || until("the get is counted", is_counted)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_stopping_node_says_so_before_it_closes_a_link() {
+    let cluster = Cluster::create_alone("", &[]).run_all();
+    let mut client = NativeClient::of_role(&cluster, "write").await;
+    assert!(matches!(client.ask(0, put("0")).await, Reply::Stored { .. }));
+    cluster.signal(1, Signal::SIGTERM);
+    for id in 1.. {
+        match client.ask(id, put(&id.to_string())).await {
+            Reply::Stored { .. } => {}
+            reply => {
+                assert_eq!(reply, Reply::Failed(Failure::Overloaded { retry_after_ms: 0 }));
+                break;
+            }
+        }
+    }
+    assert!(matches!(client.ask(0, put("late")).await, Reply::Failed(_)));
+    assert_eq!(client.reply().await, None);
 }

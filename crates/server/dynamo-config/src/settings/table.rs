@@ -765,7 +765,8 @@ pub static SETTINGS: &[Setting] = &[
         key: "timing.shutdown_grace",
         kind: Kind::Duration,
         default: "5s",
-        reason: "How long requests in progress have to finish after SIGTERM.",
+        reason: "How long requests in progress have to finish after SIGTERM. HTTP and Redis \
+                 requests get this time first, and then native requests get it.",
         apply: |s, g| g.duration(Duration::ZERO..=HOUR).map(|v| s.shutdown_grace = v),
     },
 ];

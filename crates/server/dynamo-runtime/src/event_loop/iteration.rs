@@ -23,7 +23,7 @@ use dynamo_service::memory::discard;
 use dynamo_types::{Instant, Now, WallTime};
 use tokio::sync::mpsc;
 
-use super::{Arrived, Sources, status};
+use super::{Arrived, Sources, StopTimes, status};
 use crate::effect_executor::{EffectExecutor, ScanMode, ScanRequest};
 use crate::native;
 use crate::row_loader::Purpose;
@@ -50,7 +50,7 @@ pub(super) struct Iteration<'a> {
     executor: &'a mut EffectExecutor,
     survey: &'a mut Survey,
     clock: Clock,
-    stop_at: &'a mut Option<Instant>,
+    stop_at: &'a mut Option<StopTimes>,
     now: Now,
     batch_per_event: bool,
     /// What the iteration has taken from its sources so far.
@@ -66,7 +66,7 @@ impl<'a> Iteration<'a> {
         executor: &'a mut EffectExecutor,
         survey: &'a mut Survey,
         clock: Clock,
-        stop_at: &'a mut Option<Instant>,
+        stop_at: &'a mut Option<StopTimes>,
     ) -> Self {
         let now = clock.now();
         executor.begin_iteration(now.monotonic);
@@ -215,7 +215,7 @@ impl<'a> Iteration<'a> {
                 tracing::info!(min, max, "applied the repair rates");
             }
             Input::Stop { by } => {
-                self.stop_at.get_or_insert(by);
+                self.stop_at.get_or_insert(StopTimes::new(self.now.monotonic, by));
                 self.executor.admission.stop();
                 self.handle(Event::Stopping);
             }

@@ -151,7 +151,7 @@ impl Iteration<'_> {
             return;
         };
         if self.stop_at.is_some() {
-            return server.reply(links, call, native::overloaded());
+            return server.reply(links, call, native::stopping());
         }
         if matches!(request, Request::Overview) {
             return self.survey(|survey, shell| survey.request(shell, Viewer::Native(call)));
