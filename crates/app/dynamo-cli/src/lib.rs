@@ -60,7 +60,8 @@ pub fn run() -> ExitCode {
 fn exit_with(error: &clap::Error) -> ! {
     let message = error.to_string();
     let harmless = dynamo_import::without_passwords(message.clone(), std::env::args_os());
-    if harmless == message {
+    let is_long_error = error.use_stderr() && message.len() > dynamo_text::PRINTED_ERROR_BYTES_MAX;
+    if harmless == message && !is_long_error {
         error.exit()
     }
     output::note(&harmless);

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use dynamo_text::{PRINTED_ERROR_BYTES_MAX, shortened};
 use unicode_width::UnicodeWidthStr as _;
 
 pub(crate) use dynamo_bulk::text::{counted, counted_as, harmless, steers};
@@ -32,8 +33,9 @@ pub fn failure(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(FAILED)
 }
 
-/// Prints a line for people, to stderr.
+/// Prints a line for people, to stderr. A text above 16 KiB loses its middle.
 pub fn note(text: &str) {
+    let text = shortened(text, PRINTED_ERROR_BYTES_MAX);
     let lines: Vec<String> = text.lines().map(harmless).collect();
     // If stderr is gone, nobody can be told. The command still finishes its work.
     drop(writeln!(io::stderr(), "{}", lines.join("\n")));

@@ -13,6 +13,7 @@ use dynamo_node::arguments::{
     InitArguments, SettingsArguments, UnpackArguments, command,
 };
 use dynamo_node::{config_file, init, logging, run, settings};
+use dynamo_text::{PRINTED_ERROR_BYTES_MAX, shortened};
 
 // Requests make many small allocations, which cost less CPU with mimalloc (decision 6).
 #[global_allocator]
@@ -26,6 +27,10 @@ fn main() -> ExitCode {
         Ok(matches) => matches,
         Err(error) if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             report(&format!("no command given\n{FIRST_STEPS}\nAll commands: dynamo-node --help"));
+            return ExitCode::from(USAGE_ERROR);
+        }
+        Err(error) if error.use_stderr() && error.to_string().len() > PRINTED_ERROR_BYTES_MAX => {
+            report(&error.to_string());
             return ExitCode::from(USAGE_ERROR);
         }
         Err(error) => error.exit(),
@@ -52,6 +57,7 @@ fn is_closed_pipe(error: &anyhow::Error) -> bool {
 }
 
 fn report(error: &str) {
+    let error = shortened(error, PRINTED_ERROR_BYTES_MAX);
     // If standard error cannot be written, the exit code still reports the failure.
     let _written = logging::print_line(&format!("dynamo-node: {error}"));
 }

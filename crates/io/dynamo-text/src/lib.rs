@@ -14,6 +14,7 @@ mod pasted;
 mod paths;
 mod pem;
 mod shell;
+mod shortened;
 mod whole;
 
 pub use decoder::Decoder;
@@ -21,4 +22,5 @@ pub use pasted::pasting_mistake;
 pub use paths::{local_path, local_path_or_stream};
 pub use pem::read_pem;
 pub use shell::shell_word;
+pub use shortened::{PRINTED_ERROR_BYTES_MAX, shortened};
 pub use whole::{FILE_BYTES_MAX, decode, read};

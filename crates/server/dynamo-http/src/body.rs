@@ -76,7 +76,7 @@ pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String>
     if text.trim_start().starts_with('[') {
         return Err("the body is a list; send a JSON object".to_owned());
     }
-    serde_json::from_str(&text).map_err(|error| error.to_string())
+    dynamo_json::short_errors::from_str(&text)
 }
 
 struct Upload {

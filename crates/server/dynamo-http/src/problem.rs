@@ -11,6 +11,10 @@ use utoipa::ToSchema;
 
 pub use dynamo_service::problem::ProblemKind;
 
+/// The length of a `detail`, with room for a percent-encoded key. Error responses count in no memory
+/// budget, so they must be small whatever they quote.
+const DETAIL_BYTES_MAX: usize = 4096;
+
 /// An error, ready to become a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -126,14 +130,14 @@ impl Problem {
         self
     }
 
-    /// The JSON body of the response.
+    /// The JSON body of the response. A `detail` above 4 KiB loses its middle.
     #[must_use]
     pub fn body(&self) -> Vec<u8> {
         let body = ProblemBody {
             r#type: format!("urn:dynamo:problem:{}", self.kind.slug()),
             title: self.kind.title(),
             status: self.kind.status().as_u16(),
-            detail: &self.detail,
+            detail: &dynamo_text::shortened(&self.detail, DETAIL_BYTES_MAX),
             reached: self.reached,
             needed: self.needed,
             retry_after_ms: self.retry_after_ms,

@@ -11,6 +11,8 @@ use serde_json::Value;
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
+use crate::short_errors::{self, excerpt};
+
 /// A field that takes one of a few names.
 #[derive(Debug)]
 pub struct Choice<T: 'static> {
@@ -71,7 +73,9 @@ impl<T: Copy> Choice<T> {
     pub fn find(&self, given: &str) -> Result<T, String> {
         let found = self.all.iter().copied().find(|value| (self.name)(*value) == given);
         let field = self.field;
-        found.ok_or_else(|| format!("there is no {field} `{given}`; use {}", self.names()))
+        found.ok_or_else(|| {
+            format!("there is no {field} `{}`; use {}", excerpt(given), self.names())
+        })
     }
 
     fn names(&self) -> String {
@@ -112,7 +116,7 @@ macro_rules! fields {
         pub fn $field<'de, D: Deserializer<'de>, T: DeserializeOwned>(json: D) -> Result<T, D::Error> {
             let mut given = Value::deserialize(json)?;
             make_integers(&mut given);
-            T::deserialize(&given).map_err(|_| {
+            short_errors::deserialize(&given).map_err(|_| {
                 let (field, takes) = (stringify!($field), $takes);
                 D::Error::custom(format!("`{field}` must be {takes}, not {}", describe(&given)))
             })
@@ -166,6 +170,7 @@ fn describe(value: &Value) -> String {
     match value {
         Value::Array(_) => "this list".to_owned(),
         Value::Object(_) => "this object".to_owned(),
+        Value::String(text) => Value::from(excerpt(text)).to_string(),
         scalar => scalar.to_string(),
     }
 }

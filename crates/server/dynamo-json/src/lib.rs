@@ -13,6 +13,7 @@ pub mod measurements;
 mod resize;
 mod revocations;
 pub mod samples;
+pub mod short_errors;
 mod sla;
 pub mod sla_status;
 mod transfers;

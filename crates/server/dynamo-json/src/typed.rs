@@ -116,7 +116,7 @@ impl Shown {
 /// Reads the fields `type` and `value` of a [`SnapshotBody`]. `value` is JSON text.
 pub fn parse_contents(kind: &str, value: &str) -> Result<Contents, String> {
     fn parse<T: DeserializeOwned>(value: &str) -> Result<T, String> {
-        serde_json::from_str(value).map_err(|error| format!("`value`: {error}"))
+        crate::short_errors::from_str(value).map_err(|error| format!("`value`: {error}"))
     }
     Ok(match crate::fields::KIND.find(kind)? {
         Kind::String => Contents::String(parse::<BytesBody>(value)?.decode()?),

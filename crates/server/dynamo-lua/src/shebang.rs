@@ -1,5 +1,7 @@
 //! The optional first line of a script: `#!lua flags=no-writes,allow-oom`.
 
+use crate::failure::excerpt;
+
 /// The flags of Redis 7.0. Only `no-writes` has a meaning here.
 const FLAGS: [&str; 5] =
     ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
@@ -31,15 +33,19 @@ pub(crate) fn parse(text: &[u8]) -> Result<Parsed<'_>, String> {
     let mut words = line.split_ascii_whitespace();
     let engine = words.next().unwrap_or_default();
     if engine != "#!lua" {
-        return Err(format!("Unexpected engine in script shebang: {engine}"));
+        return Err(format!("Unexpected engine in script shebang: {}", excerpt(engine.as_bytes())));
     }
     let mut no_writes = false;
     for word in words {
         let flags = word.strip_prefix("flags=");
-        let flags = flags.ok_or_else(|| format!("Unknown lua shebang option: {word}"))?;
+        let flags = flags
+            .ok_or_else(|| format!("Unknown lua shebang option: {}", excerpt(word.as_bytes())))?;
         for flag in flags.split(',').filter(|_| !flags.is_empty()) {
             if !FLAGS.contains(&flag) {
-                return Err(format!("Unexpected flag in script shebang: {flag}"));
+                return Err(format!(
+                    "Unexpected flag in script shebang: {}",
+                    excerpt(flag.as_bytes())
+                ));
             }
             no_writes |= flag == "no-writes";
         }

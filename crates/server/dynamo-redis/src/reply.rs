@@ -9,6 +9,9 @@ use dynamo_service::problem::ProblemKind;
 use crate::error::Error;
 use crate::numbers::score_text;
 
+/// The length of an error's text, as in the other protocols. Errors count in no memory budget.
+const ERROR_BYTES_MAX: usize = 4096;
+
 /// The protocol that a client has chosen with `HELLO`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
@@ -142,6 +145,7 @@ impl Reply {
             Self::Status(status) => line(output, b'+', status),
             // A line break in a quoted argument would be read as the next reply.
             Self::Error(Error { code, text, .. }) => {
+                let text = &text[..text.floor_char_boundary(ERROR_BYTES_MAX)];
                 line(output, b'-', format_args!("{code} {}", text.replace(['\r', '\n'], " ")));
             }
             Self::Integer(number) => line(output, b':', number),

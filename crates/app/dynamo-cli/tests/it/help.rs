@@ -37,3 +37,14 @@ fn each_subcommand_has_a_man_page() {
     assert_eq!(refused.status.code(), Some(1));
     assert!(text(&refused.stderr).starts_with("error: cannot write man pages to /"));
 }
+
+#[test]
+fn an_error_quotes_a_long_argument_only_in_part() {
+    let long = "x".repeat(100_000);
+    for (arguments, code) in [(&["completions", &long][..], 2), (&["man", "--dir", &long], 1)] {
+        let refused = dynamo(arguments);
+        assert_eq!(refused.status.code(), Some(code));
+        assert!(refused.stderr.len() < 17 << 10, "{} bytes", refused.stderr.len());
+        assert!(text(&refused.stderr).starts_with("error: "));
+    }
+}

@@ -57,3 +57,13 @@ fn one_more_node_needs_a_machine_or_both_addresses() {
     assert_eq!((plan.name.as_str(), plan.weight), ("d", 2));
     assert_eq!(plan.address, "10.0.0.4:7100");
 }
+
+#[test]
+fn an_error_quotes_a_long_argument_only_in_part() {
+    let long = "x".repeat(100_000);
+    for (arguments, code) in [(&["completions", &long][..], 2), (&["man", "--dir", &long], 1)] {
+        let refused = crate::cluster::run(arguments);
+        assert_eq!(refused.status.code(), Some(code));
+        assert!(refused.stderr.len() < 17 << 10, "{} bytes", refused.stderr.len());
+    }
+}

@@ -99,6 +99,22 @@ fn every_bad_request_gets_its_problem() {
 }
 
 #[test]
+fn a_problem_quotes_a_long_input_only_in_part() {
+    let node = willing();
+    let (text, name) = ("\u{7f}".repeat(1 << 20), "x".repeat(30_000));
+    for (method, target, body, advice) in [
+        ("POST", "/v1/get/b".into(), format!(r#"{{"keys": "{text}"}}"#), "expected a sequence"),
+        ("POST", "/v1/kv/@b/k".into(), format!(r#"{{"{text}": 1}}"#), "expected `commands`"),
+        ("GET", format!("/{name}"), String::new(), "no route matches"),
+        ("GET", format!("/v1/kv/b/k?{name}=1&{name}=1"), String::new(), "is given twice"),
+    ] {
+        let response = request(node.address, method, &target, &[], Some(body.as_bytes()));
+        assert!(response.body.len() < 5000, "{advice}: {} bytes", response.body.len());
+        assert!(response.text().contains(advice), "{}", response.text());
+    }
+}
+
+#[test]
 fn every_failure_of_the_machine_has_its_status_and_figures() {
     let invalid = |reason| Failure::Invalid { reason, detail: "because".to_owned() };
     for (failure, status, problem, figure) in [

@@ -128,3 +128,24 @@ async fn the_writes_of_a_repeat_are_never_sent_again_and_no_read_shows_a_later_o
         client.expect(expected).await;
     }
 }
+
+#[tokio::test]
+async fn an_error_has_a_bounded_length() {
+    let (stage, mut node) = start(|_| {});
+    let (mut client, long) = (stage.connect().await, "x".repeat(60_000));
+    client.send("GET k|").await;
+    let detail = long.clone();
+    node.next().await.fail(Failure::Invalid { reason: dynamo_messages::Invalid::Option, detail });
+    for script in
+        [format!("#!{long}\n"), format!("#!lua {long}\n"), format!("#!lua flags={long}\n")]
+    {
+        client.send(&format!("*3|$4|EVAL|${}|{script}|$1|0|", script.len())).await;
+    }
+    for _ in 0..4 {
+        let error = client.lines(1).await;
+        assert!(
+            error.starts_with("-ERR ") && error.contains("xxx") && error.len() < 4200,
+            "{error:.200}"
+        );
+    }
+}
