@@ -303,7 +303,12 @@ fn history_20_cancel_collect_replan() {
         let left = deleted.iter().filter(|key| script.has_row(new, key)).count();
         assert!(left > 0, "nothing is left behind");
         script.cancel(hosts[2]);
-        script.await_rest_of(&hosts[..3], AT_REST);
+        // The transfer of an empty partition may be decided already, and then waits for the isolated node.
+        let is_cancelled = |script: &Script| {
+            let stage_at = |host| script.register(host, script.partition_of(KEY)).stage();
+            hosts[..3].iter().all(|host| stage_at(*host).is_none())
+        };
+        assert!(script.wait_for(AT_REST, milliseconds(100), is_cancelled));
         for (key, context) in deleted.iter().zip(&contexts) {
             script.delete(at, key, &[context]);
         }
