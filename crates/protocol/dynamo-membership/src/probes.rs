@@ -10,6 +10,10 @@
 //!
 //! A saturated peer answers from behind a queue. Its timeout therefore grows with the delay of its timely
 //! answers. Late answers do not count, as in TCP, so a peer that suddenly becomes slow is still suspected.
+//!
+//! An open link does not prove that the peer serves this node: a peer with an empty disk may not know this
+//! node yet, and drops its messages. A peer is therefore also suspected from its first probe until its first
+//! answer. No probation follows, because every new link begins this way.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -52,7 +56,7 @@ pub struct Probes {
 struct Peer {
     /// See [`Probes::with_hop_timeout`].
     tolerance: Duration,
-    /// The quickest probe on this link. Nothing is late before it is known.
+    /// The quickest probe on this link. `None` until the peer's first answer.
     round_trip: Option<Duration>,
     samples: u8,
     /// A moving average of how much longer timely probes took than `round_trip`, and when it expires.
@@ -129,9 +133,10 @@ impl Probes {
     pub fn probe_answered(&mut self, node: NodeId, sent: Instant, now: Instant) {
         self.update(node, |peer| {
             peer.round_trip = earlier(peer.round_trip, Some(now.saturating_since(sent)));
-            peer.samples = peer.samples.saturating_add(1);
             peer.unanswered = 0;
             if peer.pending.take_if(|pending| *pending <= sent).is_some() {
+                // Earlier probes are no samples: a starting peer holds them, and answers them all together.
+                peer.samples = peer.samples.saturating_add(1);
                 peer.confirm(sent, now);
                 peer.note_queueing(sent, now);
                 peer.suspected_until.take_if(|until| *until <= now);
@@ -171,10 +176,11 @@ impl Probes {
         self.peers.get(&node)?.round_trip
     }
 
-    /// Whether the peer is connected, but has recently failed to answer probes in time.
+    /// Whether the peer is connected, but has recently failed to answer probes in time, or has been probed
+    /// and has never answered on this link.
     #[must_use]
     pub fn is_suspected(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.suspected_until.is_some())
+        self.peers.get(&node).is_some_and(Peer::is_suspected)
     }
 
     /// Whether a suspect does not answer at all, rather than late.
@@ -221,9 +227,13 @@ impl Probes {
 }
 
 impl Peer {
+    fn is_suspected(&self) -> bool {
+        self.suspected_until.is_some() || self.round_trip.is_none() && self.pending.is_some()
+    }
+
     /// Whether the peer is suspected, and whether it is silent.
     fn findings(&self) -> (bool, bool) {
-        (self.suspected_until.is_some(), self.unanswered >= LATE_PROBES_MAX)
+        (self.is_suspected(), self.unanswered >= LATE_PROBES_MAX)
     }
 
     fn prompt_until(&self, sent: Instant) -> Instant {
@@ -257,7 +267,9 @@ impl Peer {
     }
 
     fn due(&self) -> Option<Instant> {
-        let round_trip = self.round_trip?;
+        let Some(round_trip) = self.round_trip else {
+            return self.pending.map(|sent| sent + PROBE_PAUSE + self.tolerance);
+        };
         match self.pending {
             Some(sent) => Some(sent + self.probe_timeout(sent) + 2 * round_trip),
             None if self.suspected_until.is_some() => self.probe_at,
@@ -271,7 +283,8 @@ impl Peer {
             return false;
         }
         if self.pending.take().is_some() {
-            self.late = self.late.saturating_add(1);
+            // Without a known round trip, the probe may merely be on a long link.
+            self.late = self.late.saturating_add(self.round_trip.is_some().into());
             self.unanswered = self.unanswered.saturating_add(1);
             if self.late >= LATE_PROBES_MAX || self.suspected_until.is_some() {
                 self.suspected_until = Some(now + PROBATION);
@@ -336,6 +349,38 @@ mod tests {
     fn a_silent_or_slow_peer_is_suspected_after_half_a_second() {
         assert_eq!(suspicion(with_round_trip(0), |_| u64::MAX), [1_500]);
         assert_eq!(suspicion(with_round_trip(0), |sent| sent + 160), [1_500]);
+    }
+
+    #[test]
+    fn a_new_peer_is_suspected_and_probed_until_its_first_answer() {
+        let mut probes = Probes::default();
+        probes.connected(PEER);
+        assert!(!probes.is_suspected(PEER), "the oldest releases are never probed");
+        probes.probe_sent(PEER, at(0));
+        assert!(probes.is_suspected(PEER) && !probes.is_silent(PEER));
+        for now in [250, 500, 750, 1_000] {
+            assert_eq!(probes.handle_timeout(at(now)), [PEER]);
+        }
+        assert!(probes.is_silent(PEER) && probes.take_change());
+        probes.probe_answered(PEER, at(1_000), at(1_001));
+        assert!(!probes.is_suspected(PEER) && probes.take_change());
+    }
+
+    #[test]
+    fn answers_that_a_starting_peer_has_held_do_not_make_it_seem_remote() {
+        let mut probes = Probes::default();
+        probes.connected(PEER);
+        probes.probe_sent(PEER, at(0));
+        let repeated = [250, 500, 750, 1_000];
+        for now in repeated {
+            probes.handle_timeout(at(now));
+        }
+        for sent in [0].into_iter().chain(repeated) {
+            probes.probe_answered(PEER, at(sent), at(1_200));
+        }
+        assert_eq!(probes.handle_timeout(at(1_450)), [PEER]);
+        probes.probe_answered(PEER, at(1_450), at(1_451));
+        assert_eq!(probes.round_trip(PEER), Some(Duration::from_millis(1)));
     }
 
     #[test]

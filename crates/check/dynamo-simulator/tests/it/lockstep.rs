@@ -9,6 +9,7 @@ mod catching_up;
 mod clock_histories;
 mod collection;
 mod divergence;
+mod empty_disks;
 mod expiry;
 mod explains;
 pub(crate) mod feeds;

@@ -188,7 +188,9 @@ impl Health<'_> {
             return false;
         }
         let new = report.suspects.iter().filter(|node| !state.own.suspects.contains(node));
-        base.counters.peers_suspected += new.filter(|it| base.is_reachable(**it)).count() as u64;
+        // Every new link is suspected until its first answer, which is no sign of a fault.
+        let has_answered = |node: &&NodeId| base.probes.round_trip(**node).is_some();
+        base.counters.peers_suspected += new.filter(has_answered).count() as u64;
         state.own = report;
         state.told.clear();
         true

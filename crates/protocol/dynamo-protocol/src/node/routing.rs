@@ -289,12 +289,14 @@ impl Node {
         match self.membership().screen(from, envelope) {
             Screened::Passed(envelope) => self.envelope_received(from, envelope),
             Screened::Withheld => {}
-            Screened::Refused(operation) => {
-                self.base.request_began();
-                self.base
-                    .answer(Origin::Peer { node: from, operation }, Reply::Failed(UNCONFIRMED));
-            }
+            Screened::Refused(operation) => self.refuse_forwarded(from, operation),
         }
+    }
+
+    /// Tells a node that its forwarded request has not run, so that it can try another coordinator.
+    fn refuse_forwarded(&mut self, node: NodeId, operation: OperationId) {
+        self.base.request_began();
+        self.base.answer(Origin::Peer { node, operation }, Reply::Failed(UNCONFIRMED));
     }
 
     pub(super) fn envelope_received(&mut self, from: NodeId, envelope: Envelope) {
@@ -311,6 +313,13 @@ impl Node {
     fn received(&mut self, from: NodeId, Envelope { hlc, message }: Envelope) {
         if !self.membership.accepts(from, &message) {
             self.base.counters.messages_refused += 1;
+            // The sender may be a member that this node has yet to hear of. Silence would leave the
+            // outcome of its write unknown.
+            if let Some((operation, _)) = message.forwarded()
+                && !self.membership.is_removed(from)
+            {
+                self.refuse_forwarded(from, operation);
+            }
             return;
         }
         if let Needs::Cluster(format) = message.needs() {

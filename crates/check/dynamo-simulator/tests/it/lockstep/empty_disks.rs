@@ -1,0 +1,117 @@
+//! A node restarts with an empty disk, and knows only the genesis (protocol rules 11, 14 and 19).
+
+use core::time::Duration;
+
+use dynamo_checker::history::HostIndex;
+use dynamo_datatypes::Command;
+use dynamo_messages::feed::{FeedRequest, FeedSetting};
+use dynamo_messages::{Failure, Options, PeerMessage, Reply, Request, RequestExtras, Update};
+use dynamo_simulator::script::{self, Script, name};
+use dynamo_types::{Bucket, BucketSettings, ObjectName, Profile, Retention};
+
+use super::listings::{LATENCY_MAX, listing};
+use super::{DAY, SECOND, bucket, node, with_spares};
+use crate::steps::{AT_REST, committed, keys, milliseconds};
+
+/// How long the membership check of a node with an empty disk takes.
+const DIAL_TIME: Duration = Duration::from_secs(6);
+
+#[track_caller]
+fn reply_within(script: &mut Script, at: HostIndex, limit: Duration, request: Request) -> Reply {
+    let asked = script.ask(at, request.clone());
+    script.wait_for(limit, milliseconds(10), |script| script.answer(asked).is_some());
+    script.answer(asked).unwrap_or_else(|| panic!("no reply to {request:?}")).clone()
+}
+
+fn enable_feed(script: &mut Script) {
+    let mut extras = RequestExtras::default();
+    extras.feed = Some(FeedSetting::new(Some(Retention::new(DAY).unwrap())));
+    let first = script.node(node(1));
+    let settings = BucketSettings::of_profile(Profile::default(), first.replication());
+    let request = Request::PutBucket { bucket: bucket(), settings }.with(extras);
+    let reply = reply_within(script, node(1), SECOND, request);
+    assert!(matches!(reply.plain(), Reply::Bucket { .. }), "{reply:?}");
+}
+
+/// Disconnects node 1, and restarts it with an empty disk.
+fn wipe_first_node(script: &mut Script) {
+    script.isolate(node(1), true);
+    script.lose_disks(&[node(1)]);
+    script.wait(Duration::ZERO);
+    script.call(node(1), |it, _| it.set_dial_time(DIAL_TIME));
+}
+
+/// Node 4 has joined three members. Node 1 has been away for a while, and has just reconnected with an
+/// empty disk. Also returns a feed request with a cursor from before the loss.
+fn unaware_of_a_member(away: Duration) -> (Script, Request) {
+    let mut script = with_spares(1);
+    committed(&script.change(node(1), &[script::join(node(4))]));
+    script.await_rest(AT_REST);
+    enable_feed(&mut script);
+    let first = Request::Changes(FeedRequest::new(bucket(), None));
+    let Reply::Changes(page) = reply_within(&mut script, node(4), SECOND, first) else { panic!() };
+    wipe_first_node(&mut script);
+    script.wait(away);
+    script.isolate(node(1), false);
+    (script, Request::Changes(FeedRequest::new(bucket(), Some(page.cursor))))
+}
+
+/// A write and a read of this key in each kind of bucket.
+fn requests_for(script: &mut Script, key: &str) -> Vec<Request> {
+    let in_bucket = |bucket| ObjectName { bucket: Bucket::parse(bucket).unwrap(), ..name(key) };
+    let mut requests = Vec::new();
+    for name in ["plain", ":locks"].map(in_bucket) {
+        let mut put = script.mutation(key, Some("v"), &[]);
+        put.name = name.clone();
+        requests.extend([Request::Mutate(put), Request::Get { name, options: Options::default() }]);
+    }
+    for name in ["@counters", "@:counters"].map(in_bucket) {
+        let id = script.mutation(key, None, &[]).request;
+        requests.push(Request::Update(Update::new(name, vec![Command::Increment { by: 1 }], id)));
+    }
+    requests
+}
+
+#[test]
+fn no_request_at_a_later_member_waits_for_a_node_that_does_not_know_it() {
+    // After five seconds, node 1 has ended its start, and answers the probes of the original members.
+    for away in [Duration::ZERO, 5 * SECOND] {
+        let (mut script, feed) = unaware_of_a_member(away);
+        // The requests continue until after the membership check.
+        for key in keys("key", 40) {
+            let mut requests = requests_for(&mut script, &key);
+            requests.push(listing("plain", "", None));
+            requests.push(Request::BucketSizes { after: None, options: Options::default() });
+            requests.push(feed.clone());
+            for request in requests {
+                let reply = reply_within(&mut script, node(4), LATENCY_MAX, request.clone());
+                let has_failed = matches!(reply, Reply::Failed(_) | Reply::ChangesRefused { .. });
+                assert!(!has_failed, "after {away:?} away, {request:?}: {reply:?}");
+            }
+            script.wait(milliseconds(200));
+        }
+        assert!(script.node(node(1)).members().get(script.id(node(4))).is_some());
+    }
+}
+
+#[test]
+fn a_node_refuses_the_forwarded_write_of_a_member_that_it_does_not_know() {
+    let (mut script, _) = unaware_of_a_member(Duration::ZERO);
+    // Node 4 has to use node 1 for some keys if it reaches no other node.
+    for other in [2, 3] {
+        script.cut(node(4), node(other), true);
+    }
+    script.seen().sent.clear();
+    for key in keys("key", 20) {
+        let mut put = script.mutation(&key, Some("v"), &[]);
+        put.name.bucket = Bucket::parse(":locks").unwrap();
+        let reply = reply_within(&mut script, node(4), 3 * SECOND, Request::Mutate(put));
+        if script.seen().sent.iter().any(|(_, to, it)| *to == node(1) && it.forwarded().is_some()) {
+            assert!(matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. })), "{reply:?}");
+            let mut sent = script.seen().sent.iter();
+            assert!(sent.any(|(.., it)| matches!(it, PeerMessage::ForwardReply { .. })));
+            return;
+        }
+    }
+    panic!("no write was forwarded to node 1");
+}
