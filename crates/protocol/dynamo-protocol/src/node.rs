@@ -130,6 +130,20 @@ impl Node {
         now: Now,
         seed: u64,
     ) -> Result<Self, StartError> {
+        Self::with_options(config, NodeOptions::default(), recovered, now, seed)
+    }
+
+    /// Like [`new`](Self::new), with options such as caches, scripts and zone-aware quorums.
+    ///
+    /// # Errors
+    /// The same as for [`new`](Self::new).
+    pub fn with_options(
+        config: NodeConfig,
+        options: NodeOptions,
+        recovered: &Recovered,
+        now: Now,
+        seed: u64,
+    ) -> Result<Self, StartError> {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         let mut actor = ActorId(rng.next_u64());
         if planted(PlantedBug::ActorReusedAfterRestart) {
@@ -193,23 +207,8 @@ impl Node {
         for intended in recovered.hints.keys() {
             node.handoff().handoff_event(HandoffEvent::Pending(*intended));
         }
-        node.end_start_if_due();
-        Ok(node)
-    }
-
-    /// Like [`new`](Self::new), with options such as caches, scripts and zone-aware quorums.
-    ///
-    /// # Errors
-    /// The same as for [`new`](Self::new).
-    pub fn with_options(
-        config: NodeConfig,
-        options: NodeOptions,
-        recovered: &Recovered,
-        now: Now,
-        seed: u64,
-    ) -> Result<Self, StartError> {
-        let mut node = Self::new(config, recovered, now, seed)?;
         node.apply_options(options);
+        node.end_start_if_due();
         Ok(node)
     }
 
@@ -246,7 +245,6 @@ impl Node {
         }
         if expect_members_at_seeds {
             self.membership.note_seeds();
-            self.transfers.note_seeds();
         }
         if let Some(period) = settling_period {
             self.settling.set_period(period);

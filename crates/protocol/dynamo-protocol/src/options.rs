@@ -24,8 +24,9 @@ pub struct NodeOptions {
     /// Set this on all nodes of the cluster, because it also changes where gets look for hints.
     pub count_copies_by_zone: bool,
     /// Whether the shell looks for members at addresses beyond the genesis. If the node is a lone
-    /// replica that has lost its disk, it then cannot be forced before a member has answered. If it is
-    /// new, it waits for the [dial time](Self::dial_time) before it believes the first members.
+    /// replica that has lost its disk, it then neither serves clients nor can be forced before a member
+    /// has answered. If it is new, it waits for the [dial time](Self::dial_time) before it believes the
+    /// first members.
     pub expect_members_at_seeds: bool,
     /// How long all nodes must stay reachable before this node assumes that it has all their hints
     /// (protocol rule 5). Expired versions stay on disk at least that long. If the period is too short, a

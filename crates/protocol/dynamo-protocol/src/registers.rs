@@ -312,6 +312,11 @@ impl Registers {
         *self.memory(id) == Memory::Whole
     }
 
+    /// Whether this node has forgotten its promises about every partition, as after the loss of its disk.
+    pub(crate) fn has_forgotten_all(&self) -> bool {
+        self.count.partitions().all(|id| !self.remembers_promises(id))
+    }
+
     /// How much this node remembers of its votes about a partition.
     pub(crate) fn memory(&self, id: PartitionId) -> &Memory {
         self.acceptors.get(&id).map_or(&Memory::Whole, |acceptor| &acceptor.state().memory)

@@ -221,7 +221,7 @@ pub(crate) async fn get(
 ) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     Query::parse(uri.query())?.finish()?;
-    let facts = state.present_facts();
+    let facts = state.present_facts()?;
     let request = StoreRequest::GetBucket { bucket }.for_replication(Some(facts.replication));
     bucket_response(&facts, state.ask(request).await?, None)
 }
@@ -261,7 +261,7 @@ pub(crate) async fn put(
     let bucket = target::bucket(request.uri().path(), "/v1/buckets/")?;
     Query::parse(request.uri().query())?.finish()?;
     let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
-    let facts = state.present_facts();
+    let facts = state.present_facts()?;
     let (settings, mut policy, feed, sla) = parse_settings(&bytes, &bucket, &facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
     policy.sla = match sla {
@@ -356,7 +356,7 @@ pub(crate) async fn list(
         return contents::list_all(&state, scope, query).await;
     }
     query.finish()?;
-    let facts = state.present_facts();
+    let facts = state.present_facts()?;
     let request = StoreRequest::ListBuckets.for_replication(Some(facts.replication));
     let (reply, extras) = state.ask(request).await?.into_parts();
     match reply {

@@ -255,6 +255,8 @@ async fn settings_for(
         Reply::Buckets(all) => {
             Ok(all.into_iter().map(|(name, settings, _)| (name, settings)).collect())
         }
+        // The node has lost the settings with its disk. It refuses all plans except `force`, which must work.
+        Reply::Failed(Failure::NotEnoughReplicas { .. }) => Ok(Vec::new()),
         other => Err(unexpected(other)),
     }
 }

@@ -84,7 +84,7 @@ pub(crate) async fn get(
     let mut query = Query::parse(uri.query())?;
     let mut extras = RequestExtras::default();
     extras.quorum = query.scope();
-    let options = query.options(state.replication())?;
+    let options = query.options(state.known_replication()?)?;
     query.finish()?;
     if name.bucket.is_typed() {
         return Box::pin(typed::get(&state, name, options, extras, &headers)).await;
@@ -326,7 +326,7 @@ impl MutationTarget {
         let mut query = Query::parse(uri.query())?;
         let mut extras = RequestExtras::default();
         (extras.expiry, extras.quorum) = (query.expiry()?, query.scope());
-        let options = query.options(state.replication())?;
+        let options = query.options(state.known_replication()?)?;
         query.finish()?;
         extras.condition = conditions::of_write(headers)?;
         let contexts = contexts(headers)?;

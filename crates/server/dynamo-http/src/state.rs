@@ -156,9 +156,16 @@ impl HttpState {
         self.node.replication().unwrap_or(self.facts.replication)
     }
 
+    /// Like [`replication`](Self::replication), but fails while the node has lost N with its disk. A valid
+    /// r or w would otherwise get 400, which clients do not retry at another node.
+    pub(crate) fn known_replication(&self) -> Result<Replication, Problem> {
+        self.node.check_knows_replication().map_err(|error| Problem::of_ask(error, false))?;
+        Ok(self.replication())
+    }
+
     /// The facts with the present N. A handler of settings keeps to one copy, since N may change meanwhile.
-    pub(crate) fn present_facts(&self) -> HttpFacts {
-        HttpFacts { replication: self.replication(), ..self.facts.clone() }
+    pub(crate) fn present_facts(&self) -> Result<HttpFacts, Problem> {
+        Ok(HttpFacts { replication: self.known_replication()?, ..self.facts.clone() })
     }
 
     pub(crate) async fn status(&self) -> Result<NodeStatus, Problem> {

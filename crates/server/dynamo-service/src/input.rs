@@ -137,6 +137,7 @@ pub enum AskError {
 pub struct Standing {
     is_starting: Arc<AtomicBool>,
     is_removed: Arc<AtomicBool>,
+    awaits_any_member: Arc<AtomicBool>,
     /// The shown N, or 0 until the event loop has told it.
     replication: Arc<AtomicU8>,
     /// The [`ClockOffset`] of this node, or 0 while it is unknown.
@@ -163,6 +164,11 @@ impl Standing {
     /// Tells the listeners how far this node's wall clock is ahead of the cluster time.
     pub fn set_clock_offset(&self, offset: Option<ClockOffset>) {
         self.clock_offset.store(offset.map_or(0, |offset| offset.0), Ordering::Relaxed);
+    }
+
+    /// Tells the listeners whether the node has lost its disk, and has yet to learn N from a member.
+    pub fn set_awaits_any_member(&self, awaits: bool) {
+        self.awaits_any_member.store(awaits, Ordering::Relaxed);
     }
 
     /// A removal is final.
@@ -264,6 +270,15 @@ impl NodeHandle {
     #[must_use]
     pub fn cluster_time(&self, wall: WallTime) -> WallTime {
         cluster_time(wall, Some(ClockOffset(self.standing.clock_offset.load(Ordering::Relaxed))))
+    }
+
+    /// Checks that requests can be validated against [`replication`](Self::replication).
+    ///
+    /// # Errors
+    /// [`AskError::Starting`], if the node has lost its disk and has yet to learn N from a member.
+    pub fn check_knows_replication(&self) -> Result<(), AskError> {
+        let is_unknown = self.standing.awaits_any_member.load(Ordering::Relaxed);
+        if is_unknown { Err(AskError::Starting) } else { Ok(()) }
     }
 
     /// The flags that all clones of this handle share.

@@ -113,7 +113,7 @@ async fn cancel(client: &Client, arguments: &JsonArguments) -> anyhow::Result<Ex
 async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<ExitCode> {
     let ForceArguments { given_up, replication, yes, json } = arguments;
     let view = client.cluster().await?;
-    let resize = resizing::describe(client, &view, replication).await?;
+    let resize = resizing::describe_forced(client, &view, replication).await;
     if !yes {
         let plan = force_when_started(client, (&given_up, replication), false).await?;
         show(&plan, &view, resize.as_ref())?;

@@ -23,6 +23,19 @@ pub(super) async fn describe(
     Ok(Some(dynamo_json::resize((view.replication, &before), (to, &after))))
 }
 
+/// Like [`describe`], but omits the buckets if their settings are unavailable. The remaining nodes may
+/// have lost the settings with their disks, and only `force` can then recover the cluster.
+pub(super) async fn describe_forced(
+    client: &Client,
+    view: &ClusterView,
+    to: Option<Replication>,
+) -> Option<ResizeBody> {
+    describe(client, view, to).await.unwrap_or_else(|error| {
+        output::note(&format!("warning: cannot show how the buckets' r and w change: {error:#}"));
+        to.map(|to| dynamo_json::resize((view.replication, &[]), (to, &[])))
+    })
+}
+
 pub(super) fn show(resize: &ResizeBody) -> anyhow::Result<()> {
     let ResizeBody { from, to, buckets } = resize;
     if from == to {

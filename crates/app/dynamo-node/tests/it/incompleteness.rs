@@ -135,8 +135,14 @@ fn a_single_node_without_its_data_refuses_until_the_disk_returns_or_an_operator_
     let mut with_seeds = cluster.command(1);
     with_seeds.arg(format!("--set=seeds={}", cluster.quic(2)));
     cluster.run_command(1, with_seeds);
-    cluster.wait_ready(1);
+    cluster.wait(1, "waiting for its seeds", |response| {
+        response.status == 503 && String::from_utf8_lossy(&response.body).contains("`seeds`")
+    });
     assert_eq!(read(&cluster), 503);
+    // The cluster may have a greater N than the genesis.
+    for target in ["/v1/buckets", "/v1/changes/b", "/v1/kv/b/k?r=2"] {
+        assert_eq!(get(cluster.http(1), target).status, 503, "{target}");
+    }
     let refusal = try_dynamo(&cluster, ["cluster", "force", "--yes"]).unwrap_err();
     assert!(
         format!("{refusal:#}").contains("no member has answered at its `seeds`"),
@@ -145,7 +151,8 @@ fn a_single_node_without_its_data_refuses_until_the_disk_returns_or_an_operator_
 
     cluster.kill(1);
     start_again(&mut cluster);
-    dynamo(&cluster, ["cluster", "force", "--yes"]);
+    // The preview of `--replication` must do without the lost bucket settings.
+    dynamo(&cluster, ["cluster", "force", "--replication", "1", "--yes"]);
     until("the node serves again", || read(&cluster) == 404);
     assert_eq!(write(&cluster).status, 204);
 }

@@ -399,7 +399,8 @@ impl Cluster {
         let shell = self.shells.get(host.index());
         let mut options = NodeOptions::default();
         options.count_copies_by_zone = self.options.zones.is_some();
-        options.expect_members_at_seeds = shell.is_some_and(Shell::has_seeds);
+        options.expect_members_at_seeds =
+            shell.is_some_and(Shell::has_seeds) || self.lockstep.seeded.contains(&host);
         options.settling_period = Some(self.options.settling_period);
         options.dial_time = Some(match shell {
             // As in the real shell, this time covers the first question to the seeds.

@@ -78,6 +78,8 @@ pub struct Seen {
 pub(crate) struct Lockstep {
     pub(crate) faults: Faults,
     pub(crate) seen: Seen,
+    /// The nodes that start with `seeds`.
+    pub(crate) seeded: BTreeSet<HostIndex>,
     /// Effects that wait, in order, each with its node and that node's process.
     held: Vec<(HostIndex, u64, Effect)>,
     /// Late syncs whose end waits, likewise.

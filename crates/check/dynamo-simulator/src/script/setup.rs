@@ -154,6 +154,11 @@ impl Script {
         &mut self.cluster.config
     }
 
+    /// Tells a node from its next start on that it has `seeds`. This changes no link.
+    pub fn give_seeds(&mut self, host: HostIndex) {
+        self.cluster.lockstep.seeded.insert(host);
+    }
+
     /// What a spare node proposes about itself from its next start on.
     ///
     /// # Panics

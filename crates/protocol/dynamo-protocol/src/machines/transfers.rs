@@ -110,8 +110,6 @@ pub(crate) struct TransfersState {
     /// The members that have told this node the configuration of a partition whose lone replica it is,
     /// since it lost its disk. At most one entry for each member and each such partition.
     answered_by: BTreeMap<PartitionId, BTreeSet<NodeId>>,
-    /// Whether the shell looks for members at addresses beyond the genesis.
-    has_seeds: bool,
     /// Whether a member has shown this process the same partition configurations as its own.
     has_agreed_with_member: bool,
     started: Instant,
@@ -156,10 +154,6 @@ impl TransfersState {
 
     pub(crate) fn has_agreed_with_member(&self) -> bool {
         self.has_agreed_with_member
-    }
-
-    pub(crate) fn note_seeds(&mut self) {
-        self.has_seeds = true;
     }
 
     pub(crate) fn poll_timeout(&self) -> Instant {

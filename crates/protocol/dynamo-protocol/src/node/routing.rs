@@ -101,6 +101,7 @@ impl Node {
         request: Request,
         extras: RequestExtras,
     ) -> Result<Option<Reply>, Failure> {
+        self.buckets.check_not_lost(&request, &self.registers)?;
         let extras = self.checks().check_options(&request, extras)?;
         let (named, shown) = (extras.replication, self.registers.shown_replication());
         let n = named.unwrap_or(shown);

@@ -20,6 +20,7 @@ use super::{Node, TradeOffs};
 use crate::counters::Counters;
 use crate::effect::{LoadId, StoreId};
 use crate::machines::membership::FormatWait;
+use crate::machines::start::awaits_any_member;
 
 impl Node {
     /// Everything counted since this process started.
@@ -89,6 +90,14 @@ impl Node {
     #[must_use]
     pub fn is_starting(&self) -> bool {
         self.base.is_starting
+    }
+
+    /// Whether this node has lost its disk and knows no other node, although it has
+    /// [seeds](crate::NodeOptions::expect_members_at_seeds). It stays [starting](Self::is_starting) until
+    /// it has met a member.
+    #[must_use]
+    pub fn awaits_any_member(&self) -> bool {
+        awaits_any_member(&self.membership, &self.registers)
     }
 
     /// Whether this node asks to join, and no member has shown since its start that it knows this node.

@@ -58,10 +58,10 @@ pub(super) async fn list_all(
     mut query: Query,
 ) -> Result<Response<Body>, Problem> {
     let after = query.after(Bucket::parse)?;
-    let options = query.options(state.replication())?;
+    let options = query.options(state.known_replication()?)?;
     query.finish()?;
     let (sizes, next) = sizes_within(state, scope, after.clone(), options).await?;
-    let facts = state.present_facts();
+    let facts = state.present_facts()?;
     let request = Request::ListBuckets.for_replication(Some(facts.replication));
     let (reply, extras) = state.ask(request).await?.into_parts();
     let Reply::Buckets(with_settings) = reply else { return Err(unexpected(reply)) };
@@ -111,7 +111,7 @@ pub(crate) async fn delete(
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     let mut query = Query::parse(uri.query())?;
     let after = query.after(Key::new)?;
-    let options = query.options(state.replication())?;
+    let options = query.options(state.known_replication()?)?;
     query.finish()?;
     let reply = state.ask(Request::DeleteKeys { bucket: bucket.clone(), after, options }).await?;
     let Reply::KeysDeleted { deleted, next } = reply else { return Err(unexpected(reply)) };

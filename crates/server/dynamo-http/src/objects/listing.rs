@@ -46,7 +46,7 @@ pub(crate) async fn list(
 ) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(uri.path(), target::OBJECTS)?;
     let mut query = Query::parse(uri.query())?;
-    let mut options = query.options(state.replication())?;
+    let mut options = query.options(state.known_replication()?)?;
     let values_by = query.flag("values")?.then(|| Deadline::new(&state, options));
     if let Some(deadline) = values_by {
         // A slow listing returns a partial page at its timeout, and the gets need the other half.

@@ -54,7 +54,7 @@ pub(crate) async fn get(
     let mut query = Query::parse(request.uri().query())?;
     let mut extras = RequestExtras::default();
     extras.quorum = query.scope();
-    let options = query.options(state.replication())?;
+    let options = query.options(state.known_replication()?)?;
     query.finish()?;
     let keys = receive_keys(&state, request).await?;
     crate::deadline::check(&state)?;

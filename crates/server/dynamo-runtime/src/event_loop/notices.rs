@@ -26,6 +26,7 @@ pub(super) struct Notices {
 impl Notices {
     pub(super) fn new(node: &Node, now: Instant, standing: Standing) -> Self {
         standing.set_starting(node.is_starting());
+        standing.set_awaits_any_member(node.awaits_any_member());
         standing.set_replication(node.replication());
         let warns_unknown_at = now + UNKNOWN_WARNING_DELAY;
         Self { clock_warning: ClockWarning::new(), warns_unknown_at, standing }
@@ -44,6 +45,7 @@ impl Notices {
         }
         self.note_start(node);
         self.standing.set_replication(node.replication());
+        self.standing.set_awaits_any_member(node.awaits_any_member());
         if node.members().get(own).is_some_and(|member| member.status == MemberStatus::Removed) {
             self.standing.note_removal();
         }
@@ -71,8 +73,13 @@ impl Notices {
     }
 }
 
-/// What to tell the operator of a new node that no member knows.
+/// What to tell the operator of a node that has not found its cluster.
 pub(super) fn why_unknown(node: &Node) -> Option<String> {
+    if node.awaits_any_member() {
+        let advice = "this node has lost its disk, and no member has answered at its `seeds` yet; \
+                      start the other nodes, or restart this one without `seeds` if there are none";
+        return Some(advice.to_owned());
+    }
     node.is_unknown_to_members().then(|| {
         if node.members().iter().count() > MEMBERS_JOINED_MAX {
             format!(

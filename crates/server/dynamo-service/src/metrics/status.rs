@@ -92,7 +92,7 @@ node_status! {
         /// A member with which the handshake was refused, and why. Set only while no member is
         /// connected.
         pub shut_out: Option<(NodeId, String)>,
-        /// The advice for a new node that no member knows. `None` for all other nodes.
+        /// The advice for a node that has not found its cluster. `None` for all other nodes.
         pub why_unknown: Option<String>,
         /// The number of members in each state of liveness, this node included.
         pub members_by_liveness: BTreeMap<&'static str, usize>,

@@ -5,12 +5,14 @@ use core::time::Duration;
 use dynamo_checker::history::HostIndex;
 use dynamo_datatypes::Command;
 use dynamo_messages::feed::{FeedRequest, FeedSetting};
-use dynamo_messages::{Failure, Options, PeerMessage, Reply, Request, RequestExtras, Update};
+use dynamo_messages::{
+    Failure, Invalid, Options, PeerMessage, Reply, Request, RequestExtras, Update,
+};
 use dynamo_simulator::script::{self, Script, name};
 use dynamo_types::{Bucket, BucketSettings, ObjectName, Profile, Retention};
 
 use super::listings::{LATENCY_MAX, listing};
-use super::{DAY, SECOND, bucket, node, with_spares};
+use super::{DAY, MINUTE, SECOND, bucket, is_invalid, node, set, with_spares};
 use crate::steps::{AT_REST, committed, keys, milliseconds};
 
 /// How long the membership check of a node with an empty disk takes.
@@ -114,4 +116,102 @@ fn a_node_refuses_the_forwarded_write_of_a_member_that_it_does_not_know() {
         }
     }
     panic!("no write was forwarded to node 1");
+}
+
+/// Node 1 began alone with N = 1, and the cluster has grown to three nodes with N = 3.
+fn grown() -> Script {
+    let mut script = Script::lockstep_with(3, 1, |options| options.founders = 1);
+    script.wait(3 * SECOND);
+    committed(&script.resize(node(1), &[script::join(node(2)), script::join(node(3))], 3));
+    script.await_rest(AT_REST);
+    script
+}
+
+/// Asserts that node 1 refuses all requests about settings and plans, in a way that clients retry.
+#[track_caller]
+fn assert_refuses_settings(script: &mut Script) {
+    for request in [
+        Request::Changes(FeedRequest::new(bucket(), None)),
+        Request::GetBucket { bucket: bucket() },
+        Request::ListBuckets,
+        set(Profile::Timestamp),
+        Request::RemoveBucket { bucket: bucket() },
+        Request::Revocations,
+        Request::Revoke { key: [9; 32], holder: "shop.client.dynamo".into() },
+        Request::PlanChange { changes: vec![script::reweight(node(1), 9)] },
+        Request::CancelMoves,
+    ] {
+        let reply = reply_within(script, node(1), 3 * SECOND, request.clone());
+        let is_retried = matches!(
+            reply,
+            Reply::Failed(Failure::Overloaded { .. } | Failure::NotEnoughReplicas { .. })
+        );
+        assert!(is_retried, "{request:?}: {reply:?}");
+    }
+}
+
+#[test]
+fn a_node_answers_nothing_from_lost_settings_until_a_member_has_sent_them() {
+    for (mut script, has_seeds) in
+        [(Script::lockstep(3, 3), false), (grown(), false), (grown(), true)]
+    {
+        enable_feed(&mut script);
+        let settings = script.request(node(1), Request::ListBuckets);
+        if has_seeds {
+            script.give_seeds(node(1));
+        }
+        wipe_first_node(&mut script);
+        script.wait(MINUTE);
+        assert_refuses_settings(&mut script);
+        // The disk is no longer empty at the second start.
+        script.restart(node(1));
+        script.wait(MINUTE);
+        assert_refuses_settings(&mut script);
+        assert!(matches!(script.request(node(1), Request::Cluster), Reply::Cluster(_)));
+
+        script.isolate(node(1), false);
+        script.wait(MINUTE);
+        assert_eq!(script.request(node(1), Request::ListBuckets), settings);
+        let feed = Request::Changes(FeedRequest::new(bucket(), None));
+        assert!(matches!(reply_within(&mut script, node(1), SECOND, feed), Reply::Changes(_)));
+    }
+}
+
+#[test]
+fn the_first_node_of_a_grown_cluster_keeps_starting_until_a_member_has_briefed_it() {
+    let mut script = grown();
+    enable_feed(&mut script);
+    script.give_seeds(node(1));
+    wipe_first_node(&mut script);
+    script.wait(MINUTE);
+    assert!(script.node(node(1)).is_starting() && script.node(node(1)).awaits_any_member());
+    // This r would be invalid for the N of the genesis.
+    let options = Options { r: Some(2), ..Options::default() };
+    let get = Request::Get { name: name("k"), options };
+    let reply = reply_within(&mut script, node(1), 3 * SECOND, get.clone());
+    assert!(matches!(reply, Reply::Failed(Failure::Overloaded { .. })), "{reply:?}");
+    assert!(is_invalid(&script.force(node(1), &[]), Invalid::Change));
+
+    script.isolate(node(1), false);
+    assert!(script.wait_for(MINUTE, milliseconds(10), |it| !it.node(node(1)).is_starting()));
+    let reply = script.request(node(1), Request::GetBucket { bucket: bucket() });
+    assert!(matches!(reply.plain(), Reply::Bucket { version: 1, .. }), "{reply:?}");
+    assert!(matches!(reply_within(&mut script, node(1), SECOND, get), Reply::Object(_)));
+}
+
+#[test]
+fn a_single_node_keeps_its_settings_available_with_seeds_and_after_force() {
+    let mut script = Script::lockstep(1, 1);
+    wipe_first_node(&mut script);
+    script.wait(MINUTE);
+    assert_refuses_settings(&mut script);
+    committed(&script.force(node(1), &[]));
+    assert!(script.wait_for(MINUTE, SECOND, |it| it.incomplete_partitions(node(1)) == 0));
+    enable_feed(&mut script);
+
+    // The node is about to grow. No member has ever confirmed its settings.
+    script.give_seeds(node(1));
+    script.restart(node(1));
+    let reply = script.request(node(1), Request::GetBucket { bucket: bucket() });
+    assert!(matches!(reply.plain(), Reply::Bucket { version: 1, .. }), "{reply:?}");
 }

@@ -1,16 +1,20 @@
 //! Whether this disk has ever had the cluster's settings (protocol rule 11).
 //!
 //! An empty table means "all defaults" on a node that has compared it with another member's. On a new
-//! disk it means nothing, and must not let the buckets of Redis serve degraded.
+//! disk it means nothing, and must not let the buckets of Redis serve degraded. After the loss of a disk, it
+//! must not reach clients as the cluster's settings either.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_messages::{Failure, Request};
 use dynamo_replica::{MetaTag, put_meta};
 use dynamo_types::Format;
 
 use super::{Buckets, BucketsState};
 use crate::config::Recovered;
+use crate::machines::base::replies::OVERLOADED;
+use crate::registers::Registers;
 use crate::rows;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +44,21 @@ impl BucketsState {
         self.known > Known::Never
     }
 
+    /// Refuses a request that this node would decide from state that it has lost with its disk. The
+    /// refusals end when a member has confirmed the settings, or when `force` has accepted the loss.
+    pub(crate) fn check_not_lost(
+        &self,
+        request: &Request,
+        registers: &Registers,
+    ) -> Result<(), Failure> {
+        match refusal_after_loss(request) {
+            Some(failure) if !self.has_cluster_settings() && registers.has_forgotten_all() => {
+                Err(failure)
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Another member has the same table.
     pub(super) fn table_confirmed(&mut self) {
         self.known = self.known.max(Known::InMemory);
@@ -55,5 +74,41 @@ impl Buckets<'_> {
             let row = put_meta(rows::settings_known_key(), Bytes::new());
             self.base.replica.store_meta(Vec::from([row]), MetaTag::Buckets);
         }
+    }
+}
+
+/// Clients retry each of these failures at another node.
+fn refusal_after_loss(request: &Request) -> Option<Failure> {
+    match request {
+        Request::Changes(_) => Some(OVERLOADED),
+        Request::GetBucket { .. }
+        | Request::ListBuckets
+        | Request::PutBucket { .. }
+        | Request::RemoveBucket { .. }
+        | Request::Revoke { .. }
+        | Request::Revocations
+        | Request::PlanChange { .. }
+        | Request::CommitChange { .. }
+        | Request::CancelMoves => Some(Failure::NotEnoughReplicas { reached: 0, needed: 1 }),
+        // These need the answers of replicas, and this node's copies do not count.
+        Request::Get { .. }
+        | Request::Mutate(_)
+        | Request::Renew { .. }
+        | Request::Update(_)
+        | Request::List { .. }
+        | Request::ListFrom { .. }
+        | Request::ListRange(_)
+        | Request::BucketSizes { .. }
+        | Request::DeleteKeys { .. }
+        // Operators need these to see the loss, and to recover from it.
+        | Request::Explain { .. }
+        | Request::Cluster
+        | Request::Ring
+        | Request::Transfers
+        | Request::Overview
+        | Request::Measurements { .. }
+        | Request::Activity
+        | Request::ForceMoves { .. } => None,
+        Request::Extended { request, .. } => refusal_after_loss(request),
     }
 }

@@ -59,6 +59,8 @@ pub(super) struct Inquiries {
     awaits_dials: bool,
     /// Whether the genesis does not name this node, and it knows no more than the genesis.
     is_new: bool,
+    /// Whether the shell looks for members at addresses beyond the genesis.
+    has_seeds: bool,
     /// Whether an inquiry has lasted for the whole grace.
     has_given_grace: bool,
     /// When each link opened. The shell bounds the links.
@@ -158,6 +160,7 @@ impl Inquiries {
             is_first: true,
             awaits_dials: recovered.incomplete && recovered.meta.is_empty(),
             is_new,
+            has_seeds: false,
             has_given_grace: false,
             linked_at: BTreeMap::new(),
         }
@@ -192,7 +195,13 @@ impl MembershipState {
 
     /// The shell asks seeds, which may lead to members that the genesis does not name.
     pub(crate) fn note_seeds(&mut self) {
+        self.inquiries.has_seeds = true;
         self.inquiries.awaits_dials |= self.inquiries.is_new;
+    }
+
+    /// Whether this node knows no other node, although its seeds suggest that the cluster has grown.
+    pub(crate) fn expects_unknown_members(&self) -> bool {
+        self.inquiries.has_seeds && self.members().iter().all(|(node, _)| node == self.here)
     }
 
     /// Whether this new node has met too few members to rely on those.

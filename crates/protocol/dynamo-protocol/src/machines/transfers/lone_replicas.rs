@@ -63,17 +63,13 @@ impl TransferFacts<'_> {
         };
         let asking: Vec<PartitionId> = forced.iter().filter(is_asking).copied().collect();
         let unheard: BTreeSet<NodeId> = asking.iter().flat_map(|id| self.unheard(*id)).collect();
-        let members = self.membership.members();
         let names = self.names_of(&(&unheard - given_up));
-        // Configured `seeds` suggest that other members exist, even if the genesis lists only this
-        // node.
-        let knows_no_other_node = members.iter().all(|(node, _)| node == self.base.here);
         let detail = if !names.is_empty() {
             format!(
                 "cannot force: this node has lost its disk, and {names} may hold its former partitions; \
                  start them, or give them up"
             )
-        } else if !asking.is_empty() && self.state.has_seeds && knows_no_other_node {
+        } else if !asking.is_empty() && self.membership.expects_unknown_members() {
             "cannot force: this node has lost its disk, and no member has answered at its `seeds`; \
              start the other nodes, or restart this one without `seeds` if there are none"
                 .into()
