@@ -12,6 +12,7 @@ from ._cluster import Backoff, Cluster, Kind, Query, Request
 from ._encoding import JSON, Codec, Duration, Key, from_json, milliseconds, to_json
 from ._errors import ConditionFailed, Conflict, NotFound
 from ._keyspace import Keyspace, Order, range_query
+from ._pool import Lane
 from ._steps import Async, Steps, Stream, Sync, operation, stream
 
 T = TypeVar("T")
@@ -169,8 +170,9 @@ class BaseBucket(Keyspace, Generic[T]):
                 if not (yield from backoff.pause()):
                     raise
 
-    def _get(self, key: Key) -> Steps[Entry[T]]:
-        reply = yield from self._cluster.send(Request("read", "GET", self._path(key), self._quorum, "Dynamo-Context"))
+    def _get(self, key: Key, lane: Lane = "ordinary") -> Steps[Entry[T]]:
+        request = Request("read", "GET", self._path(key), self._quorum, "Dynamo-Context", lane=lane)
+        reply = yield from self._cluster.send(request)
         status, headers = reply.http.status_code, reply.http.headers
         if status == 300:
             return self._listed({**reply.json, "key": to_json(key)})
@@ -192,6 +194,7 @@ class BaseBucket(Keyspace, Generic[T]):
         context: str | None = None,
         only_if: Condition | None = None,
         ttl: Duration | None = None,
+        lane: Lane = "ordinary",
     ) -> Steps[Version]:
         headers = _condition_headers(only_if)
         if context is not None:
@@ -202,7 +205,7 @@ class BaseBucket(Keyspace, Generic[T]):
         has_etag = isinstance(only_if, Version) and only_if.etag is not None
         kind: Kind = "repeatable write" if has_etag or not self._is_linearizable else "one-time write"
         query = {**self._quorum, "expiry_ms": None if ttl is None else milliseconds(ttl)}
-        request = Request(kind, method, self._path(key), query, "Dynamo-Receipt", headers, body)
+        request = Request(kind, method, self._path(key), query, "Dynamo-Receipt", headers, body, lane=lane)
         stored = (yield from self._cluster.send(request)).http.headers
         return Version(stored.get("Dynamo-Context", ""), stored.get("ETag"))
 

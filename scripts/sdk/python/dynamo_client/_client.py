@@ -6,15 +6,16 @@ import ssl
 from collections.abc import Iterable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from os import PathLike
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import httpx
 
 from ._bucket import AsyncBucket, Bucket, Merge
 from ._cluster import Cluster
-from ._encoding import BYTES, Codec, Duration, Key, seconds
+from ._encoding import BYTES, Codec, Duration, Key, Stop, seconds
 from ._keyspace import quorum_query
 from ._lock import Lock, hold, hold_async
+from ._pool import Connections
 from ._steps import Async, Sync
 from ._typed import AsyncTypedBucket, TypedBucket
 
@@ -34,6 +35,7 @@ class BaseClient:
         timeout: Duration = 2,
         retry_for: Duration = 10,
         transport: httpx.BaseTransport | httpx.AsyncBaseTransport | None = None,
+        pool_size: int = 32,
     ) -> None:
         """Connections are opened on first use.
 
@@ -44,14 +46,15 @@ class BaseClient:
             timeout: How long a node may work on one attempt.
             retry_for: How long after the start of a request another attempt may begin.
             transport: Replaces the connection pool, including `ca`. It must not resend requests.
+            pool_size: How many requests each node receives concurrently. The others wait in a queue.
         """
-        self._cluster = Cluster(nodes, token, seconds(timeout), seconds(retry_for))
+        if not (isinstance(pool_size, int) and pool_size > 0):
+            raise ValueError("pool_size must be a positive int")
+        tls = ca if isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca)
+        self._http = Connections(tls, transport, pool_size, is_async=isinstance(self, Async))
+        self._cluster = Cluster(nodes, self._http, token, seconds(timeout), seconds(retry_for))
         if ca is not None and any(node.url.startswith("http://") for node in self._cluster.nodes):
             raise ValueError("with a CA certificate, every node's address must begin with https://")
-        tls = ca if isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca)
-        pool: Any = httpx.AsyncClient if isinstance(self, Async) else httpx.Client
-        # A proxy from the environment could resend writes.
-        self._http = pool(verify=tls, transport=transport, trust_env=False)
 
 
 class Client(BaseClient, Sync):
@@ -82,12 +85,13 @@ class Client(BaseClient, Sync):
         ttl: Duration = 30,
         wait: Duration | None = None,
         renew_every: Duration | None = None,
+        stop: Stop | None = None,
     ) -> AbstractContextManager[Lock]:
-        """Holds a lock during a block. Raises `LockTimeout` after `wait`, or `LockLost` at the end of the block."""
-        return hold(self, Lock(self.bucket(bucket, BYTES), key, ttl, renew_every), wait)
+        """Holds a lock during a block. Raises `LockTimeout` after `wait` or `stop`, and `LockLost` at its end."""
+        return hold(self, Lock(self.bucket(bucket, BYTES), key, ttl, renew_every), wait, stop)
 
     def close(self) -> None:
-        self._http.close()
+        self._close()
 
     def __enter__(self) -> Self:
         return self
@@ -97,7 +101,7 @@ class Client(BaseClient, Sync):
 
 
 class AsyncClient(BaseClient, Async):
-    """A client for asyncio. Keep one for the life of the event loop, and share it between tasks."""
+    """A client for asyncio. Keep one for the life of the process, and share it between tasks."""
 
     def bucket(
         self,
@@ -124,12 +128,13 @@ class AsyncClient(BaseClient, Async):
         ttl: Duration = 30,
         wait: Duration | None = None,
         renew_every: Duration | None = None,
+        stop: Stop | None = None,
     ) -> AbstractAsyncContextManager[Lock]:
-        """Holds a lock during a block. Raises `LockTimeout` after `wait`, or `LockLost` at the end of the block."""
-        return hold_async(self, Lock(self.bucket(bucket, BYTES), key, ttl, renew_every), wait)
+        """Holds a lock during a block. Raises `LockTimeout` after `wait` or `stop`, and `LockLost` at its end."""
+        return hold_async(self, Lock(self.bucket(bucket, BYTES), key, ttl, renew_every), wait, stop)
 
     async def aclose(self) -> None:
-        await self._http.aclose()
+        await self._close()
 
     async def __aenter__(self) -> Self:
         return self

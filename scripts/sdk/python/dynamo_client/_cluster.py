@@ -1,11 +1,12 @@
 """Chooses a node for each attempt, and decides whether a failed request may be sent again."""
 
 import random
-import threading
+import ssl
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
-from dataclasses import dataclass, field
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import count
 from time import monotonic
 from typing import Any, Literal
 from urllib.parse import urlencode
@@ -13,13 +14,16 @@ from uuid import uuid4
 
 import httpx
 
+from ._clock import FRESH_SECONDS, ClusterClock
 from ._encoding import milliseconds
 from ._errors import REJECTIONS, NotApplied, OutcomeUnknown, Unavailable
-from ._steps import Send, Sleep, Steps
+from ._node import AVOID_SECONDS, Node, base_url
+from ._pool import Connections, Lane
+from ._steps import Send, Sleep, Spawn, Steps, Wait
 
 PROBLEM = "urn:dynamo:problem:"
 NEVER_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
-AVOID_SECONDS = 5.0  # About as long as a node takes to restart.
+QUEUE_IS_FULL = "too many requests are waiting for a connection; send fewer concurrently, or raise pool_size"
 NETWORK_SECONDS = 1.0  # Added to the node's timeout, so that its own, more precise error arrives first.
 
 Query = Mapping[str, str | bytes | int | None]
@@ -37,6 +41,7 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes | None = None
     long_poll: float = 0
+    lane: Lane = "ordinary"
 
 
 @dataclass
@@ -54,18 +59,17 @@ class Reply:
 
 @dataclass
 class Failure:
+    name: str
+    """Unlike the message, it never contains a key."""
     message: str
     may_have_applied: bool
     is_temporary: bool = True
     code: str | None = None
     retry_after: float = 0
-
-
-@dataclass
-class Node:
-    url: str
-    avoid_until: float = 0
-    is_silent: bool = False
+    is_untrusted: bool = False
+    seconds: float = 0
+    may_run_until: float = 0
+    """The deadline of a write that no node has answered."""
 
 
 class Backoff:
@@ -75,9 +79,13 @@ class Backoff:
         self._deadline = monotonic() + seconds
         self._ceiling = 0.01
 
+    @property
+    def left(self) -> float:
+        return self._deadline - monotonic()
+
     def pause(self, at_least: float = 0) -> Steps[bool]:
         """Returns whether another attempt may start."""
-        left = self._deadline - monotonic()
+        left = self.left
         if left <= at_least:
             return False
         self._ceiling = min(2 * self._ceiling, 1)
@@ -86,17 +94,26 @@ class Backoff:
 
 
 class Cluster:
-    def __init__(self, nodes: str | Iterable[str], token: str | None, timeout: float, retry_for: float) -> None:
-        self.nodes = [Node(_base_url(node)) for node in ([nodes] if isinstance(nodes, str) else nodes)]
+    def __init__(
+        self, nodes: str | Iterable[str], connections: Connections, token: str | None, timeout: float, retry_for: float
+    ) -> None:
+        self.nodes = [Node(base_url(node)) for node in ([nodes] if isinstance(nodes, str | bytes) else nodes)]
         if not self.nodes:
             raise ValueError("give the address of at least one node")
         if not (0 < timeout <= 60 and retry_for >= 0):
             raise ValueError("timeout must be above 0 and at most 60 seconds, and retry_for must not be negative")
         self.retry_for = retry_for
+        self.attempt_seconds = timeout + NETWORK_SECONDS
         self._timeout = timeout
+        self._connections = connections
         self._credentials = {"Authorization": f"Bearer {token.strip()}"} if token else {}
-        self._mutex = threading.Lock()
+        self._clock = ClusterClock()
+        self._uses = count()
         random.shuffle(self.nodes)
+
+    def rotation(self) -> list[Node]:
+        """All nodes, the least recently used first."""
+        return sorted(self.nodes, key=lambda node: node.last_use)
 
     def send(self, request: Request, preferred: Node | None = None) -> Steps[Reply]:
         headers = {**self._credentials, **request.headers}
@@ -104,55 +121,135 @@ class Cluster:
             if not (value and value == value.strip() and value.isascii() and value.isprintable()):
                 raise ValueError(f"the value for the {name} header is empty or has invalid characters")
         backoff = Backoff(self.retry_for + request.long_poll)
+        patience = request.long_poll + self.attempt_seconds
         in_doubt = 0  # Attempts that may have been applied. No later rejection can rule that out.
-        code: str | None = None
+        untrusted: list[Node] = []  # Their certificates were rejected, which waiting does not change.
+        message, code = "", None
         while True:
             if request.kind != "read":
                 if not in_doubt:
                     headers["Idempotency-Key"] = str(uuid4())
                 headers["Dynamo-Attempt"] = str(in_doubt + 1)
-            node = self._next_node(preferred)
-            result = yield from self._attempt(node, request, headers)
-            is_temporary = isinstance(result, Failure) and result.is_temporary
-            node.avoid_until = monotonic() + AVOID_SECONDS if is_temporary else 0
+            nodes = [node for node in self.nodes if node not in untrusted]
+            if not nodes:
+                is_temporary = False
+                break
+            with ExitStack() as permit:
+                wait = max(backoff.left, self.attempt_seconds)
+                node = yield from self._admit(nodes, preferred, request.lane, wait, permit)
+                if node is None:
+                    message, is_temporary = message or QUEUE_IS_FULL, True
+                    break
+                result = yield from self._attempt(node, request, headers, patience)
             if isinstance(result, Reply):
                 return result
+            is_temporary = result.is_temporary
             if result.may_have_applied and request.kind != "read":
                 in_doubt += 1
-            if result.code or not code:  # A node's own error explains more than a dead node's silence.
+            # A node's own error, or its rejected certificate, explains more than a dead node's silence.
+            if result.code or not (code or untrusted):
                 message, code = f"{request.method} {node.url}{request.path}: {result.message}", result.code
+            if result.is_untrusted:
+                untrusted.append(node)
+                continue
+            if result.code == "deadline-passed":
+                patience = self.attempt_seconds + result.seconds  # A large value may need longer on a slow link.
             is_safe = not in_doubt or request.kind == "repeatable write"
             if not (is_temporary and is_safe and (yield from backoff.pause(result.retry_after))):
                 break
+            # The abandoned attempt could still run, and overwrite writes that follow the retry. An ETag prevents that.
+            if "If-Match" not in headers and (left := result.may_run_until - monotonic()) > 0:
+                yield Sleep(left)
         if in_doubt:
             raise OutcomeUnknown(f"the write may have been applied; one attempt ended with {message}", code)
         error = Unavailable if is_temporary else REJECTIONS.get(code or "", NotApplied)
         raise error(message, code)
 
-    def _next_node(self, preferred: Node | None) -> Node:
-        """The preferred node if it is healthy, else the next healthy one, else the one whose failure is oldest."""
-        with self._mutex:
-            now = monotonic()
-            node = min(self.nodes, key=lambda node: (max(node.avoid_until, now), node is not preferred))
-            self.nodes = [*(other for other in self.nodes if other is not node), node]
-            if node.is_silent:
-                node.avoid_until = now + AVOID_SECONDS  # Only this request waits for the probe.
-            return node
+    def _admit(
+        self, nodes: list[Node], preferred: Node | None, lane: Lane, wait: float, permit: ExitStack
+    ) -> Steps[Node | None]:
+        """Waits in a node's queue. Closing `permit` admits the next request."""
 
-    def _attempt(self, node: Node, request: Request, headers: Mapping[str, str]) -> Steps[Reply | Failure]:
-        if node.is_silent:
-            # A write to a node that is still paused would end with an unknown outcome.
-            probe = yield _send("GET", f"{node.url}/healthz", self._timeout / 2)
-            if isinstance(probe, httpx.RequestError):
-                return Failure(repr(probe), may_have_applied=False)
+        def rank(node: Node) -> tuple[object, ...]:
+            """The preferred node if it is healthy, else the next healthy one, else the one whose failure is oldest."""
+            health = (True, node.avoid_until) if node.is_avoided else (False, 0)
+            return *health, node is not preferred, pool.queue(node, lane).backlog, node.last_use
+
+        pool, deadline = self._connections.pool(), monotonic() + wait
+        while True:
+            for node in nodes:
+                if node.is_silent and node.probe_at <= monotonic():
+                    node.probe_at = monotonic() + AVOID_SECONDS
+                    yield Spawn(self._probe(node, self.attempt_seconds))
+            node = min(nodes, key=rank)
+            node.last_use = next(self._uses)
+            queue, ticket = pool.queue(node, lane), pool.ticket()
+            permit.callback(queue.leave, ticket)
+            if not queue.enter(ticket):
+                return None
+            if queue.has_admitted(ticket):
+                return node
+            yield Wait(ticket, max(deadline - monotonic(), 0))
+            if not queue.has_admitted(ticket):
+                return None
+            if not node.is_avoided or all(other.is_avoided for other in nodes):
+                return node
+            permit.close()  # The node failed during the wait.
+
+    def _attempt(
+        self, node: Node, request: Request, headers: Mapping[str, str], patience: float
+    ) -> Steps[Reply | Failure]:
+        is_write = request.kind != "read"
+        # A write to a node that is still paused would end with an unknown outcome. A write also needs the cluster time
+        # for its deadline, unless the node has recently answered without it.
+        lacks_time = is_write and not self._clock.is_fresh and monotonic() - node.heard_at > FRESH_SECONDS
+        if node.is_silent or lacks_time:
+            failure = yield from self._probe(node, self._timeout / 2 if node.is_silent else self.attempt_seconds)
+            if failure:
+                return failure
         query = {name: value for name, value in request.query.items() if value is not None}
         url = f"{node.url}{request.path}?{urlencode({**query, 'timeout_ms': milliseconds(self._timeout)})}"
-        timeout = request.long_poll + self._timeout + NETWORK_SECONDS
-        response = yield _send(request.method, url, timeout, headers=headers, content=request.body)
+        sent = monotonic()
+        # httpx applies the timeout to each read and write, so it never abandons the attempt before this deadline.
+        deadline = self._clock.deadline(sent + patience) if is_write else "none"
+        headers = {**headers, "Dynamo-Deadline": deadline}
+        response = yield from self._exchange(node, _send(request.method, url, patience, headers, request.body))
+        result = response if isinstance(response, Failure) else _classify(request, Reply(response))
+        if isinstance(result, Reply) or not result.is_temporary:
+            node.avoid_until = 0
+            return result
+        node.fail(result.name)
+        result.seconds = monotonic() - sent
+        if result.may_have_applied and not result.code and deadline != "none":
+            result.may_run_until = sent + patience
+        return result
+
+    def _probe(self, node: Node, timeout: float) -> Steps[Failure | None]:
+        result = yield from self._exchange(
+            node, _send("GET", f"{node.url}/healthz", timeout, {"Dynamo-Deadline": "none"})
+        )
+        if isinstance(result, Failure):
+            node.fail(result.name)
+            return replace(result, may_have_applied=False)
+        node.avoid_until = 0
+        return None
+
+    def _exchange(self, node: Node, send: Send) -> Steps[httpx.Response | Failure]:
+        sent = monotonic()
+        try:
+            response: httpx.Response | httpx.RequestError = yield send
+        except GeneratorExit:
+            # An application whose own deadline is shorter than ours would otherwise never let us notice a paused node.
+            if node.heard_at < sent and not node.is_silent:
+                node.is_silent, node.probe_at = True, 0
+            raise
         node.is_silent = isinstance(response, httpx.RequestError)
         if isinstance(response, httpx.RequestError):
-            return Failure(repr(response), may_have_applied=not isinstance(response, NEVER_SENT))
-        return _classify(request, Reply(response))
+            was_sent = not isinstance(response, NEVER_SENT)
+            return Failure(type(response).__name__, repr(response), was_sent, is_untrusted=_is_untrusted(response))
+        node.heard_at = monotonic()
+        self._clock.observe(response.headers.get("Dynamo-Time", ""), sent)
+        return response
 
 
 def _classify(request: Request, reply: Reply) -> Reply | Failure:
@@ -163,10 +260,12 @@ def _classify(request: Request, reply: Reply) -> Reply | Failure:
     problem = str(reply.json.get("type"))
     if not problem.startswith(PROBLEM):
         # A proxy may have forwarded the request before it failed.
-        return Failure(f"the response (status {status}) is not from a Dynamo node", may_have_applied=True)
+        message = f"the response (status {status}) is not from a Dynamo node"
+        return Failure(f"status {status}", message, may_have_applied=True)
     code = problem.removeprefix(PROBLEM)
     is_unknown = code in ("outcome-unknown", "internal")
     return Failure(
+        code,
         f"{code}: {reply.json.get('detail')}",
         may_have_applied=is_unknown,
         is_temporary=is_unknown or status == 503,
@@ -175,14 +274,12 @@ def _classify(request: Request, reply: Reply) -> Reply | Failure:
     )
 
 
-def _send(method: str, url: str, timeout: float, **options: Any) -> Send:
-    return Send(httpx.Request(method, url, extensions={"timeout": httpx.Timeout(timeout).as_dict()}, **options))
+def _is_untrusted(error: httpx.RequestError) -> bool:
+    """httpx's error is caused by httpcore's, whose argument is the error of the `ssl` module."""
+    errors = [error.__cause__, *getattr(error.__cause__, "args", ())]
+    return isinstance(error, httpx.ConnectError) and any(isinstance(it, ssl.SSLCertVerificationError) for it in errors)
 
 
-def _base_url(address: str) -> str:
-    with suppress(httpx.InvalidURL):
-        url = httpx.URL(address if "://" in address else f"http://{address}")
-        has_extras = url.userinfo or url.query or url.fragment
-        if url.scheme in ("http", "https") and url.host and (url.port or 0) < 2**16 and not has_extras:
-            return str(url).rstrip("/")
-    raise ValueError(f"{address!r} is not a node's address, such as 10.0.0.1:8100 or https://db.example:8100")
+def _send(method: str, url: str, timeout: float, headers: Mapping[str, str], body: bytes | None = None) -> Send:
+    extensions = {"timeout": httpx.Timeout(timeout).as_dict()}
+    return Send(httpx.Request(method, url, headers=headers, content=body, extensions=extensions))

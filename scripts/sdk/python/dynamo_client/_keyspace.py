@@ -7,14 +7,15 @@ from typing import Any, Literal, TypeVar
 from urllib.parse import unquote_to_bytes
 
 from ._cluster import Cluster, Query, Request
-from ._encoding import Key, from_json, milliseconds, to_bytes, to_segment
+from ._encoding import Key, Stop, from_json, milliseconds, to_bytes, to_segment
+from ._pool import Lane
 from ._steps import Emit, Steps, Stream, operation, stream
 
 T = TypeVar("T")
 Order = Literal["asc", "desc", "ring"]
 
 PAGE_KEYS = 1000  # The most that a node returns.
-LONG_POLL_SECONDS = 10  # Also bounds how long a paused node delays a consumer.
+LONG_POLL_SECONDS = 2  # Short, because it adds to the time for which a paused node delays a consumer.
 
 
 @dataclass(frozen=True)
@@ -55,11 +56,16 @@ class Keyspace:
         return (yield from self._changes({}, 0)).cursor
 
     @stream
-    def changes(self, cursor: str, *, prefix: Key = "", follow: bool = True) -> Stream[Changes]:
-        """Iterates over the feed's pages, which may be empty. With `follow=False`, stops at the end of the feed."""
+    def changes(
+        self, cursor: str, *, prefix: Key = "", follow: bool = True, stop: Stop | None = None
+    ) -> Stream[Changes]:
+        """Iterates over the feed's pages, which may be empty, until `stop` is set.
+
+        With `follow=False`, it also stops at the end of the feed.
+        """
         if not (isinstance(cursor, str) and cursor):
             raise TypeError("the cursor must be a non-empty string, from cursor() or from a page")
-        while True:
+        while not (stop and stop.is_set()):
             query: Query = {"cursor": cursor, "prefix": to_bytes(prefix) or None, "limit": PAGE_KEYS}
             page = yield from self._changes(query, LONG_POLL_SECONDS if follow else 0)
             yield Emit(page)
@@ -69,10 +75,11 @@ class Keyspace:
 
     def _changes(self, query: Query, wait: float) -> Steps[Changes]:
         query = {**query, "wait_ms": milliseconds(wait)}
-        request = Request("read", "GET", f"/v1/changes/{self._segment}", query, "cursor", long_poll=wait)
+        lane: Lane = "long poll" if wait else "ordinary"
+        request = Request("read", "GET", f"/v1/changes/{self._segment}", query, "cursor", long_poll=wait, lane=lane)
         # A node behind a network partition sees few logs, so an incomplete last page is checked with the others.
         incomplete = []
-        for node in list(self._cluster.nodes):
+        for node in self._cluster.rotation():
             body = (yield from self._cluster.send(request, preferred=node)).json
             page = Changes([from_json(key) for key in body["keys"]], body["cursor"], body["more"], body["missing"])
             if wait or page.more or not page.missing:

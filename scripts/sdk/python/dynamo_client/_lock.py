@@ -1,11 +1,11 @@
 """A lock is an expiring key in a linearizable bucket, whose value identifies the write that created it.
 
 Each step reads the key and then writes on condition that it is unchanged. The next read therefore resolves any
-unknown outcome.
+unknown outcome. The exception is a write that creates the key: its condition is true again after a release, so it can
+still succeed until its deadline.
 """
 
 import asyncio
-import logging
 import math
 import threading
 from collections.abc import AsyncIterator, Iterator
@@ -13,13 +13,12 @@ from contextlib import asynccontextmanager, contextmanager
 from time import monotonic
 from uuid import uuid4
 
-from ._bucket import BaseBucket
+from ._bucket import BaseBucket, Entry
 from ._cluster import Backoff
-from ._encoding import Duration, Key, seconds
+from ._encoding import Duration, Key, Stop, seconds
 from ._errors import ConditionFailed, DynamoError, LockLost, LockTimeout, NotApplied, OutcomeUnknown
-from ._steps import Async, Steps, Sync
-
-log = logging.getLogger("dynamo_client")
+from ._node import log
+from ._steps import Async, Sleep, Spawn, Steps, Sync
 
 
 class Lock:
@@ -33,10 +32,13 @@ class Lock:
         self._key = key
         self._ttl = seconds(ttl)
         self._interval = self._ttl / 3 if renew_every is None else seconds(renew_every)
+        self._owner = uuid4().hex.encode()
         self._value = b""
+        self._in_doubt: set[bytes] = set()  # The values of writes that were neither answered nor seen.
+        self._has_written = False
         self._expires = -math.inf
         self._renew_at = -math.inf
-        self._failure: DynamoError | None = None
+        self._failure: Exception | None = None
         if not bucket._is_linearizable:
             raise ValueError(f"a lock needs a linearizable bucket, such as :{bucket.name}")
         if not (self._ttl >= 1 and 0 < self._interval < self._ttl):
@@ -58,21 +60,19 @@ class Lock:
     def _report_loss(self, failure: BaseException | None) -> None:
         """`failure` is what the block raised. A cancellation or an exit must not be replaced."""
         if not isinstance(failure, Exception | None):
-            log.warning("%s", self._lost())
+            log.warning("a lock in %s was lost, so another client may have acquired it", self._bucket.name)
         elif not isinstance(failure, LockLost):
             raise self._lost() from failure or self._failure
 
-    def _acquire(self, wait: Duration | None) -> Steps[None]:
-        owner, backoff = uuid4().hex.encode(), Backoff(math.inf if wait is None else seconds(wait))
+    def _acquire(self, wait: Duration | None, stop: Stop | None) -> Steps[None]:
+        backoff = Backoff(math.inf if wait is None else seconds(wait))
         failure: DynamoError = LockTimeout(f"the lock {self._key!r} is held by another client")
-        while True:
+        while not (stop and stop.is_set()):
             try:
                 entry = yield from self._bucket._get(self._key)
-                if not entry or entry.siblings[0].startswith(owner):
-                    # Each attempt has its own value, so a delayed attempt cannot pass for a lock that was never lost.
-                    self._value, sent = owner + uuid4().hex.encode(), monotonic()
-                    stored = yield from self._bucket._write("PUT", self._key, self._value, only_if=entry, ttl=self._ttl)
-                    self.fencing_token = stored.fencing_token
+                if not entry or self._recognise(entry):
+                    sent = monotonic()
+                    yield from self._claim(entry)
                     self._extend(sent)
                     if self.held:
                         return
@@ -87,6 +87,27 @@ class Lock:
                 raise failure from error  # An earlier attempt may have left the key behind.
             if not (yield from backoff.pause()):
                 raise failure
+        raise LockTimeout(f"the wait for the lock {self._key!r} was stopped")
+
+    def _claim(self, entry: Entry[bytes]) -> Steps[None]:
+        # Each attempt has its own value, so a delayed attempt cannot pass for a lock that was never lost.
+        self._value = self._owner + uuid4().hex.encode()
+        self._in_doubt.add(self._value)
+        try:
+            stored = yield from self._bucket._write("PUT", self._key, self._value, only_if=entry, ttl=self._ttl)
+        except NotApplied:
+            self._in_doubt.discard(self._value)
+            raise
+        self._in_doubt.discard(self._value)
+        self._has_written, self.fencing_token = True, stored.fencing_token
+
+    def _recognise(self, entry: Entry[bytes]) -> bool:
+        """Returns whether one of our writes stored the entry. That write is then no longer in doubt."""
+        if not (entry and entry.siblings[0].startswith(self._owner)):
+            return False
+        self._has_written = True
+        self._in_doubt.discard(entry.siblings[0])
+        return True
 
     def _extend(self, sent: float) -> None:
         """The TTL counts from before the request, so it ends here no later than in the cluster."""
@@ -94,44 +115,64 @@ class Lock:
 
     def _renew(self) -> Steps[None]:
         try:
-            entry = yield from self._bucket._get(self._key)
+            entry = yield from self._bucket._get(self._key, "lock")
             if entry.value != self._value:
                 self._expires = -math.inf
                 return
             sent = monotonic()
-            yield from self._bucket._write("PATCH", self._key, only_if=entry, ttl=self._ttl)
+            yield from self._bucket._write("PATCH", self._key, only_if=entry, ttl=self._ttl, lane="lock")
             if self.held:
                 self._extend(sent)
         except DynamoError as error:
             self._failure, self._renew_at = error, monotonic() + self._interval / 4
 
     def _release(self) -> Steps[bool]:
-        """Returns False if the lock turns out to be lost."""
+        """Returns False if the lock turns out to be lost. It also cleans up after a failure to acquire the lock."""
         self._expires = -math.inf
+        if not (self._has_written or self._in_doubt):
+            return False
+        was_ours = yield from self._delete()
+        if self._in_doubt:
+            yield Spawn(self._delete(after=self._bucket._cluster.attempt_seconds), must_finish=True)
+        return was_ours
+
+    def _delete(self, after: float = 0) -> Steps[bool]:
+        if after:
+            yield Sleep(after)
+        was_ours = False
         try:
-            while (entry := (yield from self._bucket._get(self._key))).value == self._value:
+            while self._recognise(entry := (yield from self._bucket._get(self._key, "lock"))):
                 try:
-                    yield from self._bucket._write("DELETE", self._key, only_if=entry)
-                    return True
+                    yield from self._bucket._write("DELETE", self._key, only_if=entry, lane="lock")
+                    return entry.value == self._value
                 except ConditionFailed:
                     continue  # One of our last renewals arrived late.
-            return False
+                except OutcomeUnknown as error:
+                    if error.code != "condition-failed":
+                        raise
+                    was_ours = entry.value == self._value  # Either an earlier attempt succeeded, or a late renewal.
+            return was_ours
         except DynamoError as error:
             # Raising `NotApplied` here would suggest that the block's work was not done.
-            log.warning("cannot release the lock %r, so it will expire instead: %s", self._key, error)
+            reason = error.code or type(error).__name__
+            log.warning("cannot release a lock in %s (%s), so it will expire instead", self._bucket.name, reason)
             return True
 
 
 @contextmanager
-def hold(driver: Sync, lock: Lock, wait: Duration | None) -> Iterator[Lock]:
+def hold(driver: Sync, lock: Lock, wait: Duration | None, stop: Stop | None) -> Iterator[Lock]:
     def keep() -> None:
         while lock.held and not done.wait(lock._renew_at - monotonic()):
             driver._run(lock._renew())
 
-    driver._run(lock._acquire(wait))
     done = threading.Event()
     keeper = threading.Thread(target=keep, name="dynamo-lock", daemon=True)
-    keeper.start()
+    try:
+        driver._run(lock._acquire(wait, stop))
+        keeper.start()
+    except BaseException:
+        driver._run(lock._release())
+        raise
     failure = None
     try:
         yield lock
@@ -148,13 +189,21 @@ def hold(driver: Sync, lock: Lock, wait: Duration | None) -> Iterator[Lock]:
 
 
 @asynccontextmanager
-async def hold_async(driver: Async, lock: Lock, wait: Duration | None) -> AsyncIterator[Lock]:
+async def hold_async(driver: Async, lock: Lock, wait: Duration | None, stop: Stop | None) -> AsyncIterator[Lock]:
     async def keep() -> None:
         while lock.held:
             await asyncio.sleep(lock._renew_at - monotonic())
             await driver._run(lock._renew())
 
-    await driver._run(lock._acquire(wait))
+    async def release() -> bool:
+        # An anyio cancel scope, as in FastAPI, cancels every further `await`, but cannot reach a separate task.
+        return await asyncio.shield(driver._spawn(lock._release(), must_finish=True))
+
+    try:
+        await driver._run(lock._acquire(wait, stop))
+    except (Exception, asyncio.CancelledError):
+        await release()
+        raise
     keeper = asyncio.create_task(keep())
     failure = None
     try:
@@ -165,7 +214,7 @@ async def hold_async(driver: Async, lock: Lock, wait: Duration | None) -> AsyncI
     finally:
         was_held = lock.held
         keeper.cancel()
-        was_ours = await driver._run(lock._release())
+        was_ours = await release()
         await asyncio.wait([keeper])
         if not (was_held and was_ours):
             lock._report_loss(failure)

@@ -1,19 +1,26 @@
 """Lets the sync and async clients share their logic.
 
-Each operation is a generator that does no I/O. It yields `Send` and `Sleep` steps, which a driver performs.
+Each operation is a generator that does no I/O. It yields steps such as `Send` and `Sleep`, which a driver performs.
 `@operation` turns it into a plain method in a `Sync` class, and into a coroutine method in an `Async` class.
 `@stream` does the same for iterators, whose generators also yield `Emit`.
+
+If the caller is cancelled or interrupted, the driver closes the generator, which then sees `GeneratorExit`.
 """
 
 import asyncio
+import threading
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+from contextlib import aclosing, closing
 from dataclasses import dataclass
 from functools import wraps
 from types import MethodType
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 
 import httpx
+
+from ._node import log
+from ._pool import IDLE_SECONDS, Connections
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -32,16 +39,34 @@ class Sleep:
 
 
 @dataclass
+class Wait:
+    """Ends when the queue's ticket is set, or after `seconds`."""
+
+    ticket: Any
+    seconds: float
+
+
+@dataclass
+class Spawn:
+    """Runs steps in a background thread or task."""
+
+    steps: "Steps[object]"
+    must_finish: bool = False
+    """Whether closing the client waits for the steps."""
+
+
+@dataclass
 class Emit(Generic[T]):
     item: T
 
 
-Steps = Generator[Send | Sleep, Any, T]
-Stream = Generator[Send | Sleep | Emit[T], Any, None]
+Step = Send | Sleep | Wait | Spawn
+Steps = Generator[Step, Any, T]
+Stream = Generator[Step | Emit[T], Any, None]
 
 
 class Sync:
-    _http: httpx.Client
+    _http: Connections
 
     def _run(self, steps: Steps[T]) -> T:
         result = None
@@ -50,23 +75,76 @@ class Sync:
                 result = self._perform(steps.send(result))
         except StopIteration as end:
             return cast(T, end.value)
+        finally:
+            steps.close()
 
     def _iterate(self, steps: Stream[T]) -> Iterator[T]:
-        while emitted := self._run(_next_item(steps)):
-            yield emitted.item
+        with closing(steps):
+            while emitted := self._run(_next_item(steps)):
+                yield emitted.item
 
-    def _perform(self, step: Send | Sleep) -> object:
-        if isinstance(step, Sleep):
-            time.sleep(step.seconds)
-            return None
+    def _perform(self, step: Step) -> object:
+        match step:
+            case Send(request):
+                return self._send(request)
+            case Sleep(seconds):
+                time.sleep(seconds)
+            case Wait(ticket, seconds):
+                ticket.wait(min(seconds, threading.TIMEOUT_MAX))
+            case Spawn(steps, must_finish):
+                self._spawn(steps, must_finish)
+        return None
+
+    def _send(self, request: httpx.Request) -> httpx.Response | httpx.RequestError:
+        # `httpx.Client` would log the URL, and a key may be a secret such as a session token.
+        pool = self._http.pool()
+        while expired := pool.take_expired(IDLE_SECONDS):
+            expired.close()
+        connection, is_reusable = self._http.open(request.url), False
         try:
-            return self._http.send(step.request)
+            with closing(connection.handle_request(request)) as response:
+                response.read()
+            is_reusable = not self._http.is_closed
+            return cast(httpx.Response, response)
         except httpx.RequestError as error:
             return error
+        finally:
+            if connection is not self._http.transport:
+                pool.keep(request.url, connection) if is_reusable else connection.close()
+
+    def _spawn(self, steps: Steps[object], must_finish: bool) -> None:
+        def run() -> None:
+            background[thread] = must_finish
+            started.set()
+            try:
+                self._run(steps)
+            except Exception as error:  # noqa: BLE001
+                _report(self._http, error)
+            finally:
+                del background[thread]
+
+        background, started = self._http.pool().background, threading.Event()
+        thread = threading.Thread(target=run, name="dynamo-background", daemon=not must_finish)
+        try:
+            thread.start()
+            started.wait()
+        except RuntimeError as error:  # An `atexit` handler, for example, cannot start threads.
+            _report(self._http, error)
+
+    def _close(self) -> None:
+        pool = self._http.pool()
+        for thread, must_finish in pool.background.copy().items():
+            if must_finish:
+                thread.join()
+        self._http.is_closed = True
+        while idle := pool.take_expired(0):
+            idle.close()
+        if self._http.transport is not None and not self._http.is_inherited:
+            self._http.transport.close()
 
 
 class Async:
-    _http: httpx.AsyncClient
+    _http: Connections
 
     async def _run(self, steps: Steps[T]) -> T:
         result = None
@@ -75,19 +153,80 @@ class Async:
                 result = await self._perform(steps.send(result))
         except StopIteration as end:
             return cast(T, end.value)
+        finally:
+            steps.close()
 
     async def _iterate(self, steps: Stream[T]) -> AsyncIterator[T]:
-        while emitted := await self._run(_next_item(steps)):
-            yield emitted.item
+        with closing(steps):
+            while emitted := await self._run(_next_item(steps)):
+                yield emitted.item
 
-    async def _perform(self, step: Send | Sleep) -> object:
-        if isinstance(step, Sleep):
-            await asyncio.sleep(step.seconds)
-            return None
+    async def _perform(self, step: Step) -> object:
+        match step:
+            case Send(request):
+                return await self._send(request)
+            case Sleep(seconds):
+                await asyncio.sleep(seconds)
+            case Wait(ticket, seconds):
+                # Before Python 3.12, `asyncio.wait_for` can swallow a cancellation.
+                timer = asyncio.get_running_loop().call_later(seconds, ticket.set)
+                try:
+                    await ticket.wait()
+                finally:
+                    timer.cancel()
+            case Spawn(steps, must_finish):
+                self._spawn(steps, must_finish)
+        return None
+
+    async def _send(self, request: httpx.Request) -> httpx.Response | httpx.RequestError:
+        pool = self._http.pool()
+        while expired := pool.take_expired(IDLE_SECONDS):
+            await expired.aclose()
+        connection, is_reusable = self._http.open(request.url), False
         try:
-            return await self._http.send(step.request)
+            async with aclosing(await connection.handle_async_request(request)) as response:
+                await response.aread()
+            is_reusable = not self._http.is_closed
+            return cast(httpx.Response, response)
         except httpx.RequestError as error:
             return error
+        except RuntimeError as error:
+            if connection is self._http.transport and self._http.has_changed_loop:
+                raise RuntimeError("the transport belongs to another event loop; create one for each loop") from error
+            raise
+        finally:
+            if connection is not self._http.transport:
+                pool.keep(request.url, connection) if is_reusable else await connection.aclose()
+
+    def _spawn(self, steps: Steps[T], must_finish: bool) -> "asyncio.Task[T]":
+        def finish(task: "asyncio.Task[T]") -> None:
+            del background[task]
+            if not task.cancelled() and (error := task.exception()):
+                _report(self._http, error)
+
+        background, task = self._http.pool().background, asyncio.create_task(self._run(steps))
+        background[task] = must_finish
+        task.add_done_callback(finish)
+        return task
+
+    async def _close(self) -> None:
+        pool = self._http.pool()
+        while pool.background:
+            for task, must_finish in pool.background.items():
+                if not must_finish:
+                    task.cancel()
+            await asyncio.wait(pool.background)
+        self._http.is_closed = True
+        while idle := pool.take_expired(0):
+            await idle.aclose()
+        if self._http.transport is not None and not self._http.is_inherited:
+            await self._http.transport.aclose()
+
+
+def _report(connections: Connections, error: BaseException) -> None:
+    if not connections.is_closed:
+        log.warning("a background request failed with %s", type(error).__name__)
+        log.debug("the background request's error", exc_info=error)
 
 
 def _next_item(steps: Stream[T]) -> Steps[Emit[T] | None]:

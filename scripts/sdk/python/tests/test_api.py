@@ -115,11 +115,19 @@ class Objects(unittest.TestCase):
         with Client(NODES, token="x", ca=CA, timeout=60) as wrong, self.assertRaises(dynamo.NotApplied) as raised:
             wrong.bucket("b", TEXT).put("k", "v")
         self.assertEqual(raised.exception.code, "unauthorized")
-        with Client(NODES, timeout=60, retry_for=0) as wrong, self.assertRaisesRegex(dynamo.Unavailable, "CERTIFICATE"):
-            wrong.bucket("b", TEXT).put("k", "v")
+
+        async def put_async() -> None:
+            async with AsyncClient(NODES, timeout=60, retry_for=math.inf) as wrong:
+                await wrong.bucket("b", TEXT).put("k", "v")
+
+        with Client(NODES, timeout=60, retry_for=math.inf) as wrong:
+            for put in (lambda: wrong.bucket("b", TEXT).put("k", "v"), lambda: asyncio.run(put_async())):
+                with self.assertRaisesRegex(dynamo.NotApplied, "CERTIFICATE") as raised:
+                    put()
+                self.assertNotIsInstance(raised.exception, dynamo.Unavailable)
 
     def test_bad_arguments_are_rejected(self) -> None:
-        for nodes in ([], [""], ["ftp://a"], ["a:port"], ["a?b"]):
+        for nodes in ([], [""], ["ftp://a"], ["a:port"], ["a?b"], [" a:1"], ["a/ "]):
             self.assertRaises(ValueError, Client, nodes)
         self.assertRaises(ValueError, Client, "a:1", ca=CA)
         self.assertRaises(ValueError, db.bucket, "@b", TEXT)

@@ -24,6 +24,12 @@ CALLS: dict[str, Callable[[Client], object]] = {
 }
 
 
+def load_tests(loader: unittest.TestLoader, tests: unittest.TestSuite, _: object) -> unittest.TestSuite:
+    """Adds the other modules that need no real nodes."""
+    tests.addTests(loader.loadTestsFromNames(["test_connections", "test_deadlines", "test_locks"]))
+    return tests
+
+
 def response_for(step: str) -> bytes:
     if step in ("drop", "truncate"):
         return b"" if step == "drop" else response_for("ok")[:-1]
