@@ -14,6 +14,7 @@ from ._errors import (
     NotFound,
     OutcomeUnknown,
     Unavailable,
+    Undecodable,
 )
 from ._keyspace import Changes
 from ._lock import Lock
@@ -62,5 +63,6 @@ __all__ = [
     "SortedSet",
     "TypedBucket",
     "Unavailable",
+    "Undecodable",
     "Version",
 ]

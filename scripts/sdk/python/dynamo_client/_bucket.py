@@ -9,8 +9,8 @@ from functools import cached_property
 from typing import Any, Generic, Literal, TypeVar
 
 from ._cluster import Backoff, Cluster, Kind, Query, Request
-from ._encoding import JSON, Codec, Duration, Key, from_json, milliseconds, to_json
-from ._errors import ConditionFailed, Conflict, NotFound
+from ._encoding import JSON, Codec, Duration, Key, check, from_json, milliseconds, seconds, to_json
+from ._errors import ConditionFailed, Conflict, NotFound, Undecodable
 from ._keyspace import Keyspace, Order, range_query
 from ._pool import Lane
 from ._steps import Async, Steps, Stream, Sync, operation, stream
@@ -72,13 +72,26 @@ class Entry(Version, Generic[T]):
 
 class BaseBucket(Keyspace, Generic[T]):
     def __init__(
-        self, http: Any, cluster: Cluster, name: str, quorum: Query, codec: Codec[T], merge: Merge[T] | None
+        self,
+        http: Any,
+        cluster: Cluster,
+        name: str,
+        quorum: Query,
+        codec: Codec[T],
+        merge: Merge[T] | None,
+        on_undecodable: Callable[[Undecodable], object] | None,
     ) -> None:
+        check("a bucket's name", name, str, "a str")
+        if not all(hasattr(codec, part) for part in ("content_type", "encode", "decode")):
+            raise TypeError(f"codec must be BYTES, TEXT, JSON or a Codec, not {codec!r}")
+        check("merge", merge, Callable | None, "a function")
+        check("on_undecodable", on_undecodable, Callable | None, "a function")
         if name.startswith("@"):
             raise ValueError(f"{name} holds typed values; open it with typed()")
         super().__init__(http, cluster, name, quorum)
         self._codec = codec
         self._merge = merge
+        self._on_undecodable = on_undecodable
         self._is_linearizable = name.startswith(":")
 
     @operation
@@ -92,12 +105,12 @@ class BaseBucket(Keyspace, Generic[T]):
         if isinstance(keys, str | bytes):
             raise TypeError("get_many takes a list of keys")
         wanted = [to_json(key) for key in keys]
-        entries: list[Entry[T]] = []
+        entries: list[Entry[T] | None] = []
         while batch := wanted[len(entries) : len(entries) + BATCH_KEYS]:
             headers, body = {"Content-Type": JSON.content_type}, JSON.encode({"keys": batch})
             request = Request("read", "POST", f"/v1/get/{self._segment}", self._quorum, "objects", headers, body)
             entries += map(self._listed, (yield from self._cluster.send(request)).json["objects"])
-        return entries
+        return [entry for entry in entries if entry is not None]
 
     @stream
     def entries(
@@ -124,7 +137,7 @@ class BaseBucket(Keyspace, Generic[T]):
         ttl: Duration | None = None,
     ) -> Steps[Version]:
         """Replaces the values that `context` covers. By default, a bucket keeps all others as siblings."""
-        return self._write("PUT", key, self._codec.encode(value), context=context, only_if=only_if, ttl=ttl)
+        return self._write("PUT", key, self._encode(value), context=context, only_if=only_if, expiry=_expiry(ttl))
 
     @operation
     def delete(self, key: Key, *, context: str | None = None, only_if: Condition | None = None) -> Steps[Version]:
@@ -134,7 +147,7 @@ class BaseBucket(Keyspace, Generic[T]):
     @operation
     def renew(self, key: Key, ttl: Duration, *, only_if: Condition | None = None) -> Steps[Version]:
         """Keeps the value for at least `ttl` from now. Raises `NotFound` if there is none."""
-        return self._write("PATCH", key, only_if=only_if, ttl=ttl)
+        return self._write("PATCH", key, only_if=only_if, expiry=_expiry(seconds(ttl)))
 
     @operation
     def update(
@@ -145,12 +158,16 @@ class BaseBucket(Keyspace, Generic[T]):
         *,
         default: T | None = None,
         ttl: Duration | None = None,
+        keep_ttl: bool = False,
     ) -> Steps[T]:
         """Reads the key, merges its siblings, and stores and returns `change(value)`.
 
         An absent key starts from `default`, or else raises `NotFound`. In a linearizable bucket, the write is a
-        compare-and-set, and `change` runs again only if its previous result was certainly not stored.
+        compare-and-set. `change` runs again only if its previous result was certainly not stored.
+        With `keep_ttl`, an existing expiry stays, and `ttl` applies only if there is none.
         """
+        check("change", change, Callable, "a function")
+        check("merge", merge, Callable | None, "a function")
         backoff = Backoff(self._cluster.retry_for)
         while True:
             entry = yield from self._get(key)
@@ -163,24 +180,45 @@ class BaseBucket(Keyspace, Generic[T]):
             if value is None:  # As in `lambda cart: cart.append(item)`, which would erase the cart.
                 raise TypeError("the change function returned None; it must return the new value")
             context, only_if = (None, entry) if self._is_linearizable else (entry.context, None)
+            expiry = _expiry(ttl)
+            if keep_ttl and entry and (entry.expires_at or ttl is None):
+                expiry = {"expires_at": entry.expires_at.isoformat() if entry.expires_at else "never"}
             try:
-                yield from self._write("PUT", key, self._codec.encode(value), context=context, only_if=only_if, ttl=ttl)
+                yield from self._write("PUT", key, self._encode(value), context=context, only_if=only_if, expiry=expiry)
                 return value
-            except ConditionFailed:
+            except (ConditionFailed, Conflict):  # Other writers were faster, or have added too many siblings.
                 if not (yield from backoff.pause()):
                     raise
+
+    def _encode(self, value: T) -> bytes:
+        body = self._codec.encode(value)
+        # httpx would send None as an empty value, and an iterator only with the first attempt.
+        check("the result of the codec's encode function", body, bytes | str, "bytes")
+        return body
 
     def _get(self, key: Key, lane: Lane = "ordinary") -> Steps[Entry[T]]:
         request = Request("read", "GET", self._path(key), self._quorum, "Dynamo-Context", lane=lane)
         reply = yield from self._cluster.send(request)
         status, headers = reply.http.status_code, reply.http.headers
         if status == 300:
-            return self._listed({**reply.json, "key": to_json(key)})
+            return self._entry({**reply.json, "key": to_json(key)})
         siblings = [self._codec.decode(reply.http.content)] if status == 200 else []
         name, expiry = from_json(to_json(key)), _latest([headers.get("Dynamo-Expires-At")])
         return Entry(headers["Dynamo-Context"], headers.get("ETag"), name, siblings, expiry, self._merge)
 
-    def _listed(self, found: dict[str, Any]) -> Entry[T]:
+    def _listed(self, found: dict[str, Any]) -> Entry[T] | None:
+        try:
+            return self._entry(found)
+        except Exception as cause:
+            key = from_json(found["key"])
+            error = Undecodable(f"cannot decode the value of {key!r} in {self.name}: {cause}")
+            error.key, error.__cause__ = key, cause
+            if self._on_undecodable is None:
+                raise error from cause
+        self._on_undecodable(error)
+        return None
+
+    def _entry(self, found: dict[str, Any]) -> Entry[T]:
         siblings = [self._codec.decode(b64decode(sibling["value"])) for sibling in found["siblings"]]
         expiry = _latest([sibling.get("expires_at") for sibling in found["siblings"]])
         return Entry(found["context"], found.get("etag"), from_json(found["key"]), siblings, expiry, self._merge)
@@ -193,9 +231,10 @@ class BaseBucket(Keyspace, Generic[T]):
         *,
         context: str | None = None,
         only_if: Condition | None = None,
-        ttl: Duration | None = None,
+        expiry: Query | None = None,
         lane: Lane = "ordinary",
     ) -> Steps[Version]:
+        check("context", context, str | None, "a str, such as entry.context")
         headers = _condition_headers(only_if)
         if context is not None:
             headers["Dynamo-Context"] = context
@@ -204,7 +243,7 @@ class BaseBucket(Keyspace, Generic[T]):
         # An ETag can match only once. Any other condition can become true again between two attempts.
         has_etag = isinstance(only_if, Version) and only_if.etag is not None
         kind: Kind = "repeatable write" if has_etag or not self._is_linearizable else "one-time write"
-        query = {**self._quorum, "expiry_ms": None if ttl is None else milliseconds(ttl)}
+        query = {**self._quorum, **(expiry or {})}
         request = Request(kind, method, self._path(key), query, "Dynamo-Receipt", headers, body, lane=lane)
         stored = (yield from self._cluster.send(request)).http.headers
         return Version(stored.get("Dynamo-Context", ""), stored.get("ETag"))
@@ -229,6 +268,10 @@ def _condition_headers(condition: Condition | None) -> dict[str, str]:
         case "present":
             return {"If-Match": "*"}
     raise ValueError('only_if must be "absent", "present", or the result of a read or write')
+
+
+def _expiry(ttl: Duration | None) -> Query:
+    return {} if ttl is None else {"expiry_ms": milliseconds(ttl)}
 
 
 def _latest(expiries: list[Any]) -> datetime | None:

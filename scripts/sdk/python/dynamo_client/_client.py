@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from os import PathLike
 from typing import TYPE_CHECKING, TypeVar
@@ -13,6 +13,7 @@ import httpx
 from ._bucket import AsyncBucket, Bucket, Merge
 from ._cluster import Cluster
 from ._encoding import BYTES, Codec, Duration, Key, Stop, seconds
+from ._errors import Undecodable
 from ._keyspace import quorum_query
 from ._lock import Lock, hold, hold_async
 from ._pool import Connections
@@ -66,12 +67,13 @@ class Client(BaseClient, Sync):
         codec: Codec[T],
         *,
         merge: Merge[T] | None = None,
+        on_undecodable: Callable[[Undecodable], object] | None = None,
         r: int | None = None,
         w: int | None = None,
         strict: bool = False,
     ) -> Bucket[T]:
         """Opens a bucket of `BYTES`, `TEXT` or `JSON` values. It is linearizable if its name begins with `:`."""
-        return Bucket(self._http, self._cluster, name, quorum_query(r, w, strict), codec, merge)
+        return Bucket(self._http, self._cluster, name, quorum_query(r, w, strict), codec, merge, on_undecodable)
 
     def typed(self, name: str, *, r: int | None = None, w: int | None = None, strict: bool = False) -> TypedBucket:
         """Opens a bucket of counters, sets, hashes and sorted sets. Its name begins with `@`."""
@@ -109,12 +111,13 @@ class AsyncClient(BaseClient, Async):
         codec: Codec[T],
         *,
         merge: Merge[T] | None = None,
+        on_undecodable: Callable[[Undecodable], object] | None = None,
         r: int | None = None,
         w: int | None = None,
         strict: bool = False,
     ) -> AsyncBucket[T]:
         """Opens a bucket of `BYTES`, `TEXT` or `JSON` values. It is linearizable if its name begins with `:`."""
-        return AsyncBucket(self._http, self._cluster, name, quorum_query(r, w, strict), codec, merge)
+        return AsyncBucket(self._http, self._cluster, name, quorum_query(r, w, strict), codec, merge, on_undecodable)
 
     def typed(self, name: str, *, r: int | None = None, w: int | None = None, strict: bool = False) -> AsyncTypedBucket:
         """Opens a bucket of counters, sets, hashes and sorted sets. Its name begins with `@`."""

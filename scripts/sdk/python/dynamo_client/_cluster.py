@@ -15,7 +15,7 @@ from uuid import uuid4
 import httpx
 
 from ._clock import FRESH_SECONDS, ClusterClock
-from ._encoding import milliseconds
+from ._encoding import check, milliseconds
 from ._errors import REJECTIONS, NotApplied, OutcomeUnknown, Unavailable
 from ._node import AVOID_SECONDS, Node, base_url
 from ._pool import Connections, Lane
@@ -97,6 +97,8 @@ class Cluster:
     def __init__(
         self, nodes: str | Iterable[str], connections: Connections, token: str | None, timeout: float, retry_for: float
     ) -> None:
+        check("nodes", nodes, Iterable, "an address or a list of addresses")
+        check("token", token, str | None, "a str")
         self.nodes = [Node(base_url(node)) for node in ([nodes] if isinstance(nodes, str | bytes) else nodes)]
         if not self.nodes:
             raise ValueError("give the address of at least one node")

@@ -6,6 +6,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
+from numbers import Number
 from typing import Any, Generic, Protocol, TypeVar
 from urllib.parse import quote
 
@@ -30,27 +31,54 @@ class Codec(Generic[T]):
     decode: Callable[[bytes], T]
 
 
-BYTES: Codec[bytes] = Codec("application/octet-stream", lambda value: memoryview(value).tobytes(), bytes)
-TEXT: Codec[str] = Codec("text/plain; charset=utf-8", str.encode, bytes.decode)
+def check(name: str, value: object, kind: Any, expected: str) -> None:
+    """Rejects an argument that would otherwise cause an obscure error, or be misread. Nodes check all others."""
+    if not isinstance(value, kind):
+        raise TypeError(f"{name} must be {expected}, not {type(value).__name__}")
+
+
+def _encode_bytes(value: bytes) -> bytes:
+    try:
+        return memoryview(value).tobytes()
+    except TypeError:
+        raise TypeError(f"a BYTES value must be bytes, not {type(value).__name__}") from None
+
+
+def _encode_text(value: str) -> bytes:
+    check("a TEXT value", value, str, "a str")
+    return value.encode()
+
+
+BYTES: Codec[bytes] = Codec("application/octet-stream", _encode_bytes, bytes)
+TEXT: Codec[str] = Codec("text/plain; charset=utf-8", _encode_text, bytes.decode)
 JSON: Codec[Any] = Codec(
     "application/json", lambda value: json.dumps(value, allow_nan=False, separators=(",", ":")).encode(), json.loads
 )
 
 
+def check_stop(stop: Stop | None) -> None:
+    if not (stop is None or hasattr(stop, "is_set")):
+        raise TypeError(f"stop must be an Event, not {type(stop).__name__}")
+
+
 def seconds(duration: Duration) -> float:
+    check("a duration", duration, Number | timedelta, "a number of seconds or a timedelta")
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
 def milliseconds(duration: Duration) -> int:
+    if not math.isfinite(seconds(duration)):
+        raise ValueError(f"a duration must be finite, not {duration}")
     return math.ceil(seconds(duration) * 1000)
 
 
 def to_bytes(text: Key) -> bytes:
+    check("a key, name, member, field or field value", text, str | bytes, "a str or bytes")
     return text if isinstance(text, bytes) else str.encode(text, errors="surrogateescape")
 
 
 def to_segment(name: Key) -> str:
-    if not name:
+    if not to_bytes(name):
         raise ValueError("a key or bucket name must not be empty")
     # httpx would remove the path segments `.` and `..`.
     return quote(to_bytes(name), safe="").replace(".", "%2E")

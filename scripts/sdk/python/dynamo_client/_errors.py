@@ -45,6 +45,12 @@ class LockLost(DynamoError):
     """The lock expired or was removed, so another client may have acquired it."""
 
 
+class Undecodable(DynamoError, ValueError):
+    """The codec failed on a value of `key` in a listing or multi-get. The codec's error is the cause."""
+
+    key: str
+
+
 REJECTIONS: dict[str, type[NotApplied]] = {
     "changes-lost": ChangesLost,
     "condition-failed": ConditionFailed,

@@ -3,11 +3,12 @@
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from numbers import Real
 from typing import Any, Literal, TypeVar
 from urllib.parse import unquote_to_bytes
 
 from ._cluster import Cluster, Query, Request
-from ._encoding import Key, Stop, from_json, milliseconds, to_bytes, to_segment
+from ._encoding import Key, Stop, check, check_stop, from_json, milliseconds, to_bytes, to_segment
 from ._pool import Lane
 from ._steps import Emit, Steps, Stream, operation, stream
 
@@ -65,6 +66,7 @@ class Keyspace:
         """
         if not (isinstance(cursor, str) and cursor):
             raise TypeError("the cursor must be a non-empty string, from cursor() or from a page")
+        check_stop(stop)
         while not (stop and stop.is_set()):
             query: Query = {"cursor": cursor, "prefix": to_bytes(prefix) or None, "limit": PAGE_KEYS}
             page = yield from self._changes(query, LONG_POLL_SECONDS if follow else 0)
@@ -87,26 +89,31 @@ class Keyspace:
             incomplete.append(page)
         return min(incomplete, key=lambda page: page.missing)
 
-    def _list(self, query: Query, limit: int | None, field: str, decode: Callable[[Any], T]) -> Stream[T]:
+    def _list(self, query: Query, limit: int | None, field: str, decode: Callable[[Any], T | None]) -> Stream[T]:
+        check("limit", limit, Real | None, "an int")
         left, after = sys.maxsize if limit is None else limit, None
         while left:
             query = {**query, **self._quorum, "limit": min(left, PAGE_KEYS), "after": after}
             page = (yield from self._cluster.send(Request("read", "GET", f"/v1/kv/{self._segment}", query, field))).json
-            for item in page[field]:
-                yield Emit(decode(item))
+            for item in map(decode, page[field]):
+                if item is not None:
+                    left -= 1
+                    yield Emit(item)
             if not page["more"]:
                 return
-            left, after = left - len(page[field]), unquote_to_bytes(page["next"])
+            after = unquote_to_bytes(page["next"])
 
     def _path(self, key: Key) -> str:
         return f"/v1/kv/{self._segment}/{to_segment(key)}"
 
 
 def range_query(prefix: Key, start: Key | None, below: Key | None, order: Order) -> Query:
-    bounds = {"prefix": prefix or None, "from": start or None, "below": below}
+    bounds = {"prefix": prefix, "from": start, "below": below}
     encoded = {name: to_bytes(key) for name, key in bounds.items() if key is not None}
+    encoded = {name: key for name, key in encoded.items() if key or name == "below"}
     return {**encoded, "order": None if order == "ring" else order}
 
 
 def quorum_query(r: int | None, w: int | None, strict: bool) -> Query:
+    check("strict", strict, int | None, "a bool")
     return {"r": r, "w": w, "quorum": "strict" if strict else None}

@@ -15,7 +15,7 @@ from uuid import uuid4
 
 from ._bucket import BaseBucket, Entry
 from ._cluster import Backoff
-from ._encoding import Duration, Key, Stop, seconds
+from ._encoding import Duration, Key, Stop, check_stop, milliseconds, seconds
 from ._errors import ConditionFailed, DynamoError, LockLost, LockTimeout, NotApplied, OutcomeUnknown
 from ._node import log
 from ._steps import Async, Sleep, Spawn, Steps, Sync
@@ -31,6 +31,7 @@ class Lock:
         self._bucket = bucket
         self._key = key
         self._ttl = seconds(ttl)
+        self._expiry = {"expiry_ms": milliseconds(ttl)}
         self._interval = self._ttl / 3 if renew_every is None else seconds(renew_every)
         self._owner = uuid4().hex.encode()
         self._value = b""
@@ -65,6 +66,7 @@ class Lock:
             raise self._lost() from failure or self._failure
 
     def _acquire(self, wait: Duration | None, stop: Stop | None) -> Steps[None]:
+        check_stop(stop)
         backoff = Backoff(math.inf if wait is None else seconds(wait))
         failure: DynamoError = LockTimeout(f"the lock {self._key!r} is held by another client")
         while not (stop and stop.is_set()):
@@ -94,7 +96,7 @@ class Lock:
         self._value = self._owner + uuid4().hex.encode()
         self._in_doubt.add(self._value)
         try:
-            stored = yield from self._bucket._write("PUT", self._key, self._value, only_if=entry, ttl=self._ttl)
+            stored = yield from self._bucket._write("PUT", self._key, self._value, only_if=entry, expiry=self._expiry)
         except NotApplied:
             self._in_doubt.discard(self._value)
             raise
@@ -120,7 +122,7 @@ class Lock:
                 self._expires = -math.inf
                 return
             sent = monotonic()
-            yield from self._bucket._write("PATCH", self._key, only_if=entry, ttl=self._ttl, lane="lock")
+            yield from self._bucket._write("PATCH", self._key, only_if=entry, expiry=self._expiry, lane="lock")
             if self.held:
                 self._extend(sent)
         except DynamoError as error:

@@ -8,6 +8,8 @@ from time import monotonic
 
 import httpx
 
+from ._encoding import check
+
 AVOID_SECONDS = 5.0  # About as long as a node takes to restart.
 
 log = logging.getLogger("dynamo_client")
@@ -41,8 +43,7 @@ class Node:
 
 
 def base_url(address: str) -> str:
-    if not isinstance(address, str):
-        raise TypeError(f"a node's address must be a str, not {type(address).__name__}")
+    check("a node's address", address, str, "a str")
     with suppress(httpx.InvalidURL):
         url = httpx.URL(address if "://" in address else f"http://{address}")
         has_extras = url.userinfo or url.query or url.fragment or any(map(str.isspace, address))

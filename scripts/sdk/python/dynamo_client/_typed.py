@@ -2,18 +2,27 @@
 
 import math
 from collections.abc import Mapping
-from typing import Any
+from numbers import Real
+from typing import Any, Protocol, runtime_checkable
 
 from ._cluster import Cluster, Kind, Query, Request
-from ._encoding import JSON, Duration, Key, from_json, milliseconds, to_json
+from ._encoding import JSON, Duration, Key, check, from_json, milliseconds, to_json
 from ._keyspace import Keyspace
 from ._steps import Async, Steps, Sync, operation
 
 READS = {"read", "describe", "length", "get", "has-members", "get-fields", "get-scores", "rank", "range"}
 
 
+@runtime_checkable
+class HasItems(Protocol):
+    """A `Mapping`, or a similar type such as a pandas `Series`."""
+
+    def items(self) -> object: ...
+
+
 class BaseTypedBucket(Keyspace):
     def __init__(self, http: Any, cluster: Cluster, name: str, quorum: Query) -> None:
+        check("a bucket's name", name, str, "a str")
         if not name.startswith("@"):
             raise ValueError(f"the name of a typed bucket begins with @, such as @{name}")
         super().__init__(http, cluster, name, quorum)
@@ -21,6 +30,8 @@ class BaseTypedBucket(Keyspace):
     @operation
     def run(self, key: Key, *commands: dict[str, Any]) -> Steps[list[Any]]:
         """Runs commands of the HTTP API atomically, such as `{"op": "increment"}`, and returns their JSON results."""
+        for command in commands:
+            check("each command", command, dict, "a dict")
         return self._commands(key, *commands)
 
     def _commands(self, key: Key, *commands: dict[str, Any]) -> Steps[list[Any]]:
@@ -116,6 +127,7 @@ class BaseHash(Collection):
     @operation
     def set(self, fields: Mapping[str, str | bytes]) -> Steps[int]:
         """Sets these fields, keeps the others, and returns how many are new."""
+        check("fields", fields, HasItems, "a mapping of names to values")
         return self._command("set-fields", fields=[[to_json(name), to_json(value)] for name, value in fields.items()])
 
     @operation
@@ -161,6 +173,7 @@ class BaseSortedSet(Collection):
     @operation
     def add(self, scores: Mapping[str, float]) -> Steps[int]:
         """Sets the scores of these members, and returns how many members are new."""
+        check("scores", scores, HasItems, "a mapping of members to scores")
         return self._command("set-scores", members=[[to_json(name), _score(score)] for name, score in scores.items()])
 
     @operation
@@ -175,6 +188,7 @@ class BaseSortedSet(Collection):
 
 
 def _score(score: float) -> float | str:
+    check("a score", score, Real, "a number")
     return str(score) if math.isinf(score) else score
 
 

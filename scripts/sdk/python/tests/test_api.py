@@ -1,6 +1,7 @@
 """Every feature, on healthy nodes."""
 
 import asyncio
+import json
 import math
 import ssl
 import time
@@ -59,6 +60,32 @@ class Objects(unittest.TestCase):
         self.assertEqual(db.bucket("py-carts", JSON, merge=union, strict=True).get("ada").value, ["milk", "tea"])
         carts.update("ada", lambda cart: [*cart, "jam"], union)
         self.assertEqual(carts.get("ada").siblings, [["milk", "tea", "jam"]])
+
+    def test_update_can_keep_the_expiry(self) -> None:
+        for name in ("py-kept", ":py-kept"):
+            counts = db.bucket(name, JSON, strict=True)
+            counts.update("k", lambda count: count + 1, default=0, ttl=3600, keep_ttl=True)
+            expiry = counts.get("k").expires_at
+            self.assertIsNotNone(expiry)
+            for ttl in (None, 60):
+                counts.update("k", lambda count: count + 1, ttl=ttl, keep_ttl=True)
+                self.assertEqual(counts.get("k").expires_at, expiry)
+            for keep_ttl in (False, True):
+                counts.update("k", lambda count: count + 1, keep_ttl=keep_ttl)
+                self.assertIsNone(counts.get("k").expires_at)
+
+    def test_an_undecodable_value_is_named_and_can_be_skipped(self) -> None:
+        for key, value in {"a": "1", "b": "{", "c": "3", "d": "4"}.items():
+            db.bucket("py-mixed", TEXT, strict=True).put(key, value)
+        failing = db.bucket("py-mixed", JSON, strict=True)
+        for read in (lambda: list(failing.entries()), lambda: failing.get_many(["a", "b"])):
+            self.assertRaisesRegex(dynamo.Undecodable, "'b' in py-mixed", read)
+        errors: list[dynamo.Undecodable] = []
+        skipping = db.bucket("py-mixed", JSON, strict=True, on_undecodable=errors.append)
+        self.assertEqual([entry.value for entry in skipping.entries(limit=2)], [1, 3])
+        self.assertEqual([entry.value for entry in skipping.get_many(["b", "x", "d"])], [None, 4])
+        self.assertEqual([(it.key, type(it.__cause__)) for it in errors], [("b", json.JSONDecodeError)] * 2)
+        self.assertRaises(json.JSONDecodeError, skipping.get, "b")
 
     def test_renew_and_delete(self) -> None:
         logins = db.bucket("py-logins", TEXT, strict=True)

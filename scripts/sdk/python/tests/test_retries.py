@@ -11,7 +11,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import httpx
-from dynamo_client import TEXT, AsyncClient, Client, DynamoError, LockLost, OutcomeUnknown, Unavailable
+from dynamo_client import BYTES, TEXT, AsyncClient, Client, Codec, DynamoError, LockLost, OutcomeUnknown, Unavailable
 
 CALLS: dict[str, Callable[[Client], object]] = {
     "get": lambda db: db.bucket("b", TEXT).get("k"),
@@ -141,6 +141,46 @@ class Safeguards(unittest.TestCase):
         with self.subTest("None"):
             self.assertRaisesRegex(TypeError, "merge function", lambda: entry.value)
         self.assertEqual([entry.value, entry.value], ["first", "first"])
+
+    def test_an_argument_of_the_wrong_type_is_named_and_nothing_is_sent(self) -> None:
+        client: Any = Client
+        db = client("a", transport=httpx.MockTransport(lambda _: self.fail("sent")))
+        text, shop = db.bucket("b", TEXT), db.typed("@b")
+        calls: list[tuple[str, Callable[[], object]]] = [
+            ("nodes", lambda: client(8100)),
+            ("address", lambda: client([("a", 8100)])),
+            ("token", lambda: client("a", token=b"t")),
+            ("duration", lambda: client("a", timeout="2")),
+            ("transport", lambda: client("a", transport=httpx.AsyncHTTPTransport())),
+            ("name", lambda: db.bucket(1, TEXT)),
+            ("name", lambda: db.typed(None)),
+            ("codec", lambda: db.bucket("b", "json")),
+            ("merge", lambda: db.bucket("b", TEXT, merge=[])),
+            ("strict", lambda: db.bucket("b", TEXT, strict="false")),
+            ("key", lambda: text.get(42)),
+            ("key", lambda: text.get(None)),
+            ("key", lambda: text.get_many([42])),
+            ("key", lambda: text.keys(0)),
+            ("limit", lambda: list(text.keys(limit="5"))),
+            ("TEXT value", lambda: text.put("k", 5)),
+            ("BYTES value", lambda: db.bucket("b", BYTES).put("k", "v")),
+            ("encode function", lambda: db.bucket("b", Codec("a/b", Mock(return_value=None), bytes)).put("k", "v")),
+            ("context", lambda: text.put("k", "v", context=5)),
+            ("duration", lambda: text.put("k", "v", ttl="60")),
+            ("duration", lambda: text.renew("k", None)),
+            ("change", lambda: text.update("k", "v")),
+            ("stop", lambda: list(text.changes("c", stop=True))),
+            ("stop", lambda: db.lock(":b", "k", stop=True).__enter__()),
+            ("command", lambda: shop.run("k", [{"op": "get"}])),
+            ("member", lambda: shop.set("k").add(["a"])),
+            ("fields", lambda: shop.hash("k").set("city")),
+            ("field value", lambda: shop.hash("k").set({"age": 5})),
+            ("scores", lambda: shop.sorted_set("k").add(["a"])),
+            ("score", lambda: shop.sorted_set("k").add({"a": "1"})),
+        ]
+        for index, (name, call) in enumerate(calls):
+            with self.subTest(index):
+                self.assertRaisesRegex(TypeError, f"{name}.* must be .*, not ", call)
 
     def test_the_feed_requires_a_cursor(self) -> None:
         cursor: Any
