@@ -2,6 +2,7 @@
 
 from ._bucket import AsyncBucket, Bucket, Entry, Version
 from ._client import AsyncClient, Client
+from ._cluster import Attempt
 from ._encoding import BYTES, JSON, TEXT, Codec
 from ._errors import (
     ChangesLost,
@@ -16,7 +17,7 @@ from ._errors import (
     Unavailable,
     Undecodable,
 )
-from ._keyspace import Changes
+from ._keyspace import Changes, Page
 from ._lock import Lock
 from ._typed import (
     AsyncCounter,
@@ -29,6 +30,7 @@ from ._typed import (
     Set,
     SortedSet,
     TypedBucket,
+    TypedEntry,
 )
 
 __all__ = [
@@ -42,6 +44,7 @@ __all__ = [
     "AsyncSet",
     "AsyncSortedSet",
     "AsyncTypedBucket",
+    "Attempt",
     "Bucket",
     "Changes",
     "ChangesLost",
@@ -59,9 +62,11 @@ __all__ = [
     "NotApplied",
     "NotFound",
     "OutcomeUnknown",
+    "Page",
     "Set",
     "SortedSet",
     "TypedBucket",
+    "TypedEntry",
     "Unavailable",
     "Undecodable",
     "Version",

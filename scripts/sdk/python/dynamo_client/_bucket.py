@@ -1,7 +1,7 @@
 """Buckets of objects, both always-writable and linearizable."""
 
 from base64 import b64decode
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -9,16 +9,14 @@ from functools import cached_property
 from typing import Any, Generic, Literal, TypeVar
 
 from ._cluster import Backoff, Cluster, Kind, Query, Request
-from ._encoding import JSON, Codec, Duration, Key, check, from_json, milliseconds, seconds, to_json
+from ._encoding import Codec, Duration, Key, check, from_json, milliseconds, seconds, to_datetime, to_json
 from ._errors import ConditionFailed, Conflict, NotFound, Undecodable
-from ._keyspace import Keyspace, Order, range_query
+from ._keyspace import Keyspace
 from ._pool import Lane
-from ._steps import Async, Steps, Stream, Sync, operation, stream
+from ._steps import Async, Steps, Sync, operation
 
 T = TypeVar("T")
 Merge = Callable[[list[T]], T]
-
-BATCH_KEYS = 300  # Even the longest keys, fully escaped, then fit into a request of 2 MiB.
 
 
 @dataclass(frozen=True)
@@ -70,7 +68,7 @@ class Entry(Version, Generic[T]):
         return value
 
 
-class BaseBucket(Keyspace, Generic[T]):
+class BaseBucket(Keyspace[Entry[T]], Generic[T]):
     def __init__(
         self,
         http: Any,
@@ -100,33 +98,6 @@ class BaseBucket(Keyspace, Generic[T]):
         return self._get(key)
 
     @operation
-    def get_many(self, keys: Iterable[Key]) -> Steps[list[Entry[T]]]:
-        """Returns one entry for each key, in the same order. The entries are not a snapshot."""
-        if isinstance(keys, str | bytes):
-            raise TypeError("get_many takes a list of keys")
-        wanted = [to_json(key) for key in keys]
-        entries: list[Entry[T] | None] = []
-        while batch := wanted[len(entries) : len(entries) + BATCH_KEYS]:
-            headers, body = {"Content-Type": JSON.content_type}, JSON.encode({"keys": batch})
-            request = Request("read", "POST", f"/v1/get/{self._segment}", self._quorum, "objects", headers, body)
-            entries += map(self._listed, (yield from self._cluster.send(request)).json["objects"])
-        return [entry for entry in entries if entry is not None]
-
-    @stream
-    def entries(
-        self,
-        prefix: Key = "",
-        *,
-        start: Key | None = None,
-        below: Key | None = None,
-        order: Order = "asc",
-        limit: int | None = None,
-    ) -> Stream[Entry[T]]:
-        """Like `keys`, but with the values."""
-        query = {**range_query(prefix, start, below, order), "values": "true"}
-        return self._list(query, limit, "objects", self._listed)
-
-    @operation
     def put(
         self,
         key: Key,
@@ -135,14 +106,25 @@ class BaseBucket(Keyspace, Generic[T]):
         context: str | None = None,
         only_if: Condition | None = None,
         ttl: Duration | None = None,
+        idempotency_key: str | None = None,
     ) -> Steps[Version]:
         """Replaces the values that `context` covers. By default, a bucket keeps all others as siblings."""
-        return self._write("PUT", key, self._encode(value), context=context, only_if=only_if, expiry=_expiry(ttl))
+        body, expiry = self._encode(value), _expiry(ttl)
+        return self._write(
+            "PUT", key, body, context=context, only_if=only_if, expiry=expiry, idempotency_key=idempotency_key
+        )
 
     @operation
-    def delete(self, key: Key, *, context: str | None = None, only_if: Condition | None = None) -> Steps[Version]:
+    def delete(
+        self,
+        key: Key,
+        *,
+        context: str | None = None,
+        only_if: Condition | None = None,
+        idempotency_key: str | None = None,
+    ) -> Steps[Version]:
         """Deletes the values that `context` covers, or else all that the node finds."""
-        return self._write("DELETE", key, context=context, only_if=only_if)
+        return self._write("DELETE", key, context=context, only_if=only_if, idempotency_key=idempotency_key)
 
     @operation
     def renew(self, key: Key, ttl: Duration, *, only_if: Condition | None = None) -> Steps[Version]:
@@ -232,6 +214,7 @@ class BaseBucket(Keyspace, Generic[T]):
         context: str | None = None,
         only_if: Condition | None = None,
         expiry: Query | None = None,
+        idempotency_key: str | None = None,
         lane: Lane = "ordinary",
     ) -> Steps[Version]:
         check("context", context, str | None, "a str, such as entry.context")
@@ -244,7 +227,17 @@ class BaseBucket(Keyspace, Generic[T]):
         has_etag = isinstance(only_if, Version) and only_if.etag is not None
         kind: Kind = "repeatable write" if has_etag or not self._is_linearizable else "one-time write"
         query = {**self._quorum, **(expiry or {})}
-        request = Request(kind, method, self._path(key), query, "Dynamo-Receipt", headers, body, lane=lane)
+        request = Request(
+            kind,
+            method,
+            self._path(key),
+            query,
+            "Dynamo-Receipt",
+            headers,
+            body,
+            lane=lane,
+            idempotency_key=idempotency_key,
+        )
         stored = (yield from self._cluster.send(request)).http.headers
         return Version(stored.get("Dynamo-Context", ""), stored.get("ETag"))
 
@@ -277,4 +270,4 @@ def _expiry(ttl: Duration | None) -> Query:
 def _latest(expiries: list[Any]) -> datetime | None:
     if None in expiries:
         return None
-    return max((datetime.fromisoformat(time.replace("Z", "+00:00")) for time in expiries), default=None)
+    return max(map(to_datetime, expiries), default=None)

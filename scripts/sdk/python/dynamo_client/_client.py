@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 import httpx
 
 from ._bucket import AsyncBucket, Bucket, Merge
-from ._cluster import Cluster
+from ._cluster import Attempt, Cluster, Token
 from ._encoding import BYTES, Codec, Duration, Key, Stop, seconds
 from ._errors import Undecodable
 from ._keyspace import quorum_query
@@ -31,29 +31,33 @@ class BaseClient:
         self,
         nodes: str | Iterable[str],
         *,
-        token: str | None = None,
+        token: Token | None = None,
         ca: str | PathLike[str] | ssl.SSLContext | None = None,
         timeout: Duration = 2,
         retry_for: Duration = 10,
         transport: httpx.BaseTransport | httpx.AsyncBaseTransport | None = None,
         pool_size: int = 32,
+        discover: bool = False,
+        on_attempt: Callable[[Attempt], object] | None = None,
     ) -> None:
         """Connections are opened on first use.
 
         Args:
             nodes: Addresses such as `10.0.0.1:8100` or `https://db.example:8100`.
-            token: The bearer token.
+            token: The bearer token, or a function that returns the current one before each request.
             ca: The CA certificate for `https://` addresses. By default, the system's CAs or `SSL_CERT_FILE`.
             timeout: How long a node may work on one attempt.
             retry_for: How long after the start of a request another attempt may begin.
             transport: Replaces the connection pool, including `ca`. It must not resend requests.
             pool_size: How many requests each node receives concurrently. The others wait in a queue.
+            discover: Whether to also use the addresses that the cluster's members announce.
+            on_attempt: Called after each attempt at a request.
         """
         if not (isinstance(pool_size, int) and pool_size > 0):
             raise ValueError("pool_size must be a positive int")
         tls = ca if isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca)
         self._http = Connections(tls, transport, pool_size, is_async=isinstance(self, Async))
-        self._cluster = Cluster(nodes, self._http, token, seconds(timeout), seconds(retry_for))
+        self._cluster = Cluster(nodes, self._http, token, seconds(timeout), seconds(retry_for), discover, on_attempt)
         if ca is not None and any(node.url.startswith("http://") for node in self._cluster.nodes):
             raise ValueError("with a CA certificate, every node's address must begin with https://")
 

@@ -1,8 +1,10 @@
 """Chooses a node for each attempt, and decides whether a failed request may be sent again."""
 
+import inspect
+import os
 import random
 import ssl
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -15,9 +17,10 @@ from uuid import uuid4
 import httpx
 
 from ._clock import FRESH_SECONDS, ClusterClock
+from ._discovery import Discovery
 from ._encoding import check, milliseconds
 from ._errors import REJECTIONS, NotApplied, OutcomeUnknown, Unavailable
-from ._node import AVOID_SECONDS, Node, base_url
+from ._node import AVOID_SECONDS, Node, base_url, log
 from ._pool import Connections, Lane
 from ._steps import Send, Sleep, Spawn, Steps, Wait
 
@@ -28,6 +31,7 @@ NETWORK_SECONDS = 1.0  # Added to the node's timeout, so that its own, more prec
 
 Query = Mapping[str, str | bytes | int | None]
 Kind = Literal["read", "repeatable write", "one-time write"]
+Token = str | Callable[[], str]
 
 
 @dataclass
@@ -42,6 +46,25 @@ class Request:
     body: bytes | None = None
     long_poll: float = 0
     lane: Lane = "ordinary"
+    idempotency_key: str | None = None
+    takes_timeout: bool = True
+    """Whether the route accepts `timeout_ms`."""
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """One attempt at a request, as reported to `on_attempt`."""
+
+    node: str
+    method: str
+    path: str
+    """It contains the key, which may be a secret."""
+    number: int
+    """Counts from 1."""
+    seconds: float
+    status: int | None
+    error: str | None
+    """The node's error code, the name of a network error, `status N` for a proxy's response, or `cancelled`."""
 
 
 @dataclass
@@ -64,6 +87,7 @@ class Failure:
     message: str
     may_have_applied: bool
     is_temporary: bool = True
+    status: int | None = None
     code: str | None = None
     retry_after: float = 0
     is_untrusted: bool = False
@@ -95,10 +119,21 @@ class Backoff:
 
 class Cluster:
     def __init__(
-        self, nodes: str | Iterable[str], connections: Connections, token: str | None, timeout: float, retry_for: float
+        self,
+        nodes: str | Iterable[str],
+        connections: Connections,
+        token: Token | None,
+        timeout: float,
+        retry_for: float,
+        discover: bool,
+        on_attempt: Callable[[Attempt], object] | None,
     ) -> None:
         check("nodes", nodes, Iterable, "an address or a list of addresses")
-        check("token", token, str | None, "a str")
+        check("token", token, str | Callable | None, "a str or a function")
+        check("discover", discover, bool, "a bool")
+        check("on_attempt", on_attempt, Callable | None, "a function")
+        if inspect.iscoroutinefunction(token) or inspect.iscoroutinefunction(on_attempt):
+            raise TypeError("token and on_attempt must be plain functions, not coroutine functions")
         self.nodes = [Node(base_url(node)) for node in ([nodes] if isinstance(nodes, str | bytes) else nodes)]
         if not self.nodes:
             raise ValueError("give the address of at least one node")
@@ -108,7 +143,9 @@ class Cluster:
         self.attempt_seconds = timeout + NETWORK_SECONDS
         self._timeout = timeout
         self._connections = connections
-        self._credentials = {"Authorization": f"Bearer {token.strip()}"} if token else {}
+        self._token = token
+        self._on_attempt = on_attempt
+        self._discovery = Discovery(self.nodes) if discover else None
         self._clock = ClusterClock()
         self._uses = count()
         random.shuffle(self.nodes)
@@ -118,17 +155,17 @@ class Cluster:
         return sorted(self.nodes, key=lambda node: node.last_use)
 
     def send(self, request: Request, preferred: Node | None = None) -> Steps[Reply]:
-        headers = {**self._credentials, **request.headers}
-        for name, value in headers.items():
-            if not (value and value == value.strip() and value.isascii() and value.isprintable()):
-                raise ValueError(f"the value for the {name} header is empty or has invalid characters")
+        headers = self._headers(request)
+        if self._discovery and self._discovery.start_if_due():
+            yield Spawn(self._discover(self._discovery))
         backoff = Backoff(self.retry_for + request.long_poll)
         patience = request.long_poll + self.attempt_seconds
         in_doubt = 0  # Attempts that may have been applied. No later rejection can rule that out.
         untrusted: list[Node] = []  # Their certificates were rejected, which waiting does not change.
         message, code = "", None
-        while True:
-            if request.kind != "read":
+        for number in count(1):
+            # An earlier call may have used the caller's key. Without `Dynamo-Attempt`, the node always checks for that.
+            if request.kind != "read" and request.idempotency_key is None:
                 if not in_doubt:
                     headers["Idempotency-Key"] = str(uuid4())
                 headers["Dynamo-Attempt"] = str(in_doubt + 1)
@@ -142,10 +179,12 @@ class Cluster:
                 if node is None:
                     message, is_temporary = message or QUEUE_IS_FULL, True
                     break
-                result = yield from self._attempt(node, request, headers, patience)
+                result = yield from self._traced(self._attempt(node, request, headers, patience), node, request, number)
             if isinstance(result, Reply):
                 return result
             is_temporary = result.is_temporary
+            if is_temporary and self._discovery:
+                self._discovery.notice_failure()
             if result.may_have_applied and request.kind != "read":
                 in_doubt += 1
             # A node's own error, or its rejected certificate, explains more than a dead node's silence.
@@ -166,6 +205,32 @@ class Cluster:
             raise OutcomeUnknown(f"the write may have been applied; one attempt ended with {message}", code)
         error = Unavailable if is_temporary else REJECTIONS.get(code or "", NotApplied)
         raise error(message, code)
+
+    def _headers(self, request: Request) -> dict[str, str]:
+        headers = dict(request.headers)
+        if self._token:
+            token = self._token() if callable(self._token) else self._token
+            check("the token function's result", token, str, "a str")
+            headers["Authorization"] = f"Bearer {token.strip()}"
+        if request.idempotency_key is not None:
+            check("idempotency_key", request.idempotency_key, str, "a str")
+            headers["Idempotency-Key"] = request.idempotency_key
+        for name, value in headers.items():
+            if not (value and value == value.strip() and value.isascii() and value.isprintable()):
+                raise ValueError(f"the value for the {name} header is empty or has invalid characters")
+        return headers
+
+    def _discover(self, discovery: Discovery) -> Steps[None]:
+        if discovery.running_in == os.getpid():
+            return
+        discovery.running_in = os.getpid()
+        try:
+            reply = yield from self.send(Request("read", "GET", "/v1/cluster", {}, "members", takes_timeout=False))
+            self.nodes = discovery.merge(self.nodes, reply.json["members"])
+        except NotApplied as error:
+            log.warning("cannot discover the cluster's nodes: %s", error)
+        finally:
+            discovery.running_in = None
 
     def _admit(
         self, nodes: list[Node], preferred: Node | None, lane: Lane, wait: float, permit: ExitStack
@@ -198,6 +263,27 @@ class Cluster:
                 return node
             permit.close()  # The node failed during the wait.
 
+    def _traced(
+        self, attempt: Steps[Reply | Failure], node: Node, request: Request, number: int
+    ) -> Steps[Reply | Failure]:
+        started, status = monotonic(), None
+        error: str | None = "cancelled"
+        try:
+            result = yield from attempt
+            status, error = (
+                (result.http.status_code, None) if isinstance(result, Reply) else (result.status, result.name)
+            )
+            return result
+        finally:
+            try:
+                if self._on_attempt:
+                    seconds = monotonic() - started
+                    self._on_attempt(Attempt(node.url, request.method, request.path, number, seconds, status, error))
+            except Exception as failure:  # noqa: BLE001
+                # Raising it would make a successful write look like a failed one.
+                log.warning("on_attempt raised %s", type(failure).__name__)
+                log.debug("the error of on_attempt", exc_info=failure)
+
     def _attempt(
         self, node: Node, request: Request, headers: Mapping[str, str], patience: float
     ) -> Steps[Reply | Failure]:
@@ -210,7 +296,9 @@ class Cluster:
             if failure:
                 return failure
         query = {name: value for name, value in request.query.items() if value is not None}
-        url = f"{node.url}{request.path}?{urlencode({**query, 'timeout_ms': milliseconds(self._timeout)})}"
+        if request.takes_timeout:
+            query["timeout_ms"] = milliseconds(self._timeout)
+        url = f"{node.url}{request.path}?{urlencode(query)}".removesuffix("?")
         sent = monotonic()
         # httpx applies the timeout to each read and write, so it never abandons the attempt before this deadline.
         deadline = self._clock.deadline(sent + patience) if is_write else "none"
@@ -263,7 +351,7 @@ def _classify(request: Request, reply: Reply) -> Reply | Failure:
     if not problem.startswith(PROBLEM):
         # A proxy may have forwarded the request before it failed.
         message = f"the response (status {status}) is not from a Dynamo node"
-        return Failure(f"status {status}", message, may_have_applied=True)
+        return Failure(f"status {status}", message, may_have_applied=True, status=status)
     code = problem.removeprefix(PROBLEM)
     is_unknown = code in ("outcome-unknown", "internal")
     return Failure(
@@ -271,6 +359,7 @@ def _classify(request: Request, reply: Reply) -> Reply | Failure:
         f"{code}: {reply.json.get('detail')}",
         may_have_applied=is_unknown,
         is_temporary=is_unknown or status == 503,
+        status=status,
         code=code,
         retry_after=reply.json.get("retry_after_ms", 0) / 1000,
     )

@@ -5,7 +5,7 @@ import math
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from numbers import Number
 from typing import Any, Generic, Protocol, TypeVar
 from urllib.parse import quote
@@ -70,6 +70,10 @@ def milliseconds(duration: Duration) -> int:
     if not math.isfinite(seconds(duration)):
         raise ValueError(f"a duration must be finite, not {duration}")
     return math.ceil(seconds(duration) * 1000)
+
+
+def to_datetime(text: str) -> datetime:
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
 def to_bytes(text: Key) -> bytes:

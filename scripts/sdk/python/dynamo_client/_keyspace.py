@@ -1,21 +1,27 @@
-"""What all kinds of bucket have: key listings and a change feed."""
+"""What all kinds of bucket have: listings, multi-gets, settings and a change feed."""
 
+import re
 import sys
-from collections.abc import Callable
+from abc import ABC, abstractmethod
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from numbers import Real
-from typing import Any, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 from urllib.parse import unquote_to_bytes
 
 from ._cluster import Cluster, Query, Request
-from ._encoding import Key, Stop, check, check_stop, from_json, milliseconds, to_bytes, to_segment
+from ._encoding import JSON, Key, Stop, check, check_stop, from_json, milliseconds, to_bytes, to_json, to_segment
 from ._pool import Lane
 from ._steps import Emit, Steps, Stream, operation, stream
 
 T = TypeVar("T")
+E = TypeVar("E")
 Order = Literal["asc", "desc", "ring"]
 
+BATCH_KEYS = 300  # Even the longest keys, fully escaped, then fit into a request of 2 MiB.
 PAGE_KEYS = 1000  # The most that a node returns.
+PROFILE_SETTINGS = ("reconciliation", "r", "w")  # A profile selects their defaults.
 LONG_POLL_SECONDS = 2  # Short, because it adds to the time for which a paused node delays a consumer.
 
 
@@ -30,7 +36,16 @@ class Changes:
     """How many members' logs could not be read. Later pages report their entries."""
 
 
-class Keyspace:
+@dataclass(frozen=True)
+class Page(Generic[E]):
+    """A page of a range."""
+
+    entries: list[E]
+    cursor: str | None
+    """URL-safe. Pass it with the same range to get the next page. None if the range has ended."""
+
+
+class Keyspace(ABC, Generic[E]):
     def __init__(self, http: Any, cluster: Cluster, name: str, quorum: Query) -> None:
         self.name = name
         self._http = http
@@ -50,6 +65,71 @@ class Keyspace:
     ) -> Stream[str]:
         """Iterates over the keys with `start <= key < below`, fetching pages as needed."""
         return self._list(range_query(prefix, start, below, order), limit, "keys", from_json)
+
+    @operation
+    def get_many(self, keys: Iterable[Key]) -> Steps[list[E]]:
+        """Returns one entry for each key, in the same order. The entries are not a snapshot."""
+        if isinstance(keys, str | bytes):
+            raise TypeError("get_many takes a list of keys")
+        wanted = [to_json(key) for key in keys]
+        entries: list[E | None] = []
+        while batch := wanted[len(entries) : len(entries) + BATCH_KEYS]:
+            headers, body = {"Content-Type": JSON.content_type}, JSON.encode({"keys": batch})
+            request = Request("read", "POST", f"/v1/get/{self._segment}", self._quorum, "objects", headers, body)
+            entries += map(self._listed, (yield from self._cluster.send(request)).json["objects"])
+        return [entry for entry in entries if entry is not None]
+
+    @stream
+    def entries(
+        self,
+        prefix: Key = "",
+        *,
+        start: Key | None = None,
+        below: Key | None = None,
+        order: Order = "asc",
+        limit: int | None = None,
+    ) -> Stream[E]:
+        """Like `keys`, but with the values."""
+        query = {**range_query(prefix, start, below, order), "values": "true"}
+        return self._list(query, limit, "objects", self._listed)
+
+    @operation
+    def page(
+        self,
+        prefix: Key = "",
+        *,
+        start: Key | None = None,
+        below: Key | None = None,
+        order: Order = "asc",
+        limit: int = 100,
+        cursor: str | None = None,
+    ) -> Steps[Page[E]]:
+        """Returns the next `limit` entries of a range. Only the last page has fewer, and it may be empty."""
+        check("limit", limit, int, "an int")
+        query = {**range_query(prefix, start, below, order), "values": "true"}
+        after = _from_cursor(cursor)
+        entries: list[E] = []
+        while True:
+            found, after = yield from self._fetch(query, limit - len(entries), after, "objects")
+            entries += [entry for entry in map(self._listed, found) if entry is not None]
+            if after is None or len(entries) >= limit:
+                return Page(entries, None if after is None else urlsafe_b64encode(after).decode().rstrip("="))
+
+    @operation
+    def settings(self) -> Steps[dict[str, Any]]:
+        """Returns the bucket's settings, with the field names of the HTTP API."""
+        return self._settings()
+
+    @operation
+    def configure(self, /, **changes: object) -> Steps[dict[str, Any]]:
+        """Changes these settings, keeps the others, and returns all of them. It can undo a concurrent change."""
+        current = yield from self._settings()
+        if changes.get("profile", current["profile"]) != current["profile"]:
+            current = {name: value for name, value in current.items() if name not in PROFILE_SETTINGS}
+        headers, body = {"Content-Type": JSON.content_type}, JSON.encode({**current, **changes})
+        path = f"/v1/buckets/{self._segment}"
+        request = Request("repeatable write", "PUT", path, {}, "profile", headers, body, takes_timeout=False)
+        return (yield from self._cluster.send(request)).json
 
     @operation
     def cursor(self) -> Steps[str]:
@@ -93,15 +173,33 @@ class Keyspace:
         check("limit", limit, Real | None, "an int")
         left, after = sys.maxsize if limit is None else limit, None
         while left:
-            query = {**query, **self._quorum, "limit": min(left, PAGE_KEYS), "after": after}
-            page = (yield from self._cluster.send(Request("read", "GET", f"/v1/kv/{self._segment}", query, field))).json
-            for item in map(decode, page[field]):
+            found, after = yield from self._fetch(query, left, after, field)
+            for item in map(decode, found):
                 if item is not None:
                     left -= 1
                     yield Emit(item)
-            if not page["more"]:
+            if after is None:
                 return
-            after = unquote_to_bytes(page["next"])
+
+    def _fetch(
+        self, query: Query, limit: int, after: bytes | None, field: str
+    ) -> Steps[tuple[list[Any], bytes | None]]:
+        """Returns one response's items, and the key after which the listing continues."""
+        query = {**query, **self._quorum, "limit": min(limit, PAGE_KEYS), "after": after}
+        page = (yield from self._cluster.send(Request("read", "GET", f"/v1/kv/{self._segment}", query, field))).json
+        return page[field], unquote_to_bytes(page["next"]) if page["more"] else None
+
+    @abstractmethod
+    def _listed(self, found: dict[str, Any]) -> E | None:
+        """Decodes an object of a listing or multi-get. None leaves it out."""
+
+    def _settings(self) -> Steps[dict[str, Any]]:
+        # Each node answers from its own copy, which may lack the latest change.
+        request = Request("read", "GET", f"/v1/buckets/{self._segment}", {}, "profile", takes_timeout=False)
+        copies = []
+        for node in self._cluster.rotation():
+            copies.append((yield from self._cluster.send(request, preferred=node)).json)
+        return max(copies, key=lambda copy: copy["version"])
 
     def _path(self, key: Key) -> str:
         return f"/v1/kv/{self._segment}/{to_segment(key)}"
@@ -117,3 +215,12 @@ def range_query(prefix: Key, start: Key | None, below: Key | None, order: Order)
 def quorum_query(r: int | None, w: int | None, strict: bool) -> Query:
     check("strict", strict, int | None, "a bool")
     return {"r": r, "w": w, "quorum": "strict" if strict else None}
+
+
+def _from_cursor(cursor: str | None) -> bytes | None:
+    check("cursor", cursor, str | None, "a str")
+    if cursor is None:
+        return None
+    if len(cursor) % 4 == 1 or not re.fullmatch(r"[A-Za-z0-9_-]+", cursor):
+        raise ValueError("the cursor is not from a page of a range")
+    return urlsafe_b64decode(cursor + "==")

@@ -125,7 +125,7 @@ class Lock:
             yield from self._bucket._write("PATCH", self._key, only_if=entry, expiry=self._expiry, lane="lock")
             if self.held:
                 self._extend(sent)
-        except DynamoError as error:
+        except Exception as error:  # noqa: BLE001 - a token function can raise anything.
             self._failure, self._renew_at = error, monotonic() + self._interval / 4
 
     def _release(self) -> Steps[bool]:
@@ -154,9 +154,9 @@ class Lock:
                         raise
                     was_ours = entry.value == self._value  # Either an earlier attempt succeeded, or a late renewal.
             return was_ours
-        except DynamoError as error:
+        except Exception as error:  # noqa: BLE001
             # Raising `NotApplied` here would suggest that the block's work was not done.
-            reason = error.code or type(error).__name__
+            reason = getattr(error, "code", None) or type(error).__name__
             log.warning("cannot release a lock in %s (%s), so it will expire instead", self._bucket.name, reason)
             return True
 

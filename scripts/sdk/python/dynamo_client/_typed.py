@@ -1,12 +1,14 @@
 """Counters, sets, hashes and sorted sets, whose concurrent changes the cluster merges."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
 from numbers import Real
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Literal, Protocol, runtime_checkable
 
 from ._cluster import Cluster, Kind, Query, Request
-from ._encoding import JSON, Duration, Key, check, from_json, milliseconds, to_json
+from ._encoding import JSON, Duration, Key, check, from_json, milliseconds, to_datetime, to_json
 from ._keyspace import Keyspace
 from ._steps import Async, Steps, Sync, operation
 
@@ -20,7 +22,21 @@ class HasItems(Protocol):
     def items(self) -> object: ...
 
 
-class BaseTypedBucket(Keyspace):
+@dataclass(frozen=True)
+class TypedEntry:
+    """A typed value in a listing or multi-get. It is false if the key has no value."""
+
+    key: str
+    type: Literal["string", "set", "hash", "sorted-set"] | None
+    value: Any
+    """A `str` (also for a counter), a `set`, a `dict`, a list of members with their scores, or None."""
+    expires_at: datetime | None
+
+    def __bool__(self) -> bool:
+        return self.type is not None
+
+
+class BaseTypedBucket(Keyspace[TypedEntry]):
     def __init__(self, http: Any, cluster: Cluster, name: str, quorum: Query) -> None:
         check("a bucket's name", name, str, "a str")
         if not name.startswith("@"):
@@ -28,18 +44,25 @@ class BaseTypedBucket(Keyspace):
         super().__init__(http, cluster, name, quorum)
 
     @operation
-    def run(self, key: Key, *commands: dict[str, Any]) -> Steps[list[Any]]:
+    def run(self, key: Key, *commands: dict[str, Any], idempotency_key: str | None = None) -> Steps[list[Any]]:
         """Runs commands of the HTTP API atomically, such as `{"op": "increment"}`, and returns their JSON results."""
         for command in commands:
             check("each command", command, dict, "a dict")
-        return self._commands(key, *commands)
+        return self._commands(key, *commands, idempotency_key=idempotency_key)
 
-    def _commands(self, key: Key, *commands: dict[str, Any]) -> Steps[list[Any]]:
+    def _commands(self, key: Key, *commands: dict[str, Any], idempotency_key: str | None = None) -> Steps[list[Any]]:
         # An Idempotency-Key is not enough: if the replicas that know it are unreachable, a retry counts twice.
         kind: Kind = "read" if all(command.get("op") in READS for command in commands) else "one-time write"
         headers, body = {"Content-Type": JSON.content_type}, JSON.encode({"commands": commands})
-        request = Request(kind, "POST", self._path(key), self._quorum, "results", headers, body)
+        request = Request(
+            kind, "POST", self._path(key), self._quorum, "results", headers, body, idempotency_key=idempotency_key
+        )
         return list((yield from self._cluster.send(request)).json["results"])
+
+    def _listed(self, found: dict[str, Any]) -> TypedEntry:
+        kind, expiry = found["type"], found.get("expires_at")
+        value = DECODERS[kind](found["value"]) if kind else None
+        return TypedEntry(from_json(found["key"]), kind, value, to_datetime(expiry) if expiry else None)
 
 
 class TypedValue:
@@ -62,6 +85,15 @@ class TypedValue:
         given = {name: value for name, value in fields.items() if value is not None}
         return (yield from self._bucket._commands(self._key, {"op": op, **given}))[0]
 
+    def _update(
+        self, command: dict[str, Any], ttl: Duration | None, keep_ttl: bool, idempotency_key: str | None
+    ) -> Steps[Any]:
+        """Runs the command and sets the expiry atomically. Without `ttl`, the key keeps its expiry."""
+        commands = [{name: value for name, value in command.items() if value is not None}]
+        if ttl is not None:
+            commands.append({"op": "expire", "expiry_ms": milliseconds(ttl), "only_if": "absent" if keep_ttl else None})
+        return (yield from self._bucket._commands(self._key, *commands, idempotency_key=idempotency_key))[0]
+
 
 class Collection(TypedValue):
     _type: str
@@ -83,9 +115,11 @@ class BaseCounter(TypedValue):
         return int((yield from self._command("get")) or 0)
 
     @operation
-    def increment(self, by: int = 1) -> Steps[int]:
+    def increment(
+        self, by: int = 1, *, ttl: Duration | None = None, keep_ttl: bool = False, idempotency_key: str | None = None
+    ) -> Steps[int]:
         """Returns the new count."""
-        return self._command("increment", by=by)
+        return self._update({"op": "increment", "by": by}, ttl, keep_ttl, idempotency_key)
 
 
 class BaseSet(Collection):
@@ -93,16 +127,18 @@ class BaseSet(Collection):
 
     @operation
     def members(self) -> Steps[set[str]]:
-        return set(map(from_json, (yield from self._read())))
+        return _members((yield from self._read()))
 
     @operation
     def contains(self, member: Key) -> Steps[bool]:
         return all((yield from self._command("has-members", members=[to_json(member)])))
 
     @operation
-    def add(self, *members: Key) -> Steps[int]:
+    def add(
+        self, *members: Key, ttl: Duration | None = None, keep_ttl: bool = False, idempotency_key: str | None = None
+    ) -> Steps[int]:
         """Returns how many of the members are new."""
-        return self._command("add-members", members=[*map(to_json, members)])
+        return self._update({"op": "add-members", "members": [*map(to_json, members)]}, ttl, keep_ttl, idempotency_key)
 
     @operation
     def remove(self, *members: Key) -> Steps[int]:
@@ -115,9 +151,7 @@ class BaseHash(Collection):
 
     @operation
     def fields(self) -> Steps[dict[str, str]]:
-        found = yield from self._read()
-        pairs = found.items() if isinstance(found, dict) else found
-        return {from_json(name): from_json(value) for name, value in pairs}
+        return _fields((yield from self._read()))
 
     @operation
     def get(self, field: Key) -> Steps[str | None]:
@@ -125,15 +159,33 @@ class BaseHash(Collection):
         return None if value is None else from_json(value)
 
     @operation
-    def set(self, fields: Mapping[str, str | bytes]) -> Steps[int]:
+    def set(
+        self,
+        fields: Mapping[str, str | bytes],
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Steps[int]:
         """Sets these fields, keeps the others, and returns how many are new."""
         check("fields", fields, HasItems, "a mapping of names to values")
-        return self._command("set-fields", fields=[[to_json(name), to_json(value)] for name, value in fields.items()])
+        pairs = [[to_json(name), to_json(value)] for name, value in fields.items()]
+        return self._update({"op": "set-fields", "fields": pairs}, ttl, keep_ttl, idempotency_key)
 
     @operation
-    def increment(self, field: Key, by: int = 1) -> Steps[int]:
+    def increment(
+        self,
+        field: Key,
+        by: int = 1,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Steps[int]:
         """Returns the field's new count."""
-        return self._command("increment-field", field=to_json(field), by=by)
+        return self._update(
+            {"op": "increment-field", "field": to_json(field), "by": by}, ttl, keep_ttl, idempotency_key
+        )
 
     @operation
     def remove(self, *fields: Key) -> Steps[int]:
@@ -158,7 +210,7 @@ class BaseSortedSet(Collection):
         pairs = yield from self._command(
             "range", min=_score(min), max=_score(max), reverse=reverse, offset=offset, limit=limit
         )
-        return [(from_json(member), float(score)) for member, score in pairs]
+        return _scores(pairs)
 
     @operation
     def score(self, member: Key) -> Steps[float | None]:
@@ -171,20 +223,58 @@ class BaseSortedSet(Collection):
         return self._command("rank", member=to_json(member), reverse=reverse)
 
     @operation
-    def add(self, scores: Mapping[str, float]) -> Steps[int]:
+    def add(
+        self,
+        scores: Mapping[str, float],
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Steps[int]:
         """Sets the scores of these members, and returns how many members are new."""
         check("scores", scores, HasItems, "a mapping of members to scores")
-        return self._command("set-scores", members=[[to_json(name), _score(score)] for name, score in scores.items()])
+        pairs = [[to_json(name), _score(score)] for name, score in scores.items()]
+        return self._update({"op": "set-scores", "members": pairs}, ttl, keep_ttl, idempotency_key)
 
     @operation
-    def increment(self, member: Key, by: float = 1) -> Steps[float]:
+    def increment(
+        self,
+        member: Key,
+        by: float = 1,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Steps[float]:
         """Returns the new score. Unlike a counter, a score can lose a concurrent increment during a fault."""
-        return float((yield from self._command("increment-score", member=to_json(member), by=_score(by))))
+        command = {"op": "increment-score", "member": to_json(member), "by": _score(by)}
+        return float((yield from self._update(command, ttl, keep_ttl, idempotency_key)))
 
     @operation
     def remove(self, *members: Key) -> Steps[int]:
         """Returns how many of the members existed."""
         return self._command("remove-scores", members=[*map(to_json, members)])
+
+
+def _members(found: Any) -> set[str]:
+    return set(map(from_json, found))
+
+
+def _fields(found: Any) -> dict[str, str]:
+    pairs = found.items() if isinstance(found, dict) else found
+    return {from_json(name): from_json(value) for name, value in pairs}
+
+
+def _scores(found: Any) -> list[tuple[str, float]]:
+    return [(from_json(member), float(score)) for member, score in found]
+
+
+DECODERS: dict[str, Callable[[Any], object]] = {
+    "string": from_json,
+    "set": _members,
+    "hash": _fields,
+    "sorted-set": _scores,
+}
 
 
 def _score(score: float) -> float | str:

@@ -118,6 +118,50 @@ class Objects(unittest.TestCase):
         self.assertEqual([entry.value for entry in orders.entries("a/", order="desc", limit=2)], ["A/3", "A/2"])
         self.assertEqual([entry.value for entry in orders.get_many(["b/1", "c"] * 151)], ["B/1", None] * 151)
 
+    def test_pages_follow_their_cursors(self) -> None:
+        bucket = db.bucket("py-pages", TEXT, strict=True)
+        for key in ODD_KEYS:
+            bucket.put(key, "v")
+        for order in ("asc", "desc"):
+            pages = [bucket.page(order=order, limit=3)]
+            while cursor := pages[-1].cursor:
+                self.assertRegex(cursor, r"^[\w-]+$")
+                pages.append(bucket.page(order=order, limit=3, cursor=cursor))
+            self.assertEqual([len(page.entries) for page in pages], [3, 3, 3, 1])
+            self.assertEqual([it.key for page in pages for it in page.entries], list(bucket.keys(order=order)))
+        self.assertEqual(assert_type(bucket.page("b").entries[0].value, str | None), "v")
+        for cursor in ("", "a", "a b"):
+            self.assertRaisesRegex(ValueError, "cursor", bucket.page, cursor=cursor)
+        self.assertRaisesRegex(dynamo.NotApplied, "limit", bucket.page, limit=0)
+
+    def test_configure_keeps_the_other_settings(self) -> None:
+        bucket = db.bucket("py-settings", TEXT)
+        bucket.configure(expiry_ms=5000)
+        self.assertEqual(bucket.configure(profile="timestamp")["reconciliation"], "last-write-wins")
+        bucket.configure(changes_ms=60_000)
+        self.assertRaisesRegex(dynamo.NotApplied, "invalid-settings", bucket.configure, change_ms=1)
+        found = bucket.settings()
+        self.assertEqual([found["expiry_ms"], found["profile"], found["changes_ms"]], [5000, "timestamp", 60_000])
+        self.assertEqual(db.typed("@:py-settings").configure(changes_ms=60_000)["changes_ms"], 60_000)
+
+    def test_a_second_call_with_the_same_idempotency_key_changes_nothing(self) -> None:
+        bucket, counter = db.bucket("py-once", TEXT, strict=True), db.typed("@py-once", strict=True).counter("k")
+        for _ in range(3):
+            bucket.put("k", "v", idempotency_key="order-1")
+            self.assertEqual(counter.increment(5, ttl=3600, idempotency_key="order-1"), 5)
+        self.assertEqual([bucket.get("k").siblings, counter.get()], [["v"], 5])
+        self.assertRaisesRegex(dynamo.NotApplied, "request-id-reused", bucket.put, "k", "w", idempotency_key="order-1")
+        for value in "xy":
+            bucket.delete("k", idempotency_key="order-2")
+            bucket.put("k", value)
+        self.assertCountEqual(bucket.get("k").siblings, "xy")
+
+    def test_discovery_finds_the_other_nodes(self) -> None:
+        attempts: list[dynamo.Attempt] = []
+        with Client(NODES[0], discover=True, on_attempt=attempts.append, **PATIENT) as client:
+            bucket = client.bucket("py-discovery", TEXT)
+            until(lambda: not bucket.get("k") and {it.node for it in attempts if not it.error} == set(NODES))
+
     def test_the_feed_reports_changes_and_its_own_loss(self) -> None:
         def retain(milliseconds: int | None) -> None:
             with httpx.Client(verify=TLS, headers={"Authorization": f"Bearer {TOKEN}"}, trust_env=False) as http:
@@ -190,6 +234,23 @@ class TypedValues(unittest.TestCase):
         self.assertRaisesRegex(dynamo.NotApplied, "command-refused", self.shop.set("visits").members)
         self.assertEqual([visits.expire(3600), visits.clear(), visits.clear()], [True, True, False])
         self.assertEqual(self.shop.run("visits", {"op": "increment"}, {"op": "get"}), [1, "1"])
+
+    def test_updates_with_an_expiry_and_multi_get(self) -> None:
+        shop = db.typed("@py-expiring", strict=True)
+        shop.counter("a").increment(ttl=3600, keep_ttl=True)
+        shop.set("b").add("x", ttl=3600)
+        shop.hash("c").set({"x": "y"}, ttl=3600)
+        shop.hash("d").increment("x", ttl=3600)
+        shop.sorted_set("e").add({"x": math.inf}, ttl=3600)
+        shop.sorted_set("f").increment("x", ttl=3600)
+        *found, absent = shop.get_many(list("abcdefg"))
+        values = ["1", {"x"}, {"x": "y"}, {"x": "1"}, [("x", math.inf)], [("x", 1)]]
+        self.assertEqual([entry.value for entry in found if entry and entry.expires_at], values)
+        self.assertEqual([bool(absent), absent.key, absent.value], [False, "g", None])
+        self.assertEqual([list(shop.entries()), shop.page().entries], [found, found])
+        for keep_ttl in (True, False):
+            shop.counter("a").increment(ttl=60, keep_ttl=keep_ttl)
+            self.assertEqual(shop.get_many(["a"])[0].expires_at == found[0].expires_at, keep_ttl)
 
     def test_set(self) -> None:
         tags = self.shop.set("tags")

@@ -26,7 +26,7 @@ CALLS: dict[str, Callable[[Client], object]] = {
 
 def load_tests(loader: unittest.TestLoader, tests: unittest.TestSuite, _: object) -> unittest.TestSuite:
     """Adds the other modules that need no real nodes."""
-    tests.addTests(loader.loadTestsFromNames(["test_connections", "test_deadlines", "test_locks"]))
+    tests.addTests(loader.loadTestsFromNames(["test_connections", "test_deadlines", "test_locks", "test_options"]))
     return tests
 
 
@@ -117,6 +117,23 @@ class Retries(unittest.TestCase):
             self.assertEqual(json.loads(requests[-1].content), {"keys": ["y"]})
             self.assertEqual([page.keys for page in bucket.changes("c", follow=False)], [["k"]])
 
+    def test_a_page_is_filled_from_short_responses(self) -> None:
+        def respond(request: httpx.Request) -> httpx.Response:
+            key = request.url.params.get("after", "") + "x"
+            objects = [{"key": key, "context": "c", "siblings": []}]
+            return httpx.Response(200, json={"objects": objects, "more": True, "next": key})
+
+        with Client("a", transport=httpx.MockTransport(respond)) as db:
+            page = db.bucket("b", TEXT).page(limit=2, cursor="eA")
+        self.assertEqual(([entry.key for entry in page.entries], page.cursor), (["xx", "xxx"], "eHh4"))
+
+    def test_settings_come_from_the_newest_copy(self) -> None:
+        def respond(request: httpx.Request) -> httpx.Response:
+            return httpx.Response(200, json={"profile": "p", "version": int(request.url.host == "b")})
+
+        with Client(["a", "b", "c"], transport=httpx.MockTransport(respond)) as db:
+            self.assertEqual([db.bucket("b", TEXT).settings()["version"] for _ in range(3)], [1, 1, 1])
+
     def test_the_feed_asks_every_node_despite_other_requests(self) -> None:
         asked: list[str] = []
 
@@ -150,6 +167,10 @@ class Safeguards(unittest.TestCase):
             ("nodes", lambda: client(8100)),
             ("address", lambda: client([("a", 8100)])),
             ("token", lambda: client("a", token=b"t")),
+            ("on_attempt", lambda: client("a", on_attempt=[])),
+            ("on_attempt", lambda: client("a", on_attempt=asyncio.sleep)),
+            ("token", lambda: client("a", token=lambda: None).bucket("b", TEXT).get("k")),
+            ("idempotency_key", lambda: text.put("k", "v", idempotency_key=17)),
             ("duration", lambda: client("a", timeout="2")),
             ("transport", lambda: client("a", transport=httpx.AsyncHTTPTransport())),
             ("name", lambda: db.bucket(1, TEXT)),
