@@ -211,7 +211,8 @@ class Objects(unittest.TestCase):
 
     def test_a_lost_response_applies_nothing_twice(self) -> None:
         network = FaultyNetwork(TLS)
-        with Client(NODES, transport=network, **PATIENT) as lossy:
+        # The lost attempts have already run, so the retries need not wait for their deadlines.
+        with patch("time.sleep"), Client(NODES, transport=network, **PATIENT) as lossy:
             counter = lossy.typed("@py-lost", strict=True).counter("k")
             network.lose_response_to = "POST"
             self.assertRaises(dynamo.OutcomeUnknown, counter.increment)
@@ -223,6 +224,25 @@ class Objects(unittest.TestCase):
                     with suppress(dynamo.OutcomeUnknown):
                         bucket.update("k", lambda count: count + 1, max, default=0)
                     self.assertEqual(set(bucket.get("k").siblings), {expected})
+
+    def test_a_first_attempt_that_arrives_after_its_retry_is_refused(self) -> None:
+        delayed: list[httpx.Request] = []
+
+        def respond(request: httpx.Request) -> httpx.Response:
+            if request.method == "PUT" and not delayed:
+                delayed.append(request)
+                raise httpx.ReadError("a proxy has closed the connection, but will forward the request")
+            return network.handle_request(request)
+
+        sessions = db.bucket("py-delayed", TEXT, strict=True)
+        sessions.configure(profile="timestamp")
+        with httpx.HTTPTransport(TLS) as network:
+            with Client(NODES, token=TOKEN, retry_for=60, transport=httpx.MockTransport(respond)) as unlucky:
+                unlucky.bucket("py-delayed", TEXT, strict=True).put("k", "old")
+            sessions.put("k", "new", context=sessions.get("k").context)
+            late = network.handle_request(delayed[0]).read()
+        self.assertEqual(sessions.get("k").value, "new")
+        self.assertIn(b"deadline-passed", late)
 
 
 class TypedValues(unittest.TestCase):
