@@ -6,6 +6,7 @@ import threading
 import unittest
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest.mock import patch
 
@@ -18,6 +19,10 @@ class Handler(BaseHTTPRequestHandler):
     """Every key's value is the client's port, which identifies the connection. The key `slow` gets no response."""
 
     protocol_version = "HTTP/1.1"
+
+    def handle(self) -> None:
+        with suppress(ConnectionError):  # A cancelled request resets its connection.
+            super().handle()
 
     def do_GET(self) -> None:
         if "/slow" not in self.path:
