@@ -1,7 +1,7 @@
 // Buckets of objects, both always-writable and linearizable.
 
 import { Buffer } from "node:buffer";
-import { Backoff, type Cluster } from "./cluster.js";
+import { Backoff, type Sender } from "./cluster.js";
 import { type Codec, fromJson, type JsonString, json, type Key, toJson } from "./encoding.js";
 import { ConditionFailedError, ConflictError } from "./errors.js";
 import { Keyspace, type Quorum, type Range } from "./keyspace.js";
@@ -85,7 +85,7 @@ export class Bucket<T> extends Keyspace {
   readonly #codec: Codec<T>;
   readonly #merge: Merge<T> | undefined;
 
-  constructor(cluster: Cluster, name: string, codec: Codec<T>, options: BucketOptions<T>) {
+  constructor(cluster: Sender, name: string, codec: Codec<T>, options: BucketOptions<T>) {
     super(cluster, name, options);
     if (name.startsWith("@"))
       throw new TypeError(`${name} holds typed values; open it with typed()`);
@@ -195,8 +195,9 @@ export class Bucket<T> extends Keyspace {
     if (body) headers["Content-Type"] = this.#codec.contentType;
     // An ETag can match only once. Any other condition can become true again between two attempts.
     const hasEtag = (headers["If-Match"] ?? "*") !== "*";
+    const unversioned = this.isLinearizable ? "one-time write" : "repeatable write";
     const reply = await this.cluster.send({
-      kind: hasEtag || !this.isLinearizable ? "repeatable write" : "one-time write",
+      kind: hasEtag ? "versioned write" : unversioned,
       method,
       path: this.path(key),
       query: { ...this.quorum, expiry_ms: ttlMs && Math.ceil(ttlMs) },

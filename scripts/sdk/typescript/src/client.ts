@@ -4,6 +4,7 @@ import { type Codec, type Key, text } from "./encoding.js";
 import type { Quorum } from "./keyspace.js";
 import { Lease, type Lock, type LockOptions } from "./lock.js";
 import { checkOptions } from "./options.js";
+import type { Claim } from "./pool.js";
 import { TypedBucket } from "./typed.js";
 
 /** Keep one client for the life of the process, because it remembers which nodes have failed. */
@@ -12,7 +13,7 @@ export class Client {
 
   /** @param nodes Addresses such as `10.0.0.1:8100` or `https://db.example:8100`. */
   constructor(nodes: string | readonly string[], options: ClientOptions = {}) {
-    checkOptions(options, "token", "timeoutMs", "retryForMs", "fetch");
+    checkOptions(options, "token", "timeoutMs", "retryForMs", "fetch", "poolSize");
     this.#cluster = new Cluster([nodes].flat(), options);
   }
 
@@ -42,7 +43,8 @@ export class Client {
     work: (lock: Lock) => T | Promise<T>,
     options: LockOptions = {},
   ): Promise<T> {
-    checkOptions(options, "ttlMs", "waitMs", "renewEveryMs");
-    return new Lease(this.bucket(bucket, text), key, options).hold(work);
+    checkOptions(options, "ttlMs", "waitMs", "renewEveryMs", "signal");
+    const open = (claim: Claim) => new Bucket(this.#cluster.with(claim), bucket, text, {});
+    return new Lease(open, key, options).hold(work);
   }
 }

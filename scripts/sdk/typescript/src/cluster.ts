@@ -1,9 +1,13 @@
-// Chooses a node for each attempt, and decides whether a failed request may be sent again.
+// Sends a request, and decides whether and when a failed request may be sent again.
 
-import { randomInt, randomUUID } from "node:crypto";
+import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Key, percentEncode, text } from "./encoding.js";
+import { FRESH_MS } from "./clock.js";
+import { type Key, percentEncode } from "./encoding.js";
 import * as errors from "./errors.js";
+import { nameOf } from "./log.js";
+import { type Claim, type Node, Pool } from "./pool.js";
+import { type Fetch, failedToConnect, pollSockets, Reply, Transport } from "./transport.js";
 
 export interface ClientOptions {
   /** The bearer token. */
@@ -13,13 +17,16 @@ export interface ClientOptions {
   /** How long after the start of a request another attempt may begin. The default is 10,000. */
   retryForMs?: number;
   /** Replaces the global `fetch`, for example to trust another CA. It must not resend requests. */
-  fetch?: (url: string, init: RequestInit) => Promise<Response>;
+  fetch?: Fetch;
+  /** How many requests may be in progress at each node. Others wait. The default is 32. */
+  poolSize?: number;
 }
 
 export type Query = Record<string, Key | number | undefined>;
 
-export interface Request {
-  kind: "read" | "repeatable write" | "one-time write";
+export interface Request extends Claim {
+  /** A versioned write has an ETag as its condition, so only one of its attempts can succeed. */
+  kind: "read" | "repeatable write" | "versioned write" | "one-time write";
   method: string;
   path: string;
   query: Query;
@@ -28,11 +35,10 @@ export interface Request {
   headers?: Record<string, string>;
   body?: Uint8Array;
   longPollMs?: number;
-  /** Only for reads, because aborting a write would hide its outcome. */
-  signal?: AbortSignal;
-  /** Takes precedence over the round robin while it is healthy. */
-  preferred?: Node;
 }
+
+/** What buckets need of the cluster. */
+export type Sender = Pick<Cluster, "send" | "nodes" | "retryForMs">;
 
 interface Failure {
   message: string;
@@ -41,19 +47,15 @@ interface Failure {
   code?: string;
   cause?: unknown;
   retryAfterMs?: number;
-}
-
-interface Node {
-  url: string;
-  avoidUntil: number;
-  isSilent: boolean;
+  /** Until this local time, a node may still receive the attempt and run it. */
+  pendingUntil?: number;
 }
 
 const PROBLEM = "urn:dynamo:problem:";
-/** About as long as a node takes to restart. */
-const AVOID_MS = 5000;
 /** Added to the node's timeout, so that its own, more precise error arrives first. */
 const NETWORK_MS = 1000;
+/** An application that stops waiting does not tell us, so a node this late gets a probe. */
+const OVERDUE_MS = 500;
 const REJECTIONS: Record<string, typeof errors.NotAppliedError> = {
   "changes-lost": errors.ChangesLostError,
   "condition-failed": errors.ConditionFailedError,
@@ -61,26 +63,6 @@ const REJECTIONS: Record<string, typeof errors.NotAppliedError> = {
   "several-values": errors.ConflictError,
   "too-many-siblings": errors.ConflictError,
 };
-
-export class Reply {
-  #json: unknown;
-
-  constructor(
-    readonly status: number,
-    readonly headers: Headers,
-    readonly body: Uint8Array,
-  ) {}
-
-  /** Empty unless the body is JSON. A proxy's error page, for example, is not. */
-  json<T extends object>(): T {
-    try {
-      this.#json ??= Object(JSON.parse(text.decode(this.body)));
-    } catch {
-      this.#json = {};
-    }
-    return this.#json as T;
-  }
-}
 
 /** Random pauses that double up to one second, until a deadline. */
 export class Backoff {
@@ -91,38 +73,64 @@ export class Backoff {
     this.#deadline = performance.now() + durationMs;
   }
 
+  get leftMs(): number {
+    return this.#deadline - performance.now();
+  }
+
   /** Returns whether another attempt may start. */
-  async pause(atLeastMs = 0): Promise<boolean> {
-    const leftMs = this.#deadline - performance.now();
+  async pause(atLeastMs = 0, signal?: AbortSignal): Promise<boolean> {
+    const { leftMs } = this;
     if (!(leftMs > atLeastMs)) return false;
     this.#ceilingMs = Math.min(2 * this.#ceilingMs, 1000);
-    await sleep(Math.min(atLeastMs + Math.random() * this.#ceilingMs, leftMs));
+    const pauseMs = Math.min(atLeastMs + Math.random() * this.#ceilingMs, leftMs);
+    await sleep(pauseMs, undefined, { signal }).catch(() => signal?.throwIfAborted());
     return true;
   }
 }
 
 export class Cluster {
-  readonly nodes: Node[];
   readonly retryForMs: number;
   readonly #timeoutMs: number;
+  /** How long to wait for a response. */
+  readonly #attemptMs: number;
   readonly #credentials: Record<string, string>;
-  readonly #fetch: ClientOptions["fetch"];
+  readonly #transport: Transport;
+  readonly #pool: Pool;
 
   constructor(addresses: readonly string[], options: ClientOptions) {
-    const { token, timeoutMs = 2000, retryForMs = 10_000 } = options;
+    const { token, timeoutMs = 2000, retryForMs = 10_000, poolSize = 32 } = options;
     if (addresses.length === 0) throw new TypeError("give the address of at least one node");
     if (!(timeoutMs > 0 && timeoutMs <= 60_000 && retryForMs >= 0)) {
       throw new RangeError("timeoutMs must be 1 to 60,000, and retryForMs must not be negative");
     }
-    this.nodes = addresses.map((it) => ({ url: baseUrl(it), avoidUntil: 0, isSilent: false }));
-    this.nodes.push(...this.nodes.splice(0, randomInt(addresses.length)));
+    if (!(Number.isInteger(poolSize) && poolSize > 0)) {
+      throw new RangeError("poolSize must be a positive integer");
+    }
     this.retryForMs = retryForMs;
     this.#timeoutMs = Math.ceil(timeoutMs);
+    this.#attemptMs = this.#timeoutMs + NETWORK_MS;
     this.#credentials = token ? { Authorization: `Bearer ${token.trim()}` } : {};
-    this.#fetch = options.fetch;
+    this.#transport = new Transport(options.fetch);
+    this.#pool = new Pool(addresses.map(baseUrl), poolSize, async (node) => {
+      await pollSockets();
+      const until = performance.now() + this.#attemptMs;
+      const reply = await this.#transport.exchange(node, { target: "/healthz", until });
+      if (reply.isProxyError) throw new Error(`a proxy answered a probe with ${reply.status}`);
+    });
+  }
+
+  get nodes(): readonly Node[] {
+    return this.#pool.nodes;
+  }
+
+  /** Returns a view that applies the claim to all its requests. */
+  with(claim: Claim): Sender {
+    const send = (request: Request) => this.send({ ...request, ...claim });
+    return { send, nodes: this.nodes, retryForMs: this.retryForMs };
   }
 
   async send(request: Request): Promise<Reply> {
+    const { kind, method, path, signal } = request;
     const headers = { ...this.#credentials, ...request.headers };
     for (const [name, value] of Object.entries(headers)) {
       if (!/^[!-~][ -~]*$/.test(value)) {
@@ -133,83 +141,105 @@ export class Cluster {
     let inDoubt = 0; // Attempts that may have been applied. No later rejection can rule that out.
     let reported: Failure | undefined;
     for (;;) {
-      if (request.kind !== "read") {
+      if (kind !== "read") {
         if (!inDoubt) headers["Idempotency-Key"] = randomUUID();
         headers["Dynamo-Attempt"] = String(inDoubt + 1);
       }
-      const node = this.#nextNode(request.preferred);
-      const result = await this.#attempt(node, { ...request, headers });
-      const isTemporary = !(result instanceof Reply) && result.isTemporary;
-      node.avoidUntil = isTemporary ? performance.now() + AVOID_MS : 0;
+      const node = await this.#pool.acquire(request, Math.max(backoff.leftMs, this.#attemptMs));
+      if (typeof node === "string") {
+        throw toError(reported ?? { message: `${method} ${path}: ${node}` }, inDoubt, true);
+      }
+      const result = await this.#attempt(node, { ...request, headers }).finally(() =>
+        this.#pool.release(node, request),
+      );
       if (result instanceof Reply) return result;
-      if (result.mayHaveApplied && request.kind !== "read") inDoubt++;
+      if (result.mayHaveApplied && kind !== "read") inDoubt++;
       // A node's own error explains more than a dead node's silence.
       if (result.code || !reported?.code) {
-        const message = `${request.method} ${node.url}${request.path}: ${result.message}`;
-        reported = { ...result, message };
+        reported = { ...result, message: `${method} ${node.url}${path}: ${result.message}` };
       }
-      const isSafe = !inDoubt || request.kind === "repeatable write";
-      if (isTemporary && isSafe && (await backoff.pause(result.retryAfterMs))) continue;
-
-      const { message, code = "" } = reported;
-      if (inDoubt) {
-        const warning = `the write may have been applied; one attempt ended with ${message}`;
-        throw new errors.OutcomeUnknownError(warning, reported);
-      }
-      if (isTemporary) throw new errors.UnavailableError(message, reported);
-      throw new (REJECTIONS[code] ?? errors.NotAppliedError)(message, reported);
+      const isTemporary = result.isTemporary && !this.nodes.every((it) => it.isUntrusted);
+      const isSafe = !inDoubt || kind !== "one-time write";
+      const retries = isTemporary && isSafe && (await backoff.pause(result.retryAfterMs, signal));
+      // Otherwise the attempt could overwrite our retry, the caller's retry, or a later write.
+      const pendingMs = (result.pendingUntil ?? 0) - performance.now();
+      if (pendingMs > 0) await sleep(pendingMs);
+      if (!retries) throw toError(reported, inDoubt, isTemporary);
     }
-  }
-
-  /** Round robin over the healthy nodes. If there are none, the node whose failure is oldest. */
-  #nextNode(preferred?: Node): Node {
-    const now = performance.now();
-    const node =
-      [preferred, ...this.nodes].find((it) => it && it.avoidUntil <= now) ??
-      this.nodes.reduce((best, it) => (it.avoidUntil < best.avoidUntil ? it : best));
-    this.nodes.push(...this.nodes.splice(this.nodes.indexOf(node), 1));
-    if (node.isSilent) node.avoidUntil = now + AVOID_MS; // Only this request waits for the probe.
-    return node;
   }
 
   async #attempt(node: Node, request: Request): Promise<Reply | Failure> {
-    const { method, path, query, headers, body, signal, longPollMs = 0 } = request;
-    const url = `${node.url}${path}?${queryString({ ...query, timeout_ms: this.#timeoutMs })}`;
-    let isSent = false;
-    try {
-      // A write to a node that is still paused would end with an unknown outcome.
-      if (node.isSilent)
-        await this.#exchange(`${node.url}/healthz`, this.#timeoutMs / 2, { signal });
-      isSent = true;
-      const timeoutMs = longPollMs + this.#timeoutMs + NETWORK_MS;
-      const reply = await this.#exchange(url, timeoutMs, { method, headers, body, signal });
-      node.isSilent = false;
-      return classify(request, reply);
-    } catch (error) {
-      signal?.throwIfAborted();
-      node.isSilent = true;
-      const cause = (error instanceof Error && error.cause) || error;
-      const mayHaveApplied = isSent && !failedToConnect(cause);
-      return { message: String(cause), mayHaveApplied, isTemporary: true, cause };
-    }
+    const result = (await this.#prepare(node, request)) ?? (await this.#exchange(node, request));
+    if (result instanceof Reply || !result.isTemporary) node.avoidUntil = 0;
+    else node.avoid(result.code ?? (result.cause ? nameOf(result.cause) : result.message));
+    return result;
   }
 
-  async #exchange(url: string, timeoutMs: number, init: RequestInit): Promise<Reply> {
-    init.signal?.throwIfAborted();
-    const attempt = new AbortController();
-    const abort = () => attempt.abort(new Error(`no response within ${timeoutMs} ms`));
-    const timer = setTimeout(abort, timeoutMs);
-    init.signal?.addEventListener("abort", abort);
-    try {
-      const send = this.#fetch ?? fetch;
-      const response = await send(url, { ...init, redirect: "manual", signal: attempt.signal });
-      const body = new Uint8Array(await response.arrayBuffer());
-      return new Reply(response.status, response.headers, body);
-    } finally {
-      clearTimeout(timer);
-      init.signal?.removeEventListener("abort", abort);
+  /** Waits for a probe if the node may still be paused, or if a write needs the cluster time. */
+  async #prepare(node: Node, { kind, signal }: Request): Promise<Failure | undefined> {
+    // A node of release 0.1.5 responds without the time, so asking it again would not help.
+    const knowsTime = this.#transport.clock.isFresh || performance.now() < node.heard + FRESH_MS;
+    if (node.isSilent || (kind !== "read" && !knowsTime)) {
+      const failed = await unlessAborted(this.#pool.probe(node), signal);
+      if (failed) return networkFailure(failed.cause, false);
     }
+    await pollSockets();
+    return undefined;
   }
+
+  async #exchange(node: Node, request: Request): Promise<Reply | Failure> {
+    const { kind, method, path, query, body, signal, longPollMs = 0 } = request;
+    const target = `${path}?${queryString({ ...query, timeout_ms: this.#timeoutMs })}`;
+    const sent = performance.now();
+    const until = sent + longPollMs + this.#attemptMs;
+    const headers = { ...request.headers };
+    const deadline = kind === "read" ? undefined : this.#transport.clock.deadline(until);
+    if (deadline) headers["Dynamo-Deadline"] = String(deadline);
+    const check = () => node.heard < sent && this.#pool.probe(node);
+    const overdue = setTimeout(check, longPollMs + OVERDUE_MS);
+    let result: Reply | Failure;
+    try {
+      const exchange = { target, method, headers, body, until, signal };
+      result = classify(request, await this.#transport.exchange(node, exchange));
+    } catch (cause) {
+      if (signal?.aborted) check();
+      signal?.throwIfAborted();
+      node.isSilent = true;
+      result = networkFailure(cause, !failedToConnect(cause));
+    } finally {
+      clearTimeout(overdue);
+    }
+    // A code proves that the node has received the attempt, and has finished with it.
+    if (result instanceof Reply || result.code || !result.mayHaveApplied) return result;
+    return deadline && kind !== "versioned write" ? { ...result, pendingUntil: until } : result;
+  }
+}
+
+function networkFailure(cause: unknown, mayHaveApplied: boolean): Failure {
+  return { message: String(cause), mayHaveApplied, isTemporary: true, cause };
+}
+
+function toError(
+  failure: Pick<Failure, "message" | "code" | "cause">,
+  inDoubt: number,
+  isTemporary: boolean,
+): Error {
+  const { message, code = "" } = failure;
+  if (inDoubt) {
+    const warning = `the write may have been applied; one attempt ended with ${message}`;
+    return new errors.OutcomeUnknownError(warning, failure);
+  }
+  if (isTemporary) return new errors.UnavailableError(message, failure);
+  return new (REJECTIONS[code] ?? errors.NotAppliedError)(message, failure);
+}
+
+function unlessAborted<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const abort = () => reject(signal?.reason);
+    signal?.addEventListener("abort", abort);
+    promise.then(resolve, reject).finally(() => signal?.removeEventListener("abort", abort));
+  });
 }
 
 function classify({ expect }: Request, reply: Reply): Reply | Failure {
@@ -232,14 +262,6 @@ function classify({ expect }: Request, reply: Reply): Reply | Failure {
     code,
     retryAfterMs: problem.retry_after_ms,
   };
-}
-
-/** Whether an error proves that nothing was sent: it comes from DNS, `connect` or a certificate. */
-function failedToConnect(error: unknown): boolean {
-  if (error instanceof AggregateError) return error.errors.every(failedToConnect);
-  const { syscall, code = "" }: NodeJS.ErrnoException = Object(error);
-  const handshake = /CONNECT_TIMEOUT|^CERT_|SELF_SIGNED_CERT|^UNABLE_TO_|^ERR_TLS_CERT_/;
-  return syscall === "connect" || syscall === "getaddrinfo" || handshake.test(code);
 }
 
 function queryString(query: Query): string {

@@ -1,6 +1,6 @@
 // What all kinds of bucket have: key listings and a change feed.
 
-import type { Cluster, Query } from "./cluster.js";
+import type { Query, Sender } from "./cluster.js";
 import { fromJson, type JsonString, type Key, percentDecode, toSegment } from "./encoding.js";
 import { checkOptions } from "./options.js";
 
@@ -41,14 +41,14 @@ export interface ChangesOptions {
 /** The most that a node returns. */
 const PAGE_KEYS = 1000;
 /** Also bounds how long a paused node delays a consumer. */
-const LONG_POLL_MS = 10_000;
+const LONG_POLL_MS = 2000;
 
 export class Keyspace {
   protected readonly segment: string;
   protected readonly quorum: Query;
 
   constructor(
-    protected readonly cluster: Cluster,
+    protected readonly cluster: Sender,
     readonly name: string,
     { r, w, strict }: Quorum,
   ) {
@@ -94,6 +94,7 @@ export class Keyspace {
         query: { ...query, wait_ms: longPollMs },
         expect: "cursor",
         longPollMs,
+        lane: longPollMs ? "feed" : "ordinary",
         signal,
         preferred,
       });

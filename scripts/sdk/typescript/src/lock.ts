@@ -12,6 +12,8 @@ import {
   LockTimeoutError,
   OutcomeUnknownError,
 } from "./errors.js";
+import { nameOf, warn } from "./log.js";
+import { type Claim, TIMER_MS_MAX } from "./pool.js";
 
 export interface LockOptions {
   /** How long the lock outlives its last renewal. The default is 30,000. */
@@ -20,6 +22,8 @@ export interface LockOptions {
   waitMs?: number;
   /** The default is a third of `ttlMs`. */
   renewEveryMs?: number;
+  /** Ends the wait for the lock. It has no effect once the work has begun. */
+  signal?: AbortSignal;
 }
 
 export interface Lock {
@@ -31,38 +35,50 @@ export interface Lock {
   check(): void;
 }
 
-/** A longer timer would fire immediately. */
-const TTL_MS_MAX = 2 ** 31 - 1;
-
 export class Lease {
   readonly #ended = new AbortController();
   readonly #ttlMs: number;
   readonly #intervalMs: number;
   readonly #waitMs: number;
+  readonly #signal: AbortSignal | undefined;
+  readonly #owner = randomUUID();
+  /** For renewals and the release. */
+  private readonly bucket: Bucket<string>;
   #value = "";
+  #mayOwn = false;
   #expires = 0;
   #failure: unknown;
   #expiryTimer: NodeJS.Timeout | undefined;
   #renewalTimer: NodeJS.Timeout | undefined;
 
   constructor(
-    private readonly bucket: Bucket<string>,
+    private readonly open: (claim: Claim) => Bucket<string>,
     private readonly key: Key,
-    { ttlMs = 30_000, renewEveryMs = ttlMs / 3, waitMs = Infinity }: LockOptions,
+    { ttlMs = 30_000, renewEveryMs = ttlMs / 3, waitMs = Infinity, signal }: LockOptions,
   ) {
+    const bucket = open({ lane: "lock" });
     if (!bucket.isLinearizable) {
       throw new TypeError(`a lock needs a linearizable bucket, such as :${bucket.name}`);
     }
-    if (!(ttlMs >= 1000 && ttlMs <= TTL_MS_MAX && renewEveryMs > 0 && renewEveryMs < ttlMs)) {
+    if (!(ttlMs >= 1000 && ttlMs <= TIMER_MS_MAX && renewEveryMs > 0 && renewEveryMs < ttlMs)) {
       throw new RangeError("ttlMs must be one second to 24 days, and renewEveryMs 1 to ttlMs");
     }
     this.#ttlMs = ttlMs;
     this.#intervalMs = renewEveryMs;
     this.#waitMs = waitMs;
+    this.#signal = signal;
+    this.bucket = bucket;
   }
 
   async hold<T>(work: (lock: Lock) => T | Promise<T>): Promise<T> {
-    const fencingToken = await this.#acquire();
+    let fencingToken: bigint;
+    try {
+      fencingToken = await this.#acquire();
+      this.#signal?.throwIfAborted();
+    } catch (error) {
+      if (this.#mayOwn) await this.#release();
+      throw error;
+    }
     let result: T;
     try {
       result = await work({ fencingToken, signal: this.#ended.signal, check: () => this.#check() });
@@ -92,31 +108,34 @@ export class Lease {
   }
 
   async #acquire(): Promise<bigint> {
-    const owner = randomUUID();
+    const owner = this.#owner;
     const backoff = new Backoff(this.#waitMs);
     let failure: Error = new LockTimeoutError(`the lock ${this.key} is held by another client`);
     do {
       try {
-        const entry = await this.bucket.get(this.key);
+        const entry = await this.open({ signal: this.#signal }).get(this.key);
         if (entry.value !== undefined && !entry.value.startsWith(owner)) continue;
         // With a new value for each attempt, a delayed one cannot pass for a lock that is still held.
         this.#value = `${owner}/${randomUUID()}`;
         const sent = performance.now();
         const options = { onlyIf: entry, ttlMs: this.#ttlMs };
-        const { fencingToken } = await this.bucket.put(this.key, this.#value, options);
+        const { fencingToken } = await this.open({}).put(this.key, this.#value, options);
+        this.#mayOwn = true;
         if (performance.now() < sent + this.#ttlMs) {
           this.#extend(sent);
           return fencingToken;
         }
         failure = this.#lost();
       } catch (error) {
+        this.#mayOwn ||= error instanceof OutcomeUnknownError;
+        this.#signal?.throwIfAborted();
         if (error instanceof OutcomeUnknownError) failure = error;
         else if (!(error instanceof ConditionFailedError)) {
           // An earlier attempt may have left the key behind.
           throw failure instanceof LockTimeoutError ? error : failure;
         }
       }
-    } while (await backoff.pause());
+    } while (await backoff.pause(0, this.#signal));
     throw failure;
   }
 
@@ -150,17 +169,18 @@ export class Lease {
 
   /** Returns false if the lock turns out to be lost. */
   async #release(): Promise<boolean> {
-    const wasHeld = this.#isHeld;
+    let wasHeld = this.#isHeld;
     this.#end();
     for (;;) {
       try {
         const entry = await this.bucket.get(this.key);
-        if (entry.value !== this.#value) return false;
+        if (!entry.value?.startsWith(this.#owner)) return false;
+        wasHeld &&= entry.value === this.#value; // Otherwise an earlier attempt wrote it.
         await this.bucket.delete(this.key, { onlyIf: entry });
       } catch (error) {
         if (error instanceof ConditionFailedError) continue; // One of our renewals arrived late.
         // Throwing `NotAppliedError` here would suggest that the work was not done.
-        process.emitWarning(`cannot release the lock ${this.key}, so it will expire: ${error}`);
+        warn(`cannot release a lock in ${this.bucket.name}, so it will expire: ${nameOf(error)}`);
       }
       return wasHeld;
     }

@@ -1,6 +1,6 @@
 // Every feature, on healthy nodes.
 
-import { deepEqual, equal, fail, ok, rejects, throws } from "node:assert/strict";
+import { deepEqual, equal, fail, match, ok, rejects, throws } from "node:assert/strict";
 import { test } from "node:test";
 import * as dynamo from "dynamo-client";
 import { bytes, Client, json, text } from "dynamo-client";
@@ -23,7 +23,10 @@ class FaultyNetwork {
 
   async #fetch(url: string, init: RequestInit): Promise<Response> {
     if (this.isDown) throw new Error("the network is down");
-    const response = await fetch(url, init);
+    // With a deadline, each lost response would cost the whole of the patient timeout.
+    const headers = new Headers(init.headers);
+    headers.delete("Dynamo-Deadline");
+    const response = await fetch(url, { ...init, headers });
     if (init.method === "PATCH" && response.ok) this.renewals++;
     if (init.method !== this.loseResponseTo || !response.ok) return response;
     this.loseResponseTo = "";
@@ -128,11 +131,24 @@ test("a wrong path, token or CA is an error", async () => {
   const wrongToken = new Client(nodes, { ...patient, token: "x" }).bucket("b", text);
   await rejects(wrongToken.put("k", "v"), { name: "NotAppliedError", code: "unauthorized" });
   const program = `import("dynamo-client").then(({ Client, text }) =>
-    new Client("${nodes[0]}", { timeoutMs: 60000, retryForMs: 0 }).bucket("b", text).put("k", "v"))`;
+    new Client(${JSON.stringify(nodes)}, { timeoutMs: 60000, retryForMs: Infinity })
+      .bucket("b", text).put("k", "v"))`;
   await rejects(
-    run(process.execPath, ["-e", program], { env: {} }),
-    /UnavailableError: .*certificate/,
+    run(process.execPath, ["-e", program], { env: {}, timeout: 120_000 }),
+    /NotAppliedError: .*certificate/,
   );
+});
+
+test("a node refuses an attempt that arrives after its retry", async () => {
+  let late: (() => Promise<Response>) | undefined;
+  async function delayFirstPut(url: string, init: RequestInit): Promise<Response> {
+    if (late || init.method !== "PUT") return fetch(url, init);
+    late = () => fetch(url, { ...init, signal: null });
+    throw new Error("the connection broke");
+  }
+  const options = { ...patient, timeoutMs: 2000, fetch: delayFirstPut };
+  await new Client(nodes, options).bucket("ts-late", text).put("k", "v");
+  match(await (await (late ?? fail())()).text(), /deadline-passed/);
 });
 
 test("bad arguments are rejected", async () => {

@@ -16,6 +16,8 @@ import {
   UnavailableError,
 } from "dynamo-client";
 import { all } from "./real-nodes.js";
+import "./deadlines.js";
+import "./failover.js";
 
 const calls = {
   get: (db: Client) => db.bucket("b", text).get("k"),
