@@ -2,10 +2,10 @@
 
 import { Buffer } from "node:buffer";
 import { Backoff, type Sender } from "./cluster.js";
-import { type Codec, fromJson, type JsonString, json, type Key, toJson } from "./encoding.js";
-import { ConditionFailedError, ConflictError } from "./errors.js";
-import { Keyspace, type Quorum, type Range } from "./keyspace.js";
-import { checkOptions } from "./options.js";
+import { type Codec, fromJson, type JsonString, type Key, toJson } from "./encoding.js";
+import { ConditionFailedError, ConflictError, UndecodableError } from "./errors.js";
+import { Keyspace, type Quorum } from "./keyspace.js";
+import { checkEnd, checkOptions, checkType } from "./options.js";
 
 /** Combines two or more siblings. Neither their order nor duplicates may affect the result. */
 export type Merge<T> = (siblings: T[]) => T;
@@ -14,6 +14,8 @@ export type Condition = "absent" | "present" | Pick<Version, "etag">;
 
 export interface BucketOptions<T> extends Quorum {
   merge?: Merge<T>;
+  /** Makes `entries`, `page` and `getMany` leave out an undecodable key instead of throwing. */
+  onUndecodable?: (error: UndecodableError) => void;
 }
 
 export interface WriteOptions {
@@ -22,6 +24,15 @@ export interface WriteOptions {
   /** Needs a linearizable bucket. */
   onlyIf?: Condition;
   ttlMs?: number;
+  /** Lets the cluster recognise a repeated call, even from another process. */
+  idempotencyKey?: string;
+}
+
+export interface UpdateOptions<T> {
+  merge?: Merge<T>;
+  ttlMs?: number;
+  /** Keeps the value's expiry. `ttlMs` then applies only if it has none. */
+  keepTtl?: boolean;
 }
 
 interface Found {
@@ -30,9 +41,6 @@ interface Found {
   etag?: string | null;
   siblings: { value: string | Uint8Array; expires_at?: string | null }[];
 }
-
-/** Even the longest keys, fully escaped, then fit into a request of 2 MiB. */
-const BATCH_KEYS = 300;
 
 /** The state of a key after a read or write. */
 export class Version {
@@ -78,12 +86,18 @@ export class Entry<T> extends Version {
     if (this.#value === undefined) this.#value = merged(this, this.#merge);
     return this.#value;
   }
+
+  /** Includes `value`, unless there are siblings and no merge function. */
+  toJSON(): object {
+    return { ...this, value: this.siblings.length <= 1 || this.#merge ? this.value : undefined };
+  }
 }
 
-export class Bucket<T> extends Keyspace {
+export class Bucket<T> extends Keyspace<Found, Entry<T>> {
   readonly isLinearizable = this.name.startsWith(":");
   readonly #codec: Codec<T>;
   readonly #merge: Merge<T> | undefined;
+  readonly #onUndecodable: BucketOptions<T>["onUndecodable"];
 
   constructor(cluster: Sender, name: string, codec: Codec<T>, options: BucketOptions<T>) {
     super(cluster, name, options);
@@ -92,10 +106,12 @@ export class Bucket<T> extends Keyspace {
     if (!codec?.contentType) throw new TypeError("pass a codec: bytes, text or json()");
     this.#codec = codec;
     this.#merge = options.merge;
+    this.#onUndecodable = options.onUndecodable;
   }
 
   /** Reads a key. Even the entry of an absent key has a context for the next write. */
-  async get(key: Key): Promise<Entry<T>> {
+  async get(key: Key, ...extra: []): Promise<Entry<T>> {
+    checkEnd(extra);
     const reply = await this.cluster.send({
       kind: "read",
       method: "GET",
@@ -110,39 +126,21 @@ export class Bucket<T> extends Keyspace {
     return this.#entry({ ...versionOf(headers), key: toJson(key), siblings });
   }
 
-  /** Returns one entry for each key, in the same order. The entries are not a snapshot. */
-  async getMany(keys: readonly Key[]): Promise<Entry<T>[]> {
-    const wanted = keys.map(toJson);
-    const entries: Entry<T>[] = [];
-    while (entries.length < wanted.length) {
-      const reply = await this.cluster.send({
-        kind: "read",
-        method: "POST",
-        path: `/v1/get/${this.segment}`,
-        query: this.quorum,
-        expect: "objects",
-        headers: { "Content-Type": "application/json" },
-        body: json().encode({ keys: wanted.slice(entries.length, entries.length + BATCH_KEYS) }),
-      });
-      entries.push(...reply.json<{ objects: Found[] }>().objects.map((it) => this.#entry(it)));
-    }
-    return entries;
-  }
-
-  /** Like `keys`, but with the values. */
-  entries(range: Range = {}): AsyncGenerator<Entry<T>, void> {
-    return this.list(range, "objects", (found: Found) => this.#entry(found));
-  }
-
   /** Replaces the values that `context` covers. By default, all others stay as siblings. */
-  async put(key: Key, value: T, options: WriteOptions = {}): Promise<Version> {
-    checkOptions(options, "context", "onlyIf", "ttlMs");
+  async put(key: Key, value: T, options: WriteOptions = {}, ...extra: []): Promise<Version> {
+    checkEnd(extra);
+    checkOptions(options, "context", "onlyIf", "ttlMs", "idempotencyKey");
     return this.#write("PUT", key, options, this.#codec.encode(value));
   }
 
   /** Deletes the values that `context` covers, or else all that the node finds. */
-  async delete(key: Key, options: Omit<WriteOptions, "ttlMs"> = {}): Promise<Version> {
-    checkOptions(options, "context", "onlyIf");
+  async delete(
+    key: Key,
+    options: Omit<WriteOptions, "ttlMs"> = {},
+    ...extra: []
+  ): Promise<Version> {
+    checkEnd(extra);
+    checkOptions(options, "context", "onlyIf", "idempotencyKey");
     return this.#write("DELETE", key, options);
   }
 
@@ -151,7 +149,10 @@ export class Bucket<T> extends Keyspace {
     key: Key,
     ttlMs: number,
     options: Pick<WriteOptions, "onlyIf"> = {},
+    ...extra: []
   ): Promise<Version> {
+    checkEnd(extra);
+    checkType("ttlMs", ttlMs, "a number");
     checkOptions(options, "onlyIf");
     return this.#write("PATCH", key, { ...options, ttlMs });
   }
@@ -159,28 +160,54 @@ export class Bucket<T> extends Keyspace {
   /**
    * Reads the key, merges its siblings, and stores and returns `change(value)`.
    *
-   * In a linearizable bucket, the write is a compare-and-set, and `change` runs again only if its
+   * In a linearizable bucket, the write is a compare-and-set. `change` runs again only if its
    * previous result was certainly not stored.
    */
   async update(
     key: Key,
     change: (value: T | undefined) => T | Promise<T>,
-    options: Merge<T> | { merge?: Merge<T>; ttlMs?: number } = {},
+    options: Merge<T> | UpdateOptions<T> = {},
+    ...extra: []
   ): Promise<T> {
-    if (typeof options !== "function") checkOptions(options, "merge", "ttlMs");
-    const { merge = this.#merge, ttlMs } =
-      typeof options === "function" ? { merge: options } : options;
+    checkEnd(extra);
+    checkType("the change", change, "a function");
+    if (typeof options !== "function") checkOptions(options, "merge", "ttlMs", "keepTtl");
+    const {
+      merge = this.#merge,
+      ttlMs,
+      keepTtl,
+    } = typeof options === "function" ? { merge: options } : options;
     const backoff = new Backoff(this.cluster.retryForMs);
     for (;;) {
       const entry = await this.get(key);
       const value = await change(merged(entry, merge));
       const basis = this.isLinearizable ? { onlyIf: entry } : { context: entry.context };
+      // Without `never`, the bucket's default expiry would apply to a value that had none.
+      const none = entry.siblings.length && ttlMs === undefined ? "never" : undefined;
+      const expiresAt = keepTtl ? (entry.expiresAt?.toISOString() ?? none) : undefined;
       try {
-        await this.put(key, value, { ...basis, ttlMs });
+        const expiry = expiresAt ? { expiresAt } : { ttlMs };
+        await this.#write("PUT", key, { ...basis, ...expiry }, this.#codec.encode(value));
         return value;
       } catch (error) {
-        if (!(error instanceof ConditionFailedError && (await backoff.pause()))) throw error;
+        const isRace = error instanceof ConditionFailedError || error instanceof ConflictError;
+        if (!(isRace && (await backoff.pause()))) throw error;
       }
+    }
+  }
+
+  protected *decode(objects: Found[]): Iterable<Entry<T>> {
+    for (const found of objects) {
+      let entry: Entry<T>;
+      try {
+        entry = this.#entry(found);
+      } catch (cause) {
+        const error = new UndecodableError(fromJson(found.key), cause);
+        if (!this.#onUndecodable) throw error;
+        this.#onUndecodable(error);
+        continue;
+      }
+      yield entry;
     }
   }
 
@@ -188,8 +215,13 @@ export class Bucket<T> extends Keyspace {
     return new Entry(found, this.#codec, this.#merge);
   }
 
-  async #write(method: string, key: Key, options: WriteOptions, body?: Uint8Array) {
-    const { context, onlyIf, ttlMs } = options;
+  async #write(
+    method: string,
+    key: Key,
+    options: WriteOptions & { expiresAt?: string },
+    body?: Uint8Array,
+  ) {
+    const { context, onlyIf, ttlMs, expiresAt, idempotencyKey } = options;
     const headers = conditionHeaders(onlyIf);
     if (context !== undefined) headers["Dynamo-Context"] = context;
     if (body) headers["Content-Type"] = this.#codec.contentType;
@@ -200,10 +232,11 @@ export class Bucket<T> extends Keyspace {
       kind: hasEtag ? "versioned write" : unversioned,
       method,
       path: this.path(key),
-      query: { ...this.quorum, expiry_ms: ttlMs && Math.ceil(ttlMs) },
+      query: { ...this.quorum, expiry_ms: ttlMs && Math.ceil(ttlMs), expires_at: expiresAt },
       expect: "Dynamo-Receipt",
       headers,
       body,
+      idempotencyKey,
     });
     return versionOf(reply.headers);
   }

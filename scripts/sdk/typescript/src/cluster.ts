@@ -3,15 +3,17 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { FRESH_MS } from "./clock.js";
+import { Discovery } from "./discovery.js";
 import { type Key, percentEncode } from "./encoding.js";
 import * as errors from "./errors.js";
-import { nameOf } from "./log.js";
+import { nameOf, warn } from "./log.js";
+import { checkType } from "./options.js";
 import { type Claim, type Node, Pool } from "./pool.js";
 import { type Fetch, failedToConnect, pollSockets, Reply, Transport } from "./transport.js";
 
 export interface ClientOptions {
-  /** The bearer token. */
-  token?: string;
+  /** The bearer token, or a function that is called for it before each request. */
+  token?: string | (() => string | Promise<string>);
   /** How long a node may work on one attempt. The default is 2,000. */
   timeoutMs?: number;
   /** How long after the start of a request another attempt may begin. The default is 10,000. */
@@ -20,6 +22,24 @@ export interface ClientOptions {
   fetch?: Fetch;
   /** How many requests may be in progress at each node. Others wait. The default is 32. */
   poolSize?: number;
+  /** Whether to use all members of the cluster, at their advertised addresses. */
+  discover?: boolean;
+  /** Called after each attempt. Its errors become warnings. */
+  onAttempt?: (attempt: Attempt) => void;
+}
+
+export interface Attempt {
+  /** The node's URL. */
+  node: string;
+  method: string;
+  /** Contains the key. */
+  path: string;
+  /** Counts the attempts of one request, from 1. */
+  number: number;
+  durationMs: number;
+  status: number | undefined;
+  /** The node's error code, the code or name of another error, or `cancelled`. */
+  error: string | undefined;
 }
 
 export type Query = Record<string, Key | number | undefined>;
@@ -29,12 +49,15 @@ export interface Request extends Claim {
   kind: "read" | "repeatable write" | "versioned write" | "one-time write";
   method: string;
   path: string;
-  query: Query;
+  /** Omitted for the routes that take no parameters, not even a timeout. */
+  query?: Query;
   /** A header or JSON field that distinguishes a node's success from another server's response. */
   expect: string;
   headers?: Record<string, string>;
   body?: Uint8Array;
   longPollMs?: number;
+  retryForMs?: number;
+  idempotencyKey?: string;
 }
 
 /** What buckets need of the cluster. */
@@ -44,6 +67,7 @@ interface Failure {
   message: string;
   mayHaveApplied: boolean;
   isTemporary: boolean;
+  status?: number;
   code?: string;
   cause?: unknown;
   retryAfterMs?: number;
@@ -70,7 +94,7 @@ export class Backoff {
   #ceilingMs = 10;
 
   constructor(durationMs: number) {
-    this.#deadline = performance.now() + durationMs;
+    this.#deadline = performance.now() + Number(durationMs);
   }
 
   get leftMs(): number {
@@ -93,7 +117,9 @@ export class Cluster {
   readonly #timeoutMs: number;
   /** How long to wait for a response. */
   readonly #attemptMs: number;
-  readonly #credentials: Record<string, string>;
+  readonly #token: ClientOptions["token"];
+  readonly #onAttempt: ClientOptions["onAttempt"];
+  readonly #discovery: Discovery | undefined;
   readonly #transport: Transport;
   readonly #pool: Pool;
 
@@ -103,19 +129,27 @@ export class Cluster {
     if (!(timeoutMs > 0 && timeoutMs <= 60_000 && retryForMs >= 0)) {
       throw new RangeError("timeoutMs must be 1 to 60,000, and retryForMs must not be negative");
     }
-    if (!(Number.isInteger(poolSize) && poolSize > 0)) {
+    if (!(Number.isInteger(+poolSize) && poolSize > 0)) {
       throw new RangeError("poolSize must be a positive integer");
     }
-    this.retryForMs = retryForMs;
+    if (token && typeof token !== "function") checkType("the option token", token, "a string");
+    this.retryForMs = Number(retryForMs);
     this.#timeoutMs = Math.ceil(timeoutMs);
     this.#attemptMs = this.#timeoutMs + NETWORK_MS;
-    this.#credentials = token ? { Authorization: `Bearer ${token.trim()}` } : {};
+    this.#token = token;
+    this.#onAttempt = options.onAttempt;
     this.#transport = new Transport(options.fetch);
-    this.#pool = new Pool(addresses.map(baseUrl), poolSize, async (node) => {
+    const given = addresses.map(baseUrl);
+    this.#pool = new Pool(given, poolSize, async (node) => {
       await pollSockets();
       const until = performance.now() + this.#attemptMs;
       const reply = await this.#transport.exchange(node, { target: "/healthz", until });
       if (reply.isProxyError) throw new Error(`a proxy answered a probe with ${reply.status}`);
+    });
+    if (!options.discover) return;
+    const scheme = given.some((it) => it.startsWith("https:")) ? "https" : "http";
+    this.#discovery = new Discovery(this, (members) => {
+      this.#pool.setNodes([...given, ...members.map((it) => baseUrl(`${scheme}://${it}`))]);
     });
   }
 
@@ -130,18 +164,14 @@ export class Cluster {
   }
 
   async send(request: Request): Promise<Reply> {
-    const { kind, method, path, signal } = request;
-    const headers = { ...this.#credentials, ...request.headers };
-    for (const [name, value] of Object.entries(headers)) {
-      if (!/^[!-~][ -~]*$/.test(value)) {
-        throw new TypeError(`the value for the ${name} header is empty or has invalid characters`);
-      }
-    }
-    const backoff = new Backoff(this.retryForMs + (request.longPollMs ?? 0));
+    const { kind, method, path, signal, idempotencyKey, retryForMs = this.retryForMs } = request;
+    const headers = await this.#headers(request);
+    const backoff = new Backoff(retryForMs + (request.longPollMs ?? 0));
     let inDoubt = 0; // Attempts that may have been applied. No later rejection can rule that out.
     let reported: Failure | undefined;
-    for (;;) {
-      if (kind !== "read") {
+    for (let number = 1; ; number++) {
+      // An earlier call may have used the caller's key, so no attempt can claim to be the first.
+      if (kind !== "read" && !idempotencyKey) {
         if (!inDoubt) headers["Idempotency-Key"] = randomUUID();
         headers["Dynamo-Attempt"] = String(inDoubt + 1);
       }
@@ -149,7 +179,7 @@ export class Cluster {
       if (typeof node === "string") {
         throw toError(reported ?? { message: `${method} ${path}: ${node}` }, inDoubt, true);
       }
-      const result = await this.#attempt(node, { ...request, headers }).finally(() =>
+      const result = await this.#attempt(node, { ...request, headers }, number).finally(() =>
         this.#pool.release(node, request),
       );
       if (result instanceof Reply) return result;
@@ -168,11 +198,48 @@ export class Cluster {
     }
   }
 
-  async #attempt(node: Node, request: Request): Promise<Reply | Failure> {
-    const result = (await this.#prepare(node, request)) ?? (await this.#exchange(node, request));
-    if (result instanceof Reply || !result.isTemporary) node.avoidUntil = 0;
-    else node.avoid(result.code ?? (result.cause ? nameOf(result.cause) : result.message));
-    return result;
+  async #headers({ headers: own, idempotencyKey }: Request): Promise<Record<string, string>> {
+    const headers = { ...own };
+    if (this.#token) {
+      const token = typeof this.#token === "string" ? this.#token : await this.#token();
+      checkType("the token", token, "a string");
+      headers.Authorization = `Bearer ${token.trim()}`;
+    }
+    if (typeof idempotencyKey === "string") headers["Idempotency-Key"] = idempotencyKey;
+    for (const [name, value] of Object.entries(headers)) {
+      if (!/^[!-~][ -~]*$/.test(value)) {
+        throw new TypeError(`the value for the ${name} header is empty or has invalid characters`);
+      }
+    }
+    return headers;
+  }
+
+  async #attempt(node: Node, request: Request, number: number): Promise<Reply | Failure> {
+    const began = performance.now();
+    let status: number | undefined;
+    let error: string | undefined = "cancelled";
+    try {
+      const result = (await this.#prepare(node, request)) ?? (await this.#exchange(node, request));
+      const failure = result instanceof Reply ? undefined : result;
+      status = result.status;
+      error = failure && (failure.code ?? (status ? "not-a-node" : nameOf(failure.cause)));
+      if (error && failure?.isTemporary) node.avoid(error);
+      else node.avoidUntil = 0;
+      this.#discovery?.notice(failure?.isTemporary ?? false);
+      return result;
+    } finally {
+      const { method, path } = request;
+      const durationMs = performance.now() - began;
+      this.#trace({ node: node.url, method, path, number, durationMs, status, error });
+    }
+  }
+
+  async #trace(attempt: Attempt): Promise<void> {
+    try {
+      await this.#onAttempt?.(attempt);
+    } catch (error) {
+      warn(`onAttempt failed: ${nameOf(error)}`); // Throwing would hide the outcome of a write.
+    }
   }
 
   /** Waits for a probe if the node may still be paused, or if a write needs the cluster time. */
@@ -189,7 +256,9 @@ export class Cluster {
 
   async #exchange(node: Node, request: Request): Promise<Reply | Failure> {
     const { kind, method, path, query, body, signal, longPollMs = 0 } = request;
-    const target = `${path}?${queryString({ ...query, timeout_ms: this.#timeoutMs })}`;
+    const target = query
+      ? `${path}?${queryString({ ...query, timeout_ms: this.#timeoutMs })}`
+      : path;
     const sent = performance.now();
     const until = sent + longPollMs + this.#attemptMs;
     const headers = { ...request.headers };
@@ -251,7 +320,7 @@ function classify({ expect }: Request, reply: Reply): Reply | Failure {
   if (typeof problem.type !== "string" || !problem.type.startsWith(PROBLEM)) {
     // A proxy may have forwarded the request before it failed.
     const message = `the response (status ${status}) is not from a Dynamo node`;
-    return { message, mayHaveApplied: true, isTemporary: true };
+    return { message, mayHaveApplied: true, isTemporary: true, status };
   }
   const code = problem.type.slice(PROBLEM.length);
   const isUnknown = code === "outcome-unknown" || code === "internal";
@@ -259,6 +328,7 @@ function classify({ expect }: Request, reply: Reply): Reply | Failure {
     message: `${code}: ${problem.detail}`,
     mayHaveApplied: isUnknown,
     isTemporary: isUnknown || status === 503,
+    status,
     code,
     retryAfterMs: problem.retry_after_ms,
   };
@@ -273,9 +343,11 @@ function queryString(query: Query): string {
 }
 
 function baseUrl(address: string): string {
-  const url = new URL(address.includes("://") ? address : `http://${address}`);
-  if (!/^https?:$/.test(url.protocol) || url.href !== url.origin + url.pathname) {
-    throw new TypeError(`${address} is not a node's address, such as https://db.example:8100`);
+  checkType("an address", address, "a string");
+  const full = address.includes("://") ? address : `http://${address}`;
+  const url = URL.canParse(full) ? new URL(full) : undefined;
+  if (!url || !/^https?:$/.test(url.protocol) || url.href !== url.origin + url.pathname) {
+    throw new TypeError(`"${address}" is not a node's address, such as https://db.example:8100`);
   }
   return url.href.replace(/\/+$/, "");
 }

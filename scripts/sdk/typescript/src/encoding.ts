@@ -1,6 +1,7 @@
 // How values and keys are written in requests.
 
 import { Buffer, isUtf8 } from "node:buffer";
+import { checkEnd } from "./options.js";
 
 export type Key = string | Uint8Array;
 export type JsonString = string | { base64: string };
@@ -38,7 +39,8 @@ export const text: Codec<string> = {
 };
 
 /** Stored values are assumed to be of type `T`. To validate them, write your own codec. */
-export function json<T = unknown>(): Codec<T> {
+export function json<T = unknown>(...extra: []): Codec<T> {
+  checkEnd(extra);
   return {
     contentType: "application/json",
     encode(value) {

@@ -35,5 +35,15 @@ export class ChangesLostError extends NotAppliedError {}
 /** The lock did not become free in time. */
 export class LockTimeoutError extends NotAppliedError {}
 
+/** The bucket's codec rejected a value. Its error is the `cause`. */
+export class UndecodableError extends DynamoError {
+  constructor(
+    readonly key: string,
+    cause: unknown,
+  ) {
+    super(`cannot decode ${key}: ${cause}; to skip such keys, set onUndecodable`, { cause });
+  }
+}
+
 /** The lock expired or was removed, so another client may have acquired it. */
 export class LockLostError extends DynamoError {}

@@ -4,15 +4,17 @@ export type {
   Condition,
   Entry,
   Merge,
+  UpdateOptions,
   Version,
   WriteOptions,
 } from "./bucket.js";
 export { Client } from "./client.js";
-export type { ClientOptions } from "./cluster.js";
+export type { Attempt, ClientOptions } from "./cluster.js";
 export { bytes, type Codec, json, type Key, text } from "./encoding.js";
 export * from "./errors.js";
-export type { Changes, ChangesOptions, Quorum, Range } from "./keyspace.js";
+export type { Changes, ChangesOptions, Page, Quorum, Range } from "./keyspace.js";
 export type { Lock, LockOptions } from "./lock.js";
+export type { BucketSettings, Settings } from "./settings.js";
 export type {
   Command,
   Counter,
@@ -21,4 +23,6 @@ export type {
   SortedSet,
   StringSet,
   TypedBucket,
+  TypedEntry,
+  TypedWriteOptions,
 } from "./typed.js";

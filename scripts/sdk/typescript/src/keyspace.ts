@@ -1,8 +1,18 @@
-// What all kinds of bucket have: key listings and a change feed.
+// What all kinds of bucket have: listings, multi-gets, a change feed and settings.
 
+import { Buffer } from "node:buffer";
 import type { Query, Sender } from "./cluster.js";
-import { fromJson, type JsonString, type Key, percentDecode, toSegment } from "./encoding.js";
-import { checkOptions } from "./options.js";
+import {
+  fromJson,
+  type JsonString,
+  json,
+  type Key,
+  percentDecode,
+  toJson,
+  toSegment,
+} from "./encoding.js";
+import { checkEnd, checkOptions, checkType } from "./options.js";
+import { type BucketSettings, changeSettings, readSettings, type Settings } from "./settings.js";
 
 /** Overrides the bucket's quorums. With `strict`, fallback nodes do not count. */
 export interface Quorum {
@@ -22,6 +32,12 @@ export interface Range {
   limit?: number;
 }
 
+export interface Page<E> {
+  entries: E[];
+  /** Pass it with the same range for the next page. It is safe in a URL, and absent at the end. */
+  cursor: string | undefined;
+}
+
 /** A page of the change feed. Process the keys first, then save the cursor. */
 export interface Changes {
   keys: string[];
@@ -38,12 +54,16 @@ export interface ChangesOptions {
   signal?: AbortSignal;
 }
 
+const RANGE = ["prefix", "from", "below", "order", "limit"] as const;
 /** The most that a node returns. */
 const PAGE_KEYS = 1000;
+/** Even the longest keys, fully escaped, then fit into a request of 2 MiB. */
+const BATCH_KEYS = 300;
 /** Also bounds how long a paused node delays a consumer. */
 const LONG_POLL_MS = 2000;
 
-export class Keyspace {
+/** `Found` is an object in a response, and `E` is the entry that it becomes. */
+export abstract class Keyspace<Found, E> {
   protected readonly segment: string;
   protected readonly quorum: Query;
 
@@ -57,17 +77,88 @@ export class Keyspace {
   }
 
   /** Iterates over a range of keys, fetching pages as needed. */
-  keys(range: Range = {}): AsyncGenerator<string, void> {
-    return this.list(range, "keys", fromJson);
+  async *keys(range: Range = {}, ...extra: []): AsyncGenerator<string, void> {
+    checkEnd(extra);
+    checkOptions(range, ...RANGE);
+    for await (const { items } of this.#list<JsonString>(range, "keys")) yield* items.map(fromJson);
+  }
+
+  /** Like `keys`, but with the values. */
+  async *entries(range: Range = {}, ...extra: []): AsyncGenerator<E, void> {
+    checkEnd(extra);
+    checkOptions(range, ...RANGE);
+    for await (const { items } of this.#list<Found>(range, "objects")) yield* this.decode(items);
+  }
+
+  /** Returns one page of a range. Its `limit` is 100 by default. */
+  async page(options: Range & { cursor?: string | null } = {}, ...extra: []): Promise<Page<E>> {
+    checkEnd(extra);
+    checkOptions(options, ...RANGE, "cursor");
+    const { cursor, limit = 100 } = options;
+    if (!(Number.isInteger(+limit) && limit > 0)) {
+      throw new RangeError("limit must be a positive integer");
+    }
+    const after = typeof cursor === "string" ? Buffer.from(cursor, "base64url") : undefined;
+    if (after && (!cursor || after.toString("base64url") !== cursor)) {
+      throw new TypeError("the cursor is not from an earlier page");
+    }
+    const page: Page<E> = { entries: [], cursor: undefined };
+    for await (const { items, next } of this.#list<Found>(
+      { ...options, limit },
+      "objects",
+      after,
+    )) {
+      page.entries.push(...this.decode(items));
+      page.cursor = next && Buffer.from(next).toString("base64url");
+    }
+    return page;
+  }
+
+  /** Returns one entry for each key, in the same order. The entries are not a snapshot. */
+  async getMany(keys: readonly Key[], ...extra: []): Promise<E[]> {
+    checkEnd(extra);
+    checkType("the keys", keys, "an array");
+    const wanted = keys.map(toJson);
+    const found: Found[] = [];
+    while (found.length < wanted.length) {
+      const reply = await this.cluster.send({
+        kind: "read",
+        method: "POST",
+        path: `/v1/get/${this.segment}`,
+        query: this.quorum,
+        expect: "objects",
+        headers: { "Content-Type": "application/json" },
+        body: json().encode({ keys: wanted.slice(found.length, found.length + BATCH_KEYS) }),
+      });
+      found.push(...reply.json<{ objects: Found[] }>().objects);
+    }
+    return [...this.decode(found)];
+  }
+
+  async settings(...extra: []): Promise<BucketSettings> {
+    checkEnd(extra);
+    return readSettings(this.cluster, `/v1/buckets/${this.segment}`);
+  }
+
+  /** Changes these settings and keeps the others. It can undo another client's concurrent change. */
+  async configure(changes: Partial<Settings>, ...extra: []): Promise<BucketSettings> {
+    checkEnd(extra);
+    return changeSettings(this.cluster, `/v1/buckets/${this.segment}`, changes);
   }
 
   /** Returns the current position of the change feed. */
-  async cursor(): Promise<string> {
+  async cursor(...extra: []): Promise<string> {
+    checkEnd(extra);
     return (await this.#changes({}, 0)).cursor;
   }
 
   /** Iterates over the feed's pages, which may be empty. */
-  async *changes(cursor: string, options: ChangesOptions = {}): AsyncGenerator<Changes, void> {
+  async *changes(
+    cursor: string,
+    options: ChangesOptions = {},
+    ...extra: []
+  ): AsyncGenerator<Changes, void> {
+    checkEnd(extra);
     if (typeof cursor !== "string" || !cursor) {
       throw new TypeError("the cursor must be a non-empty string, from cursor() or from a page");
     }
@@ -106,14 +197,14 @@ export class Keyspace {
     return incomplete.reduce((best, page) => (page.missing < best.missing ? page : best));
   }
 
-  protected async *list<Raw, T>(
+  /** Yields the nodes' pages, each with the key after which the range continues. */
+  async *#list<Raw>(
     range: Range,
     field: "keys" | "objects",
-    decode: (raw: Raw) => T,
-  ): AsyncGenerator<T, void> {
-    checkOptions(range, "prefix", "from", "below", "order", "limit");
+    after?: Uint8Array,
+  ): AsyncGenerator<{ items: Raw[]; next: Uint8Array | undefined }, void> {
     const { prefix, from, below, order = "asc", limit = Infinity } = range;
-    const query: Query = { ...this.quorum, prefix, from: from || undefined, below };
+    const query: Query = { ...this.quorum, prefix, from: from || undefined, below, after };
     if (order !== "ring") query.order = order;
     if (field === "objects") query.values = "true";
     for (let left = limit; left !== 0; ) {
@@ -125,12 +216,15 @@ export class Keyspace {
         expect: field,
       });
       const page = reply.json<Record<typeof field, Raw[]> & { more: boolean; next: string }>();
-      for (const raw of page[field]) yield decode(raw);
-      if (!page.more) return;
+      const next = page.more ? percentDecode(page.next) : undefined;
+      yield { items: page[field], next };
+      if (!next) return;
       left -= page[field].length;
-      query.after = percentDecode(page.next);
+      query.after = next;
     }
   }
+
+  protected abstract decode(objects: Found[]): Iterable<E>;
 
   protected path(key: Key): string {
     return `/v1/kv/${this.segment}/${toSegment(key)}`;

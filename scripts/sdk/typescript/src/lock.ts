@@ -60,11 +60,11 @@ export class Lease {
     if (!bucket.isLinearizable) {
       throw new TypeError(`a lock needs a linearizable bucket, such as :${bucket.name}`);
     }
-    if (!(ttlMs >= 1000 && ttlMs <= TIMER_MS_MAX && renewEveryMs > 0 && renewEveryMs < ttlMs)) {
+    if (!(ttlMs >= 1000 && ttlMs <= TIMER_MS_MAX && renewEveryMs > 0 && renewEveryMs < +ttlMs)) {
       throw new RangeError("ttlMs must be one second to 24 days, and renewEveryMs 1 to ttlMs");
     }
-    this.#ttlMs = ttlMs;
-    this.#intervalMs = renewEveryMs;
+    this.#ttlMs = Number(ttlMs);
+    this.#intervalMs = Number(renewEveryMs);
     this.#waitMs = waitMs;
     this.#signal = signal;
     this.bucket = bucket;

@@ -69,6 +69,13 @@ export class Pool {
     this.nodes.push(...this.nodes.splice(0, randomInt(urls.length)));
   }
 
+  /** Replaces the nodes. A new node must answer a probe, because we may be unable to reach it. */
+  setNodes(urls: string[]): void {
+    const added = new Set(urls);
+    this.nodes = this.nodes.filter((it) => added.delete(it.url));
+    for (const url of added) this.nodes.push(Object.assign(new Node(url), { isSilent: true }));
+  }
+
   /** Returns a node, which the caller must `release`, or else the reason why there is none. */
   async acquire(claim: Claim, waitMs: number): Promise<Node | string> {
     const { lane = "ordinary", preferred, signal } = claim;

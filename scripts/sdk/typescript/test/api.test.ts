@@ -125,6 +125,120 @@ test("the feed reports changes and its own loss", async () => {
   await rejects(feed.changes(cursor).next(), dynamo.ChangesLostError);
 });
 
+test("configure keeps the other settings, and its feed works immediately", async () => {
+  for (const bucket of [
+    db.bucket("ts-conf", text),
+    db.bucket(":ts-conf", text),
+    db.typed("@ts-conf"),
+  ]) {
+    equal((await bucket.settings()).changes_ms, undefined);
+    await bucket.configure({ changes_ms: HOUR });
+    for (const _ of nodes) ok(await bucket.cursor());
+  }
+  const bucket = db.bucket("ts-conf", text);
+  await bucket.configure({ expiry_ms: HOUR, w: 3 });
+  equal((await bucket.configure({ r: 1, w: undefined })).w, 3);
+  await bucket.configure({ profile: "timestamp" });
+  const { reconciliation, w, expiry_ms, changes_ms } = await bucket.settings();
+  deepEqual([reconciliation, w, expiry_ms, changes_ms], ["last-write-wins", 2, HOUR, HOUR]);
+  await rejects(bucket.configure({ w: 9 }), { code: "invalid-settings" });
+});
+
+test("pages continue from a cursor that has been in a URL", async () => {
+  const bucket = db.bucket("ts-pages", text, strict);
+  const keys = ["a b", "a%20", "a+b", "a/é", "a\udcff"];
+  for (const key of [...keys, "b"]) await bucket.put(key, "v");
+  for (const order of ["asc", "desc"] as const) {
+    const pages: string[][] = [];
+    let cursor: string | null = null;
+    do {
+      const page: dynamo.Page<dynamo.Entry<string>> = await bucket.page({
+        prefix: "a",
+        order,
+        limit: 2,
+        cursor,
+      });
+      pages.push(page.entries.map((entry) => entry.key));
+      cursor = new URLSearchParams(page.cursor && `cursor=${page.cursor}`).get("cursor");
+    } while (cursor);
+    deepEqual(pages, [keys.slice(0, 2), keys.slice(2, 4), keys.slice(4)]);
+    keys.reverse();
+  }
+});
+
+test("an undecodable value is named, and can be skipped", async () => {
+  const raw = db.bucket("ts-broken", text, strict);
+  for (const [key, value] of Object.entries({ a: "1", b: "{", c: "3" })) await raw.put(key, value);
+  const failing = db.bucket("ts-broken", json(), strict);
+  for (const read of [() => all(failing.entries()), () => failing.getMany(["a", "b"])]) {
+    await rejects(read, { name: "UndecodableError", key: "b", message: /decode b: SyntaxError/ });
+  }
+  const skipped: string[] = [];
+  const onUndecodable = ({ key }: dynamo.UndecodableError) => skipped.push(key);
+  const skipping = db.bucket("ts-broken", json(), { ...strict, onUndecodable });
+  deepEqual(values(await all(skipping.entries())), [1, 3]);
+  deepEqual(values(await skipping.getMany(["a", "b", "c"])), [1, 3]);
+  deepEqual(values((await skipping.page()).entries), [1, 3]);
+  deepEqual(skipped, ["b", "b", "b"]);
+});
+
+test("update can keep an expiry", async () => {
+  await db.bucket("ts-keep", text).configure({ expiry_ms: 9 * HOUR });
+  for (const name of ["ts-keep", ":ts-keep"]) {
+    const bucket = db.bucket(name, text, strict);
+    await bucket.update("k", () => "1", { ttlMs: HOUR, keepTtl: true });
+    const { expiresAt = fail() } = await bucket.get("k");
+    await bucket.update("k", () => "2", { ttlMs: 2 * HOUR, keepTtl: true });
+    await bucket.update("k", () => "3", { keepTtl: true });
+    const entry = await bucket.get("k");
+    deepEqual([entry.value, entry.expiresAt], ["3", expiresAt]);
+  }
+});
+
+test("a call with the same idempotency key is applied once", async () => {
+  const bucket = db.bucket("ts-once", text, strict);
+  for (const _ of nodes) {
+    await bucket.put("k", "v", { idempotencyKey: "put" });
+    equal(await shop.counter("once").increment(5, { idempotencyKey: "a", ttlMs: HOUR }), 5);
+    deepEqual(await shop.run("once/run", { op: "increment" }, { idempotencyKey: "b" }), [1]);
+  }
+  deepEqual((await bucket.get("k")).siblings, ["v"]);
+  await rejects(bucket.put("k", "w", { idempotencyKey: "put" }), { code: "request-id-reused" });
+});
+
+test("typed changes set an expiry, and many typed keys are read together", async () => {
+  const bucket = db.typed("@ts-many", strict);
+  const ttl = { ttlMs: HOUR };
+  await bucket.counter("a").increment(1, ttl);
+  await bucket.set("b").add("x", "y", ttl);
+  await bucket.hash("c").set({ f: "v" }, ttl);
+  await bucket.sortedSet("d").add({ m: Infinity }, ttl);
+  await bucket.hash("c").increment("n", 2, { ttlMs: 5 * HOUR, keepTtl: true });
+  await bucket.sortedSet("d").increment("n", 2, { ttlMs: 5 * HOUR });
+  const entries = await bucket.getMany([..."abcde"]);
+  const hours = (it: dynamo.TypedEntry) =>
+    it.expiresAt && Math.round((+it.expiresAt - Date.now()) / HOUR);
+  deepEqual(
+    entries.map((it) => [it.key, it.type, it.value, hours(it)]),
+    [
+      ["a", "string", "1", 1],
+      ["b", "set", new Set("xy"), 1],
+      ["c", "hash", new Map(Object.entries({ f: "v", n: "2" })), 1],
+      ["d", "sorted-set", Object.entries({ n: 2, m: Infinity }), 5],
+      ["e", undefined, undefined, undefined],
+    ],
+  );
+  deepEqual(await all(bucket.entries()), entries.slice(0, 4));
+});
+
+test("discovery finds the other nodes", async () => {
+  const used = new Set<string>();
+  const onAttempt = ({ node, error }: dynamo.Attempt) => error ?? used.add(node);
+  const bucket = new Client(nodes[0], { ...patient, discover: true, onAttempt }).bucket("b", text);
+  await until(() => bucket.get("k").then(() => used.size === 3));
+  deepEqual(used, new Set(nodes));
+});
+
 test("a wrong path, token or CA is an error", async () => {
   const wrongPath = new Client(`${nodes[0]}/v1`, patient).bucket("b", text);
   await rejects(wrongPath.get("k"), { name: "NotAppliedError", code: "not-found" });

@@ -16,8 +16,10 @@ import {
   UnavailableError,
 } from "dynamo-client";
 import { all } from "./real-nodes.js";
+import "./arguments.js";
 import "./deadlines.js";
 import "./failover.js";
+import "./options.js";
 
 const calls = {
   get: (db: Client) => db.bucket("b", text).get("k"),
@@ -149,6 +151,11 @@ test("options must be an object with known names", async () => {
       () => bucket.keys(bad).next(),
       () => bucket.entries(bad).next(),
       () => bucket.changes("c", bad).next(),
+      () => bucket.page(bad),
+      () => bucket.configure(bad),
+      () => bucket.get("k", ...([bad] as unknown as [])),
+      () => scores.add({ m: 1 }, bad),
+      () => scores.increment("m", 1, bad),
       () => scores.range(bad),
       () => scores.rank("m", bad),
       () => forgetful.lock(":b", "k", () => 1, bad),

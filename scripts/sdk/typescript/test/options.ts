@@ -1,0 +1,90 @@
+// Tokens, tracing, discovery and idempotency keys.
+
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { test } from "node:test";
+import { type Attempt, text } from "dynamo-client";
+import { fastClock, mockClient, problem, type Seen, success } from "./mock-nodes.js";
+import { until } from "./real-nodes.js";
+
+test("a token function is asked before each request", async () => {
+  const [tokens, seen] = [["old\n", "new"], [] as unknown[]];
+  const token = async () => tokens.shift() as string;
+  const db = mockClient("a", ({ headers }) => seen.push(headers.get("Authorization")), { token });
+  const bucket = db.bucket("b", text);
+  await bucket.get("k");
+  await bucket.get("k");
+  await rejects(bucket.get("k"), /token must be a string/);
+  deepEqual(seen, ["Bearer old", "Bearer new"]);
+});
+
+test("the hook sees each attempt, and cannot fail a write", async (t) => {
+  const warned = t.mock.method(process, "emitWarning", () => {});
+  const responses = [problem(503, "overloaded"), new Response("", { status: 502 })];
+  const attempts: unknown[] = [];
+  function onAttempt({ node, method, path, number, status, error }: Attempt) {
+    attempts.push([`${method} ${node}${path}`, number, status, error]);
+    throw new Error("the hook is broken");
+  }
+  const db = mockClient("a", ({ isProbe }) => isProbe || responses.shift(), { onAttempt });
+  await db.bucket("b", text).put("k", "v");
+  deepEqual(attempts, [
+    ["PUT http://a/v1/kv/b/k", 1, 503, "overloaded"],
+    ["PUT http://a/v1/kv/b/k", 2, 502, "not-a-node"],
+    ["PUT http://a/v1/kv/b/k", 3, 200, undefined],
+  ]);
+  match(String(warned.mock.calls.at(-1)?.arguments[0]), /onAttempt failed/);
+});
+
+test("no attempt with the caller's idempotency key claims to be the first", async () => {
+  const seen: unknown[] = [];
+  const db = mockClient("a", ({ headers, isProbe }) => {
+    if (isProbe) return success();
+    const count = seen.push([headers.get("Idempotency-Key"), headers.get("Dynamo-Attempt")]);
+    return count === 1 ? problem(503, "overloaded") : success();
+  });
+  await db.bucket("b", text).delete("k", { idempotencyKey: "mine" });
+  deepEqual(seen, Array(2).fill(["mine", null]));
+});
+
+test("discovery follows the members, and survives a refusal", async (t) => {
+  const warned = t.mock.method(process, "emitWarning", () => {});
+  const skip = fastClock(t);
+  let members: Record<string, string> | undefined;
+  const used = new Set<string>();
+  function handle({ url, host, isProbe }: Seen) {
+    if (url.pathname.startsWith("/v1/kv")) used.add(url.origin);
+    if (host === "unreachable" && isProbe) throw new Error("no route");
+    if (url.pathname !== "/v1/cluster") return success();
+    if (!members) return problem(403, "forbidden");
+    const list = Object.entries(members).map(([http_address, state]) => ({ http_address, state }));
+    return success(200, { members: list });
+  }
+  const bucket = mockClient("https://a", handle, { discover: true }).bucket("b", text);
+  const uses = (...hosts: string[]) =>
+    until(async () => {
+      skip(30_000);
+      used.clear();
+      for (let call = 0; call < 8; call++) await bucket.get("k");
+      equal(used.has("https://unreachable"), false);
+      return [...used].sort().join() === hosts.map((host) => `https://${host}`).join();
+    });
+  await uses("a");
+  await until(() =>
+    warned.mock.calls.some((it) => /discover.*forbidden/.test(`${it.arguments[0]}`)),
+  );
+  members = { b: "member", c: "joining", unreachable: "member" };
+  await uses("a", "b");
+  members = { b: "removed", c: "member" };
+  await uses("a", "c");
+});
+
+test("a page is filled from short responses", async () => {
+  const object = (key: string) => ({ key, context: "c", siblings: [] });
+  const pages = [
+    { objects: [object("a")], more: true, next: "a" },
+    { objects: [object("b")], more: true, next: "b%FF" },
+  ];
+  const bucket = mockClient("a", () => success(200, pages.shift())).bucket("b", text);
+  const { entries, cursor } = await bucket.page({ limit: 2 });
+  deepEqual([entries.map(({ key }) => key), cursor], [["a", "b"], "Yv8"]);
+});
