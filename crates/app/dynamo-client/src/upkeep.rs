@@ -293,6 +293,7 @@ impl Upkeep {
                 debug!(error = &error as &dyn std::error::Error, "no seed answers");
             }
             if clock::now() >= refresh_at {
+                self.connections.refresh_clocks();
                 self.refresh().await;
                 refresh_at = clock::now() + self.refresh_interval;
             }

@@ -189,7 +189,8 @@ pub struct Evidence {
     pub below_format_5: BTreeSet<WriteId>,
     /// Writes that were sent while some node used a format below 7.
     pub below_format_7: BTreeSet<WriteId>,
-    /// The difference between the largest and the smallest error of any node's wall clock during the run.
+    /// How far the nodes' cluster times have differed during the run, but no more than their wall clocks have.
+    /// One wrong clock adds nothing while the median hides it.
     pub clock_error: Duration,
     /// Writes of which a version was replaced by a coordinator that did not know it as a twin.
     pub replaced_unlisted: BTreeSet<WriteId>,

@@ -64,9 +64,10 @@ pub use listing::{BucketScan, BucketScanReply, BucketSize, CensusReply};
 pub use needs::Needs;
 pub use patches::{PATCHES_FROM, VersionName};
 pub use peer::{
-    AskCollected, ClockReport, Envelope, HintFor, KnownBy, KnownRequest, OperationId, PeerMessage,
-    PiecePlace, REGISTERS_PER_MESSAGE, ReadOutcome, ReplicaRead, ReplicaReadReply, ReplicaScan,
-    ReplicaScanReply, ReplicaWrite, ReplicaWriteReply, ScannedKey, WriteOutcome,
+    AskCollected, BACKLOGS_FROM, ClockReport, Envelope, HintFor, KnownBy, KnownRequest,
+    OperationId, PeerMessage, PiecePlace, REGISTERS_PER_MESSAGE, ReadOutcome, ReplicaRead,
+    ReplicaReadReply, ReplicaScan, ReplicaScanReply, ReplicaWrite, ReplicaWriteReply, ScannedKey,
+    WriteOutcome,
 };
 pub use repair::RepairMessage;
 pub use revocation::{REVOCATIONS_FROM, Revocation};

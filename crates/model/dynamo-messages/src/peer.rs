@@ -32,6 +32,9 @@ pub const REGISTERS_PER_MESSAGE: usize = 1024;
 /// The format from which forwarded puts and updates carry the settings of their bucket.
 pub const FORWARDED_SETTINGS_FROM: Format = Format(4);
 
+/// The format that introduced [`PeerMessage::AskBacklogs`].
+pub const BACKLOGS_FROM: Format = Format(7);
+
 /// Names one operation of the sending node; the reply repeats it. The name is unique within a
 /// process. Each process starts counting at a random number, so two processes of a node do not
 /// share names either.
@@ -284,6 +287,19 @@ pub enum PeerMessage {
         time: WallTime,
         /// The sender holds all versions that are concurrent with these.
         dots: DotSet,
+    },
+    /// Asks how far the receiver has delivered its hints, which the GC watermark waits for (protocol rule 5).
+    AskBacklogs {
+        /// The sender's monotonic time, which the answer repeats.
+        asked_at: Instant,
+    },
+    /// Answers `AskBacklogs`.
+    Backlogs {
+        /// That of the question.
+        asked_at: Instant,
+        /// Each node for which the sender has undelivered hints, with the greatest age that they may have in
+        /// milliseconds. `u32::MAX` stands for any age.
+        ages_ms: Vec<(NodeId, u32)>,
     },
     /// Asks which versions the receiver has garbage-collected. The receiver answers with
     /// `Collected`, or with a new `ReadReply` if it has meanwhile stored one of the versions or

@@ -523,7 +523,7 @@ impl Node {
         handoff: Handoff { handoff; base, membership, registers, placement }
         reports: Reports { reports; base, membership, registers }
         anti_entropy_machine: AntiEntropy { anti_entropy; base, membership, registers, reports }
-        settling: Settling { settling; base, membership, registers, placement, anti_entropy }
+        settling: Settling { settling; base, membership, registers, placement, handoff, anti_entropy }
         sampling: Sampling { sampling; base, membership, registers, buckets, time, holder }
         health: Health { health; base, membership, registers, placement }
         linearizable: Linearizable {

@@ -159,6 +159,10 @@ struct Target {
     in_flight: BTreeMap<DeliveryId, Instant>,
     window: usize,
     wait_until: Instant,
+    /// When the present pass began, unless it has failed to hand over a hint.
+    pass_began: Option<Instant>,
+    /// The target has taken all hints that were stored before this moment.
+    delivered_until: Option<Instant>,
 }
 
 /// The state machine of a fallback's handoff, for all targets.
@@ -200,7 +204,11 @@ impl HintedHandoff {
                 node
             }
             HandoffEvent::Pending(node) => {
-                self.target(node).pending = true;
+                let target = self.target(node);
+                if target.is_at_rest() && target.delivered_until.is_some() {
+                    target.delivered_until = Some(now);
+                }
+                target.pending = true;
                 node
             }
             HandoffEvent::Reroute(node) => {
@@ -303,6 +311,14 @@ impl HintedHandoff {
         self.effects.pop_front()
     }
 
+    /// The target has taken every hint that was stored before this moment. `None` until a pass has handed
+    /// over all that it found.
+    #[must_use]
+    pub fn delivered_until(&self, target: NodeId, now: Instant) -> Option<Instant> {
+        let target = self.targets.get(&target)?;
+        target.delivered_until.map(|until| if target.is_at_rest() { now } else { until })
+    }
+
     /// Whether the delivery is still unanswered.
     #[must_use]
     pub fn is_under_way(&self, delivery: DeliveryId) -> bool {
@@ -321,6 +337,8 @@ impl HintedHandoff {
             in_flight: BTreeMap::new(),
             window: FIRST_WINDOW,
             wait_until: Instant::ZERO,
+            pass_began: None,
+            delivered_until: None,
         })
     }
 
@@ -331,7 +349,7 @@ impl HintedHandoff {
         // then.
         target.pending |=
             target.passing || !target.ready.is_empty() || !target.in_flight.is_empty();
-        target.passing = false;
+        (target.passing, target.pass_began) = (false, None);
         target.ready.clear();
         target.after = None;
         target.window = FIRST_WINDOW;
@@ -378,9 +396,14 @@ impl HintedHandoff {
             if !target.passing {
                 // A new pass must wait for all answers to the last one. Otherwise it would send
                 // hints twice.
-                if !target.wants_pass() || !target.in_flight.is_empty() {
+                if !target.in_flight.is_empty() {
                     return;
                 }
+                target.delivered_until = target.pass_began.take().or(target.delivered_until);
+                if !target.wants_pass() {
+                    return;
+                }
+                target.pass_began = target.up.then_some(now);
                 // Without a link, the target's own hints are still to be sent after the pass.
                 target.pending &= !target.up;
                 target.reroutes = false;
@@ -397,6 +420,10 @@ impl HintedHandoff {
 }
 
 impl Target {
+    fn is_at_rest(&self) -> bool {
+        !self.pending && !self.passing && self.ready.is_empty() && self.in_flight.is_empty()
+    }
+
     fn has_work(&self) -> bool {
         self.wants_pass() || self.passing || !self.ready.is_empty()
     }
@@ -407,7 +434,7 @@ impl Target {
 
     /// Plans another pass for hints that this one could not hand over.
     fn pass_again(&mut self, at: Instant) {
-        self.pending = true;
+        (self.pending, self.pass_began) = (true, None);
         self.reroutes |= !self.up;
         self.wait_until = at;
     }

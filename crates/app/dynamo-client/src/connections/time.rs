@@ -63,6 +63,13 @@ impl NodeLink {
 }
 
 impl Connections {
+    /// Keeps the readings fresh while the client does not write. The error of a reading grows with its age,
+    /// and a failover has to wait that much longer.
+    pub(crate) fn refresh_clocks(&self) {
+        let links: Vec<_> = self.nodes().values().cloned().collect();
+        links.iter().for_each(|link| link.refresh_clock());
+    }
+
     /// The clock of this link's node, or that of another node if this one has not told its time yet.
     /// `None` if the node runs a release without time limits.
     pub(crate) fn clock_of(&self, link: &NodeLink) -> Option<ClockReading> {

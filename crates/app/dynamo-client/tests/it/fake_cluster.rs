@@ -32,6 +32,7 @@ pub(crate) struct FakeCluster {
 struct State {
     script: Box<Script>,
     asked: Vec<(NodeId, Request)>,
+    time_questions: usize,
     paused: Option<NodeId>,
     view: Option<(ClusterView, RingView)>,
     /// What each removed node knew when it was removed.
@@ -59,6 +60,7 @@ impl FakeCluster {
         let state = State {
             script: Box::new(script),
             asked: Vec::new(),
+            time_questions: 0,
             paused: None,
             view: None,
             last_views: BTreeMap::new(),
@@ -196,6 +198,10 @@ impl FakeCluster {
         self.state.lock().unwrap().asked.clone()
     }
 
+    pub(crate) fn time_questions(&self) -> usize {
+        self.state.lock().unwrap().time_questions
+    }
+
     /// Like [`asked`](Self::asked), without the extras of the requests.
     pub(crate) fn asked_plain(&self) -> Vec<(NodeId, Request)> {
         self.asked().into_iter().map(|(node, request)| (node, request.into_parts().0)).collect()
@@ -213,7 +219,10 @@ impl State {
             Request::Cluster => {
                 Behaviour::Answer(Reply::Cluster(ClusterView { answered_by: node, ..view }))
             }
-            Request::Time => Behaviour::Answer(Reply::Time(node_time())),
+            Request::Time => {
+                self.time_questions += 1;
+                Behaviour::Answer(Reply::Time(node_time()))
+            }
             Request::Ring => Behaviour::Answer(Reply::Ring(ring)),
             other => {
                 self.asked.push((node, other.clone()));

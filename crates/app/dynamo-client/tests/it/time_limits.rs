@@ -7,7 +7,9 @@ use dynamo_client::{Client, ClientConfig};
 use dynamo_messages::Failure;
 use dynamo_types::{Format, WallTime};
 
-use crate::fake_cluster::{Behaviour, FakeCluster, failed, healthy, in_turn, node_time, object};
+use crate::fake_cluster::{
+    Behaviour, FakeCluster, failed, healthy, in_turn, node_time, object, until,
+};
 
 /// Puts a value with the default attempt timeout. Returns each attempt's limit, and the time of its arrival.
 async fn attempts(format: Format, behaviours: Vec<Behaviour>) -> Vec<(Option<WallTime>, WallTime)> {
@@ -55,4 +57,12 @@ async fn a_linearizable_put_has_no_limit() {
     cluster.client().await.put(&bucket, &key, "v").await.unwrap();
     let limits = cluster.asked().into_iter().map(|(_, it)| it.into_parts().1.time_limit);
     assert_eq!(Vec::from_iter(limits), [None]);
+}
+
+#[tokio::test]
+async fn a_client_that_does_not_write_keeps_reading_the_time() {
+    let cluster = FakeCluster::start(1, healthy);
+    let config = ClientConfig { refresh_interval: Duration::from_millis(100), ..cluster.config() };
+    let _client = Client::connect(config).await.unwrap();
+    until("the client has asked again", || cluster.time_questions() > 1).await;
 }

@@ -86,9 +86,11 @@ fn is_excused(
     let is_old = |write: WriteId| evidence.below_format_7.contains(&write);
     // One clock's error moves the earlier write's timestamp, and another's decides when an attempt is late.
     let is_within_error = winner.is_some() && later.invoked <= end + 2 * evidence.clock_error;
-    let ran_again = |(other, _): (WriteId, &Write)| {
+    // Either the winner itself has run again, or an older write that took the later one with it when it was outlived.
+    let ran_again = |(other, write): (WriteId, &Write)| {
         let mut versions = evidence.minted.get(&other).into_iter().flatten();
         evidence.sent_again.contains(&other)
+            && (winner.is_none() || write.invoked <= end)
             && evidence.has_second_version(other)
             && (evidence.minted_unseen.contains(&other)
                 || versions.any(|it| it.at >= later.invoked))

@@ -245,9 +245,13 @@ impl Cluster {
         let host = state.favourite;
         state.serial += 1;
         let serial = state.serial;
+        // An application's retry would excuse a wrong order of its key's writes.
+        let may_repeat = self.options.theme != Some(Theme::Sessions) || retries_by_itself(client);
         let attempts_max = usize::try_from(state.random.between(1, 3)).expect("small");
+        let attempts_max = if may_repeat { attempts_max } else { 1 };
         let doubles = matches!(goal, Goal::Write(_) | Goal::Update { .. })
-            && state.random.chance(self.options.workload.double_per_mille);
+            && state.random.chance(self.options.workload.double_per_mille)
+            && may_repeat;
         let double_after =
             doubles.then(|| self.random.duration(Duration::ZERO, Duration::from_millis(50)));
         state.current = Some(Operation {
@@ -297,8 +301,8 @@ impl Cluster {
         if let Goal::Write(id) = operation.goal {
             self.observer.asked(now, id, host);
         }
-        // Every second client retries by itself, as the native client does.
-        let is_native = client % 2 == 1 && self.hosts[host.index()].newest >= ATTEMPTS_FROM;
+        let is_native =
+            retries_by_itself(client) && self.hosts[host.index()].newest >= ATTEMPTS_FROM;
         let is_write = self.note_attempt(&goal, is_retry && !is_native);
         let scope =
             self.clients[client].current.as_ref().and_then(|current| self.scope_of(current));
@@ -689,4 +693,9 @@ impl Cluster {
         }
         known
     }
+}
+
+/// Every second client retries by itself, as the native client does.
+fn retries_by_itself(client: usize) -> bool {
+    client % 2 == 1
 }

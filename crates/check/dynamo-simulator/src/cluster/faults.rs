@@ -42,7 +42,6 @@ impl Cluster {
     pub(super) fn begin_storm(&mut self) {
         (self.storm, self.clients_work) = (true, true);
         self.network.begin_storm();
-        self.note_clock_errors();
         for host in self.host_indices() {
             self.refresh_clock(host);
         }
@@ -132,9 +131,7 @@ impl Cluster {
                 let jump = self.fault_random.between(0, 2 * most);
                 let jump =
                     i64::try_from(jump).expect("hours") - i64::try_from(most).expect("hours");
-                self.note_clock_errors();
                 self.host(host).wall.offset_microseconds += jump;
-                self.note_clock_errors();
                 let window = self.options.timing.retry_window.as_micros();
                 if u128::try_from(jump).is_ok_and(|ahead| ahead >= window / 2) {
                     let now = self.now;
@@ -513,7 +510,6 @@ impl Cluster {
         if self.clients_work {
             self.heal_under_load();
         }
-        self.note_clock_errors();
         self.await_transfers();
     }
 

@@ -1,6 +1,5 @@
 //! How native clients limit the timestamps of their puts and deletes, and how wrong the nodes' clocks are.
 
-use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -20,8 +19,8 @@ pub(super) struct NodeClocks {
     readings: BTreeMap<HostIndex, ClockReading>,
     /// The attempt number and the time of the last question to each node.
     questions: BTreeMap<HostIndex, (u64, Instant)>,
-    /// The errors that wall clocks have had, in microseconds.
-    errors: Option<RangeInclusive<i128>>,
+    /// The least and the greatest error so far in microseconds, of the wall clocks and of the nodes' cluster times.
+    errors: [Option<(i64, i64)>; 2],
 }
 
 impl Cluster {
@@ -70,17 +69,19 @@ impl Cluster {
         (clock.and(operation.time_limit).map(TimeLimit::time), sent.saturating_since(now))
     }
 
-    /// Adds the present errors of all wall clocks to the evidence. Between two jumps an error changes
-    /// linearly, so call this at the start, around each jump, and when the clients have ended.
-    pub(super) fn note_clock_errors(&mut self) {
-        let right = i128::from(WallClock::default().at(self.now).0);
-        for host in &self.hosts {
-            let error = i128::from(host.wall.at(self.now).0) - right;
-            let seen = self.node_clocks.errors.take().unwrap_or(error..=error);
-            let (least, most) = (error.min(*seen.start()), error.max(*seen.end()));
-            self.node_clocks.errors = Some(least..=most);
-            let spread = u64::try_from(most - least).expect("clocks are wrong by days at most");
-            self.evidence.clock_error = Duration::from_micros(spread);
+    /// Adds the errors of a node's clocks to the evidence. Call it right after the node has handled an event.
+    pub(super) fn note_clock_errors(&mut self, host: HostIndex) {
+        let state = &self.hosts[host.index()];
+        let Some(machine) = &state.machine else { return };
+        let right = WallClock::default().at(self.now).0.cast_signed();
+        let times = [state.wall.at(self.now), machine.cluster_time().latest];
+        let mut error = u64::MAX;
+        for (time, seen) in times.into_iter().zip(&mut self.node_clocks.errors) {
+            let ahead = time.0.cast_signed() - right;
+            let (least, most) = seen.get_or_insert((ahead, ahead));
+            (*least, *most) = (ahead.min(*least), ahead.max(*most));
+            error = error.min(most.abs_diff(*least));
         }
+        self.evidence.clock_error = Duration::from_micros(error);
     }
 }

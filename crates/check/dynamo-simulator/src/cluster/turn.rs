@@ -83,6 +83,7 @@ impl Cluster {
                 if self.options.drain_each_event {
                     effects.extend(core::iter::from_fn(|| machine.poll_effect()));
                 }
+                self.note_clock_errors(host);
             }
             let state = &mut self.hosts[host.index()];
             let clock = state.now(now);

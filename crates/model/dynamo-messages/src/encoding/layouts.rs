@@ -223,6 +223,8 @@ messages! {
             reply: BucketScanReply,
             sizes: List<(Position, u32), SCANNED_KEYS_MAX>,
         },
+        220 "ask backlogs" => AskBacklogs { asked_at: Instant },
+        221 "backlogs" => Backlogs { asked_at: Instant, ages_ms: List<(NodeId, u32), MEMBERS_MAX> },
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
@@ -338,7 +340,7 @@ tuples! {
     Checkpoints(checkpoints: List<CheckpointName, { KnownBy::CHECKPOINTS_MAX }>)
 }
 
-// From a client. The wrappers for extras have the kinds 90 and 97 to 100.
+// From a client. The wrappers for extras have the kinds 90, 97 to 100 and 115.
 messages! {
     Request {
         64 "get" => Get { name: ObjectName, options: Options },

@@ -44,7 +44,14 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     let (partition, dots) = (PartitionId(3), DotSet::from_iter([VERSION]));
     let register = RegisterTag::of_digest(0x0304);
     let point = PeerMessage::SettledPoint { partition, register, time: WallTime(99), dots };
-    vec![("write_renewal", PeerMessage::Write(write)), ("settled_point", point)]
+    let (asked_at, ages_ms) =
+        (dynamo_types::Instant(0x0506), vec![(dynamo_types::NodeId(7), 0x0809)]);
+    vec![
+        ("write_renewal", PeerMessage::Write(write)),
+        ("settled_point", point),
+        ("ask_backlogs", PeerMessage::AskBacklogs { asked_at }),
+        ("backlogs", PeerMessage::Backlogs { asked_at, ages_ms }),
+    ]
 }
 
 pub(crate) fn requests() -> Vec<(&'static str, Request)> {

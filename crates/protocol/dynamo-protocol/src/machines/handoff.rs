@@ -63,6 +63,8 @@ pub(crate) struct HandoffState {
     /// How often a fallback has refused a hint. Each time, the next fallback gets its turn, because
     /// the first one may be full.
     refused_by_fallbacks: usize,
+    /// When each node last refused one of its own hints because its disk was full.
+    full_at: BTreeMap<NodeId, Instant>,
 }
 
 pub(crate) struct Handoff<'a> {
@@ -105,7 +107,14 @@ impl HandoffState {
             replaced: BTreeMap::new(),
             reroute_at: Instant::ZERO,
             refused_by_fallbacks: 0,
+            full_at: BTreeMap::new(),
         }
+    }
+
+    /// The moment up to which the hints for a node no longer hold the GC watermark back; `None` if there is
+    /// no such moment. Hints for a full disk never do, because garbage collection may have to free that disk.
+    pub(crate) fn delivered_until(&self, target: NodeId, now: Instant) -> Option<Instant> {
+        self.machine.delivered_until(target, now).max(self.full_at.get(&target).copied())
     }
 
     pub(crate) fn open_pieces(&self) -> usize {
@@ -393,6 +402,9 @@ impl Handoff<'_> {
         };
         if outcome != (WriteOutcome::Stored { synced: true }) {
             self.state.refused_by_fallbacks += usize::from(copy.is_hint());
+            if outcome == WriteOutcome::DiskFull && from == of.intended {
+                self.state.full_at.insert(from, self.base.now.monotonic);
+            }
             self.handoff_event(HandoffEvent::Refused(delivery));
             return;
         }

@@ -1,8 +1,11 @@
 //! Advances the settled points, by which expired versions are collected (protocol rule 5).
 //!
 //! The replica keeps the points and their notes. This machine knows for how long each node has been
-//! reachable, and when anti-entropy last verified each partition. It starts no exchange and stores
-//! nothing, so a quiet cluster pays only for a pass over its partitions in memory.
+//! reachable, how far each has delivered its hints, and when anti-entropy last verified each partition. It
+//! starts no exchange and stores nothing, so a quiet cluster pays only for a pass over its partitions in
+//! memory, and for one question to each member per note.
+
+mod backlogs;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -17,13 +20,15 @@ use crate::config::SETTLING_PERIOD_DEFAULT;
 use crate::effect::Lane;
 use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::Base;
+use crate::machines::handoff::HandoffState;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::registers::Registers;
+use backlogs::Backlogs;
 
-/// The longest wait for a node outside the replica set, if it is the only absent member. It may hold hints,
-/// but with w = 2 another node has each acknowledged write too. A dead node must not fill the disks of all
-/// others with expired data.
+/// The longest wait for the hints of a node outside the replica set, if all other members have delivered
+/// theirs. With w = 2, one of those had each acknowledged write too. A dead node must not fill the disks of
+/// all others with expired data.
 const DISTANT_WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Notes in one settling period.
 const NOTES_PER_PERIOD: u32 = 30;
@@ -41,6 +46,8 @@ pub(crate) struct SettlingState {
     period: Duration,
     /// Since when each connected member has been connected.
     linked_since: BTreeMap<NodeId, Instant>,
+    /// The last answer of each connected member about its hints.
+    backlogs: BTreeMap<NodeId, Backlogs>,
     /// Since when this process has run without a pause.
     awake_since: Instant,
     ticked_at: Instant,
@@ -56,6 +63,7 @@ pub(crate) struct Settling<'a> {
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
     pub(crate) placement: &'a PlacementState,
+    pub(crate) handoff: &'a HandoffState,
     pub(crate) anti_entropy: &'a AntiEntropyState,
 }
 
@@ -64,6 +72,7 @@ impl SettlingState {
         Self {
             period: SETTLING_PERIOD_DEFAULT,
             linked_since: BTreeMap::new(),
+            backlogs: BTreeMap::new(),
             awake_since: now,
             ticked_at: now,
             note_at: now,
@@ -88,6 +97,7 @@ impl Settling<'_> {
         } else {
             self.state.linked_since.remove(&node);
         }
+        self.state.backlogs.remove(&node);
         self.base.replica.copies.forget_offers_of(node);
     }
 
@@ -111,6 +121,7 @@ impl Settling<'_> {
             let shortest = self.state.period.min(timing.anti_entropy_interval / 2);
             self.state.note_at = now + shortest.max(self.state.period / NOTES_PER_PERIOD);
             self.advance_points();
+            self.ask_for_backlogs();
             if self.state.to_offer.is_empty() {
                 self.state.to_offer = self.base.replica.copies.take_lagging();
             }
@@ -120,12 +131,13 @@ impl Settling<'_> {
 
     fn advance_points(&mut self) {
         let members = self.placement.admitted_members(self.membership, self.registers);
-        let absent = members.into_iter().filter(|node| !self.has_stayed(*node)).count();
+        let backlogs: Vec<Backlogs> =
+            members.into_iter().map(|node| self.backlogs_of(node)).collect();
         let before = self.base.replica.copies.settled_as_of();
         let partitions: Vec<PartitionId> =
             self.base.replica.copies.own_partitions().iter().copied().collect();
         for id in partitions {
-            let (wait, now) = (self.wait_of(id, absent), self.base.now.monotonic);
+            let (wait, now) = (self.wait_of(id, &backlogs), self.base.now.monotonic);
             let exchanged = |node| self.anti_entropy.settled_with(node, id);
             self.base.replica.copies.advance_settled_point(id, now, wait, exchanged);
         }
@@ -133,26 +145,31 @@ impl Settling<'_> {
         self.base.counters.settled_advances += u64::from(has_advanced);
     }
 
-    fn wait_of(&self, id: PartitionId, absent: usize) -> NotesWait {
-        let others = self.base.replica.copies.others_of(id);
+    /// `backlogs` has one entry for each member.
+    fn wait_of(&self, id: PartitionId, backlogs: &[Backlogs]) -> NotesWait {
+        let mut replicas = self.base.replica.copies.others_of(id);
         let is_older = |node: &NodeId| {
             self.base.is_reachable(*node) && !self.membership.may_ask(*node, RENEWALS_FROM)
         };
         if self.registers.is_in_transfer(id) {
-            NotesWait::ForTransfer
-        } else if others.iter().any(is_older) {
+            return NotesWait::ForTransfer;
+        }
+        if replicas.iter().any(is_older) {
             // That replica collects at once. This one would send it the same records in every
             // exchange of a whole period.
-            NotesWait::Not
-        } else if absent > 1
-            || !others.into_iter().chain([self.base.here]).all(|node| self.has_stayed(node))
-        {
-            // Two nodes behind a network partition may hold the only copies of acknowledged writes.
-            NotesWait::ForNodes
-        } else if absent == 0 {
-            NotesWait::For(self.state.period)
-        } else {
-            NotesWait::For(self.state.period.max(DISTANT_WAIT_MAX))
+            return NotesWait::Not;
+        }
+        replicas.push(self.base.here);
+        let now = self.base.now.monotonic;
+        let (mut slowest, mut second) = (Some(now), Some(now));
+        for until in backlogs.iter().map(|member| member.delivered_until(&replicas)) {
+            (slowest, second) = (slowest.min(until), second.min(slowest.max(until)));
+        }
+        // Two nodes may hold the only copies of acknowledged writes, so the wait for them has no limit.
+        let until = slowest.max(second.min(Some(now - DISTANT_WAIT_MAX)));
+        match until.filter(|_| replicas.iter().all(|node| self.has_stayed(*node))) {
+            Some(until) => NotesWait::For(self.state.period.max(now.saturating_since(until))),
+            None => NotesWait::ForNodes,
         }
     }
 

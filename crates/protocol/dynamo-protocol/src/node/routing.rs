@@ -469,6 +469,10 @@ impl Node {
             PeerMessage::SettledPoint { partition, register, time, dots } => {
                 self.settling().point_received(from, partition, register, (&dots, time));
             }
+            PeerMessage::AskBacklogs { asked_at } => self.settling().backlogs_asked(from, asked_at),
+            PeerMessage::Backlogs { asked_at, ages_ms } => {
+                self.settling().backlogs_received(from, asked_at, &ages_ms);
+            }
             PeerMessage::KnownCheckpoints { known, wanted } => {
                 self.reports().known_checkpoints_received(from, known, wanted);
             }

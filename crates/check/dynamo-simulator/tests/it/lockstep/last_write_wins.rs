@@ -223,3 +223,39 @@ fn history_168_a_delete_that_may_be_outlived_does_not_replace_the_value_that_it_
     script.faults().lost_messages.clear();
     assert_eq!(final_values(&mut script, second), ["later"]);
 }
+
+#[test]
+fn history_164_a_delete_waits_for_fallbacks_that_are_back_but_slow_to_deliver_their_hints() {
+    let mut script = sessions(5);
+    let (replicas, fallbacks) = script.replicas_of("k");
+    script.split(&fallbacks, true);
+    script.wait(10 * SECOND);
+    script.write(fallbacks[0], "k", "still logged in", &[]);
+    script.wait(SECOND);
+    script.delete(replicas[0], "k", &[]);
+    let links = fallbacks.iter().flat_map(|from| replicas.iter().map(|to| (*from, *to)));
+    script.faults().lost_messages.extend(links.map(|(from, to)| (from, to, Traffic::Writes)));
+    script.split(&fallbacks, false);
+    script.wait(10 * MINUTE);
+    script.faults().lost_messages.clear();
+    assert_eq!(final_values(&mut script, replicas[0]), [""; 0]);
+    assert!(script.wait_for(HOUR, MINUTE, |script| script.holders("k").is_empty()));
+}
+
+#[test]
+fn seed_124_a_node_that_has_read_no_other_clock_since_its_start_knows_a_late_attempt() {
+    let mut script = sessions(3);
+    let [alone, other, _] = script.hosts()[..] else { panic!() };
+    script.write(alone, "k", "old", &[]);
+    script.wait(2 * SECOND);
+    let write = Mutation { options: ALONE, ..script.mutation("k", Some("late"), &[]) };
+    let limit = limit_in(&mut script, other, SECOND / 2);
+    script.isolate(alone, true);
+    script.wait(SECOND);
+    script.restart(alone);
+    script.write(other, "k", "later", &[]);
+    script.await_start(alone);
+    stored(&script.request(alone, second_attempt(&write, limit)));
+    script.isolate(alone, false);
+    assert_eq!(final_values(&mut script, other), ["later"]);
+}

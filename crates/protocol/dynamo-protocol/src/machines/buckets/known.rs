@@ -108,6 +108,7 @@ fn refusal_after_loss(request: &Request) -> Option<Failure> {
         | Request::Overview
         | Request::Measurements { .. }
         | Request::Activity
+        | Request::Time
         | Request::ForceMoves { .. } => None,
         Request::Extended { request, .. } => refusal_after_loss(request),
     }

@@ -10,6 +10,7 @@ use dynamo_types::{Instant, RegisterTag, WallTime};
 use dynamo_versioning::Hlc;
 
 use super::Requests;
+use crate::machines::base::replies::Origin;
 use crate::machines::checks::{Action, KeyRequest};
 
 /// The other attempts that a node or a native client makes on its own (protocol rule 15).
@@ -59,7 +60,12 @@ impl Rivals {
 }
 
 impl Requests<'_> {
-    pub(super) fn sending_of(&mut self, request: &KeyRequest, deadline: Instant) -> Sending {
+    pub(super) fn sending_of(
+        &mut self,
+        origin: Origin,
+        request: &KeyRequest,
+        deadline: Instant,
+    ) -> Sending {
         let KeyRequest { attempt, mut forwarded_at, mut time_limit, .. } = *request;
         if planted(PlantedBug::LateAttemptIsFresh) {
             forwarded_at = None;
@@ -68,14 +74,21 @@ impl Requests<'_> {
             time_limit = None;
         }
         let now = || self.time.cluster_time().likely;
-        let overdue_from = forwarded_at.map(|sent| {
-            let usual = self.base.config.timing.hop_timeout;
-            let wait = usual.max(self.wait_for_value(usual, request.value_bytes(), deadline));
-            let micros = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
-            WallTime(sent.wall().0.saturating_add(micros))
-        });
+        let usual = self.base.config.timing.hop_timeout;
+        let longest = || usual.max(self.wait_for_value(usual, request.value_bytes(), deadline));
+        let overdue_from = forwarded_at.map(|sent| later_by(sent, longest()));
         let is_overdue = overdue_from.is_some_and(|from| now() >= from);
-        let cutoff = self.cutoff_of(attempt, forwarded_at.zip(overdue_from), time_limit);
+        // A sender waits longer for a large value only if it has a distant member. A cutoff must not be later
+        // than the end of that wait, so it relies on the longer one only if the sender itself is distant.
+        let forwarded = forwarded_at.zip(overdue_from).map(|(sent, overdue_from)| match origin {
+            Origin::Peer { node, .. }
+                if overdue_from > later_by(sent, usual) && self.base.is_far(node) =>
+            {
+                (sent, overdue_from)
+            }
+            _ => (sent, later_by(sent, usual)),
+        });
+        let cutoff = self.cutoff_of(attempt, forwarded, time_limit);
         // The second attempt beats the first, because later commands build on the one that has answered.
         let (first, stamp) = match attempt {
             Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
@@ -118,17 +131,18 @@ impl Requests<'_> {
         let by_client = time_limit.map(|limit| (Hlc::at(limit), limit));
         let both = by_node.into_iter().chain(by_client);
         let (timestamp, time) = both.reduce(|a, b| (a.0.min(b.0), a.1.min(b.1)))?;
-        Some(Cutoff { at: self.moment_of(time), timestamp, is_first_attempt })
+        // New timestamps follow the latest time that the cluster may have, so that time must decide here too.
+        Some(Cutoff { at: self.moment_of(time, self.base.now.wall), timestamp, is_first_attempt })
     }
 
     /// When a forwarded attempt becomes overdue, or the present time if it is overdue already.
     pub(super) fn overdue_at(&self, sending: Sending) -> Option<Instant> {
-        sending.overdue_from.map(|time| self.moment_of(time))
+        sending.overdue_from.map(|time| self.moment_of(time, self.time.cluster_time().likely))
     }
 
-    /// When the cluster's time reaches `time`, or the present moment if it has done so.
-    fn moment_of(&self, time: WallTime) -> Instant {
-        let micros_left = time.0.saturating_sub(self.time.cluster_time().likely.0);
+    /// When a clock that shows `now` reaches `time`, or the present moment if it has done so.
+    fn moment_of(&self, time: WallTime, now: WallTime) -> Instant {
+        let micros_left = time.0.saturating_sub(now.0);
         self.base.now.monotonic + Duration::from_micros(micros_left)
     }
 
@@ -164,6 +178,10 @@ impl Requests<'_> {
             && quorums.r(n) + quorums.w(n) > n.get()
             && self.relaxed_quorum(name, options, *scope).fewest_nodes().is_none()
     }
+}
+
+fn later_by(sent: Hlc, wait: Duration) -> WallTime {
+    WallTime(sent.wall().0.saturating_add(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX)))
 }
 
 /// The timestamp of the attempt that takes over from one with this timestamp.

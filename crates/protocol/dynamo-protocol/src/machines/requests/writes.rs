@@ -190,7 +190,7 @@ impl Requests<'_> {
             let detail = "a forwarded write needs a request id".into();
             return self.fail(origin, invalid(Invalid::Option, detail));
         };
-        let sending = self.sending_of(&request, deadline);
+        let sending = self.sending_of(origin, &request, deadline);
         let rivals = Rivals::of(&request, sending);
         let KeyRequest { attempt, is_retry, mut options, .. } = request;
         if sending.stamp.is_some() && matches!(attempt, Some(Attempt::InDoubt { .. })) {

@@ -54,7 +54,7 @@ impl Note {
 pub enum NotesWait {
     /// For this long after each was taken, and then for an exchange with every other replica.
     For(Duration),
-    /// Until all replicas, and all other members but one, have been reachable for a settling period.
+    /// Until all replicas have been reachable for a settling period, and all members but one have delivered hints.
     ForNodes,
     /// Until a transfer has ended. No note is taken meanwhile.
     ForTransfer,
