@@ -405,7 +405,7 @@ impl Store {
                 }
             },
             Request::Revoke { .. } => panic!("real nodes serve revocations"),
-            Request::Time => Reply::Time(dynamo_types::WallTime(0)),
+            Request::Time => Reply::Time(WallTime(0)),
             Request::Revocations => Reply::Revocations(Vec::new()),
             Request::Measurements { .. } | Request::Activity => {
                 panic!("only real nodes report this")

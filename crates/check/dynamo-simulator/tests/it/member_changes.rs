@@ -249,7 +249,9 @@ fn a_node_admitted_by_a_cancelled_plan_stays_joining() {
     let [one, other, .., new] = hosts[..] else { panic!("five nodes") };
     committed(&script.change(one, &[join(new)]));
     // The joining node has heard of the plan, and no partition's transfer to it is decided.
-    script.wait(milliseconds(2));
+    let has_heard =
+        |script: &Script| script.partitions().iter().any(|id| script.next_set(new, *id).is_some());
+    assert!(script.wait_for(SETTLED, milliseconds(1) / 20, has_heard));
     script.split(&[new], true);
     script.cancel(one);
     script.wait(SETTLED);

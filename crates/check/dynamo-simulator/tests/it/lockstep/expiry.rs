@@ -60,7 +60,8 @@ fn history_15_a_replica_an_hour_ahead_removes_nothing_before_its_time() {
 
 #[test]
 fn history_15_a_hint_that_comes_after_its_value_expired_brings_nothing_back() {
-    let (mut script, replicas, others) = cluster(Format::NEWEST);
+    // From format 7, the replicas would wait a day for this hint.
+    let (mut script, replicas, others) = cluster(Format(6));
     let away = replicas[2];
     script.isolate(away, true);
     script.faults().silent_links.extend(others.iter().map(|other| (*other, away)));

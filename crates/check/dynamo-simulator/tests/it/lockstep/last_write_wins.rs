@@ -167,15 +167,16 @@ fn history_167_a_hot_key_takes_any_number_of_failovers_and_stays_small() {
         script.wait(10 * SECOND);
         let (replicas, others) = script.replicas_of("k");
         let entry = others[0];
-        script.write(entry, "k", "first", &[]);
+        // The context sends the next puts to the same coordinator.
+        let context = script.write(entry, "k", "first", &[]);
         let most = |script: &Script, count: fn(Counters) -> u64| {
             *replicas.iter().max_by_key(|at| count(script.counters(**at))).unwrap()
         };
-        let paused = most(&script, |it| it.puts_coordinated);
-        script.pause(paused);
+        let silent = most(&script, |it| it.puts_coordinated);
+        script.faults().held_messages.insert((entry, silent, Traffic::Forwards));
         let value = "v".repeat(bytes);
         let ask = |_| {
-            let put = script.mutation("k", Some(&value), &[]);
+            let put = script.mutation("k", Some(&value), &[&context]);
             script.ask(entry, Request::Mutate(put))
         };
         let asked: Vec<_> = (0..puts).map(ask).collect();
@@ -190,7 +191,7 @@ fn history_167_a_hot_key_takes_any_number_of_failovers_and_stays_small() {
         assert!(record.value_bytes() <= OBJECT_BYTES_MAX);
 
         script.write(next, "k", "last", &[]);
-        script.resume(paused);
+        script.release_messages();
         assert_eq!(final_values(&mut script, next), ["last"]);
     }
 }
@@ -216,7 +217,9 @@ fn history_168_a_delete_that_may_be_outlived_does_not_replace_the_value_that_it_
     script.wait(SECOND / 10);
     script.write(second, "k", "later", &[]);
     script.wait(SECOND / 2);
-    stored(&script.request(second, second_attempt(&delete, limit)));
+    let asked = script.ask(second, second_attempt(&delete, limit));
+    script.wait(SECOND);
+    stored(script.answer(asked).unwrap());
     script.release_messages();
     script.wait(20 * SECOND);
 

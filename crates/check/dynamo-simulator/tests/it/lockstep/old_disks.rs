@@ -43,6 +43,10 @@ fn new_records_do_not_make_a_refilling_disk_take_extra_checkpoints() {
     let (mut script, [a, b, c]) = with_stalled_refill();
     // Each store of checkpoints changes this row.
     let mut names = Vec::new();
+    // The disk gets new records only in its exchanges with c. The count begins with one of them.
+    let rows = script.object_rows(a);
+    script.mutate(c, "early", Some("new"), &[], Options { w: Some(1), ..Options::default() });
+    assert!(script.wait_for(2 * MINUTE, SECOND / 10, |script| script.object_rows(a) > rows));
     for second in 0..30 {
         let options = Options { w: Some(1), ..Options::default() };
         script.mutate(c, &second.to_string(), Some("new"), &[], options);
