@@ -26,6 +26,7 @@ pub fn held_by(record: &Record, is_shared: bool) -> usize {
 
 /// Work on one row. A slot applies its jobs in order.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "a box would cost every put an allocation")]
 pub enum Job {
     /// Mint a version, and add it to the record.
     Put(LocalPut),
@@ -100,8 +101,9 @@ pub struct LocalPut {
     pub expects_twin: bool,
     /// Takes the place of the present time in the version's timestamp.
     pub stamp: Option<Hlc>,
-    /// Set for a put or delete in a last-write-wins bucket whose sender may make several attempts.
-    pub cutoff: Option<Cutoff>,
+    /// [`Cutoff::NEVER`], except for a put or delete in a last-write-wins bucket whose sender may make several
+    /// attempts.
+    pub cutoff: Cutoff,
     /// The version also replaces the held writes up to this timestamp, which lose against each of its twins.
     pub covers_until: Option<Hlc>,
 }
@@ -114,9 +116,25 @@ pub struct Cutoff {
     pub at: Instant,
     /// The timestamp of a late attempt. It lies between the beginning of the write and `at`.
     pub timestamp: Hlc,
-    /// Whether the sender had no other attempt in doubt. If a late first attempt meets a later write, it is
-    /// refused and does not lose: it may only seem late because of a wrong clock.
-    pub is_first_attempt: bool,
+    /// From when a late attempt that meets a later write is refused, instead of losing against it. By then the
+    /// sender of a first attempt has stopped waiting, unless a wrong clock only makes the attempt seem late.
+    pub refused_from: Instant,
+}
+
+impl Cutoff {
+    /// The cutoff of an attempt that is never late.
+    pub const NEVER: Self =
+        Self { at: Instant(u64::MAX), timestamp: Hlc(u64::MAX), refused_from: Instant(u64::MAX) };
+
+    /// The earlier of each part.
+    #[must_use]
+    pub fn earlier(self, other: Self) -> Self {
+        Self {
+            at: self.at.min(other.at),
+            timestamp: self.timestamp.min(other.timestamp),
+            refused_from: self.refused_from.min(other.refused_from),
+        }
+    }
 }
 
 /// How the slot makes the version of a [`LocalPut`].

@@ -90,8 +90,7 @@ fn history_165_a_clients_late_first_attempt_takes_no_later_write_with_it() {
         script.wait(SECOND / 10);
         stored(&script.mutate(slow, "k", third, &[], ALONE));
 
-        let reply = script.request(slow, first_attempt(&write, limit));
-        assert!(matches!(reply, Reply::Failed(Failure::Overloaded { .. })), "{reply:?}");
+        stored(&script.request(slow, first_attempt(&write, limit)));
         script.isolate(slow, false);
         assert_eq!(final_values(&mut script, other), Vec::from_iter(third), "{first:?}");
     }
@@ -101,6 +100,8 @@ fn history_165_a_clients_late_first_attempt_takes_no_later_write_with_it() {
 fn a_late_attempt_loses_against_a_later_write_that_its_coordinator_has_or_lacks() {
     for (value, is_second, is_held) in [
         (Some("late"), false, false),
+        (Some("late"), false, true),
+        (None, false, true),
         (Some("late"), true, false),
         (Some("late"), true, true),
         (None, true, true),
@@ -117,6 +118,22 @@ fn a_late_attempt_loses_against_a_later_write_that_its_coordinator_has_or_lacks(
         stored(&script.request(late, attempt(&write, limit)));
         script.isolate(late, false);
         assert_eq!(final_values(&mut script, other), ["later"], "{value:?} {is_second} {is_held}");
+    }
+}
+
+#[test]
+fn a_first_attempt_that_its_client_must_have_abandoned_is_refused_if_it_would_lose() {
+    for value in [Some("late"), None] {
+        let mut script = sessions(3);
+        let at = script.hosts()[0];
+        // The client may instead have been suspended, and have just begun this write.
+        let limit = limit_in(&mut script, at, SECOND / 2);
+        script.wait(10 * SECOND);
+        script.write(at, "k", "earlier", &[]);
+        let write = script.mutation("k", value, &[]);
+        let reply = script.request(at, first_attempt(&write, limit));
+        assert!(matches!(reply, Reply::Failed(Failure::Overloaded { .. })), "{reply:?}");
+        assert_eq!(final_values(&mut script, at), ["earlier"]);
     }
 }
 
@@ -153,7 +170,7 @@ fn history_166_a_broken_connection_does_not_hurry_the_next_attempt() {
 
 #[test]
 fn history_167_a_hot_key_takes_any_number_of_failovers_and_stays_small() {
-    for (puts, bytes) in [(600, 10), (40, 1 << 20)] {
+    for (puts, bytes, versions_max) in [(600, 10, 256), (200, 64 << 10, 17), (40, 1 << 20, 16)] {
         let mut script = Script::lockstep_with(4, 3, |options| {
             (options.requests_max, options.limits.value_bytes_max) = (4096, 1 << 20);
         });
@@ -187,7 +204,7 @@ fn history_167_a_hot_key_takes_any_number_of_failovers_and_stays_small() {
         let next = most(&script, |it| it.puts_in_doubt);
         let record = script.record(next, "k");
         assert!(script.counters(next).puts_in_doubt > 10, "the puts have failed over");
-        assert!(record.siblings().len() <= 256 && record.twin_count() <= 256);
+        assert!(record.siblings().len() <= versions_max && record.twin_count() <= 256);
         assert!(record.value_bytes() <= OBJECT_BYTES_MAX);
 
         script.write(next, "k", "last", &[]);

@@ -181,10 +181,11 @@ impl Requests<'_> {
             // The get may have missed a local write, which `local` would promise to have seen.
             intent.scope = Some(QuorumScope::Any);
         }
-        let spares_versions = self.is_last_write_wins(&intent.name) && self.expects_twin(&intent);
+        let (now, cutoff) = (self.base.now.monotonic, intent.sending.cutoff);
+        let is_last_write_wins = self.is_last_write_wins(&intent.name);
         // A late attempt may have read writes that began after its own was acknowledged.
-        let is_late_retry = |it: Cutoff| !it.is_first_attempt && self.base.now.monotonic >= it.at;
-        let may_lose = spares_versions && intent.sending.cutoff.is_some_and(is_late_retry);
+        let may_lose = is_last_write_wins && (cutoff.at..cutoff.refused_from).contains(&now);
+        let spares_versions = may_lose || is_last_write_wins && self.expects_twin(&intent);
         match &mut intent.write {
             Write::Put { .. } | Write::Delete { .. } => {
                 // A delete that its twin may outlive hides what it has read by its timestamp alone (history 151).
@@ -300,15 +301,15 @@ impl Requests<'_> {
             },
             durability,
             deadline: intent.deadline,
-            // Where the last write wins, such a version leaves the writes since its first sending.
-            siblings_max: match expects_twin && is_last_write_wins {
+            // Where the last write wins, the slot itself bounds the versions that an attempt leaves.
+            siblings_max: match competes_by_time {
                 true => usize::MAX,
                 false => self.base.config.limits.siblings_max,
             },
             format,
             expects_twin,
             stamp: intent.sending.stamp.or(forwarded_at),
-            cutoff: intent.sending.cutoff.filter(|_| competes_by_time),
+            cutoff: if competes_by_time { intent.sending.cutoff } else { Cutoff::NEVER },
             covers_until: (is_last_write_wins && expects_twin).then_some(intent.sending.first),
         };
         let name = intent.name.clone();

@@ -34,8 +34,8 @@ pub(super) struct Sending {
     pub(super) is_overdue: bool,
     /// From when that holds for a forwarded attempt, by the cluster's time.
     pub(super) overdue_from: Option<WallTime>,
-    /// Known for an attempt that was forwarded, or that has a time limit.
-    pub(super) cutoff: Option<Cutoff>,
+    /// [`Cutoff::NEVER`] unless the attempt was forwarded, or has a time limit.
+    pub(super) cutoff: Cutoff,
     /// No attempt's version has an earlier timestamp. Zero if that is unknown.
     pub(super) first: Hlc,
     /// For an update that may run twice: the timestamp with which it does not win against a later write.
@@ -88,7 +88,7 @@ impl Requests<'_> {
             }
             _ => (sent, later_by(sent, usual)),
         });
-        let cutoff = self.cutoff_of(attempt, forwarded, time_limit);
+        let cutoff = self.cutoff_of(attempt, forwarded, time_limit, deadline);
         // The second attempt beats the first, because later commands build on the one that has answered.
         let (first, stamp) = match attempt {
             Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
@@ -121,18 +121,27 @@ impl Requests<'_> {
         attempt: Option<Attempt>,
         forwarded: Option<(Hlc, WallTime)>,
         time_limit: Option<WallTime>,
-    ) -> Option<Cutoff> {
-        let is_first_attempt =
-            matches!(attempt, None | Some(Attempt::Resent { takes_over: None, .. }));
+        deadline: Instant,
+    ) -> Cutoff {
+        let is_first = matches!(attempt, None | Some(Attempt::Resent { takes_over: None, .. }));
+        // New timestamps follow the latest time that the cluster may have, so that time must decide here too.
+        let moment_of = |time| self.moment_of(time, self.base.now.wall);
+        let cutoff = |timestamp, at, abandoned| Cutoff {
+            at: moment_of(at),
+            timestamp,
+            refused_from: if is_first { moment_of(abandoned) } else { Cutoff::NEVER.refused_from },
+        };
         // The reply to an attempt in doubt may arrive at any moment, so each further attempt is late as soon
         // as it is sent.
-        let by_node = forwarded
-            .map(|(sent, overdue)| (sent, if is_first_attempt { overdue } else { sent.wall() }));
-        let by_client = time_limit.map(|limit| (Hlc::at(limit), limit));
-        let both = by_node.into_iter().chain(by_client);
-        let (timestamp, time) = both.reduce(|a, b| (a.0.min(b.0), a.1.min(b.1)))?;
-        // New timestamps follow the latest time that the cluster may have, so that time must decide here too.
-        Some(Cutoff { at: self.moment_of(time, self.base.now.wall), timestamp, is_first_attempt })
+        let by_node = forwarded.map_or(Cutoff::NEVER, |(sent, overdue)| {
+            cutoff(sent, if is_first { overdue } else { sent.wall() }, overdue)
+        });
+        // A client waits beyond its limit for a node that answers, for example while it uploads large values.
+        let timeout = deadline.saturating_since(self.base.now.monotonic);
+        let by_client = time_limit.map_or(Cutoff::NEVER, |limit| {
+            cutoff(Hlc::at(limit), limit, later_by(Hlc::at(limit), timeout))
+        });
+        by_node.earlier(by_client)
     }
 
     /// When a forwarded attempt becomes overdue, or the present time if it is overdue already.

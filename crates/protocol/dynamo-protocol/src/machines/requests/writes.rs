@@ -216,7 +216,8 @@ impl Requests<'_> {
         };
         // A client of an older release sends no time limit, so only this node's own pause suggests that its
         // first attempt is late (history 162).
-        let may_be_late = sending.cutoff.is_none()
+        let may_be_late = sending.forwarded_at.is_none()
+            && sending.time_limit.is_none()
             && self.base.now.monotonic < self.base.backlog_until
             && self.is_last_write_wins(&name);
         let mut looks_back =

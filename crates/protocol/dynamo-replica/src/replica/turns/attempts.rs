@@ -16,8 +16,11 @@ use crate::replica::{LocalPut, PutRefusal};
 /// has about 11 KiB then.
 const TWINS_MAX: usize = 256;
 
-/// The most versions that attempts in doubt leave in a last-write-wins key. Each put stores all of them again.
+/// The most versions that late attempts and those in doubt leave in a last-write-wins key. Each put stores all of them again.
 const LOSERS_MAX: usize = 256;
+/// The same bound for versions that exceed [`LARGE_BYTES`] together.
+const LARGE_LOSERS_MAX: usize = 16;
+const LARGE_BYTES: usize = 1 << 20;
 
 impl Turn<'_> {
     /// Decides what the attempt replaces, and whether the record lists it as a twin. If the attempt is
@@ -28,14 +31,24 @@ impl Turn<'_> {
         record: &Record,
         job: &mut LocalPut,
     ) -> Result<Option<Hlc>, PutRefusal> {
-        let passed = job.cutoff.filter(|cutoff| self.now.monotonic >= cutoff.at);
-        if let Some(cutoff) = passed
-            && cutoff.is_first_attempt
-            && record.hlc_max().max(job.put.context_hlc) > cutoff.timestamp
-        {
-            return Err(PutRefusal::Overtaken);
+        let (now, cutoff) = (self.now.monotonic, job.cutoff);
+        let late_at = (now >= cutoff.at).then_some(cutoff.timestamp);
+        if let Some(time) = late_at {
+            if now >= cutoff.refused_from && record.hlc_max().max(job.put.context_hlc) > time {
+                return Err(PutRefusal::Overtaken);
+            }
+            if core::mem::take(&mut job.put.covers_all_held) {
+                cover_until(record, job, time);
+                if is_full(record, job) {
+                    // The next attempt has a later timestamp, and so replaces more.
+                    return if record.hlc_max() > time {
+                        Err(PutRefusal::Overtaken)
+                    } else {
+                        Ok(late_at)
+                    };
+                }
+            }
         }
-        let late_at = passed.map(|cutoff| cutoff.timestamp);
         let has_full_list = job.expects_twin && record.twin_count() >= TWINS_MAX;
         let Some(first_sent) = job.covers_until else {
             // Where siblings are kept, only the list reliably keeps a duplicate from undoing a delete.
@@ -44,9 +57,7 @@ impl Turn<'_> {
         // Replicas still connect an unlisted version with its twins, by the request ids that they remember.
         job.expects_twin &= !has_full_list;
         cover_until(record, job, late_at.map_or(first_sent, |time| time.min(first_sent)));
-        let is_full =
-            record.siblings().len() >= LOSERS_MAX || check_object_size(record, &job.put).is_err();
-        if is_full && self.format >= RESENDING_FROM {
+        if is_full(record, job) && self.format >= RESENDING_FROM {
             // With a salt, the version is a new write that no earlier twin outlives. It may therefore
             // replace everything that loses against it.
             let salt = salt_at(late_at.map_or(self.now.wall, Hlc::wall));
@@ -55,6 +66,12 @@ impl Turn<'_> {
         }
         Ok(late_at)
     }
+}
+
+/// Whether the put must not add a version to those that the record holds.
+fn is_full(record: &Record, job: &LocalPut) -> bool {
+    let most = if record.value_bytes() > LARGE_BYTES { LARGE_LOSERS_MAX } else { LOSERS_MAX };
+    record.siblings().len() >= most || check_object_size(record, &job.put).is_err()
 }
 
 /// Lets the put also replace the writes with timestamps up to `until`.
