@@ -41,11 +41,7 @@ impl Turn<'_> {
                 cover_until(record, job, time);
                 if is_full(record, job) {
                     // The next attempt has a later timestamp, and so replaces more.
-                    return if record.hlc_max() > time {
-                        Err(PutRefusal::Overtaken)
-                    } else {
-                        Ok(late_at)
-                    };
+                    return Err(PutRefusal::Overtaken);
                 }
             }
         }
@@ -68,10 +64,13 @@ impl Turn<'_> {
     }
 }
 
-/// Whether the put must not add a version to those that the record holds.
+/// Whether the put would leave too many versions in the record.
 fn is_full(record: &Record, job: &LocalPut) -> bool {
-    let most = if record.value_bytes() > LARGE_BYTES { LARGE_LOSERS_MAX } else { LOSERS_MAX };
-    record.siblings().len() >= most || check_object_size(record, &job.put).is_err()
+    let kept = record.siblings().iter().filter(|it| !job.put.context.contains(it.dot));
+    let (count, bytes) =
+        kept.fold((0, 0), |(count, bytes), it| (count + 1, bytes + it.value_bytes()));
+    let most = if bytes > LARGE_BYTES { LARGE_LOSERS_MAX } else { LOSERS_MAX };
+    count >= most || check_object_size(record, &job.put).is_err()
 }
 
 /// Lets the put also replace the writes with timestamps up to `until`.
