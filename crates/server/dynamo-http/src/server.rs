@@ -10,7 +10,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use dynamo_service::input::AskError;
-use dynamo_service::pace::Pace;
 use dynamo_service::slices::Sliced;
 use dynamo_service::sockets::{self, report_panic, stop_requested};
 use dynamo_tls::{AcceptError, Acceptor, Stream};
@@ -175,7 +174,7 @@ async fn serve_connection(
         () = sockets::drain_ended(&mut stop, grace) => None,
     };
     let Some(socket) = opened else { return };
-    let pace = Pace::of_reader(http, state.clock);
+    let pace = state.door.reader_pace(http);
     let socket = Sliced::new(socket, state.door.allowance());
     let socket =
         WatchedIo::new(socket, Arc::clone(phase), Arc::clone(hang_up), http.header_timeout, pace);

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use dynamo_service::pace::Pace;
+use dynamo_service::pace::ReaderPace;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
@@ -139,7 +139,7 @@ pub(crate) struct WatchedIo<T> {
     /// Runs while the head of a request is incomplete.
     head_timer: Option<Pin<Box<Sleep>>>,
     /// How fast the peer reads responses.
-    pace: Pace,
+    pace: ReaderPace,
 }
 
 impl<T> WatchedIo<T> {
@@ -148,7 +148,7 @@ impl<T> WatchedIo<T> {
         phase: Arc<ConnectionPhase>,
         hang_up: Arc<HangUp>,
         head_timeout: Duration,
-        pace: Pace,
+        pace: ReaderPace,
     ) -> Self {
         Self {
             socket,
@@ -222,7 +222,7 @@ impl<T: AsyncWrite + Unpin> WatchedIo<T> {
         match written {
             Poll::Ready(result) => Poll::Ready(result.inspect(|bytes| self.pace.advance(*bytes))),
             Poll::Pending => {
-                self.pace.poll_exhausted(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+                self.pace.poll_exhausted(cx, false).map(|()| Err(io::ErrorKind::TimedOut.into()))
             }
         }
     }

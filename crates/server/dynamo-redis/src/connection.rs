@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
-use dynamo_service::pace::Pace;
+use dynamo_service::pace::{Pace, ReaderPace};
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_service::slices::Allowance;
 use dynamo_service::sockets::{self, stop_requested};
@@ -69,7 +69,7 @@ pub(crate) struct Connection<S> {
     /// How fast the client sends a request that it has begun.
     request_pace: Pace,
     /// How fast the client reads. Requests count too, because many clients send a whole pipeline first.
-    reply_pace: Pace,
+    reply_pace: ReaderPace,
     allowance: Allowance,
     /// What parsing the last read takes of the allowance, while the parser waits for that.
     owed_bytes: usize,
@@ -124,7 +124,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             has_input_ended: false,
             needs_flush: false,
             request_pace: Pace::new(&shared.settings.http, shared.store.clock),
-            reply_pace: Pace::of_reader(&shared.settings.http, shared.store.clock),
+            reply_pace: shared.door.reader_pace(&shared.settings.http),
             allowance: shared.door.allowance(),
             owed_bytes: 0,
             idle_timer: None,
@@ -423,7 +423,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     fn poll_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<Closure> {
         if self.has_output() {
-            return self.reply_pace.poll_exhausted(cx).map(|()| Closure::Slow);
+            let holds_request_memory = self.request_room.has_share();
+            return self
+                .reply_pace
+                .poll_exhausted(cx, holds_request_memory)
+                .map(|()| Closure::Slow);
         }
         if !self.pipeline.is_empty() {
             return Poll::Pending;

@@ -23,6 +23,11 @@ impl Room {
         Self { reserve: Door::reserve_reply, reserved: 0, share: Share::default() }
     }
 
+    /// Whether the buffer holds any of the door's memory.
+    pub(crate) fn has_share(&self) -> bool {
+        self.reserved > 0
+    }
+
     /// Grows or shrinks to this size. If the door has no room, the size stays as it is.
     pub(crate) fn fit(&mut self, door: &Door, bytes: usize) -> bool {
         let wanted = if bytes <= SMALL_BYTES_MAX { 0 } else { bytes.next_multiple_of(STEP_BYTES) };

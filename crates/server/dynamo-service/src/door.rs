@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_config::settings::HttpSettings;
 use dynamo_types::Instant;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinError;
@@ -12,6 +13,7 @@ use crate::clock::Clock;
 use crate::input::NodeHandle;
 use crate::memory::Memory;
 use crate::metrics::{Outcome, Protocol, RequestMetrics, Route};
+use crate::pace::ReaderPace;
 use crate::problem::ProblemKind;
 use crate::quota::{Quota, Share};
 use crate::request_log::RequestDetails;
@@ -34,6 +36,7 @@ pub struct Door {
     request_bytes: Quota,
     /// Separate from `request_bytes`, so that slow readers cannot block writes.
     reply_bytes: Quota,
+    reading_bytes: Quota,
     builder: Arc<Semaphore>,
     slices: Slices,
     list_bytes_max: usize,
@@ -65,7 +68,13 @@ impl Door {
     /// The requests at all doors of a node may hold `bytes_max` of memory, and their replies as much again.
     pub fn new(node: &NodeHandle, protocol: Protocol, clock: Clock, bytes_max: usize) -> Self {
         let Memory {
-            requests: request_bytes, replies: reply_bytes, builder, slices, results, ..
+            requests: request_bytes,
+            replies: reply_bytes,
+            builder,
+            slices,
+            results,
+            reading,
+            ..
         } = node.memory(bytes_max).clone();
         let (metrics, audit) = (node.metrics.clone(), node.audit());
         Self {
@@ -75,6 +84,7 @@ impl Door {
             audit,
             request_bytes,
             reply_bytes,
+            reading_bytes: reading,
             builder,
             slices,
             list_bytes_max: results.0.max() / 4 * 3,
@@ -114,6 +124,13 @@ impl Door {
     #[must_use]
     pub fn allowance(&self) -> Allowance {
         Allowance::new(self.slices.clone())
+    }
+
+    /// The read pace of a new connection.
+    #[must_use]
+    pub fn reader_pace(&self, settings: &HttpSettings) -> ReaderPace {
+        let budgets = [&self.reading_bytes, &self.request_bytes].map(Quota::clone);
+        ReaderPace::new(settings, self.clock, budgets)
     }
 
     /// Waits for a [slice](crate::slices), before a millisecond of work that no size tells of.

@@ -23,6 +23,8 @@ const GROUP_BYTES_MIN: usize = 14 * OBJECT_BYTES_MAX;
 /// The budgets of one node. Clones draw on the same ones.
 #[derive(Debug, Clone)]
 pub struct Memory {
+    /// The total of `replies`, `read_records` and `results`. An unread reply may hold a share of each.
+    pub(crate) reading: Quota,
     /// The requests of all clients.
     pub(crate) requests: Quota,
     /// The replies that clients have not read yet.
@@ -69,6 +71,7 @@ impl Memory {
             sending: writing.part(bytes_max.max(SENDING_BYTES_MIN)),
             builder: Arc::new(Semaphore::new(1)),
             slices: Slices::default(),
+            reading,
         }
     }
 }

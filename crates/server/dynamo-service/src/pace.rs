@@ -3,10 +3,10 @@
 //! A client starts with a credit of `http.body_timeout`. Waiting for the client uses the credit up,
 //! and every `http.body_rate_min` bytes restore one second of it. The credit never exceeds its
 //! initial value, so a fast start does not pay for a long trickle. A reader may hold more credit,
-//! because the node sees its progress only in large steps.
+//! because the node sees its progress only in large steps, but only while no request lacks memory.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use dynamo_config::settings::HttpSettings;
@@ -14,11 +14,15 @@ use dynamo_types::Instant;
 use tokio::time::Sleep;
 
 use crate::clock::Clock;
+use crate::quota::Quota;
 
 /// How much a client may read before the node can write again. Linux reopens a full receive window only
 /// once a sixteenth of the buffer is free, and a buffer can grow to 6 MiB. The socket's unsent bytes and
 /// the 64 KiB buffer of TLS add to that.
 const UNNOTICED_READ_BYTES_MAX: usize = 1 << 20;
+
+/// How often a reader that lives on its extra credit checks whether other requests lack memory.
+const SHORTAGE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The credit of one client in one direction.
 #[derive(Debug)]
@@ -41,8 +45,7 @@ impl Pace {
 
     /// A client that reads responses. Written bytes may still wait in the buffers of both systems, so the
     /// client keeps the time that it needs to read up to 1 MiB of them at the minimum rate.
-    #[must_use]
-    pub fn of_reader(settings: &HttpSettings, clock: Clock) -> Self {
+    fn of_reader(settings: &HttpSettings, clock: Clock) -> Self {
         let pace = Self::new(settings, clock);
         Self { credit_max: pace.credit_max + pace.time_for(UNNOTICED_READ_BYTES_MAX), ..pace }
     }
@@ -70,6 +73,54 @@ impl Pace {
 
     fn time_for(&self, bytes: usize) -> Duration {
         Duration::from_micros((bytes as u64).saturating_mul(1_000_000) / self.rate_min)
+    }
+}
+
+/// The credit of a client that reads responses.
+///
+/// A slow reader and a stalled reader look the same for minutes, and both hold memory. So the extra credit
+/// of a reader applies only if no request was refused memory since the reader began to fall behind.
+#[derive(Debug)]
+pub struct ReaderPace {
+    ordinary: Pace,
+    extended: Pace,
+    /// The memory for replies, and the memory for requests.
+    budgets: [Quota; 2],
+    /// Their refusals when the ordinary credit was last full.
+    earlier_refusals: [usize; 2],
+}
+
+impl ReaderPace {
+    pub(crate) fn new(settings: &HttpSettings, clock: Clock, budgets: [Quota; 2]) -> Self {
+        let (ordinary, extended) = (Pace::new(settings, clock), Pace::of_reader(settings, clock));
+        Self { ordinary, extended, budgets, earlier_refusals: [0; 2] }
+    }
+
+    /// Waits for the client. Ready once its credit is used up. A shortage of request memory counts only if
+    /// the connection holds some, as a pipeline does.
+    pub fn poll_exhausted(&mut self, cx: &mut Context<'_>, holds_request_memory: bool) -> Poll<()> {
+        let refusals = self.budgets.each_ref().map(Quota::refusals);
+        if self.ordinary.waiting.is_none() && self.ordinary.credit == self.ordinary.credit_max {
+            self.earlier_refusals = refusals;
+        }
+        let [lacks_replies, lacks_requests] =
+            [0, 1].map(|budget| refusals[budget] != self.earlier_refusals[budget]);
+        while self.extended.poll_exhausted(cx).is_pending() {
+            ready!(self.ordinary.poll_exhausted(cx));
+            if lacks_replies || (lacks_requests && holds_request_memory) {
+                break;
+            }
+            let (_, timer) = self.ordinary.waiting.as_mut().expect("polling has begun a wait");
+            timer.set(tokio::time::sleep(SHORTAGE_CHECK_INTERVAL));
+        }
+        Poll::Ready(())
+    }
+
+    /// Ends the current wait, because the client has sent or read these bytes.
+    #[inline]
+    pub fn advance(&mut self, bytes: usize) {
+        self.ordinary.advance(bytes);
+        self.extended.advance(bytes);
     }
 }
 

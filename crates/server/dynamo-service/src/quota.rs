@@ -17,6 +17,7 @@ pub struct Quota(Arc<Amount>);
 struct Amount {
     taken: AtomicUsize,
     max: usize,
+    refusals: AtomicUsize,
     /// Each share counts there too.
     whole: Option<Quota>,
 }
@@ -28,7 +29,7 @@ pub struct Share(Option<(Quota, usize)>);
 impl Quota {
     /// A quota of which nothing is taken.
     pub fn new(max: usize) -> Self {
-        Self(Arc::new(Amount { taken: 0.into(), max, whole: None }))
+        Self(Arc::new(Amount { taken: 0.into(), max, refusals: 0.into(), whole: None }))
     }
 
     /// A quota of at most `max` whose shares also count in this one. The parts may add up to more than the
@@ -36,14 +37,20 @@ impl Quota {
     #[must_use]
     pub fn part(&self, max: usize) -> Self {
         let (max, whole) = (max.min(self.0.max), Some(self.clone()));
-        Self(Arc::new(Amount { taken: 0.into(), max, whole }))
+        Self(Arc::new(Amount { taken: 0.into(), max, refusals: 0.into(), whole }))
     }
 
     /// Takes a share if there is room. An amount above the whole quota is granted only while no
     /// other share exists.
     pub fn take(&self, amount: usize) -> Option<Share> {
         let amount = amount.min(self.0.max);
-        self.0.add(amount).then(|| Share(Some((self.clone(), amount))))
+        if self.0.add(amount) {
+            return Some(Share(Some((self.clone(), amount))));
+        }
+        for quota in std::iter::successors(Some(self), |quota| quota.0.whole.as_ref()) {
+            quota.0.refusals.fetch_add(1, Ordering::Relaxed);
+        }
+        None
     }
 
     /// Takes the share for a buffer, which is empty up to [`SMALL_BYTES_MAX`].
@@ -58,6 +65,11 @@ impl Quota {
 
     pub(crate) fn max(&self) -> usize {
         self.0.max
+    }
+
+    /// How many shares this quota and its parts have refused. The count wraps around.
+    pub(crate) fn refusals(&self) -> usize {
+        self.0.refusals.load(Ordering::Relaxed)
     }
 
     /// The sum of all shares.
@@ -122,6 +134,7 @@ mod tests {
         let share = first.take(7).unwrap();
         assert!(first.take(2).is_none() && second.take(4).is_none());
         assert_eq!([&whole, &first, &second].map(Quota::taken), [7, 7, 0]);
+        assert_eq!([&whole, &first, &second].map(Quota::refusals), [2, 1, 1]);
         drop(share);
         assert!(second.take(8).is_some());
     }

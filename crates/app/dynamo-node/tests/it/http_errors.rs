@@ -223,6 +223,29 @@ fn a_reader_above_the_minimum_rate_gets_its_whole_response_although_writes_stall
 }
 
 #[test]
+fn a_stalled_reader_is_disconnected_once_another_request_needs_its_memory() {
+    let mut settings = settings();
+    settings.bytes_in_flight_max = 1 << 20;
+    settings.http.body_timeout = Duration::from_millis(200);
+    settings.http.body_rate_min = 1;
+    let large = 16 << 20;
+    let node = FakeNode::start_with(&settings, Vec::new(), move |_| Some(object(1, large)));
+    let mut stalled = Connection::open(node.address);
+    stalled.send(head("GET /v1/kv/b/k", ""));
+    assert_eq!(stalled.peek_status(), 200);
+    // The reader outlasts the timeout before the memory is needed.
+    let mut silent = Connection::open(node.address);
+    silent.send(head("PUT /v1/kv/b/k", "content-length: 1\r\n"));
+    assert_eq!(silent.response().status, 408);
+    until("another client is served", || {
+        let mut other = Connection::open(node.address);
+        other.send(head("GET /v1/kv/b/k", ""));
+        other.peek_status() == 200
+    });
+    assert!(stalled.read_to_end() < large);
+}
+
+#[test]
 fn a_half_sent_body_is_timed_out_and_holds_nobody_up() {
     let mut settings = settings();
     settings.http.body_timeout = Duration::from_millis(300);

@@ -301,8 +301,9 @@ pub static SETTINGS: &[Setting] = &[
         key: "http.body_timeout",
         kind: Kind::Duration,
         default: "10s",
-        reason: "How long the transfer of a request or response body may stall. A reader also gets \
-                 the time to read the bytes already sent, up to 1 MiB, at `http.body_rate_min`.",
+        reason: "How long the transfer of a request or response body may stall. While the node has \
+                 memory to spare, a reader also gets the time to read the bytes already sent, up to \
+                 1 MiB, at `http.body_rate_min`.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.http.body_timeout = v),
     },
     Setting {

@@ -135,6 +135,32 @@ async fn a_reader_above_the_minimum_rate_gets_its_whole_reply_although_writes_st
 }
 
 #[tokio::test]
+async fn a_stalled_reader_is_disconnected_once_another_request_needs_its_memory() {
+    let (stage, mut node) = start(|settings| {
+        settings.bytes_in_flight_max = 1 << 20;
+        settings.http.body_timeout = Duration::from_millis(200);
+        settings.http.body_rate_min = 1;
+    });
+    let value = |bytes: usize| vec![Outcome::Value(Some(vec![b'x'; bytes].into()))];
+    let (mut stalled, size) = (stage.connect().await, 12 << 20);
+    stalled.send("GET k|").await;
+    node.next().await.answer(value(size));
+    stalled.expect(&format!("${size}|")).await;
+    let mut other = stage.connect().await;
+    soon(async {
+        loop {
+            other.send("GET k|").await;
+            node.next().await.answer(value(100_000));
+            if other.lines(1).await == "$100000|" {
+                break;
+            }
+        }
+    })
+    .await;
+    assert!(stalled.drain().await < size);
+}
+
+#[tokio::test]
 async fn a_silent_client_is_disconnected_inside_a_request_or_after_the_idle_timeout() {
     let short = Duration::from_millis(20);
     let stage = start_serving(|s| s.http.body_timeout = short);
