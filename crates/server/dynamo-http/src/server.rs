@@ -223,5 +223,5 @@ async fn serve_connection(
     let socket = connection.into_parts().io.into_inner();
     // Many clients read a refusal only after they have sent their whole body.
     let upload_time = if is_regular { http.body_timeout } else { Duration::ZERO };
-    sockets::close(socket, &final_response, upload_time).await;
+    sockets::close_until_stop(socket, &final_response, upload_time, &mut stop).await;
 }

@@ -135,6 +135,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Serves until the client leaves or the node stops.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
+        let mut stop_closing = stop.clone();
         let mut stopped = pin!(stop_requested(&mut stop));
         let mut events = 0;
         loop {
@@ -161,7 +162,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         if self.phase == Phase::Closing {
             let patience = self.shared.settings.http.body_timeout;
-            sockets::close(self.into_socket(), &[], patience).await;
+            sockets::close_until_stop(self.into_socket(), &[], patience, &mut stop_closing).await;
         }
     }
 
@@ -238,6 +239,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closure>> {
         if self.owed_bytes > 0 {
             return self.poll_parse(cx).map(Ok);
+        }
+        if self.is_kept_open_by_input() && self.poll_drain_timer(cx).is_ready() {
+            self.phase = Phase::Closing;
+            return Poll::Ready(Ok(()));
         }
         ready!(self.allowance.poll_allows(cx, EVENT_BYTES));
         self.allowance.spend(EVENT_BYTES);
@@ -407,18 +412,25 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             && self.pipeline.is_empty()
             && !self.has_output()
             && self.is_between_requests();
-        match self.drain.as_mut().filter(|_| is_quiet) {
+        match self.drain.as_ref().filter(|_| is_quiet) {
             Some(drain) if drain.has_refused => Poll::Ready(()),
-            Some(drain) => {
-                let time = sockets::drain_time(self.shared.settings.shutdown_grace);
-                drain
-                    .timer
-                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(time)))
-                    .as_mut()
-                    .poll(cx)
-            }
+            Some(_) => self.poll_drain_timer(cx),
             None => Poll::Pending,
         }
+    }
+
+    /// Whether a stopping node has answered all that it has read, but the client may never pause.
+    fn is_kept_open_by_input(&self) -> bool {
+        self.drain.as_ref().is_some_and(|drain| drain.has_refused || !self.is_between_requests())
+            && self.phase == Phase::Open
+            && self.needs_input
+            && self.pipeline.is_empty()
+    }
+
+    fn poll_drain_timer(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(drain) = &mut self.drain else { return Poll::Pending };
+        let time = sockets::drain_time(self.shared.settings.shutdown_grace);
+        drain.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(time))).as_mut().poll(cx)
     }
 
     fn poll_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<Closure> {

@@ -124,6 +124,24 @@ pub async fn close(
     }
 }
 
+/// Like [`close`], but a stopping node waits for the peer at most one more second.
+pub async fn close_until_stop(
+    socket: impl AsyncRead + AsyncWrite + Unpin,
+    final_response: &[u8],
+    upload_time: Duration,
+    stop: &mut watch::Receiver<bool>,
+) {
+    let overdue = async {
+        stop_requested(stop).await;
+        tokio::time::sleep(CLOSING_TIME).await;
+    };
+    tokio::select! {
+        biased;
+        () = close(socket, final_response, upload_time) => {}
+        () = overdue => tracing::debug!("a peer did not close its side before the stop"),
+    }
+}
+
 async fn linger(
     mut socket: impl AsyncRead + AsyncWrite + Unpin,
     final_response: &[u8],

@@ -1,5 +1,7 @@
 //! Every bad request gets a problem with a stable name, and other clients are served meanwhile.
 
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use dynamo_messages::{Failure, Invalid, ListPage, Reply, Request};
@@ -352,6 +354,19 @@ fn a_stopping_server_refuses_the_requests_that_are_on_their_way() {
     drop((busy, answer));
     node.stop();
     assert!(was_asked.try_recv().is_err(), "a refused request has reached the node");
+}
+
+#[test]
+fn a_stopping_server_does_not_wait_for_a_client_that_keeps_sending() {
+    let mut settings = settings();
+    settings.shutdown_grace = Duration::from_secs(100);
+    settings.http.body_timeout = Duration::from_secs(100);
+    settings.http.header_timeout = Duration::from_secs(100);
+    let node = FakeNode::start_with(&settings, Vec::new(), |_| None);
+    let mut sender = TcpStream::connect(node.address).unwrap();
+    sender.write_all(b"GET /").unwrap();
+    node.begin_stop();
+    until("the server has closed the connection", || sender.write_all(b"x").is_err());
 }
 
 #[test]

@@ -220,6 +220,28 @@ async fn a_stop_refuses_the_commands_that_are_on_their_way() {
 }
 
 #[tokio::test]
+async fn a_stop_does_not_wait_for_a_client_that_keeps_sending() {
+    let (stage, _node) = start(|settings| {
+        settings.shutdown_grace = Duration::from_secs(600);
+        settings.http.body_timeout = Duration::from_secs(600);
+    });
+    let mut sender = stage.connect().await;
+    sender.check("PING|", "+PONG|").await;
+    stage.stop.send_replace(true);
+    // Each piece ends inside a command, so the connection is never idle.
+    sender.send("PI").await;
+    let (mut replies, mut commands) = sender.0.into_inner().into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut replies, &mut tokio::io::sink()).await });
+    soon(async {
+        while commands.write_all(b"NG\r\nPI").await.is_ok() {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    soon(stage.server).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_stop_answers_a_command_that_has_no_plan_yet() {
     let (stage, mut node) = start(|_| {});
     let mut client = stage.connect().await;
