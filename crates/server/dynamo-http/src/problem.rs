@@ -130,14 +130,20 @@ impl Problem {
         self
     }
 
-    /// The JSON body of the response. A `detail` above 4 KiB loses its middle.
+    /// The JSON body of the response. A `detail` above 4 KiB, including its escapes, loses its middle.
     #[must_use]
     pub fn body(&self) -> Vec<u8> {
+        let mut detail = dynamo_text::shortened(&self.detail, DETAIL_BYTES_MAX);
+        let quoted = serde_json::to_string(&detail).expect("a string can be written");
+        if quoted.len() > DETAIL_BYTES_MAX + 2 {
+            // The longest escape, such as `\u0001`, takes six bytes.
+            detail = dynamo_text::shortened(&self.detail, DETAIL_BYTES_MAX / 6);
+        }
         let body = ProblemBody {
             r#type: format!("urn:dynamo:problem:{}", self.kind.slug()),
             title: self.kind.title(),
             status: self.kind.status().as_u16(),
-            detail: &dynamo_text::shortened(&self.detail, DETAIL_BYTES_MAX),
+            detail: &detail,
             reached: self.reached,
             needed: self.needed,
             retry_after_ms: self.retry_after_ms,

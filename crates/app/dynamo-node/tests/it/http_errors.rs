@@ -109,6 +109,7 @@ fn a_problem_quotes_a_long_input_only_in_part() {
         ("POST", "/v1/kv/@b/k".into(), format!(r#"{{"{text}": 1}}"#), "expected `commands`"),
         ("GET", format!("/{name}"), String::new(), "no route matches"),
         ("GET", format!("/v1/kv/b/k?{name}=1&{name}=1"), String::new(), "is given twice"),
+        ("GET", format!("/v1/kv/b/k?{}=1", "%01".repeat(10_000)), String::new(), "parameter"),
     ] {
         let response = request(node.address, method, &target, &[], Some(body.as_bytes()));
         assert!(response.body.len() < 5000, "{advice}: {} bytes", response.body.len());
