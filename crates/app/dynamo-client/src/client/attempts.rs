@@ -3,7 +3,7 @@
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dynamo_messages::{Attempt as NamedAttempt, Reply, Request, RequestExtras, TimeLimit};
+use dynamo_messages::{Attempt as NamedAttempt, Failure, Reply, Request, RequestExtras, TimeLimit};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::{BucketKind, NodeId, ObjectName, QuorumScope, WallTime};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -172,7 +172,7 @@ impl Client {
 
         let (mut attempts, mut preferred) = (0, options.preferred);
         let (mut asked, mut first_began) = (options.avoided.clone(), None);
-        let mut limit: Option<TimeLimit> = None;
+        let (mut limit, mut slowest_refusal) = (None::<TimeLimit>, Duration::ZERO);
         loop {
             let Some(link) = self.reach_live(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
@@ -192,7 +192,9 @@ impl Client {
                 options.needs_time_limit().then(|| inner.connections.clock_of(&link)).flatten();
             let now = inner.connections.origin.until(began);
             if failed.certain {
-                let patience = WRITE_FAILOVER_MIN.min(allowed / 2);
+                // A node may refuse a late attempt at a busy key. The next attempt allows for that delay,
+                // which is usual for a large value on a slow link.
+                let patience = WRITE_FAILOVER_MIN.min(allowed / 2) + slowest_refusal;
                 limit = node_clock.map(|it| TimeLimit::of_first_attempt(it, now, patience));
             } else if let Some((earlier, node_clock)) = limit.zip(node_clock) {
                 limit = Some(earlier.of_next_attempt(node_clock, now));
@@ -217,6 +219,9 @@ impl Client {
             debug!(node = %link.node, attempts, ?error, "an attempt failed");
             let next = error.next(attempt.is_retry);
             let repeatable = error.is_certain() || !once;
+            if matches!(error, AttemptError::Refused(Failure::Overloaded { .. })) {
+                slowest_refusal = slowest_refusal.max(clock::now() - began);
+            }
             failed.add(error);
             let at_least = match next {
                 Next::SameFirst if repeatable => Duration::ZERO,

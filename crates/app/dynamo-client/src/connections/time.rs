@@ -1,6 +1,6 @@
 //! Reads the time of each node, from which writes get their time limits (protocol rule 15).
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use dynamo_messages::{ClientFrame, ClockReading, Request, TIME_LIMITS_FROM, encode_client};
 use dynamo_transport::Lane;
@@ -15,11 +15,16 @@ use crate::clock::{self, Origin};
 /// limits for no longer than this.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
+/// If the wall clock has gained this much on the monotonic clock, the machine may have been suspended. A
+/// shorter suspension takes less than the patience of an attempt.
+const SUSPENSION_MIN: Duration = Duration::from_millis(100);
+
 /// What a client knows of one node's clock.
 #[derive(Debug)]
 pub(super) struct NodeClock {
     origin: Origin,
-    reading: Option<ClockReading>,
+    /// The best reading, and both of the client's clocks at the last reply.
+    reading: Option<(ClockReading, Instant, SystemTime)>,
     asked_at: Option<Instant>,
     /// The id of the unanswered question. A link has at most one.
     question: Option<u64>,
@@ -38,9 +43,18 @@ impl NodeClock {
         }
         if let Some((asked_at, time)) = self.asked_at.zip(time) {
             let new = ClockReading::new(self.origin.until(asked_at), time, self.origin.until(now));
-            self.reading = Some(self.reading.map_or(new, |old| old.updated(new)));
+            let best = self.reading.map_or(new, |(old, ..)| old.updated(new));
+            self.reading = Some((best, now, clock::wall()));
         }
         true
+    }
+
+    /// `None` after a suspension, which the monotonic clock does not count. A limit from the old reading
+    /// would lie in the past, and its write could lose against an earlier one.
+    fn reading_at(&self, now: Instant, wall: SystemTime) -> Option<ClockReading> {
+        let (reading, read_at, wall_then) = self.reading?;
+        let passed = wall.duration_since(wall_then).unwrap_or_default();
+        (passed < now.saturating_duration_since(read_at) + SUSPENSION_MIN).then_some(reading)
     }
 }
 
@@ -76,7 +90,24 @@ impl Connections {
         if link.format < TIME_LIMITS_FROM {
             return None;
         }
-        let own = link.state().clock.reading;
-        own.or_else(|| self.nodes().values().find_map(|other| other.state().clock.reading))
+        let (now, wall) = (clock::now(), clock::wall());
+        let reading_of = |link: &NodeLink| link.state().clock.reading_at(now, wall);
+        reading_of(link).or_else(|| self.nodes().values().find_map(|other| reading_of(other)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reading_from_before_a_suspension_does_not_count() {
+        let (now, minute) = (clock::now(), Duration::from_secs(60));
+        let mut node = NodeClock::new(Origin::default());
+        (node.asked_at, node.question) = (Some(now), Some(7));
+        assert!(!node.take_reply(6, None, now) && node.take_reply(7, Some(WallTime(1)), now));
+        let (.., wall) = node.reading.unwrap();
+        assert!(node.reading_at(now + minute, wall + minute).is_some());
+        assert!(node.reading_at(now + minute, wall + minute + Duration::from_secs(1)).is_none());
     }
 }

@@ -366,8 +366,10 @@ impl AntiEntropy<'_> {
                 let bytes: usize = pieces.iter().map(Record::encoded_len).sum();
                 self.base.spend(work, 1);
                 self.base.spend_on_bytes(work, (name.key.as_bytes().len() + bytes) as u64);
-                // Only renewals and typed values depend on versions that a replica may collect.
-                let is_needed = name.bucket.is_typed() || pieces.iter().any(Record::has_renewals);
+                // Only these depend on versions that a replica may collect.
+                let is_needed = name.bucket.is_typed()
+                    || pieces.iter().any(Record::has_renewals)
+                    || self.base.replica.copies.delays_deletes(&name.bucket);
                 let needed_by = is_needed.then(|| self.registers.partition_of_object(&name));
                 let reply_to = ReplyTo::State { token: token.0, collected: Vec::new(), needed_by };
                 // The write is synced: the exchange may end only when the state is on disk.
@@ -507,9 +509,9 @@ impl AntiEntropy<'_> {
             | WriteOutcome::Overloaded
             | WriteOutcome::HintsFull
             | WriteOutcome::Stale => {
-                // Only a rejected renewal or concurrent typed value keeps this exchange from
-                // advancing the GC watermark. If every rejection did, expiry could never free a
-                // full disk.
+                // Only a rejected renewal, a concurrent typed value or a put that a held delete
+                // hides keeps this exchange from advancing the GC watermark. If every rejection
+                // did, expiry could never free a full disk.
                 self.state.refused_at.extend(needed_by.map(|id| (id, self.base.now.monotonic)));
                 AntiEntropyEvent::StateRefused { token }
             }

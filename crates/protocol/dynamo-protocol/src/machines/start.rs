@@ -9,7 +9,7 @@
 //! 4. The node learns that it was removed.
 //!
 //! A briefing cannot end while the first inquiry about the members holds its messages back. The longest
-//! wait then ends after that inquiry. It has no end while the node [awaits any member](awaits_any_member).
+//! wait then ends after that inquiry.
 //!
 //! The waits count ticks and not time, so that a paused process does not take its pause for the
 //! silence of its peers. A long pause costs a process its links, so the start then begins again.
@@ -182,12 +182,6 @@ impl Start<'_> {
         if !self.base.is_starting {
             return Some(request);
         }
-        // The refusal of `force` tells the operator how to end this wait.
-        if matches!(request.plain(), Request::ForceMoves { .. })
-            && awaits_any_member(self.membership, self.registers)
-        {
-            return Some(request);
-        }
         let held = match Held::of(client, request, self.base) {
             Ok(held) => held,
             Err(request) => return Some(*request),
@@ -245,7 +239,7 @@ impl Start<'_> {
         let awaits_inquiry = self.membership.is_in_first_inquiry()
             && (self.membership.awaits_members() || !self.state.briefings.is_empty());
         self.state.ticks += 1;
-        if awaits_inquiry || awaits_any_member(self.membership, self.registers) {
+        if awaits_inquiry {
             self.state.ticks = self.state.ticks.min(WAIT_TICKS_MAX - GRACE_TICKS - 1);
         }
         if self.state.ticks.is_multiple_of(REPEAT_TICKS) {
@@ -284,9 +278,6 @@ impl Start<'_> {
     }
 
     fn has_tried_peers(&mut self) -> bool {
-        if awaits_any_member(self.membership, self.registers) {
-            return false;
-        }
         let has_given_grace = self.membership.has_given_grace() && self.state.paused_at.is_none();
         let StartState { ticks, majority_since, briefings, briefed_by, tried_in_vain, .. } =
             &mut *self.state;

@@ -63,7 +63,8 @@ impl Node {
 
     fn serve(&mut self, client: ClientId, request: Request) {
         let (request, extras) = request.into_parts();
-        if request.reaches_data() && self.transfer_facts().refuses_clients()
+        if request.reaches_data()
+            && (self.transfer_facts().refuses_clients() || self.awaits_any_member())
             || self.is_barred(&request)
         {
             return self.refuse_as_busy(client);

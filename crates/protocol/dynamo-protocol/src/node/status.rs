@@ -93,7 +93,7 @@ impl Node {
     }
 
     /// Whether this node has lost its disk and knows no other node, although it has
-    /// [seeds](crate::NodeOptions::expect_members_at_seeds). It stays [starting](Self::is_starting) until
+    /// [seeds](crate::NodeOptions::expect_members_at_seeds). It refuses requests for data until
     /// it has met a member.
     #[must_use]
     pub fn awaits_any_member(&self) -> bool {

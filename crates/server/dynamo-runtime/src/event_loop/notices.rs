@@ -25,7 +25,7 @@ pub(super) struct Notices {
 
 impl Notices {
     pub(super) fn new(node: &Node, now: Instant, standing: Standing) -> Self {
-        standing.set_starting(node.is_starting());
+        standing.set_starting(is_unready(node));
         standing.set_awaits_any_member(node.awaits_any_member());
         standing.set_replication(node.replication());
         let warns_unknown_at = now + UNKNOWN_WARNING_DELAY;
@@ -59,7 +59,7 @@ impl Notices {
 
     /// Tells the listeners and the log when the node starts or stops waiting for its peers.
     fn note_start(&self, node: &Node) {
-        let is_starting = node.is_starting();
+        let is_starting = is_unready(node);
         if is_starting == self.standing.is_starting() {
             return;
         }
@@ -71,6 +71,11 @@ impl Notices {
             tracing::info!(unreachable, "this node has tried its peers");
         }
     }
+}
+
+/// Whether the node has yet to try its peers, or to find the cluster after it has lost its disk.
+pub(super) fn is_unready(node: &Node) -> bool {
+    node.is_starting() || node.awaits_any_member()
 }
 
 /// What to tell the operator of a node that has not found its cluster.

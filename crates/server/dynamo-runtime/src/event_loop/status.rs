@@ -62,7 +62,7 @@ pub(super) fn collect(
         index_complete: node.is_indexed().into(),
         sorted_index_complete: node.has_sorted_index().into(),
         own_status: node.members().get(own).map(|member| member.status),
-        is_starting: node.is_starting(),
+        is_starting: super::notices::is_unready(node),
         has_caught_up: node.has_caught_up(),
         is_retiring: node.is_retiring(),
         revocations: node.revoked().iter().len(),

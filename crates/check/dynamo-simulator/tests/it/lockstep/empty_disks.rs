@@ -178,13 +178,13 @@ fn a_node_answers_nothing_from_lost_settings_until_a_member_has_sent_them() {
 }
 
 #[test]
-fn the_first_node_of_a_grown_cluster_keeps_starting_until_a_member_has_briefed_it() {
+fn the_first_node_of_a_grown_cluster_refuses_data_requests_until_a_member_has_briefed_it() {
     let mut script = grown();
     enable_feed(&mut script);
     script.give_seeds(node(1));
     wipe_first_node(&mut script);
     script.wait(MINUTE);
-    assert!(script.node(node(1)).is_starting() && script.node(node(1)).awaits_any_member());
+    assert!(script.node(node(1)).awaits_any_member());
     // This r would be invalid for the N of the genesis.
     let options = Options { r: Some(2), ..Options::default() };
     let get = Request::Get { name: name("k"), options };
@@ -193,7 +193,8 @@ fn the_first_node_of_a_grown_cluster_keeps_starting_until_a_member_has_briefed_i
     assert!(is_invalid(&script.force(node(1), &[]), Invalid::Change));
 
     script.isolate(node(1), false);
-    assert!(script.wait_for(MINUTE, milliseconds(10), |it| !it.node(node(1)).is_starting()));
+    assert!(script.wait_for(MINUTE, milliseconds(10), |it| !it.node(node(1)).awaits_any_member()));
+    script.wait(10 * SECOND);
     let reply = script.request(node(1), Request::GetBucket { bucket: bucket() });
     assert!(matches!(reply.plain(), Reply::Bucket { version: 1, .. }), "{reply:?}");
     assert!(matches!(reply_within(&mut script, node(1), SECOND, get), Reply::Object(_)));

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{Attempt, Failure, Mutation, Options, Reply, Request, RequestExtras};
-use dynamo_protocol::{Counters, Timing};
+use dynamo_protocol::{Counters, StoreWrite, Timing};
 use dynamo_simulator::script::{Script, Traffic};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Profile, WallTime};
@@ -278,4 +278,20 @@ fn seed_124_a_node_that_has_read_no_other_clock_since_its_start_knows_a_late_att
     stored(&script.request(alone, second_attempt(&write, limit)));
     script.isolate(alone, false);
     assert_eq!(final_values(&mut script, other), ["later"]);
+}
+
+#[test]
+fn a_full_disk_keeps_a_delete_until_it_has_taken_the_older_put() {
+    let mut script = sessions(3);
+    let [other, _, full] = script.hosts()[..] else { panic!() };
+    let context = script.write(other, "k", "old", &[]);
+    let has_value: fn(&StoreWrite) -> bool = |write| matches!(write, StoreWrite::Put { value, .. } if value.windows(7).any(|it| it == b"refused"));
+    script.faults().refused_writes.insert(full, has_value);
+    script.write(other, "k", "refused", &[]);
+    script.wait(SECOND);
+    script.delete(full, "k", &[&context]);
+    script.wait(10 * MINUTE);
+    script.faults().refused_writes.clear();
+    assert_eq!(final_values(&mut script, other), [""; 0]);
+    assert!(script.wait_for(HOUR, MINUTE, |script| script.holders("k").is_empty()));
 }

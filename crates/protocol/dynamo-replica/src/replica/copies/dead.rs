@@ -49,7 +49,7 @@ impl Copies {
     /// Whether a bucket's tombstones wait for the GC watermark. Where the last write wins, a tombstone also
     /// hides the older puts that it does not cover, and a fallback may still hold one of them (history 164).
     /// Replicas of an older release collect immediately, so waiting would only make the copies differ.
-    pub(in crate::replica) fn delays_deletes(&self, bucket: &Bucket) -> bool {
+    pub fn delays_deletes(&self, bucket: &Bucket) -> bool {
         if planted(PlantedBug::TombstoneSkipsWatermark) {
             return false;
         }

@@ -219,9 +219,15 @@ impl Turn<'_> {
         let nothing = DotClock::new();
         let mut refused = Vec::new();
         if let ReplyTo::State { needed_by, .. } = &mut job.reply_to {
-            // A version that replaces the whole row is concurrent with no settled one.
-            needed_by
-                .take_if(|_| job.pieces.iter().all(|piece| replaces(piece, &held.stored.record)));
+            needed_by.take_if(|_| {
+                let row = &held.stored.record;
+                // A version that replaces the whole row is concurrent with no settled one.
+                job.pieces.iter().all(|piece| replaces(piece, row))
+                    // A plain value matters only to a delete that must go on hiding it.
+                    || !self.key.name.bucket.is_typed()
+                        && !job.pieces.iter().any(Record::has_renewals)
+                        && !row.writes().any(Sibling::is_tombstone)
+            });
         }
         for piece in &job.pieces {
             self.clock.observe(piece.hlc_max());
