@@ -67,8 +67,10 @@ const OF_CAUSALITY: [&str; 4] = [
     invariants::siblings_bounded::NAME,
 ];
 
-/// Checks that may find no facts in a run: in some runs, no write certainly fails.
-const MAY_FIND_NOTHING: [&str; 1] = [invariants::failed_means_not_applied::NAME];
+/// Checks that may find no facts in a run: in some runs no write certainly fails, and not every workload has a
+/// last-write-wins bucket.
+const MAY_FIND_NOTHING: [&str; 2] =
+    [invariants::failed_means_not_applied::NAME, invariants::last_write_wins::NAME];
 
 /// Checks of facts that cannot be observed from outside the nodes, or that the scenarios lack: they
 /// renew nothing, and use no local quorums, which `drill sites` checks itself.

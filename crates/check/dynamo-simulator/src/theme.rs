@@ -240,7 +240,10 @@ fn use_typed_values(options: &mut SeedOptions, random: &mut Stream) {
 fn shape_sessions(options: &mut SeedOptions, random: &mut Stream) {
     use FaultClass as Fault;
     resize(options, *random.pick(&[3, 5, 6, 7]), 3);
-    (options.programs, options.expiry) = (Programs::New, None);
+    options.programs = Programs::New;
+    if let Some(knobs) = &mut options.expiry {
+        knobs.wrong_host %= options.nodes;
+    }
     options.partitions = PartitionCount::new(*random.pick(&[1, 1, 8])).expect("powers of two");
     options.clock_offset_max = Duration::from_millis(*random.pick(&[0, 0, 0, 20]));
     options.faults.retain(|fault| *fault != Fault::ClockJump && !fault.harms_copies());

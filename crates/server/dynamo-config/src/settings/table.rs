@@ -691,10 +691,10 @@ pub static SETTINGS: &[Setting] = &[
         key: "timing.settling_period",
         kind: Kind::Duration,
         default: "10min",
-        reason: "How long all nodes must stay reachable before expired data is garbage-collected. \
-                 This gives fallbacks time to deliver their hints. Expired data stays on disk for \
-                 at least this long. If the period is too short, a value may be removed before \
-                 its renewal arrives.",
+        reason: "How long all nodes must stay reachable before expired data and last-write-wins \
+                 tombstones are garbage-collected. This gives fallbacks time to deliver their \
+                 hints. Expired data stays on disk for at least this long. If the period is too \
+                 short, a value may be removed before its renewal arrives.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR * 24).map(|v| s.settling_period = v),
     },
     Setting {

@@ -284,13 +284,15 @@ fn seed_124_a_node_that_has_read_no_other_clock_since_its_start_knows_a_late_att
 fn a_full_disk_keeps_a_delete_until_it_has_taken_the_older_put() {
     let mut script = sessions(3);
     let [other, _, full] = script.hosts()[..] else { panic!() };
-    let context = script.write(other, "k", "old", &[]);
+    // This context makes the full node coordinate the delete, which therefore does not cover the put.
+    let context = script.write(full, "k", "old", &[]);
     let has_value: fn(&StoreWrite) -> bool = |write| matches!(write, StoreWrite::Put { value, .. } if value.windows(7).any(|it| it == b"refused"));
     script.faults().refused_writes.insert(full, has_value);
     script.write(other, "k", "refused", &[]);
     script.wait(SECOND);
     script.delete(full, "k", &[&context]);
     script.wait(10 * MINUTE);
+    assert!(script.has_row(full, "k"), "the tombstone must stay while the put is missing");
     script.faults().refused_writes.clear();
     assert_eq!(final_values(&mut script, other), [""; 0]);
     assert!(script.wait_for(HOUR, MINUTE, |script| script.holders("k").is_empty()));
