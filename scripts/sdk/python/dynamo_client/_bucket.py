@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Any, Generic, Literal, TypeVar
 
 from ._cluster import Backoff, Cluster, Kind, Query, Request
-from ._encoding import Codec, Duration, Key, check, from_json, milliseconds, seconds, to_datetime, to_json
+from ._encoding import Codec, Duration, Key, check, from_json, milliseconds, seconds, to_bytes, to_datetime, to_json
 from ._errors import ConditionFailed, Conflict, NotFound, Undecodable
 from ._keyspace import Keyspace
 from ._pool import Lane
@@ -174,19 +174,18 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
 
     def _encode(self, value: T) -> bytes:
         body = self._codec.encode(value)
-        # httpx would send None as an empty value, and an iterator only with the first attempt.
         check("the result of the codec's encode function", body, bytes | str, "bytes")
-        return body
+        return to_bytes(body)
 
     def _get(self, key: Key, lane: Lane = "ordinary") -> Steps[Entry[T]]:
-        request = Request("read", "GET", self._path(key), self._quorum, "Dynamo-Context", lane=lane)
+        request = Request("read", "GET", self._path(key), self._quorum, "dynamo-context", lane=lane)
         reply = yield from self._cluster.send(request)
-        status, headers = reply.http.status_code, reply.http.headers
+        status, headers = reply.http.status, reply.http.headers
         if status == 300:
             return self._entry({**reply.json, "key": to_json(key)})
         siblings = [self._codec.decode(reply.http.content)] if status == 200 else []
-        name, expiry = from_json(to_json(key)), _latest([headers.get("Dynamo-Expires-At")])
-        return Entry(headers["Dynamo-Context"], headers.get("ETag"), name, siblings, expiry, self._merge)
+        name, expiry = from_json(to_json(key)), _latest([headers.get("dynamo-expires-at")])
+        return Entry(headers["dynamo-context"], headers.get("etag"), name, siblings, expiry, self._merge)
 
     def _listed(self, found: dict[str, Any]) -> Entry[T] | None:
         try:
@@ -232,14 +231,14 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
             method,
             self._path(key),
             query,
-            "Dynamo-Receipt",
+            "dynamo-receipt",
             headers,
             body,
             lane=lane,
             idempotency_key=idempotency_key,
         )
         stored = (yield from self._cluster.send(request)).http.headers
-        return Version(stored.get("Dynamo-Context", ""), stored.get("ETag"))
+        return Version(stored.get("dynamo-context", ""), stored.get("etag"))
 
 
 class Bucket(BaseBucket[T], Sync):

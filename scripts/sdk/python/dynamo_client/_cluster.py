@@ -1,6 +1,7 @@
 """Chooses a node for each attempt, and decides whether a failed request may be sent again."""
 
 import inspect
+import json
 import os
 import random
 import ssl
@@ -20,9 +21,10 @@ from ._clock import FRESH_SECONDS, ClusterClock
 from ._discovery import Discovery
 from ._encoding import check, milliseconds
 from ._errors import REJECTIONS, NotApplied, OutcomeUnknown, Unavailable
+from ._http import Response, Send
 from ._node import AVOID_SECONDS, Node, base_url, log
 from ._pool import Connections, Lane
-from ._steps import Send, Sleep, Spawn, Steps, Wait
+from ._steps import Sleep, Spawn, Steps, Wait
 
 PROBLEM = "urn:dynamo:problem:"
 NEVER_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
@@ -41,7 +43,7 @@ class Request:
     path: str
     query: Query
     expect: str
-    """A header or JSON field that distinguishes a node's successful response from that of another server."""
+    """A lower-case header or a JSON field that distinguishes a node's success from another server's response."""
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes | None = None
     long_poll: float = 0
@@ -69,13 +71,13 @@ class Attempt:
 
 @dataclass
 class Reply:
-    http: httpx.Response
+    http: Response
 
     @cached_property
     def json(self) -> dict[str, Any]:
         """Empty unless the body is a JSON object. A proxy's error page, for example, is not."""
         with suppress(ValueError):
-            if isinstance(body := self.http.json(), dict):
+            if isinstance(body := json.loads(self.http.content), dict):
                 return body
         return {}
 
@@ -179,6 +181,8 @@ class Cluster:
                 if node is None:
                     message, is_temporary = message or QUEUE_IS_FULL, True
                     break
+                if number == 1 and not node.is_avoided:  # Waiting for a healthy node does not use up the retries.
+                    backoff = Backoff(self.retry_for + request.long_poll)
                 result = yield from self._traced(self._attempt(node, request, headers, patience), node, request, number)
             if isinstance(result, Reply):
                 return result
@@ -235,14 +239,17 @@ class Cluster:
     def _admit(
         self, nodes: list[Node], preferred: Node | None, lane: Lane, wait: float, permit: ExitStack
     ) -> Steps[Node | None]:
-        """Waits in a node's queue. Closing `permit` admits the next request."""
+        """Waits in a node's queue, for longer than `wait` only while a node is healthy and keeps responding.
+
+        Closing `permit` admits the next request.
+        """
 
         def rank(node: Node) -> tuple[object, ...]:
             """The preferred node if it is healthy, else the next healthy one, else the one whose failure is oldest."""
             health = (True, node.avoid_until) if node.is_avoided else (False, 0)
             return *health, node is not preferred, pool.queue(node, lane).backlog, node.last_use
 
-        pool, deadline = self._connections.pool(), monotonic() + wait
+        pool, since = self._connections.pool(), monotonic()
         while True:
             for node in nodes:
                 if node.is_silent and node.probe_at <= monotonic():
@@ -256,9 +263,13 @@ class Cluster:
                 return None
             if queue.has_admitted(ticket):
                 return node
-            yield Wait(ticket, max(deadline - monotonic(), 0))
-            if not queue.has_admitted(ticket):
-                return None
+            while not queue.has_admitted(ticket):
+                if (left := since + wait - monotonic()) > 0:
+                    yield Wait(ticket, left)
+                elif any(other.heard_at > since and not other.is_avoided for other in nodes):
+                    since = monotonic()
+                else:
+                    return None
             if not node.is_avoided or all(other.is_avoided for other in nodes):
                 return node
             permit.close()  # The node failed during the wait.
@@ -270,9 +281,7 @@ class Cluster:
         error: str | None = "cancelled"
         try:
             result = yield from attempt
-            status, error = (
-                (result.http.status_code, None) if isinstance(result, Reply) else (result.status, result.name)
-            )
+            status, error = (result.http.status, None) if isinstance(result, Reply) else (result.status, result.name)
             return result
         finally:
             try:
@@ -298,12 +307,13 @@ class Cluster:
         query = {name: value for name, value in request.query.items() if value is not None}
         if request.takes_timeout:
             query["timeout_ms"] = milliseconds(self._timeout)
-        url = f"{node.url}{request.path}?{urlencode(query)}".removesuffix("?")
+        target = f"{request.path}?{urlencode(query)}".removesuffix("?")
         sent = monotonic()
-        # httpx applies the timeout to each read and write, so it never abandons the attempt before this deadline.
+        # The timeout applies to each read and write, so the attempt is never abandoned before this deadline.
         deadline = self._clock.deadline(sent + patience) if is_write else "none"
         headers = {**headers, "Dynamo-Deadline": deadline}
-        response = yield from self._exchange(node, _send(request.method, url, patience, headers, request.body))
+        send = Send(request.method, node.url, target, patience, headers, request.body)
+        response = yield from self._exchange(node, send)
         result = response if isinstance(response, Failure) else _classify(request, Reply(response))
         if isinstance(result, Reply) or not result.is_temporary:
             node.avoid_until = 0
@@ -316,7 +326,7 @@ class Cluster:
 
     def _probe(self, node: Node, timeout: float) -> Steps[Failure | None]:
         result = yield from self._exchange(
-            node, _send("GET", f"{node.url}/healthz", timeout, {"Dynamo-Deadline": "none"})
+            node, Send("GET", node.url, "/healthz", timeout, {"Dynamo-Deadline": "none"})
         )
         if isinstance(result, Failure):
             node.fail(result.name)
@@ -324,10 +334,10 @@ class Cluster:
         node.avoid_until = 0
         return None
 
-    def _exchange(self, node: Node, send: Send) -> Steps[httpx.Response | Failure]:
+    def _exchange(self, node: Node, send: Send) -> Steps[Response | Failure]:
         sent = monotonic()
         try:
-            response: httpx.Response | httpx.RequestError = yield send
+            response: Response | httpx.RequestError = yield send
         except GeneratorExit:
             # An application whose own deadline is shorter than ours would otherwise never let us notice a paused node.
             if node.heard_at < sent and not node.is_silent:
@@ -338,12 +348,12 @@ class Cluster:
             was_sent = not isinstance(response, NEVER_SENT)
             return Failure(type(response).__name__, repr(response), was_sent, is_untrusted=_is_untrusted(response))
         node.heard_at = monotonic()
-        self._clock.observe(response.headers.get("Dynamo-Time", ""), sent)
+        self._clock.observe(response.headers.get("dynamo-time", ""), sent)
         return response
 
 
 def _classify(request: Request, reply: Reply) -> Reply | Failure:
-    status = reply.http.status_code
+    status = reply.http.status
     # The 404 for an absent key has a context, unlike the 404 for a wrong path.
     if status in (200, 204, 300, 404) and (request.expect in reply.http.headers or request.expect in reply.json):
         return reply
@@ -366,11 +376,6 @@ def _classify(request: Request, reply: Reply) -> Reply | Failure:
 
 
 def _is_untrusted(error: httpx.RequestError) -> bool:
-    """httpx's error is caused by httpcore's, whose argument is the error of the `ssl` module."""
+    """The error of the `ssl` module is the cause, or with an application's transport, the cause's argument."""
     errors = [error.__cause__, *getattr(error.__cause__, "args", ())]
     return isinstance(error, httpx.ConnectError) and any(isinstance(it, ssl.SSLCertVerificationError) for it in errors)
-
-
-def _send(method: str, url: str, timeout: float, headers: Mapping[str, str], body: bytes | None = None) -> Send:
-    extensions = {"timeout": httpx.Timeout(timeout).as_dict()}
-    return Send(httpx.Request(method, url, headers=headers, content=body, extensions=extensions))

@@ -1,7 +1,7 @@
 """Connections, and the queues in which requests wait for them.
 
-httpcore's own queue takes quadratic time, and loses a connection when a waiting request is cancelled. Each connection
-is therefore a separate transport that serves one request at a time.
+Requests never wait inside httpcore, whose queue takes quadratic time, and loses a connection when a waiting request is
+cancelled.
 """
 
 import asyncio
@@ -9,15 +9,18 @@ import os
 import ssl
 import threading
 from collections import OrderedDict, deque
+from collections.abc import Iterator
+from contextlib import contextmanager
 from time import monotonic
 from typing import Any, Literal
 from weakref import WeakKeyDictionary
 
 import httpx
 
+from ._http import AsyncConnection, Connection, SyncConnection
 from ._node import Node
 
-WAITING_MAX = 10_000  # More requests than a Python process can send within the default `retry_for`.
+WAITING_MAX = 10_000  # Bounds the memory, and the wait to some seconds.
 LONG_POLLS_MAX = 256  # A node's own limit.
 IDLE_SECONDS = 5.0  # As in httpx.
 
@@ -74,28 +77,34 @@ class Pool:
         """The running threads or tasks, and whether closing the client waits for each."""
         self._size = size
         self._queues: WeakKeyDictionary[Node, dict[Lane, Queue]] = WeakKeyDictionary()
-        self._idle: dict[bytes, deque[tuple[float, Any]]] = {}
+        self._idle: dict[str, deque[tuple[float, Connection]]] = {}
         self._mutex = threading.Lock()
 
     def queue(self, node: Node, lane: Lane) -> Queue:
         queues = self._queues.setdefault(node, {})
         return queues.get(lane) or queues.setdefault(lane, Queue(LONG_POLLS_MAX if lane == "long poll" else self._size))
 
-    def take(self, url: httpx.URL) -> Any:
-        """Returns the most recently used idle connection to the URL's server, or None."""
+    def take(self, base_url: str) -> Connection | None:
+        """Returns the most recently used idle connection that is still open."""
+        self.close_idle(IDLE_SECONDS)
         with self._mutex:
-            idle = self._idle.get(url.raw_scheme + url.netloc)
-            return idle.pop()[1] if idle else None
+            while idle := self._idle.get(base_url):
+                if (connection := idle.pop()[1]).is_reusable:
+                    return connection
+                connection.close()
+        return None
 
-    def keep(self, url: httpx.URL, connection: object) -> None:
+    def keep(self, base_url: str, connection: Connection) -> None:
         with self._mutex:
-            self._idle.setdefault(url.raw_scheme + url.netloc, deque()).append((monotonic(), connection))
+            self._idle.setdefault(base_url, deque()).append((monotonic(), connection))
 
-    def take_expired(self, seconds: float) -> Any:
-        """Returns a connection that has been idle for this long, or None."""
+    def close_idle(self, seconds: float) -> None:
+        """Closes the connections that have been idle for this long."""
         with self._mutex:
             since = monotonic() - seconds
-            return next((idle.popleft()[1] for idle in self._idle.values() if idle and idle[0][0] <= since), None)
+            for idle in self._idle.values():
+                while idle and idle[0][0] <= since:
+                    idle.popleft()[1].close()
 
 
 class Connections:
@@ -108,6 +117,7 @@ class Connections:
         self.transport = transport
         self.is_closed = False
         self._tls = tls
+        tls.set_alpn_protocols(["http/1.1"])
         self._size = size
         self._is_async = is_async
         self._pools: dict[tuple[int, asyncio.AbstractEventLoop | None], Pool] = {}
@@ -131,16 +141,24 @@ class Connections:
                     self._pools.pop((pid, loop), None)  # The garbage collector closes the sockets.
         return self._pools.get(user) or self._pools.setdefault(user, Pool(self._size, self._is_async))
 
-    def open(self, url: httpx.URL) -> Any:
-        """Returns the transport for one request."""
+    @contextmanager
+    def open(self, base_url: str) -> Iterator[Any]:
+        """Lends a connection for one request, or else the application's transport."""
         if self.is_closed:
             raise RuntimeError("cannot send a request, because the client has been closed")
-        if self.transport is None:
-            kind = httpx.AsyncHTTPTransport if self._is_async else httpx.HTTPTransport
-            return self.pool().take(url) or kind(verify=self._tls)
-        if self.is_inherited:
-            raise RuntimeError("the transport may share connections with the parent process; create it after the fork")
-        return self.transport
+        if self.transport is not None:
+            if self.is_inherited:
+                raise RuntimeError("the transport may share connections with the parent; create it after the fork")
+            yield self.transport
+            return
+        pool = self.pool()
+        connection = pool.take(base_url) or (AsyncConnection if self._is_async else SyncConnection)(base_url, self._tls)
+        try:
+            yield connection
+        except BaseException:
+            connection.close()
+            raise
+        connection.close() if self.is_closed else pool.keep(base_url, connection)
 
     def _user(self) -> tuple[int, asyncio.AbstractEventLoop | None]:
         return os.getpid(), asyncio.get_running_loop() if self._is_async else None

@@ -19,18 +19,12 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 
 import httpx
 
+from ._http import Response, Send
 from ._node import log
-from ._pool import IDLE_SECONDS, Connections
+from ._pool import Connections
 
 P = ParamSpec("P")
 T = TypeVar("T")
-
-
-@dataclass
-class Send:
-    """The generator receives an `httpx.Response` or an `httpx.RequestError`."""
-
-    request: httpx.Request
 
 
 @dataclass
@@ -85,8 +79,8 @@ class Sync:
 
     def _perform(self, step: Step) -> object:
         match step:
-            case Send(request):
-                return self._send(request)
+            case Send():
+                return self._send(step)
             case Sleep(seconds):
                 time.sleep(seconds)
             case Wait(ticket, seconds):
@@ -95,22 +89,17 @@ class Sync:
                 self._spawn(steps, must_finish)
         return None
 
-    def _send(self, request: httpx.Request) -> httpx.Response | httpx.RequestError:
-        # `httpx.Client` would log the URL, and a key may be a secret such as a session token.
-        pool = self._http.pool()
-        while expired := pool.take_expired(IDLE_SECONDS):
-            expired.close()
-        connection, is_reusable = self._http.open(request.url), False
+    def _send(self, send: Send) -> Response | httpx.RequestError:
         try:
-            with closing(connection.handle_request(request)) as response:
-                response.read()
-            is_reusable = not self._http.is_closed
-            return cast(httpx.Response, response)
+            with self._http.open(send.base_url) as connection:
+                if connection is not self._http.transport:
+                    return cast(Response, connection.exchange(send))
+                # `httpx.Client` would log the URL, and a key may be a secret such as a session token.
+                with closing(connection.handle_request(send.to_httpx())) as response:
+                    response.read()
+                return Response.from_httpx(response)
         except httpx.RequestError as error:
             return error
-        finally:
-            if connection is not self._http.transport:
-                pool.keep(request.url, connection) if is_reusable else connection.close()
 
     def _spawn(self, steps: Steps[object], must_finish: bool) -> None:
         def run() -> None:
@@ -137,8 +126,7 @@ class Sync:
             if must_finish:
                 thread.join()
         self._http.is_closed = True
-        while idle := pool.take_expired(0):
-            idle.close()
+        pool.close_idle(0)
         if self._http.transport is not None and not self._http.is_inherited:
             self._http.transport.close()
 
@@ -163,8 +151,8 @@ class Async:
 
     async def _perform(self, step: Step) -> object:
         match step:
-            case Send(request):
-                return await self._send(request)
+            case Send():
+                return await self._send(step)
             case Sleep(seconds):
                 await asyncio.sleep(seconds)
             case Wait(ticket, seconds):
@@ -174,29 +162,25 @@ class Async:
                     await ticket.wait()
                 finally:
                     timer.cancel()
+                ticket.clear()  # After a timeout, the caller may wait again.
             case Spawn(steps, must_finish):
                 self._spawn(steps, must_finish)
         return None
 
-    async def _send(self, request: httpx.Request) -> httpx.Response | httpx.RequestError:
-        pool = self._http.pool()
-        while expired := pool.take_expired(IDLE_SECONDS):
-            await expired.aclose()
-        connection, is_reusable = self._http.open(request.url), False
+    async def _send(self, send: Send) -> Response | httpx.RequestError:
         try:
-            async with aclosing(await connection.handle_async_request(request)) as response:
-                await response.aread()
-            is_reusable = not self._http.is_closed
-            return cast(httpx.Response, response)
+            with self._http.open(send.base_url) as connection:
+                if connection is not self._http.transport:
+                    return cast(Response, await connection.exchange(send))
+                async with aclosing(await connection.handle_async_request(send.to_httpx())) as response:
+                    await response.aread()
+                return Response.from_httpx(response)
         except httpx.RequestError as error:
             return error
         except RuntimeError as error:
-            if connection is self._http.transport and self._http.has_changed_loop:
+            if self._http.transport is not None and self._http.has_changed_loop and not self._http.is_inherited:
                 raise RuntimeError("the transport belongs to another event loop; create one for each loop") from error
             raise
-        finally:
-            if connection is not self._http.transport:
-                pool.keep(request.url, connection) if is_reusable else await connection.aclose()
 
     def _spawn(self, steps: Steps[T], must_finish: bool) -> "asyncio.Task[T]":
         def finish(task: "asyncio.Task[T]") -> None:
@@ -217,8 +201,7 @@ class Async:
                     task.cancel()
             await asyncio.wait(pool.background)
         self._http.is_closed = True
-        while idle := pool.take_expired(0):
-            await idle.aclose()
+        pool.close_idle(0)
         if self._http.transport is not None and not self._http.is_inherited:
             await self._http.transport.aclose()
 

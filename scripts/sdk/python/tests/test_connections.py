@@ -133,6 +133,19 @@ class PausedNode(unittest.IsolatedAsyncioTestCase):
                     await task
             sent.cancel()
 
+    async def test_a_queue_that_a_healthy_node_is_serving_uses_up_neither_the_wait_nor_the_retries(self) -> None:
+        async def respond(request: httpx.Request) -> httpx.Response:
+            await asyncio.sleep(0.002)
+            served.append(request.url.path)
+            return problem(503, "overloaded") if len(served) == 500 else ok()
+
+        served: list[str] = []
+        with patch("dynamo_client._cluster.NETWORK_SECONDS", 0):
+            db = AsyncClient("a", transport=httpx.MockTransport(respond), pool_size=1, timeout=0.5, retry_for=0.5)
+        async with db:
+            await asyncio.gather(*map(db.bucket("b", TEXT).get, "k" * 500))
+        self.assertEqual(len(served), 501)
+
     async def test_a_cancelled_attempt_makes_the_client_avoid_it(self) -> None:
         async with AsyncClient(["paused", "b"], transport=self.transport) as db:
             cancelled = 0

@@ -12,6 +12,7 @@ from unittest.mock import Mock
 
 import httpx
 from dynamo_client import BYTES, TEXT, AsyncClient, Client, Codec, DynamoError, LockLost, OutcomeUnknown, Unavailable
+from mock_nodes import ok, problem
 
 CALLS: dict[str, Callable[[Client], object]] = {
     "get": lambda db: db.bucket("b", TEXT).get("k"),
@@ -26,7 +27,8 @@ CALLS: dict[str, Callable[[Client], object]] = {
 
 def load_tests(loader: unittest.TestLoader, tests: unittest.TestSuite, _: object) -> unittest.TestSuite:
     """Adds the other modules that need no real nodes."""
-    tests.addTests(loader.loadTestsFromNames(["test_connections", "test_deadlines", "test_locks", "test_options"]))
+    modules = ["connections", "deadlines", "http", "locks", "options"]
+    tests.addTests(loader.loadTestsFromNames([f"test_{name}" for name in modules]))
     return tests
 
 
@@ -133,6 +135,11 @@ class Retries(unittest.TestCase):
 
         with Client(["a", "b", "c"], transport=httpx.MockTransport(respond)) as db:
             self.assertEqual([db.bucket("b", TEXT).settings()["version"] for _ in range(3)], [1, 1, 1])
+
+    def test_update_reads_again_after_too_many_siblings(self) -> None:
+        script = [ok(b"old"), problem(409, "too-many-siblings"), ok(b"new"), ok()]
+        with Client("a", transport=httpx.MockTransport(lambda _: script.pop(0))) as db:
+            self.assertEqual(db.bucket("b", TEXT).update("k", str.upper), "NEW")
 
     def test_the_feed_asks_every_node_despite_other_requests(self) -> None:
         asked: list[str] = []
