@@ -166,7 +166,8 @@ export class Cluster {
   async send(request: Request): Promise<Reply> {
     const { kind, method, path, signal, idempotencyKey, retryForMs = this.retryForMs } = request;
     const headers = await this.#headers(request);
-    const backoff = new Backoff(retryForMs + (request.longPollMs ?? 0));
+    const periodMs = retryForMs + (request.longPollMs ?? 0);
+    let backoff = new Backoff(periodMs);
     let inDoubt = 0; // Attempts that may have been applied. No later rejection can rule that out.
     let reported: Failure | undefined;
     for (let number = 1; ; number++) {
@@ -179,6 +180,8 @@ export class Cluster {
       if (typeof node === "string") {
         throw toError(reported ?? { message: `${method} ${path}: ${node}` }, inDoubt, true);
       }
+      // Waiting for a healthy node does not use up the retries.
+      if (number === 1 && !node.isAvoided) backoff = new Backoff(periodMs);
       const result = await this.#attempt(node, { ...request, headers }, number).finally(() =>
         this.#pool.release(node, request),
       );

@@ -26,7 +26,7 @@ interface Waiter {
 const AVOID_MS = 5000;
 /** Keeps a node that fails intermittently from flooding the log. */
 const WARN_EVERY_MS = 60_000;
-/** For each node and lane. A process could not send many more before they time out. */
+/** For each node and lane. Bounds the memory, and the wait to some seconds. */
 const WAITERS_MAX = 10_000;
 /** As many as a node lets wait for changes. */
 const LONG_POLLS_MAX = 256;
@@ -46,6 +46,10 @@ export class Node {
   #warned = -Infinity;
 
   constructor(readonly url: string) {}
+
+  get isAvoided(): boolean {
+    return this.isSilent || performance.now() < this.avoidUntil;
+  }
 
   avoid(reason: string): void {
     const now = performance.now();
@@ -76,7 +80,11 @@ export class Pool {
     for (const url of added) this.nodes.push(Object.assign(new Node(url), { isSilent: true }));
   }
 
-  /** Returns a node, which the caller must `release`, or else the reason why there is none. */
+  /**
+   * Returns a node, which the caller must `release`, or else the reason why there is none.
+   *
+   * It waits for longer than `waitMs` only while a node is healthy and keeps responding.
+   */
   async acquire(claim: Claim, waitMs: number): Promise<Node | string> {
     const { lane = "ordinary", preferred, signal } = claim;
     signal?.throwIfAborted();
@@ -104,7 +112,13 @@ export class Pool {
           resolve(node);
         },
       };
-      const timer = setTimeout(giveUp, Math.min(waitMs, TIMER_MS_MAX));
+      let since = performance.now();
+      const check = () => {
+        if (!this.nodes.some((it) => it.heard > since && !it.isAvoided)) return giveUp();
+        since = performance.now();
+        timer.refresh();
+      };
+      const timer = setTimeout(check, Math.min(waitMs, TIMER_MS_MAX));
       signal?.addEventListener("abort", giveUp);
       queue.push(waiter);
     });

@@ -3,6 +3,7 @@
 import { deepEqual, doesNotMatch, equal, fail, match, ok, rejects } from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import { Client, OutcomeUnknownError, text, UnavailableError } from "dynamo-client";
 import { fastClock, gate, mockClient, problem, type Seen, success } from "./mock-nodes.js";
@@ -49,6 +50,18 @@ test("the queue has a bound on its length and on the wait", async () => {
   ok(errors.every((error) => error instanceof UnavailableError));
   match(String(errors.at(-2)), /no connection became free/);
   match(String(errors.at(-1)), /10000 requests are already waiting/);
+});
+
+test("a queue that a healthy node is serving uses up neither the wait nor the retries", async () => {
+  let served = 0;
+  async function handle() {
+    await sleep(4);
+    return ++served === 500 ? problem(503, "overloaded") : success();
+  }
+  const options = { poolSize: 1, timeoutMs: 1, retryForMs: 1000 };
+  const bucket = mockClient("a", handle, options).bucket("b", text);
+  await Promise.all(times(500, () => bucket.get("k")));
+  equal(served, 501);
 });
 
 test("renewals, releases and long polls do not wait behind other requests", async (t) => {
