@@ -4,6 +4,7 @@
 
 pub(crate) mod generated;
 mod packages;
+pub(crate) mod services;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -20,11 +21,13 @@ use crate::{npm, scripts};
 
 pub(crate) const SOURCES: &str = "scripts/sdk";
 pub(crate) const PYTHON: &str = "scripts/sdk/python";
+const PYTHON_TESTS: &str = "scripts/sdk/python/tests";
 const TYPESCRIPT: &str = "scripts/sdk/typescript";
 const PYTHON_CART: &str = "docs/clients/cart.py";
 const JAVASCRIPT_CART: &str = "docs/clients/cart.mjs";
 /// The nodes live for one run, on loopback.
 const TOKEN: &str = "token-of-the-sdk-tests";
+const SECURE: [&str; 3] = ["--nodes=3", "--partitions=16", "--https"];
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
@@ -37,6 +40,9 @@ pub(crate) struct Options {
     /// Instead, test clients that are generated from the OpenAPI description.
     #[arg(long, group = "mode")]
     pub(crate) generated: bool,
+    /// Instead, run a service under gunicorn, under uvicorn and on Node, through faults.
+    #[arg(long, group = "mode")]
+    pub(crate) services: bool,
     /// Run `dynamo-node` from this directory and build nothing.
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) binaries: Option<PathBuf>,
@@ -54,23 +60,27 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         let shape = ["--nodes=3", "--partitions=16"];
         return Cluster::with(workspace, &programs()?, &shape, |it| check(workspace, it));
     }
+    if options.services {
+        return Cluster::with(workspace, &programs()?, &SECURE, |it| services::run(workspace, it));
+    }
     scripts::run(workspace, &scripts::Options { fix: options.fix })?;
     let copy = install_typescript(workspace)?;
     npm::check(workspace, &copy, &[TYPESCRIPT, generated::SOURCES, JAVASCRIPT_CART], options.fix)
         .context("`cargo xtask sdk --fix` repairs the format")?;
-    fs::copy(workspace.root().join(SOURCES).join("retries.json"), copy.join("retries.json"))?;
-    fs::copy(workspace.root().join(JAVASCRIPT_CART), copy.join("test/cart.mjs"))?;
-    must_succeed(tsc(&copy).args(["--project", "test"]))?;
-    let shape = ["--nodes=3", "--partitions=16", "--https"];
-    Cluster::with(workspace, &programs()?, &shape, |cluster| test(workspace, &copy, cluster))
+    compile_tests(workspace, &copy)?;
+    Cluster::with(workspace, &programs()?, &SECURE, |cluster| test(workspace, &copy, cluster))
 }
 
 /// An interpreter that can import the Python library.
 pub(crate) fn python(workspace: &Workspace) -> Result<Command> {
-    let mut python = Command::new(libraries::python(workspace)?);
+    Ok(with_library(workspace, &libraries::python(workspace)?))
+}
+
+fn with_library(workspace: &Workspace, interpreter: &Path) -> Command {
+    let mut python = Command::new(interpreter);
     python.env("PYTHONPATH", workspace.root().join(PYTHON));
     python.env("PYTHONPYCACHEPREFIX", workspace.target().join("pycache"));
-    Ok(python)
+    python
 }
 
 /// Compiles the TypeScript library. Programs in the returned directory can import it by its name.
@@ -104,25 +114,32 @@ fn install_typescript(workspace: &Workspace) -> Result<PathBuf> {
     Ok(copy)
 }
 
+fn compile_tests(workspace: &Workspace, copy: &Path) -> Result<()> {
+    fs::copy(workspace.root().join(SOURCES).join("retries.json"), copy.join("retries.json"))?;
+    fs::copy(workspace.root().join(JAVASCRIPT_CART), copy.join("test/cart.mjs"))?;
+    must_succeed(tsc(copy).args(["--project", "test"]))
+}
+
 fn test(workspace: &Workspace, copy: &Path, cluster: &Cluster) -> Result<()> {
     require_token(cluster)?;
-    let nodes = [1, 2, 3].map(|node| format!("https://{}", cluster.http(node))).join(" ");
-    let xtask = env::current_exe().context("cannot find this program")?;
     // The faults come last, because the other suites expect healthy nodes.
     for suite in ["retries", "api", "faults"] {
         let mut python = python(workspace)?;
         python.args(["-m", "unittest", &format!("test_{suite}")]);
-        python.current_dir(workspace.root().join(PYTHON).join("tests"));
-        python.env("SDK_CA", cluster.authority());
+        run_on(cluster, python.current_dir(workspace.root().join(PYTHON_TESTS)))?;
         let mut node = Command::new("node");
-        node.args(["--test-reporter=spec", &format!("build/{suite}.test.js")]).current_dir(copy);
-        node.env("NODE_EXTRA_CA_CERTS", cluster.authority());
-        for mut tests in [python, node] {
-            tests.env("SDK_NODES", &nodes).env("SDK_TOKEN", TOKEN);
-            must_succeed(tests.env("SDK_XTASK", &xtask).env("SDK_CLUSTER", &cluster.directory))?;
-        }
+        node.args(["--test-reporter=spec", &format!("build/{suite}.test.js")]);
+        run_on(cluster, node.current_dir(copy))?;
     }
     Ok(())
+}
+
+fn run_on(cluster: &Cluster, tests: &mut Command) -> Result<()> {
+    let nodes = [1, 2, 3].map(|node| format!("https://{}", cluster.http(node))).join(" ");
+    tests.env("SDK_NODES", nodes).env("SDK_TOKEN", TOKEN);
+    tests.env("SDK_CA", cluster.authority()).env("NODE_EXTRA_CA_CERTS", cluster.authority());
+    tests.env("SDK_XTASK", env::current_exe().context("cannot find this program")?);
+    must_succeed(tests.env("SDK_CLUSTER", &cluster.directory))
 }
 
 fn require_token(cluster: &Cluster) -> Result<()> {

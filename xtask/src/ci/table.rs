@@ -173,6 +173,7 @@ fn protocol_group() -> Vec<Check> {
 }
 
 fn faults_group() -> Vec<Check> {
+    let sdk_services = sdk::Options { services: true, ..sdk::Options::default() };
     let mut checks = vec![
         // This includes the gate's scenarios, because only a run of all scenarios checks that every
         // invariant had something to judge.
@@ -181,6 +182,11 @@ fn faults_group() -> Vec<Check> {
             .runs(&[NODE, PERF])
             .after(&[Build::Programs, Build::PerfRunner]),
         Check { part: Exclusive, ..scenario("chaos", "one-bad-node") },
+        check(Exclusive, "sdk", move |it| sdk::run(it, &sdk_services))
+            .named("sdk services".to_owned())
+            .runs(&[NODE])
+            .reads(&[sdk::SOURCES])
+            .needs(|it| sdk::services::provide_tools(it).map(drop)),
     ];
     checks.extend(drill::DRILLS.map(|name| {
         check(Exclusive, "drill", move |it| drill::run_small(it, name))

@@ -20,7 +20,7 @@ def cluster(*command: str) -> None:
 def until(condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + 120
     while not condition():
-        assert time.monotonic() < deadline, "the condition did not become true"
+        assert time.monotonic() < deadline, f"the condition {condition.__name__} did not become true"
         time.sleep(0.02)
 
 
