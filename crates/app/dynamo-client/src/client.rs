@@ -24,8 +24,8 @@ use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
 use crate::operation::{
-    AllBuckets, Changes, Codec, Delete, DeleteBucket, Edit, Get, GetMany, List, Modify,
-    PlannedChange, Put, Renew, TypedKey,
+    AllBuckets, Changes, Codec, Delete, DeleteBucket, DeleteEntry, DeleteMany, Edit, Get, GetMany,
+    List, Modify, PlannedChange, Put, PutEntry, PutMany, Renew, TypedKey,
 };
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudgets;
@@ -177,6 +177,30 @@ impl Client {
         Put::new(self, name(bucket, key), value.into())
     }
 
+    /// Writes many values, with up to 64 concurrent puts of 8 MiB in total. Each entry is a separate
+    /// [`put`](Self::put) with its own retries and its own result, so the batch is not atomic. Once an
+    /// entry has failed because no node is connected, the entries that have not started fail too.
+    /// Like `put`, this does not write typed buckets.
+    ///
+    /// ```no_run
+    /// # use dynamo_client::{Bucket, Client, Key, PutEntry};
+    /// # async fn fill(client: Client, prices: Bucket) -> Result<(), Box<dyn std::error::Error>> {
+    /// let milk = PutEntry::new(Key::new("milk")?, "1.20").content_type("text/plain");
+    /// let bread = PutEntry::new(Key::new("bread")?, "2.50");
+    /// for result in client.put_many(&prices, [milk, bread]).await? {
+    ///     result?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn put_many(
+        &self,
+        bucket: &Bucket,
+        entries: impl IntoIterator<Item = impl Into<PutEntry>>,
+    ) -> PutMany {
+        PutMany::new(self, bucket.clone(), entries.into_iter().map(Into::into).collect())
+    }
+
     /// Changes an object of a linearizable bucket without losing a concurrent change. It reads the
     /// key, calls `change` with the value, and writes the result if the key is still as it was read.
     /// Otherwise it begins again after a short pause. If `change` returns `None`, nothing is written.
@@ -233,6 +257,15 @@ impl Client {
     /// reads the object and deletes the versions that it finds. A linearizable bucket needs no read.
     pub fn delete(&self, bucket: &Bucket, key: &Key) -> Delete {
         Delete::new(self, name(bucket, key))
+    }
+
+    /// Like [`put_many`](Self::put_many), with a [`delete`](Self::delete) for each key or entry.
+    pub fn delete_many(
+        &self,
+        bucket: &Bucket,
+        entries: impl IntoIterator<Item = impl Into<DeleteEntry>>,
+    ) -> DeleteMany {
+        DeleteMany::new(self, bucket.clone(), entries.into_iter().map(Into::into).collect())
     }
 
     /// Names a key of a typed bucket, for commands on its string, counter, set, hash or sorted set.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynamo_datatypes::CommandError;
 use dynamo_messages::{Failure, Invalid};
 use dynamo_transport::{BindError, DialError};
-use dynamo_types::{Bucket, RequestId};
+use dynamo_types::{Bucket, Key, RequestId};
 use dynamo_versioning::Dot;
 use thiserror::Error;
 
@@ -327,6 +327,19 @@ pub enum DeleteError {
     /// The tombstone was not written, or not confirmed.
     #[error(transparent)]
     Write(#[from] PutError),
+}
+
+/// Two entries of a batch have the same key. Nothing was sent.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("not applied: entries {first} and {second} both have the key `{key}`; send each key once")]
+#[non_exhaustive]
+pub struct RepeatedKey {
+    /// The key.
+    pub key: Key,
+    /// The index of the first entry with the key, from 0.
+    pub first: usize,
+    /// The index of the second entry with the key.
+    pub second: usize,
 }
 
 /// Why a renewal failed, or was not confirmed.

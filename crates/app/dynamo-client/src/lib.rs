@@ -77,13 +77,13 @@ pub use client_file::{ClientFile, ClientFileError};
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ChangesError, ConnectError, DeleteBucketError, DeleteError, DescribeError,
-    GetError, ListError, ModifyError, PutError, RenewError, SeedError, SettingsError, UnknownZone,
-    UpdateError,
+    GetError, ListError, ModifyError, PutError, RenewError, RepeatedKey, SeedError, SettingsError,
+    UnknownZone, UpdateError,
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Changes, Context, Delete,
-    DeleteBucket, Edit, Get, GetMany, List, Modified, Modify, Object, PlannedChange, Put, Renew,
-    Renewed, Stored, TypedKey, Update,
+    DeleteBucket, DeleteEntry, DeleteMany, Edit, Get, GetMany, List, Modified, Modify, Object,
+    PlannedChange, Put, PutEntry, PutMany, Renew, Renewed, Stored, TypedKey, Update,
 };
 pub use version::{Condition, ParseVersionError, Version};
 

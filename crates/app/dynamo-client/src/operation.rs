@@ -2,6 +2,7 @@
 //! [`Changes`], and the [`Update`] of a [`TypedKey`]. Awaiting a request sends it, but listings and
 //! changes are read page by page.
 
+mod batch;
 mod changes;
 mod contents;
 mod edit;
@@ -14,6 +15,7 @@ mod put;
 mod renew;
 mod typed;
 mod update;
+mod write_many;
 
 use dynamo_messages::{ClusterChange, PlanView, Receipt, ReplyExtras, SiblingReply};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, QuorumMet, Retention};
@@ -33,6 +35,7 @@ pub use put::{Delete, Put};
 pub use renew::{Renew, Renewed};
 pub use typed::TypedKey;
 pub use update::Update;
+pub use write_many::{DeleteEntry, DeleteMany, PutEntry, PutMany};
 
 /// What a client has seen of an object. Pass it to the next put. It is opaque, and valid for one
 /// key of one cluster.

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use dynamo_messages::{ObjectReply, Options, Reply, Request, RequestExtras};
 use dynamo_types::ObjectName;
 
+use super::batch::Batched;
 use super::options::request_options;
 use super::{Answer, Context, Object};
 use crate::client::{CallOptions, Client, unexpected};
@@ -16,7 +17,7 @@ use crate::error::GetError;
 #[must_use = "nothing is read until it is awaited"]
 pub struct Get {
     client: Client,
-    name: ObjectName,
+    pub(super) name: ObjectName,
     pub(super) options: Options,
     pub(super) extras: RequestExtras,
     pub(super) call: CallOptions,
@@ -66,6 +67,23 @@ impl Get {
         };
         let context = Context { text: context, answered_by: Some(node) };
         Ok(Answer::new(Object { siblings, context }, &extras))
+    }
+}
+
+impl Batched for Get {
+    type Success = Answer<Object>;
+    type Error = GetError;
+
+    fn run(self) -> impl Future<Output = Result<Answer<Object>, GetError>> + Send {
+        self.answer()
+    }
+
+    fn is_unreachable(error: &GetError) -> bool {
+        *error == GetError::Unreachable
+    }
+
+    fn unsent(self) -> GetError {
+        GetError::Unreachable
     }
 }
 

@@ -7,13 +7,11 @@ use dynamo_messages::{Options, RequestExtras};
 use dynamo_types::{Bucket, Key, ObjectName};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::batch::{CONCURRENT_REQUESTS_MAX, run_all};
 use super::options::request_options;
 use super::{Answer, Get, Object};
 use crate::client::{CallOptions, Client};
 use crate::error::GetError;
-
-/// Enough gets to share packets. A long list must not take all of the client's `in_flight_max`.
-const CONCURRENT_GETS_MAX: usize = 64;
 
 /// A read of many keys under construction: see [`Client::get_many`]. Await it to send it.
 #[derive(Debug, Clone)]
@@ -45,7 +43,8 @@ impl GetMany {
     /// Returns one object for each key, in the order of the keys.
     ///
     /// # Errors
-    /// The error of the first key whose get failed after all its retries.
+    /// The error of the first key whose get failed after all its retries. The detail of
+    /// [`GetError::Invalid`] begins with that key. Use [`results`](Self::results) to get past it.
     pub async fn send(self) -> Result<Vec<Object>, GetError> {
         Ok(self.answers().await?.into_iter().map(|answer| answer.result).collect())
     }
@@ -55,13 +54,31 @@ impl GetMany {
     /// # Errors
     /// See [`send`](Self::send).
     pub async fn answers(self) -> Result<Vec<Answer<Object>>, GetError> {
+        let answer = |get: Get| async move {
+            let key = get.name.key.clone();
+            get.answer().await.map_err(|error| match error {
+                GetError::Invalid { reason, detail } => {
+                    GetError::Invalid { reason, detail: format!("key `{key}`: {detail}") }
+                }
+                other => other,
+            })
+        };
+        stream::iter(self.gets()).map(answer).buffered(CONCURRENT_REQUESTS_MAX).try_collect().await
+    }
+
+    /// Like [`answers`](Self::answers), but each key has its own result, so a key that cannot be read
+    /// does not hide the others.
+    pub async fn results(self) -> Vec<Result<Answer<Object>, GetError>> {
+        run_all(self.gets()).await
+    }
+
+    fn gets(self) -> impl Iterator<Item = Get> + Send {
         let Self { client, bucket, keys, options, extras, call } = self;
-        let get = move |key| {
+        keys.into_iter().map(move |key| {
             let mut get = Get::new(&client, ObjectName { bucket: bucket.clone(), key });
             (get.options, get.extras, get.call.timeout) = (options, extras, call.timeout);
-            get.answer()
-        };
-        stream::iter(keys).map(get).buffered(CONCURRENT_GETS_MAX).try_collect().await
+            get
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use dynamo_types::limits::{
 use dynamo_types::{Expiry, NodeId, ObjectName, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::Content;
 
+use super::batch::Batched;
 use super::options::request_options;
 use super::{Answer, Context, Get, Stored};
 use crate::client::{Attempt, CallOptions, Client, invalid, unexpected};
@@ -20,15 +21,15 @@ use crate::outcome::Failed;
 
 /// What puts and deletes have in common.
 #[derive(Debug, Clone)]
-struct Change {
+pub(super) struct Change {
     client: Client,
     name: ObjectName,
     contexts: Vec<String>,
-    request: RequestId,
-    repeats: bool,
-    options: Options,
-    extras: RequestExtras,
-    call: CallOptions,
+    pub(super) request: RequestId,
+    pub(super) repeats: bool,
+    pub(super) options: Options,
+    pub(super) extras: RequestExtras,
+    pub(super) call: CallOptions,
 }
 
 /// A put under construction. Await it to send it.
@@ -48,7 +49,7 @@ pub struct Delete {
 }
 
 impl Change {
-    fn new(client: &Client, name: ObjectName) -> Self {
+    pub(super) fn new(client: &Client, name: ObjectName) -> Self {
         Self {
             client: client.clone(),
             contexts: Vec::new(),
@@ -66,7 +67,7 @@ impl Change {
         }
     }
 
-    fn add_context(&mut self, context: Context) {
+    pub(super) fn add_context(&mut self, context: Context) {
         self.call.preferred = self.call.preferred.or(context.answered_by);
         self.contexts.push(context.text);
     }
@@ -125,6 +126,11 @@ impl Change {
         };
         client.call(call, request).await
     }
+
+    fn unsent(self) -> PutError {
+        let failed = Failed::none_yet();
+        PutError::of(if self.repeats { failed.repeated() } else { failed }, self.request)
+    }
 }
 
 macro_rules! change_options {
@@ -172,8 +178,12 @@ macro_rules! change_options {
 
 impl Put {
     pub(crate) fn new(client: &Client, name: ObjectName, value: Bytes) -> Self {
+        Self::of(Change::new(client, name), value)
+    }
+
+    pub(super) fn of(change: Change, value: Bytes) -> Self {
         let content_type = Bytes::from_static(b"application/octet-stream");
-        Self { change: Change::new(client, name), value, content_type }
+        Self { change, value, content_type }
     }
 
     change_options!();
@@ -212,7 +222,11 @@ impl Put {
 
 impl Delete {
     pub(crate) fn new(client: &Client, name: ObjectName) -> Self {
-        Self { change: Change::new(client, name) }
+        Self::of(Change::new(client, name))
+    }
+
+    pub(super) fn of(change: Change) -> Self {
+        Self { change }
     }
 
     change_options!();
@@ -290,6 +304,47 @@ impl Delete {
             }
             answer => Ok(answer?),
         }
+    }
+}
+
+impl Batched for Put {
+    type Success = Answer<Stored>;
+    type Error = PutError;
+
+    fn bytes(&self) -> usize {
+        self.value.len()
+    }
+
+    fn run(self) -> impl Future<Output = Result<Answer<Stored>, PutError>> + Send {
+        self.answer()
+    }
+
+    fn is_unreachable(error: &PutError) -> bool {
+        *error == PutError::Unreachable
+    }
+
+    fn unsent(self) -> PutError {
+        self.change.unsent()
+    }
+}
+
+impl Batched for Delete {
+    type Success = Answer<Stored>;
+    type Error = DeleteError;
+
+    fn run(self) -> impl Future<Output = Result<Answer<Stored>, DeleteError>> + Send {
+        self.answer()
+    }
+
+    fn is_unreachable(error: &DeleteError) -> bool {
+        matches!(
+            error,
+            DeleteError::Read(GetError::Unreachable) | DeleteError::Write(PutError::Unreachable)
+        )
+    }
+
+    fn unsent(self) -> DeleteError {
+        self.change.unsent().into()
     }
 }
 
