@@ -65,6 +65,8 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
             case.body["certificate"] = CERTIFICATE.read_text()
         for command in case.body.get("commands", []):
             keep_one_expiry(command)
+        if "operations" in case.body:
+            fit_operations(case)
         # Only a bucket's name makes it linearizable.
         if case.body.get("profile") == "linearizable":
             del case.body["profile"]
@@ -91,13 +93,29 @@ def is_linearizable(case: Any) -> bool:
 def drop_quorums(case: Any, query: dict[str, Any]) -> None:
     """A majority decides in a linearizable bucket, so only its listings choose a quorum."""
     query.pop("w", None)
-    if case.path.endswith("{key}") or case.path == "/v1/get/{bucket}":
+    if case.path.endswith("{key}") or case.path in ("/v1/get/{bucket}", "/v1/write/{bucket}"):
         query.pop("r", None)
     if query.get("quorum") == "local":
         del query["quorum"]
     if case.path == "/v1/buckets/{bucket}" and isinstance(case.body, dict):
         for setting in ("profile", "reconciliation", "r", "w", "durability", "quorum", "degraded"):
             case.body.pop(setting, None)
+
+
+def fit_operations(case: Any) -> None:
+    """The keys of a batch differ, and its operations suit the kind of bucket."""
+    for position, operation in enumerate(case.body["operations"]):
+        key = operation["key"]
+        operation["key"] = f"{position}/{key[:200] if isinstance(key, str) else ''}"
+        unsuitable = ["context", "only_if" if operation.get("if_match") else "if_match"]
+        if not is_linearizable(case):
+            unsuitable += ["if_match", "only_if"]
+        if is_typed(case):
+            operation["op"] = "delete"
+            unsuitable += ["value", "content_type", "expiry_ms", "expires_at"]
+        for field in unsuitable:
+            operation.pop(field, None)
+        keep_one_expiry(operation)
 
 
 def keep_one_expiry(command: dict[str, Any]) -> None:

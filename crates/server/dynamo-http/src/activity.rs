@@ -68,9 +68,9 @@ pub(crate) fn details<'a>(
     request_id: Option<&'a HeaderValue>,
 ) -> RequestDetails<'a> {
     let mut details = RequestDetails::new(route.name(), address, client.credential().ok());
-    let prefixes =
-        [target::OBJECTS, target::EXPLAIN, target::MULTI_GET, target::CHANGES, "/v1/buckets/"];
-    if let Some(rest) = prefixes.into_iter().find_map(|prefix| path.strip_prefix(prefix)) {
+    if let Some(rest) =
+        target::BEFORE_BUCKET.into_iter().find_map(|prefix| path.strip_prefix(prefix))
+    {
         details.bucket = rest.split('/').next().and_then(|name| target::bucket(name, "").ok());
         let has_key = matches!(route, Route::Get | Route::Put | Route::Delete | Route::Explain);
         details.key = target::object(rest, "").ok().filter(|_| has_key).map(|name| name.key);

@@ -84,9 +84,7 @@ pub(crate) fn record(
 /// A path up to its bucket, because keys such as session ids are secrets. A mistyped path may hold a
 /// key anywhere, so none of it shows.
 fn without_key(path: &str) -> String {
-    let prefixes =
-        [target::OBJECTS, target::MULTI_GET, target::EXPLAIN, target::CHANGES, "/v1/buckets/"];
-    if !prefixes.iter().any(|prefix| path.starts_with(prefix)) {
+    if !target::BEFORE_BUCKET.iter().any(|prefix| path.starts_with(prefix)) {
         return if routes::exists(path) { path } else { "{unknown}" }.to_owned();
     }
     let path = path.replace("%2F", "/").replace("%2f", "/");
@@ -107,6 +105,7 @@ mod tests {
             ("/v1/explain/carts%2Fsecret", "/v1/explain/carts/{key}"),
             ("/v1/changes/carts", "/v1/changes/carts"),
             ("/v1/get/carts", "/v1/get/carts"),
+            ("/v1/write/carts", "/v1/write/carts"),
             ("/kv/carts/secret", "{unknown}"),
             ("/v1/buckets/carts", "/v1/buckets/carts"),
             ("/v1/cluster/plan", "/v1/cluster/plan"),

@@ -84,7 +84,7 @@ fn lists(request: &HeaderMap, name: &HeaderName, version: Dot) -> bool {
     lines.any(|line| line == b"*" || line.split(|byte| *byte == b',').any(matches))
 }
 
-fn tag(version: Dot) -> HeaderValue {
+pub(crate) fn tag(version: Dot) -> HeaderValue {
     HeaderValue::try_from(format!("\"{}\"", version_text(version))).expect("a version is ASCII")
 }
 

@@ -15,8 +15,12 @@ pub(crate) const FOLLOWERS_MAX: usize = 512;
 pub(crate) const BATCHED_GETS_MAX: usize = 512;
 
 /// How many of those gets start in one round of the runtime, apart from each request's first batch.
-/// Without the limit, single gets would queue behind hundreds of them.
+/// Without the limit, single gets would queue behind hundreds of them. The writes of batches count too.
 pub(crate) const BATCHED_GETS_PER_ROUND: u32 = 128;
+
+/// Concurrent writes of all batches, beyond one for each request; a larger value counts several times. A
+/// single put waits behind at most these, and they leave most of `limits.requests_max` to other clients.
+pub(crate) const BATCHED_WRITES_MAX: usize = 512;
 
 impl From<NoRoom> for Problem {
     fn from(full: NoRoom) -> Self {
@@ -30,6 +34,13 @@ impl From<NoRoom> for Problem {
         );
         Self::retry(ProblemKind::Overloaded, detail, RETRY_AFTER_MS)
     }
+}
+
+/// The result of the operations that a batch write had no time to start.
+pub(crate) fn batch_out_of_time() -> Problem {
+    let detail = "the batch ran out of time before it could start this operation, so this attempt \
+                  was not applied; send it again, or raise timeout_ms";
+    Problem::retry(ProblemKind::Overloaded, detail, RETRY_AFTER_MS)
 }
 
 /// The answer to a request beyond [`FOLLOWERS_MAX`].

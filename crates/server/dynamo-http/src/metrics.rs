@@ -22,6 +22,9 @@ pub(crate) fn route_of(method: &Method, path: &str) -> Route {
     if path.starts_with(target::MULTI_GET) {
         return Route::MultiGet;
     }
+    if path.starts_with(target::BATCH_WRITE) {
+        return Route::BatchWrite;
+    }
     if path.starts_with("/v1/buckets") {
         return Route::Buckets;
     }

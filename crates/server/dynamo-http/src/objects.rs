@@ -1,8 +1,9 @@
 //! Objects: get, put, renew, and delete. `typed` serves typed buckets.
 //!
 //! `listing` and `multi_get` serve many keys. They read values with `batches`, and encode them with
-//! `objects_body`.
+//! `objects_body`. `batch_write` puts and deletes many keys.
 
+pub(crate) mod batch_write;
 mod batches;
 pub(crate) mod listing;
 pub(crate) mod multi_get;
@@ -334,6 +335,33 @@ impl MutationTarget {
         let (request, retry) = (request_id(state, &name, headers)?, may_be_retry(headers));
         Ok(Self { name, contexts, request, retry, options, extras })
     }
+
+    fn into_mutation(self, content: Content) -> StoreRequest {
+        let Self { name, contexts, request, retry, options, extras } = self;
+        let first = Mutation::new(name, content, request);
+        StoreRequest::Mutate(Mutation { contexts, retry, options, ..first }).with(extras)
+    }
+}
+
+/// A put or delete that has succeeded.
+struct Written {
+    /// Typed values have no context.
+    context: Option<String>,
+    /// `None` if a delete of a typed value had nothing to store.
+    receipt: Option<Receipt>,
+    extras: ReplyExtras,
+}
+
+impl Written {
+    fn of_mutation(state: &HttpState, reply: Reply, extras: ReplyExtras) -> Result<Self, Problem> {
+        match reply {
+            Reply::Stored { context, receipt } => {
+                Ok(Self { context: Some(context), receipt: Some(receipt), extras })
+            }
+            other if state.settings.distinct_zones => Err(unexpected(other).counted_by_zone()),
+            other => Err(unexpected(other)),
+        }
+    }
 }
 
 async fn mutate(
@@ -341,21 +369,17 @@ async fn mutate(
     target: MutationTarget,
     content: Content,
 ) -> Result<Response<Body>, Problem> {
-    let MutationTarget { name, contexts, request, retry, options, extras } = target;
-    let mutation = Mutation { contexts, retry, options, ..Mutation::new(name, content, request) };
-    let (reply, extras) = ask(state, StoreRequest::Mutate(mutation).with(extras)).await?;
-    match reply {
-        Reply::Stored { context, receipt } => {
-            let mut response = Response::new(Body::empty());
-            *response.status_mut() = StatusCode::NO_CONTENT;
-            response.headers_mut().insert(CONTEXT, context_value(context)?);
-            response.headers_mut().insert(RECEIPT, receipt_value(receipt, extras.quorum));
-            conditions::name_version(response.headers_mut(), extras.version);
-            Ok(response)
-        }
-        other if state.settings.distinct_zones => Err(unexpected(other).counted_by_zone()),
-        other => Err(unexpected(other)),
+    let (reply, extras) = ask(state, target.into_mutation(content)).await?;
+    let Written { context, receipt, extras } = Written::of_mutation(state, reply, extras)?;
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    let headers = response.headers_mut();
+    if let Some((context, receipt)) = context.zip(receipt) {
+        headers.insert(CONTEXT, context_value(context)?);
+        headers.insert(RECEIPT, receipt_value(receipt, extras.quorum));
     }
+    conditions::name_version(headers, extras.version);
+    Ok(response)
 }
 
 fn receipt_value(receipt: Receipt, quorum: QuorumMet) -> HeaderValue {
@@ -372,21 +396,27 @@ fn receipt_value(receipt: Receipt, quorum: QuorumMet) -> HeaderValue {
 /// All contexts of a request. The header may repeat, and each header may hold several contexts,
 /// separated by commas.
 fn contexts(headers: &HeaderMap) -> Result<Vec<String>, Problem> {
+    split_contexts(headers.get_all(CONTEXT).iter().map(HeaderValue::as_bytes))
+}
+
+fn split_contexts<'a>(lists: impl IntoIterator<Item = &'a [u8]>) -> Result<Vec<String>, Problem> {
     let refused = |detail: String| Problem::new(ProblemKind::InvalidContext, detail);
     let mut contexts = Vec::new();
-    for header in headers.get_all(CONTEXT) {
-        let text =
-            header.to_str().map_err(|_| refused("Dynamo-Context is not ASCII text".to_owned()))?;
+    for list in lists {
+        let text = str::from_utf8(list).ok().filter(|text| text.is_ascii());
+        let text = text.ok_or_else(|| refused("a context is not ASCII text".to_owned()))?;
         for context in text.split(',').map(str::trim).filter(|context| !context.is_empty()) {
             if context.len() > CONTEXT_TEXT_BYTES_MAX {
                 let detail = format!("a context exceeds {CONTEXT_TEXT_BYTES_MAX} bytes");
                 return Err(refused(detail));
             }
+            if contexts.len() == CONTEXTS_PER_PUT_MAX {
+                return Err(refused(format!(
+                    "a put takes at most {CONTEXTS_PER_PUT_MAX} contexts"
+                )));
+            }
             contexts.push(context.to_owned());
         }
-    }
-    if contexts.len() > CONTEXTS_PER_PUT_MAX {
-        return Err(refused(format!("a put takes at most {CONTEXTS_PER_PUT_MAX} contexts")));
     }
     Ok(contexts)
 }
@@ -418,13 +448,24 @@ fn request_id(
     name: &ObjectName,
     headers: &HeaderMap,
 ) -> Result<RequestId, Problem> {
+    match idempotency_key(headers)? {
+        Some(key) => Ok(derive_request_id(state, name, key)),
+        None => random_request_id(),
+    }
+}
+
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<&[u8]>, Problem> {
     let mut given = headers.get_all(IDEMPOTENCY_KEY).iter();
-    let Some(key) = given.next() else { return random_request_id() };
+    let Some(key) = given.next() else { return Ok(None) };
     let key = key.as_bytes();
     if given.next().is_some() || !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
         let detail = format!("send one Idempotency-Key of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes");
         return Err(Problem::new(ProblemKind::InvalidHeader, detail));
     }
+    Ok(Some(key))
+}
+
+fn derive_request_id(state: &HttpState, name: &ObjectName, key: &[u8]) -> RequestId {
     // The hash is keyed with the cluster's secret, so that nobody can guess the id of another
     // client's put. The length stands before each part, so that two different triples never hash
     // the same bytes.
@@ -436,7 +477,7 @@ fn request_id(
     }
     let mut id = [0; 16];
     id.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-    Ok(RequestId(u128::from_be_bytes(id)))
+    RequestId(u128::from_be_bytes(id))
 }
 
 fn random_request_id() -> Result<RequestId, Problem> {

@@ -1,5 +1,7 @@
 //! An error of the HTTP interface, and the response that reports it.
 
+use std::borrow::Cow;
+
 use axum::body::Body;
 use dynamo_messages::Failure;
 use dynamo_service::input::AskError;
@@ -40,7 +42,7 @@ pub(crate) struct ProblemBody<'a> {
     r#type: String,
     title: &'a str,
     status: u16,
-    detail: &'a str,
+    detail: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reached: Option<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -133,22 +135,26 @@ impl Problem {
     /// The JSON body of the response. A `detail` above 4 KiB, including its escapes, loses its middle.
     #[must_use]
     pub fn body(&self) -> Vec<u8> {
+        serde_json::to_vec(&self.document()).expect("strings and numbers can be written")
+    }
+
+    /// The content of [`body`](Self::body).
+    pub(crate) fn document(&self) -> ProblemBody<'_> {
         let mut detail = dynamo_text::shortened(&self.detail, DETAIL_BYTES_MAX);
         let quoted = serde_json::to_string(&detail).expect("a string can be written");
         if quoted.len() > DETAIL_BYTES_MAX + 2 {
             // The longest escape, such as `\u0001`, takes six bytes.
             detail = dynamo_text::shortened(&self.detail, DETAIL_BYTES_MAX / 6);
         }
-        let body = ProblemBody {
+        ProblemBody {
             r#type: format!("urn:dynamo:problem:{}", self.kind.slug()),
             title: self.kind.title(),
             status: self.kind.status().as_u16(),
-            detail: &detail,
+            detail,
             reached: self.reached,
             needed: self.needed,
             retry_after_ms: self.retry_after_ms,
-        };
-        serde_json::to_vec(&body).expect("strings and numbers can be written")
+        }
     }
 
     /// The value of `Retry-After`, which takes whole seconds only.

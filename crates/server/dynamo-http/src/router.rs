@@ -20,6 +20,7 @@ use crate::abandoned::{Abandoned, RunToEnd};
 use crate::access::Client;
 use crate::limits::{too_many_connections, too_many_followers};
 use crate::metrics::route_of;
+use crate::objects::batch_write::WorstFailure;
 use crate::problem::{Problem, ProblemKind};
 use crate::routes::{self, Routes, Shortcut};
 use crate::state::HttpState;
@@ -114,8 +115,12 @@ async fn respond(
     audit::record(state, &client, connection.address, (&method, uri.path()), &response);
     let problem = response.extensions().get::<ProblemKind>().copied();
     let took = state.door.finish(ticket, problem);
-    state.door.log_request(route, took, problem, || {
-        activity::details((route, uri.path()), connection.address, &client, request_id.as_ref())
+    let in_batch = response.extensions().get::<WorstFailure>();
+    state.door.log_request(route, took, problem.or(in_batch.map(|worst| worst.kind)), || {
+        let id = request_id.as_ref();
+        let mut details = activity::details((route, uri.path()), connection.address, &client, id);
+        details.key = details.key.or_else(|| in_batch.map(|worst| worst.key.clone()));
+        details
     });
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));
     Ok(response.map(|body| WatchedBody { body, phase: Arc::clone(&connection.phase) }))

@@ -49,6 +49,7 @@ routes! {
     objects::put => Some(Write),
     objects::renew => Some(Write),
     objects::delete => Some(Write),
+    objects::batch_write::write => Some(Write),
     // Commands that change the value also need `Write`.
     objects::typed::update => Some(Read),
     explain::explain => Some(Read),

@@ -8,7 +8,7 @@ use dynamo_config::identity_files::ClusterSecret;
 use dynamo_config::settings::Settings;
 use dynamo_messages::{Reply, Request};
 use dynamo_service::clock::Clock;
-use dynamo_service::input::{NodeHandle, NodeStatus};
+use dynamo_service::input::{AskError, NodeHandle, NodeStatus};
 use dynamo_service::metrics::{NodeSources, Protocol};
 use dynamo_service::permissions::Operation;
 use dynamo_service::quota::Quota;
@@ -19,7 +19,7 @@ use dynamo_tls::Acceptor;
 use dynamo_types::{Limits, NodeId, Replication};
 use tokio::sync::watch;
 
-use crate::limits::{BATCHED_GETS_MAX, BATCHED_GETS_PER_ROUND, FOLLOWERS_MAX};
+use crate::limits::{BATCHED_GETS_MAX, BATCHED_GETS_PER_ROUND, BATCHED_WRITES_MAX, FOLLOWERS_MAX};
 use crate::metrics::HttpMetrics;
 use crate::page::LastCensus;
 use crate::problem::Problem;
@@ -56,6 +56,8 @@ pub struct HttpState {
     pub(crate) followers: Quota,
     /// The permits of [`BATCHED_GETS_MAX`].
     pub(crate) batched_gets: Quota,
+    /// The permits of [`BATCHED_WRITES_MAX`].
+    pub(crate) batched_writes: Quota,
     /// Enforces [`BATCHED_GETS_PER_ROUND`].
     pub(crate) batch_starts: RoundLimit,
     pub(crate) settings: Settings,
@@ -103,6 +105,7 @@ impl HttpState {
             places: Quota::new(settings.http.requests_max),
             followers: Quota::new(FOLLOWERS_MAX),
             batched_gets: Quota::new(BATCHED_GETS_MAX),
+            batched_writes: Quota::new(BATCHED_WRITES_MAX.min(settings.requests_max.div_ceil(2))),
             batch_starts: RoundLimit::new(BATCHED_GETS_PER_ROUND),
             metrics: HttpMetrics::default(),
             sources,
@@ -146,7 +149,15 @@ impl HttpState {
         let needs = Operation::of(&request).needs;
         let mutates = !only_plans && matches!(needs, Permission::Write | Permission::Admin);
         audit::note(&request);
-        let result = self.node.ask_until(request, deadline::current()).await;
+        self.reply_of(self.node.ask_until(request, deadline::current()).await, mutates)
+    }
+
+    /// The node's reply, or the reason why there is none. `mutates` is as in [`Problem::of_ask`].
+    pub(crate) fn reply_of(
+        &self,
+        result: Result<Reply, AskError>,
+        mutates: bool,
+    ) -> Result<Reply, Problem> {
         deadline::check_refusal(self, &result)?;
         result.map_err(|error| Problem::of_ask(error, mutates))
     }

@@ -26,10 +26,16 @@ const BROKEN_ESCAPE: &str = "`%` needs two hexadecimal digits; write a percent s
 pub(crate) const OBJECTS: &str = "/v1/kv/";
 /// Path prefix of multi-gets.
 pub(crate) const MULTI_GET: &str = "/v1/get/";
+/// Path prefix of batch writes.
+pub(crate) const BATCH_WRITE: &str = "/v1/write/";
 /// Path prefix of explanations, which show what each replica of an object holds.
 pub(crate) const EXPLAIN: &str = "/v1/explain/";
 /// Path prefix of the feeds of changed keys.
 pub(crate) const CHANGES: &str = "/v1/changes/";
+
+/// The prefixes that are followed by a bucket.
+pub(crate) const BEFORE_BUCKET: [&str; 6] =
+    [OBJECTS, MULTI_GET, BATCH_WRITE, EXPLAIN, CHANGES, "/v1/buckets/"];
 
 /// The object that a path names after the prefix.
 pub(crate) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
@@ -43,9 +49,10 @@ pub(crate) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
     Ok(ObjectName { bucket, key })
 }
 
-/// The name of the bucket in the path of an object, unchecked.
+/// The name of the bucket in the path of an object or a batch write, unchecked.
 pub(crate) fn bucket_of_object(path: &str) -> Cow<'_, [u8]> {
-    let rest = path.strip_prefix(OBJECTS).unwrap_or_default().as_bytes();
+    let rest = path.strip_prefix(OBJECTS).or_else(|| path.strip_prefix(BATCH_WRITE));
+    let rest = rest.unwrap_or_default().as_bytes();
     percent_encoding::percent_decode(rest.split(|byte| *byte == b'/').next().unwrap_or_default())
         .into()
 }

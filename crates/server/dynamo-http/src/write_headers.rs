@@ -20,6 +20,9 @@ pub(crate) fn check(path: &str, headers: &HeaderMap) -> Result<(), Problem> {
             CONTENT_RANGE | RANGE => {
                 "a write replaces the whole value; send all of it, without this header"
             }
+            IF_MATCH | IF_NONE_MATCH if path.starts_with(target::BATCH_WRITE) => {
+                "give each operation its own `if_match` or `only_if`"
+            }
             // The status is not 412, which would claim that the condition was checked and is false.
             IF_MATCH | IF_NONE_MATCH if !takes_conditions(path) => {
                 "only a key of a linearizable bucket, such as `:locks` or `@:locks`, can guarantee a \

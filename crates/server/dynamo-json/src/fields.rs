@@ -146,6 +146,8 @@ fields! {
     commit: "true or false",
     replication: "a whole number from 1 to 7",
     by: "a whole number of at most 64 bits",
+    start: "a whole number of at most 64 bits",
+    stop: "a whole number of at most 64 bits",
     offset: "a whole number from 0",
     limit: "a whole number from 0",
 }

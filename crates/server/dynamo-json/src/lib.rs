@@ -10,6 +10,7 @@ mod explanation;
 pub mod fields;
 pub mod latencies;
 pub mod measurements;
+pub mod operations;
 mod resize;
 mod revocations;
 pub mod samples;

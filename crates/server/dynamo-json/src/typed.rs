@@ -16,7 +16,8 @@ use utoipa::ToSchema;
 use crate::values::timestamp;
 use elements::{FieldsBody, ScoresBody, decode_all};
 
-pub use commands::{CommandBody, UpdateBody};
+pub(crate) use commands::expiry;
+pub use commands::{CommandBody, PresenceBody, UpdateBody};
 pub use elements::{BytesBody, ScoreBody};
 
 /// A whole value with its kind and its deadline.

@@ -34,6 +34,7 @@ pub struct Door {
     metrics: RequestMetrics,
     audit: Audit,
     request_bytes: Quota,
+    batch_bytes: Quota,
     /// Separate from `request_bytes`, so that slow readers cannot block writes.
     reply_bytes: Quota,
     reading_bytes: Quota,
@@ -69,6 +70,7 @@ impl Door {
     pub fn new(node: &NodeHandle, protocol: Protocol, clock: Clock, bytes_max: usize) -> Self {
         let Memory {
             requests: request_bytes,
+            batches: batch_bytes,
             replies: reply_bytes,
             builder,
             slices,
@@ -83,6 +85,7 @@ impl Door {
             metrics,
             audit,
             request_bytes,
+            batch_bytes,
             reply_bytes,
             reading_bytes: reading,
             builder,
@@ -154,7 +157,7 @@ impl Door {
     /// refusal. `bucket` gives the name, which need not be valid, and is called only if it is needed.
     #[inline]
     pub fn measure<N: AsRef<[u8]>>(&self, ticket: &mut Ticket, bucket: impl FnOnce() -> N) {
-        if matches!(ticket.route, Route::Get | Route::Put | Route::Delete) {
+        if matches!(ticket.route, Route::Get | Route::Put | Route::Delete | Route::BatchWrite) {
             ticket.meter = self.metrics.slas().find(bucket);
         }
     }
@@ -162,6 +165,11 @@ impl Door {
     /// Reserves memory for a request: for a body, before the listener reads it. A small one always has room.
     pub fn reserve_request(&self, bytes: usize) -> Result<Share, NoRoom> {
         self.request_bytes.take_for_buffer(bytes).ok_or(NoRoom::RequestBytes)
+    }
+
+    /// Like [`reserve_request`](Self::reserve_request), for a batch write.
+    pub fn reserve_batch(&self, bytes: usize) -> Result<Share, NoRoom> {
+        self.batch_bytes.take_for_buffer(bytes).ok_or(NoRoom::RequestBytes)
     }
 
     /// Reserves memory for a reply. A small reply always has room.
@@ -172,7 +180,13 @@ impl Door {
     /// Counts a request, served or refused, and frees its place. Returns how long it took.
     pub fn finish(&self, ticket: Ticket, problem: Option<ProblemKind>) -> Duration {
         let took = self.clock.monotonic().saturating_since(ticket.arrived);
-        self.metrics.record(ticket.route, self.protocol, problem, took);
+        let route = match (ticket.route, problem) {
+            // The operations of the batch have their own tickets, unless it was refused as a whole.
+            (Route::BatchWrite, None) => return took,
+            (Route::BatchWrite, Some(_)) => Route::Put,
+            (route, _) => route,
+        };
+        self.metrics.record(route, self.protocol, problem, took);
         if let Some(meter) = &ticket.meter {
             let is_write = ticket.route != Route::Get;
             match Outcome::of(problem) {

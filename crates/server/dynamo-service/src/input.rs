@@ -237,8 +237,19 @@ impl NodeHandle {
     /// Like [`ask`](Self::ask), for a task with many requests. Exactly one result arrives under this number. Pass
     /// it to [`explain`](Self::explain).
     pub fn ask_for(&self, request: Request, replies: &Replies, number: usize) {
+        self.ask_for_until(request, None, replies, number);
+    }
+
+    /// Like [`ask_for`](Self::ask_for), with the deadline of [`ask_until`](Self::ask_until).
+    pub fn ask_for_until(
+        &self,
+        request: Request,
+        deadline: Option<WallTime>,
+        replies: &Replies,
+        number: usize,
+    ) {
         let receiver = Some(Receiver::Mailbox(replies.clone(), number));
-        self.send_request(request, ReplyTo { receiver, deadline: None });
+        self.send_request(request, ReplyTo { receiver, deadline });
     }
 
     fn send_request(&self, request: Request, mut answer: ReplyTo) {

@@ -27,6 +27,8 @@ pub struct Memory {
     pub(crate) reading: Quota,
     /// The requests of all clients.
     pub(crate) requests: Quota,
+    /// The part of `requests` that batch writes may take, so that they leave room for single writes.
+    pub(crate) batches: Quota,
     /// The replies that clients have not read yet.
     pub replies: Quota,
     /// The small replies that wait behind others for a native client, while `replies` is full.
@@ -57,8 +59,10 @@ impl Memory {
         let group_bytes = bytes_max.saturating_add(quarter).max(GROUP_BYTES_MIN);
         let clients = Quota::new(group_bytes.saturating_add(quarter.max(OBJECT_BYTES_MAX)));
         let (reading, writing) = (clients.part(group_bytes), Quota::new(group_bytes));
+        let requests = clients.part(bytes_max);
         Self {
-            requests: clients.part(bytes_max),
+            batches: requests.part(bytes_max.div_ceil(2)),
+            requests,
             backlogs: Quota::new(quarter),
             replies: reading.part(bytes_max),
             read_records: reading.part(bytes_max.max(READ_BYTES_MIN)),

@@ -54,6 +54,7 @@ pub enum Route {
     Health,
     Other,
     MultiGet,
+    BatchWrite,
 }
 
 impl Route {
@@ -86,6 +87,7 @@ impl Route {
             Self::Health => "health",
             Self::Other => "other",
             Self::MultiGet => "multi_get",
+            Self::BatchWrite => "batch_write",
         }
     }
 }

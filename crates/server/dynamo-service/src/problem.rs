@@ -41,7 +41,7 @@ macro_rules! problems {
 }
 
 problems! {
-    /// Not HTTP, a body that broke off, or a multi-get without a list of keys.
+    /// Not HTTP, a body that broke off, or a malformed multi-get or batch write.
     MalformedRequest = BAD_REQUEST, "malformed-request", "The request is malformed";
     /// A bucket name outside its alphabet or length.
     InvalidBucket = BAD_REQUEST, "invalid-bucket", "The bucket name is invalid";

@@ -98,6 +98,16 @@ impl Amount {
 }
 
 impl Share {
+    /// Moves this amount, or all that is left, to a share of its own.
+    #[must_use]
+    pub fn split_off(&mut self, amount: usize) -> Self {
+        Self(self.0.as_mut().map(|(quota, left)| {
+            let moved = amount.min(*left);
+            *left -= moved;
+            (quota.clone(), moved)
+        }))
+    }
+
     /// Keeps the share until the last clone or slice of the returned buffer is dropped.
     pub fn tie_to(self, buffer: Bytes) -> Bytes {
         if self.0.is_none() { buffer } else { Bytes::from_owner(Tied { buffer, _share: self }) }
@@ -137,6 +147,17 @@ mod tests {
         assert_eq!([&whole, &first, &second].map(Quota::refusals), [2, 1, 1]);
         drop(share);
         assert!(second.take(8).is_some());
+    }
+
+    #[test]
+    fn the_parts_of_a_share_are_given_back_separately() {
+        let quota = Quota::new(10);
+        let mut share = quota.take(7).unwrap();
+        let (first, rest) = (share.split_off(2), share.split_off(9));
+        drop((share, first));
+        assert_eq!(quota.taken(), 5);
+        drop(rest);
+        assert_eq!(quota.taken(), 0);
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl FakeNode {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async move {
-                let (handle, mut inputs) = NodeHandle::channel(16);
+                let (handle, mut inputs) = NodeHandle::channel(1024);
                 let sources = NodeSources { engine: None, transport: None };
                 let names = MemberNames::default();
                 (1..=3).for_each(|i| names.set(NodeId(i), format!("node-{i}")));

@@ -73,6 +73,7 @@ fn a_request_whose_body_arrives_after_the_deadline_is_not_run() {
         ("PUT /v1/kv/:locks/k", "late"),
         ("PUT /v1/buckets/b", r#"{"profile": "timestamp"}"#),
         ("POST /v1/get/b", r#"{"keys": ["k"]}"#),
+        ("POST /v1/write/b", r#"{"operations": [{"op": "put", "key": "k", "value": ""}]}"#),
     ] {
         let mut accepted = None;
         until("the head arrives before the deadline", || {

@@ -106,6 +106,12 @@ fn a_problem_quotes_a_long_input_only_in_part() {
     let (text, name) = ("\u{7f}".repeat(1 << 20), "x".repeat(30_000));
     for (method, target, body, advice) in [
         ("POST", "/v1/get/b".into(), format!(r#"{{"keys": "{text}"}}"#), "expected a sequence"),
+        (
+            "POST",
+            "/v1/write/b".into(),
+            format!(r#"{{"operations": [{{"op": "{text}"}}]}}"#),
+            "`put`",
+        ),
         ("POST", "/v1/kv/@b/k".into(), format!(r#"{{"{text}": 1}}"#), "expected `commands`"),
         ("GET", format!("/{name}"), String::new(), "no route matches"),
         ("GET", format!("/v1/kv/b/k?{name}=1&{name}=1"), String::new(), "is given twice"),

@@ -26,6 +26,7 @@ mod full_disks;
 mod fuzz;
 mod hints;
 mod http_access;
+mod http_batches;
 mod http_browsers;
 mod http_changes;
 mod http_deadlines;

@@ -46,6 +46,16 @@ fn commands_over_http_take_effect_together_and_once() {
     let cart = json!({"type": "set", "value": ["milk", {"base64": "/w=="}], "expires_at": moment});
     assert_eq!(read(&cluster, "%40b/cart").json(), cart);
 
+    let trimmed = json!([
+        {"op": "set-scores", "members": {"a": 3, "b": 1, "c": 2, "d": 4}},
+        {"op": "remove-ranks", "start": 0, "stop": -3},
+        {"op": "range"},
+    ]);
+    assert_eq!(
+        run("@scores/top", trimmed).json()["results"],
+        json!([4, 2, [["a", 3.0], ["d", 4.0]]])
+    );
+
     let oversized = run("@b/text", json!([{"op": "set", "value": "x".repeat(1_100_000)}])).json();
     let advice = oversized["detail"].as_str().unwrap();
     assert!(advice.contains("limits.value_bytes_max") && !advice.contains("remov"), "{advice}");

@@ -199,6 +199,8 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (ANY, "get_objects", "POST /v1/get/BUCKET", "KEYS"),
     (SMALL_OBJECT, "get_objects", "POST /v1/get/BUCKET", "KEYS"),
     (&[Value::Object, Value::SmallObject], "get_objects", "POST /v1/get/BUCKET", "LATE_KEYS"),
+    (NONE, "write_objects", "POST /v1/write/batches", "SMALL_PUTS"),
+    (NONE, "write_objects", "POST /v1/write/batches", "LARGE_PUTS"),
     (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&limit=1000", ""),
     (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&key=none&wait_ms=1", ""),
     (HASH, "delete_bucket", "DELETE /v1/buckets/BUCKET", ""),

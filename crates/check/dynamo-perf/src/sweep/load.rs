@@ -264,7 +264,16 @@ fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Vec<u
         keys.resize(1000, target.name.key.to_string());
         serde_json::json!({ "keys": keys }).to_string().into_bytes()
     };
+    let batch = |count: usize, value_bytes: usize| {
+        // Zero bytes in base64.
+        let value = "AAAA".repeat(value_bytes / 3);
+        let put = |key| format!(r#"{{"op":"put","key":"{count}/{key}","value":"{value}"}}"#);
+        format!(r#"{{"operations":[{}]}}"#, Vec::from_iter((0..count).map(put)).join(",")).into()
+    };
     let body = match body {
+        "SMALL_PUTS" => batch(1000, 3),
+        // As many as fit the limit of the body.
+        "LARGE_PUTS" => batch(11, target.value.len()),
         "KEYS" => multi_get(0),
         // After absent keys, the node expects small objects, and reads many concurrently.
         "LATE_KEYS" => multi_get(8),

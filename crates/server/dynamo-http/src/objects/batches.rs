@@ -45,8 +45,8 @@ impl Deadline {
         Self { began: state.clock.monotonic(), timeout: deadline::shorten(state, timeout) }
     }
 
-    /// The time for the next batch, or `None` if its gets would probably time out.
-    fn remaining(self, state: &HttpState) -> Option<Duration> {
+    /// The time for the next batch, or `None` if its requests would probably time out.
+    pub(super) fn remaining(self, state: &HttpState) -> Option<Duration> {
         let elapsed = state.clock.monotonic().saturating_since(self.began);
         self.timeout.checked_sub(elapsed).filter(|left| *left >= self.batch_time_min())
     }

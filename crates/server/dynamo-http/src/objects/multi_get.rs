@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 
 use super::batches::{Deadline, Reads};
 use super::objects_body::{Objects, ObjectsWriter};
-use super::typed::{SHORT_TEXT_BYTES_MAX, count_commas};
+use super::typed::{SHORT_TEXT_BYTES_MAX, count_outside_strings};
 use crate::body;
 use crate::openapi::parameters::{InBucket, ObjectQuorum, QuorumSizes, Timeout};
 use crate::problem::{Problem, ProblemKind};
@@ -77,7 +77,7 @@ async fn receive_keys(state: &HttpState, request: Request<Body>) -> Result<Vec<K
 fn parse_keys(bytes: &[u8]) -> Result<Vec<Key>, Problem> {
     let wrong_count = || target::invalid(format!("`keys` must list 1 to {KEYS_MAX} keys"));
     // Counted before parsing, because a parsed element takes many times the memory of its text.
-    if dynamo_text::decode(bytes).is_ok_and(|text| count_commas(&text) >= KEYS_MAX) {
+    if dynamo_text::decode(bytes).is_ok_and(|text| count_outside_strings(&text, b",") >= KEYS_MAX) {
         return Err(wrong_count());
     }
     let WantedKeys { keys } = body::parse_json(bytes)

@@ -196,9 +196,14 @@ pub(super) async fn delete(
     state: &HttpState,
     target: MutationTarget,
 ) -> Result<Response<Body>, Problem> {
+    let is_retry = target.retry;
+    let (reply, extras) = ask(state, deletion(target)?).await?;
+    Ok(with_headers(no_content(), &updated_of(state, reply, is_retry, true)?, &extras))
+}
+
+pub(super) fn deletion(target: MutationTarget) -> Result<StoreRequest, Problem> {
     let (update, extras) = update_of(target, vec![Command::Delete])?;
-    let (updated, extras) = run(state, update, extras).await?;
-    Ok(with_headers(no_content(), &updated, &extras))
+    Ok(StoreRequest::Update(update).with(extras))
 }
 
 async fn receive_commands(
@@ -215,7 +220,9 @@ async fn receive_commands(
 }
 
 fn parse_commands(bytes: &[u8]) -> Result<Vec<Command>, Problem> {
-    if dynamo_text::decode(bytes).is_ok_and(|text| count_commas(&text) >= JSON_VALUES_MAX) {
+    if dynamo_text::decode(bytes)
+        .is_ok_and(|text| count_outside_strings(&text, b",") >= JSON_VALUES_MAX)
+    {
         let detail = format!("the body has over {JSON_VALUES_MAX} values; send several requests");
         return Err(Problem::new(ProblemKind::ValueTooLarge, detail));
     }
@@ -230,18 +237,18 @@ fn in_one_buffer(commands: Vec<Command>) -> Vec<Command> {
     Command::decode_all(&Command::encode_all(&commands)).unwrap_or(commands)
 }
 
-/// Counts the commas outside of strings.
-pub(super) fn count_commas(json: &str) -> usize {
-    let (mut commas, mut in_string, mut bytes) = (0, false, json.bytes());
+/// Counts how often the `wanted` bytes occur outside of strings.
+pub(super) fn count_outside_strings(json: &str, wanted: &[u8]) -> usize {
+    let (mut count, mut in_string, mut bytes) = (0, false, json.bytes());
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' => _ = bytes.next(),
             b'"' => in_string = !in_string,
-            b',' if !in_string => commas += 1,
+            _ if !in_string && wanted.contains(&byte) => count += 1,
             _ => {}
         }
     }
-    commas
+    count
 }
 
 fn update_of(
@@ -266,7 +273,6 @@ fn update_of(
     Ok((update, extras))
 }
 
-/// Asks the node. A command that fails is a problem, because it keeps the others from taking effect.
 async fn run(
     state: &HttpState,
     update: Update,
@@ -274,6 +280,16 @@ async fn run(
 ) -> Result<(Updated, ReplyExtras), Problem> {
     let (is_retry, changes) = (update.retry, !update.is_read());
     let (reply, extras) = ask(state, StoreRequest::Update(update).with(extras)).await?;
+    Ok((updated_of(state, reply, is_retry, changes)?, extras))
+}
+
+/// A command that fails is a problem, because it keeps the others from taking effect.
+pub(super) fn updated_of(
+    state: &HttpState,
+    reply: Reply,
+    is_retry: bool,
+    changes: bool,
+) -> Result<Updated, Problem> {
     let updated = match reply {
         Reply::Updated(updated) => updated,
         other if changes && state.settings.distinct_zones => {
@@ -282,7 +298,7 @@ async fn run(
         other => return Err(unexpected(other)),
     };
     check_commands(&updated, is_retry)?;
-    Ok((updated, extras))
+    Ok(updated)
 }
 
 /// Reports the first command that failed.
@@ -366,7 +382,7 @@ mod tests {
 
     #[test]
     fn commas_in_strings_do_not_count() {
-        assert_eq!(count_commas(r#"["a,b", "\",", "\\", 1]"#), 3);
+        assert_eq!(count_outside_strings(r#"["a,b", "\",", "\\", 1]"#, b","), 3);
     }
 
     #[test]

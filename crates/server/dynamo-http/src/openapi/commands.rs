@@ -7,8 +7,8 @@ use utoipa::openapi::{AllOfBuilder, Components, ObjectBuilder, Ref, RefOr, Schem
 
 use super::parameters::EXPIRES_AT;
 
-/// The schemas of `dynamo_json::typed` that have variants with fields, or pairs.
-const LOOSE: [&str; 4] = ["Command", "TextOrBytes", "Fields", "Scores"];
+/// The schemas of commands and batch writes that have variants with fields, or pairs.
+const LOOSE: [&str; 5] = ["Command", "Operation", "TextOrBytes", "Fields", "Scores"];
 
 /// Forbids unknown fields, short pairs, and an `expires_at` that is no time.
 pub(super) fn tighten(components: &mut Components) {

@@ -122,6 +122,14 @@ pub enum CommandBody {
     },
     /// Removes the members with scores from `min` to `max`, both included. Returns how many.
     RemoveRange { min: ScoreBody, max: ScoreBody },
+    /// Removes the members with ranks from `start` to `stop`, both included. 0 is the lowest score, and
+    /// -1 the highest. Returns how many.
+    RemoveRanks {
+        #[serde(deserialize_with = "fields::start")]
+        start: i64,
+        #[serde(deserialize_with = "fields::stop")]
+        stop: i64,
+    },
 }
 
 /// The type of a value.
@@ -139,6 +147,7 @@ pub enum KindBody {
 #[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schema(as = Existence)]
+#[expect(missing_docs, reason = "the names say it")]
 pub enum PresenceBody {
     Absent,
     Present,
@@ -236,6 +245,9 @@ impl CommandBody {
             Self::RemoveRange { min, max } => {
                 Command::RemoveRange { range: scores(Some(min), Some(max)) }
             }
+            Self::RemoveRanks { start, stop } => {
+                Command::RemoveRange { range: Range::Ranks { start, stop } }
+            }
         })
     }
 }
@@ -273,7 +285,10 @@ fn one() -> i64 {
     1
 }
 
-fn expiry(milliseconds: Option<u64>, moment: Option<String>) -> Result<Option<Expiry>, String> {
+pub(crate) fn expiry(
+    milliseconds: Option<u64>,
+    moment: Option<String>,
+) -> Result<Option<Expiry>, String> {
     match (milliseconds, moment) {
         (None, None) => Ok(None),
         (Some(0), None) => Err("`expiry_ms` must be at least 1".to_owned()),

@@ -28,6 +28,8 @@ fn a_malformed_command_is_refused_with_its_fault() {
         (r#"{"op":"expire","expires_at":"soon"}"#, "`expires_at` must be a time in UTC"),
         (r#"{"op":"set-fields","fields":{"age":36}}"#, "expected an object of strings"),
         (r#"{"op":"increment-score","member":"a","by":"nan"}"#, "expected a score"),
+        (r#"{"op":"remove-ranks","start":0}"#, "missing field `stop`"),
+        (r#"{"op":"remove-ranks","start":0.5,"stop":1}"#, "`start` must be a whole number"),
     ] {
         assert!(fault(command).contains(expected), "{command}: {}", fault(command));
     }

@@ -13,13 +13,13 @@ use crate::problem::ProblemKind;
 use crate::request_log::SharedRequestLog;
 use crate::sla::Meters;
 
-/// The routes that read or write objects.
+/// The routes that read or write objects. A batch write counts as its puts and deletes.
 const OPERATIONS: [Route; 5] =
     [Route::Get, Route::Put, Route::Delete, Route::List, Route::MultiGet];
 
 impl Route {
     pub(crate) fn is_read_or_write(self) -> bool {
-        OPERATIONS.contains(&self)
+        OPERATIONS.contains(&self) || self == Self::BatchWrite
     }
 }
 
@@ -46,7 +46,7 @@ impl Protocol {
     }
 }
 
-/// How a request ended.
+/// How a request ended, in the order of severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     /// The request succeeded. This includes a get of a key without a value, and a failed condition.
@@ -60,7 +60,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    pub(crate) fn of(problem: Option<ProblemKind>) -> Self {
+    /// The outcome of a request that ended with this problem, or without one.
+    #[must_use]
+    pub fn of(problem: Option<ProblemKind>) -> Self {
         match problem {
             None | Some(ProblemKind::NoSuchObject | ProblemKind::ConditionFailed) => Self::Ok,
             Some(ProblemKind::OutcomeUnknown) => Self::Unknown,

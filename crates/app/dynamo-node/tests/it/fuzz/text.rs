@@ -44,6 +44,17 @@ fn http_requests_are_refused_or_fit_to_be_sent_to_other_nodes() {
     fuzz("HTTP bucket settings", &settings, |body| passes("PUT", "/v1/buckets/b", Some(body)));
     let changes = [r#"{"changes":[{"join":"node-4"},{"reweight":{"node":"node-1","weight":2}}]}"#];
     fuzz("HTTP changes", &changes, |body| passes("POST", "/v1/cluster/plan", Some(body)));
+    let batches = [
+        r#"{"operations":[{"op":"put","key":"a","value":"AA==","content_type":"x/y","expiry_ms":9}]}"#,
+        r#"{"operations":[{"op":"delete","key":{"base64":"/w=="},"context":"AA,AB"},{"op":"delete","key":"b"}]}"#,
+        r#"{"operations":[{"op":"delete","key":"a","if_match":"\"17-00000000000000ab\""}]}"#,
+    ];
+    fuzz("HTTP batch write", &batches, |body| {
+        let close = [("connection", "close")];
+        let answer = request(node.address, "POST", "/v1/write/:b", &close, Some(body));
+        assert!(matches!(answer.status, 200 | 400), "{answer:?}");
+        answer.status == 200 && answer.json()["results"][0]["status"] == 507
+    });
 }
 
 #[test]
