@@ -156,10 +156,10 @@ fields! {
 fn make_integers(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
-            let is_whole =
-                |float: &f64| float.fract() == 0.0 && (0.0..u64::MAX as f64).contains(float);
-            if let Some(whole) = number.as_f64().filter(is_whole) {
-                *number = (whole as u64).into();
+            // Both bounds are excluded, because integers just beyond them are rounded to them.
+            let fits = |float: f64| (i64::MIN as f64) < float && float < u64::MAX as f64;
+            if let Some(whole) = number.as_f64().filter(|it| it.fract() == 0.0 && fits(*it)) {
+                *number = if whole < 0.0 { (whole as i64).into() } else { (whole as u64).into() };
             }
         }
         Value::Object(fields) => fields.values_mut().for_each(make_integers),

@@ -36,6 +36,14 @@ fn a_malformed_command_is_refused_with_its_fault() {
 }
 
 #[test]
+fn a_negative_whole_number_may_have_a_decimal_point() {
+    let command = r#"{"op":"increment","by":-5.0}"#;
+    let decoded = serde_json::from_str::<CommandBody>(command).unwrap().decode();
+    assert_eq!(decoded, Ok(dynamo_datatypes::Command::Increment { by: -5 }));
+    assert!(fault(r#"{"op":"increment","by":-9223372036854775809}"#).contains("`by` must be"));
+}
+
+#[test]
 fn a_hash_is_an_object_unless_the_name_of_a_field_is_not_text() {
     let shown = |name: &'static [u8]| {
         let fields = Outcome::Fields(vec![(name.into(), b"\xfe"[..].into())]);
