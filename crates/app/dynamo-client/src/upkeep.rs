@@ -84,8 +84,11 @@ impl Cluster {
         self.members.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn set_members(&self, view: ClusterView) {
-        let present = view.members.into_iter().filter(|member| member.state != REMOVED);
+    /// An outdated view removes only the members that it lists as removed. A node that has restarted with
+    /// an empty disk knows only the original members, which may be this node alone.
+    fn set_members(&self, view: ClusterView, is_current: bool) {
+        let (removed, present): (Vec<_>, Vec<_>) =
+            view.members.into_iter().partition(|member| member.state == REMOVED);
         let member = |member: MemberView| {
             // A node may not list itself as reachable, but it has just answered.
             let reachable = member.reachable || member.node == view.answered_by;
@@ -93,16 +96,19 @@ impl Cluster {
                 (member.address, member.zone, member.state != JOINING);
             (member.node, Member { address, zone, reachable, has_joined })
         };
-        let members = present.map(member).collect();
-        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
+        let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        members.retain(|node, _| !is_current && removed.iter().all(|gone| gone.node != *node));
+        members.extend(present.into_iter().map(member));
     }
 
-    /// Replaces the table, unless the new one is older.
-    fn set_table(&self, table: PartitionTable) {
+    /// Replaces the table and returns true, unless the new one is older.
+    fn set_table(&self, table: PartitionTable) -> bool {
         let mut known = self.table.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.as_ref().is_none_or(|known| known.version <= table.version) {
+        let is_current = known.as_ref().is_none_or(|known| known.version <= table.version);
+        if is_current {
             *known = Some(Arc::new(table));
         }
+        is_current
     }
 }
 
@@ -167,8 +173,8 @@ impl Upkeep {
         false
     }
 
-    /// Fetches members and partition table from the cheapest connected member that sends both, or
-    /// else from another node. Returns `None` if the client has learned nothing.
+    /// Fetches members and partition table from the cheapest connected member that sends both and is
+    /// not outdated, or else from another node. Returns `None` if the client has learned nothing.
     pub(crate) async fn refresh(&self) -> Option<Informant> {
         let mut candidates = self.connections.candidates();
         candidates.sort_by_cached_key(|&Candidate { node, cost, .. }| {
@@ -196,12 +202,15 @@ impl Upkeep {
             if is_removed && self.cluster.table().is_some() && !self.cluster.is_member(node) {
                 continue;
             }
-            self.cluster.set_members(view);
-            self.cluster.set_table(table);
-            if !is_removed {
+            let is_current = self.cluster.set_table(table);
+            self.cluster.set_members(view, is_current);
+            if is_removed {
+                informant.get_or_insert(Informant::Removed);
+            } else if is_current {
                 return Some(Informant::Member);
+            } else {
+                informant = Some(Informant::Member);
             }
-            informant = Some(Informant::Removed);
         }
         informant
     }
