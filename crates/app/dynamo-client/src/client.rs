@@ -2,6 +2,7 @@
 
 mod attempts;
 mod buckets;
+mod in_flight;
 #[cfg(feature = "serde")]
 mod json;
 mod revocations;
@@ -15,7 +16,6 @@ use dynamo_messages::{
 };
 use dynamo_transport::{Endpoint, EndpointConfig, HelloConfig, Limits};
 use dynamo_types::{Bucket, Format, Key, NodeId, ObjectName, Replication};
-use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 
@@ -30,6 +30,7 @@ use crate::operation::{
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudgets;
 use crate::upkeep::{ASK_AGAIN_INTERVAL, Cluster, Informant, SeedFailures, Upkeep};
+use in_flight::InFlight;
 
 pub(crate) use attempts::{Attempt, CallOptions};
 pub use revocations::{Revocable, Revoked};
@@ -42,7 +43,8 @@ const MEMBERS_TIMEOUT: Duration = Duration::from_millis(500);
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A client of one cluster. Clones share their connections and limits. Dropping the last clone
-/// closes the connections. A client needs a tokio runtime.
+/// closes the connections. A client runs background tasks on the tokio runtime in which it
+/// connected, and works only while that runtime runs.
 #[derive(Debug, Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -56,7 +58,7 @@ struct Inner {
     endpoint: Arc<Endpoint>,
     connections: Arc<Connections>,
     cluster: Arc<Cluster>,
-    in_flight: Semaphore,
+    in_flight: InFlight,
     budgets: Mutex<RetryBudgets>,
     timeout: Duration,
     attempt_timeout: Duration,
@@ -104,7 +106,7 @@ impl Client {
             endpoint: endpoint.clone(),
             connections: connections.clone(),
             cluster: cluster.clone(),
-            seeds: config.seeds,
+            seeds: config.seeds.iter().map(|seed| seed.trim().to_owned()).collect(),
             refresh_interval: config.refresh_interval.min(TIMEOUT_MAX),
         };
         let receiving = tokio::spawn(connections.clone().run(events)).abort_handle();
@@ -112,7 +114,7 @@ impl Client {
             endpoint,
             connections,
             cluster,
-            in_flight: Semaphore::new(config.in_flight_max.min(Semaphore::MAX_PERMITS)),
+            in_flight: InFlight::new(config.in_flight_max),
             budgets: Mutex::default(),
             timeout: config.timeout,
             attempt_timeout: config.attempt_timeout,
@@ -177,10 +179,11 @@ impl Client {
         Put::new(self, name(bucket, key), value.into())
     }
 
-    /// Writes many values, with up to 64 concurrent puts of 8 MiB in total. Each entry is a separate
-    /// [`put`](Self::put) with its own retries and its own result, so the batch is not atomic. Once an
-    /// entry has failed because no node is connected, the entries that have not started fail too.
-    /// Like `put`, this does not write typed buckets.
+    /// Writes many values, with up to 64 concurrent puts of 8 MiB in total, or fewer if they slow each
+    /// other down. Like [`put`](Self::put), this does not write typed buckets.
+    ///
+    /// Each entry is a separate put with its own retries and its own result, so the batch is not atomic.
+    /// Once an entry has failed because no node is connected, the entries that have not started fail too.
     ///
     /// ```no_run
     /// # use dynamo_client::{Bucket, Client, Key, PutEntry};
@@ -228,6 +231,7 @@ impl Client {
     /// - In a plain bucket, the put carries the context of the read. Concurrent edits become siblings,
     ///   which the next edit merges. `merge` must therefore be commutative, associative and idempotent,
     ///   like a set union. A last-write-wins bucket keeps only one of several concurrent edits.
+    ///   If the put is refused because the key has too many siblings, the edit begins again after a pause.
     /// - In a linearizable bucket, this is a compare-and-set loop like [`modify`](Self::modify).
     ///   `change` runs again after each conflict, and `merge` is never called.
     ///

@@ -26,7 +26,8 @@ pub struct ClientConfig {
     pub attempts_max: u32,
     /// How many requests may be in flight at once. Further requests wait for their turn. Default:
     /// 1,024, because a node accepts about that many from one link, and each holds its value in
-    /// memory. Requests that [wait for changes](crate::Changes::wait) do not count.
+    /// memory. Requests that [wait for changes](crate::Changes::wait) do not count. Writes above 16 KiB
+    /// also wait while 16 MiB of such writes are in flight.
     pub in_flight_max: usize,
     /// How often the client fetches members and partition table. Default: 10 seconds (Paper §6.4).
     pub refresh_interval: Duration,

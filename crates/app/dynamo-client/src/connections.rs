@@ -21,7 +21,7 @@ use dynamo_versioning::Content;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use crate::clock;
 use crate::health::{Health, Status};
@@ -428,9 +428,8 @@ impl Connections {
 
     /// Handles the endpoint's events until the endpoint is gone.
     pub(crate) async fn run(self: Arc<Self>, mut events: Events) {
-        // The map's key is the link, because a node's old link may outlive its new one for a
-        // moment.
-        let mut links = BTreeMap::new();
+        let mut open = OpenLinks { connections: &self, links: BTreeMap::new() };
+        let links = &mut open.links;
         let mut suspects = BTreeMap::new();
         // The set aborts the monitor when this future is dropped.
         let mut monitor = JoinSet::new();
@@ -467,7 +466,7 @@ impl Connections {
                         self.certificate_problem.get_or_init(|| text.clone());
                     }
                     if let Some(gone) = links.remove(&link) {
-                        debug!(node = %gone.node, %reason, "connection lost");
+                        info!(node = %gone.node, %reason, "connection lost");
                         gone.fail_waiting();
                         let mut nodes = self.nodes();
                         if nodes.get(&gone.node).is_some_and(|known| known.id == gone.id) {
@@ -485,9 +484,21 @@ impl Connections {
                 Event::Datagram { .. } => {}
             }
         }
-        for link in links.into_values() {
-            link.fail_waiting();
-        }
+    }
+}
+
+/// The links on which [`Connections::run`] receives replies. They fail when its task ends, for example
+/// with its runtime, so that no later write is sent on them.
+struct OpenLinks<'a> {
+    connections: &'a Connections,
+    /// The key is the link, because a node's old link may outlive its new one for a moment.
+    links: BTreeMap<LinkId, Arc<NodeLink>>,
+}
+
+impl Drop for OpenLinks<'_> {
+    fn drop(&mut self) {
+        self.connections.nodes().clear();
+        self.links.values().for_each(|link| link.fail_waiting());
     }
 }
 

@@ -22,8 +22,9 @@ pub enum ConnectError {
     /// The configuration names no seed.
     #[error("no seed is configured")]
     NoSeed,
-    /// No seed answered in time.
-    #[error("none of {tried} seed addresses answered in time")]
+    /// No seed accepted a connection in time. If `last` is a [refusal](DialError::is_refusal), for example
+    /// because of a wrong CA, trying again does not help.
+    #[error("{}", why_unreachable(*.tried, .last.as_ref()))]
     Unreachable {
         /// How many addresses were tried.
         tried: usize,
@@ -34,6 +35,20 @@ pub enum ConnectError {
     /// A node answered, but did not send its members and partition table.
     #[error("connected, but no node sent its members and partition table")]
     NoTable,
+}
+
+fn why_unreachable(tried: usize, last: Option<&SeedError>) -> String {
+    match last {
+        Some(SeedError::Dial { source, .. }) if source.is_refusal() => {
+            "the connection was refused; check that this client's certificate and CA belong to the \
+             cluster"
+                .to_owned()
+        }
+        Some(SeedError::Resolve { .. }) if tried == 0 => {
+            "no seed can be resolved; check that each is HOST:PORT".to_owned()
+        }
+        _ => format!("none of {tried} seed addresses answered in time"),
+    }
 }
 
 /// Why the client could not reach a seed.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use dynamo_messages::{Attempt as NamedAttempt, Failure, Reply, Request, RequestExtras, TimeLimit};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::{BucketKind, NodeId, ObjectName, QuorumScope, WallTime};
+use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::debug;
 
@@ -66,6 +67,8 @@ pub(crate) struct CallOptions {
     pub(crate) reads_first: bool,
     /// Whether this is a put or delete.
     pub(crate) is_mutation: bool,
+    /// The size of the value or the commands that the request sends.
+    pub(crate) bytes: usize,
 }
 
 impl CallOptions {
@@ -146,6 +149,10 @@ impl Client {
         clock::now() + timeout.unwrap_or(self.inner.timeout).min(TIMEOUT_MAX)
     }
 
+    pub(crate) fn attempt_timeout(&self) -> Duration {
+        self.inner.attempt_timeout
+    }
+
     /// Makes attempts at a request until one succeeds. Returns the node that answered, and its
     /// reply.
     pub(crate) async fn call(
@@ -160,9 +167,16 @@ impl Client {
         let once = options.once || options.changes && options.is_linearizable();
         let attempt_timeout = options.attempt_timeout.unwrap_or(inner.attempt_timeout);
         let mut failed = Failed::none_yet();
-        // A waiting request takes no turn, because it would keep other requests out for its whole wait.
-        let turn = inner.in_flight.acquire_many(options.wait.is_zero().into());
-        let Ok(Ok(_turn)) = timeout_at(deadline, turn).await else {
+        // A write that is sent just before its deadline ends with an unknown outcome, so it leaves the
+        // queue earlier, certainly not applied.
+        let time_for_attempt = match options.changes {
+            true => attempt_timeout.min(deadline.saturating_duration_since(waits_until) / 4),
+            false => Duration::ZERO,
+        };
+        // A long poll takes no permit, because it would keep other requests out for its whole wait.
+        let admission = options.wait.is_zero().then(|| inner.in_flight.admit(options.bytes));
+        let admission = OptionFuture::from(admission);
+        let Ok(_permits) = timeout_at(deadline - time_for_attempt, admission).await else {
             if inner.connections.count() > 0 {
                 failed.add(AttemptError::QUEUE_FULL);
             }
@@ -279,15 +293,18 @@ impl Client {
         deadline: Instant,
     ) -> Option<Arc<NodeLink>> {
         let can_fail_over = options.is_retryable_write();
-        let age_max = if can_fail_over { IDLE_MAX } else { PROMPT };
         loop {
             let link = self.reach(options, preferred, asked, deadline).await?;
+            // With one connection, a probe cannot lead to a better node. It only reveals that the node has
+            // closed the connection, as it does while this process is blocked or suspended.
+            let has_others = self.inner.connections.count() > 1;
+            let age_max = if can_fail_over || !has_others { IDLE_MAX } else { PROMPT };
             if options.needs_time_limit() {
                 link.refresh_clock();
             }
             if options.changes
                 && options.only.is_none()
-                && self.inner.connections.count() > 1
+                && (has_others || !can_fail_over)
                 && let Some(replied) = link.probe_if_stale(age_max)
             {
                 let now = clock::now();

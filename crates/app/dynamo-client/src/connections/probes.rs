@@ -7,7 +7,7 @@ use dynamo_messages::{ClientFrame, Request, encode_client};
 use dynamo_transport::Lane;
 use dynamo_types::Bucket;
 use tokio::time::{Instant, sleep};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::{Connections, LinkState, NodeLink};
 use crate::clock;
@@ -80,7 +80,7 @@ impl NodeLink {
             self.send_probe(now, &mut state);
         }
         if before == Status::Healthy && state.health.status() == Status::Suspected {
-            debug!(node = %self.node, "avoiding a node that does not answer its probe");
+            warn!(node = %self.node, "avoiding a node that does not answer its probe");
         }
     }
 

@@ -69,7 +69,7 @@ impl GetMany {
     /// Like [`answers`](Self::answers), but each key has its own result, so a key that cannot be read
     /// does not hide the others.
     pub async fn results(self) -> Vec<Result<Answer<Object>, GetError>> {
-        run_all(self.gets()).await
+        run_all(&self.client.clone(), self.gets()).await
     }
 
     fn gets(self) -> impl Iterator<Item = Get> + Send {

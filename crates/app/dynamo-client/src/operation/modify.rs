@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_messages::SiblingReply;
+use dynamo_messages::{Invalid, SiblingReply};
 use dynamo_types::{Expiry, ObjectName};
 use tokio::time::sleep_until;
 
@@ -108,7 +108,8 @@ impl Rewrite {
         Self { client, name, content_type, expiry, timeout, attempts_max }
     }
 
-    /// Calls `change` again only after a failed condition, which proves that nothing was written.
+    /// Calls `change` again only after a failed condition or a refusal for too many siblings. Both prove
+    /// that nothing was written.
     pub(super) async fn run(
         self,
         mut change: impl FnMut(&[SiblingReply]) -> Result<Option<Bytes>, ModifyError>,
@@ -119,16 +120,22 @@ impl Rewrite {
         loop {
             attempts += 1;
             let began = clock::now();
-            match self.attempt(left, &mut change).await {
-                Err(ModifyError::Write(PutError::ConditionFailed { .. })) => {}
+            let error = match self.attempt(left, &mut change).await {
+                Err(ModifyError::Write(PutError::ConditionFailed { .. })) => {
+                    ModifyError::Contended { attempts }
+                }
+                // Concurrent edits have filled the key since the read. The next read merges them.
+                Err(ModifyError::Write(
+                    error @ PutError::Invalid { reason: Invalid::TooManySiblings, .. },
+                )) => error.into(),
                 outcome => return outcome,
-            }
+            };
             let took = clock::now() - began;
             let again_at = clock::now() + pause(attempts, Duration::ZERO, rand::random());
             // A write that begins just before the deadline would turn a certain failure into an
             // unknown outcome.
             if attempts >= self.attempts_max || again_at + 2 * took >= deadline {
-                return Err(ModifyError::Contended { attempts });
+                return Err(error);
             }
             sleep_until(again_at).await;
         }

@@ -111,8 +111,11 @@ impl Change {
         }
     }
 
-    async fn try_send(self, content: Content) -> Result<(NodeId, Reply), Failed> {
+    async fn try_send(mut self, content: Content) -> Result<(NodeId, Reply), Failed> {
         self.check(&content)?;
+        if let Content::Value { bytes, .. } = &content {
+            self.call.bytes = bytes.len();
+        }
         let Self { client, name, contexts, request: id, repeats, options, extras, call } = self;
         let request = |attempt: Attempt| {
             let attempt = if repeats { attempt.of_unknown_age() } else { attempt };

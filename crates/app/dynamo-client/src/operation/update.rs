@@ -117,7 +117,7 @@ impl<T> Update<T> {
         };
         let reads_first = changes && !Command::only_overwrite(&update.commands);
         let (_, reply) = client
-            .call(CallOptions { changes, reads_first, ..call }, request)
+            .call(CallOptions { changes, reads_first, bytes: update.size(), ..call }, request)
             .await
             .map_err(error)?;
         let (updated, extras) = match reply.into_parts() {

@@ -196,7 +196,8 @@ macro_rules! batch {
             pub async fn answers(self) -> Result<Vec<Result<Answer<Stored>, $error>>, RepeatedKey> {
                 let Self { shared, entries } = self;
                 check_distinct(entries.iter().map(|entry| &entry.target.key))?;
-                Ok(run_all(entries.into_iter().map(move |entry| shared.$request(entry))).await)
+                let requests = entries.into_iter().map(|entry| shared.$request(entry));
+                Ok(run_all(&shared.client, requests).await)
             }
         }
 

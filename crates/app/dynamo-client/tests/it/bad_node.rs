@@ -106,3 +106,19 @@ async fn a_stopping_node_gets_no_further_write_until_it_has_restarted() {
     };
     tokio::time::timeout(Duration::from_secs(60), returns).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_linearizable_write_is_not_sent_on_the_only_connection_if_that_died_while_idle() {
+    let cluster = FakeCluster::start(1, healthy);
+    let client = cluster.client().await;
+    // These replies establish that the node is nearby, even if the handshake was slow.
+    for _ in 0..20 {
+        client.cluster().await.unwrap();
+    }
+    cluster.set_paused(client.connected_nodes().pop());
+    let paused_at = tokio::time::Instant::now();
+    until("the last reply is stale", || paused_at.elapsed() > Duration::from_secs(1)).await;
+    let put = client.put(&Bucket::parse(":locks").unwrap(), &object(1).1, "v");
+    assert!(put.timeout(Duration::from_millis(100)).await.unwrap_err().is_not_applied());
+    assert_eq!(cluster.asked(), []);
+}

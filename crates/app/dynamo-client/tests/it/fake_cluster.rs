@@ -33,9 +33,10 @@ struct State {
     script: Box<Script>,
     asked: Vec<(NodeId, Request)>,
     time_questions: usize,
+    ring_questions: usize,
     paused: Option<NodeId>,
     view: Option<(ClusterView, RingView)>,
-    /// What each removed node knew when it was removed.
+    /// The outdated views of nodes that were removed or have lost their disks.
     last_views: BTreeMap<NodeId, (ClusterView, RingView)>,
 }
 
@@ -61,6 +62,7 @@ impl FakeCluster {
             script: Box::new(script),
             asked: Vec::new(),
             time_questions: 0,
+            ring_questions: 0,
             paused: None,
             view: None,
             last_views: BTreeMap::new(),
@@ -93,6 +95,17 @@ impl FakeCluster {
         let (mut view, ring) = state.view.clone().unwrap();
         view.members
             .push(MemberView { state: "removed".into(), ..fake_node::member(node, address) });
+        state.last_views.insert(node, (view, ring));
+    }
+
+    /// Makes a node describe the cluster as it began, with this node alone.
+    pub(crate) fn lose_disk(&self, node: NodeId) {
+        let mut state = self.state.lock().unwrap();
+        let (mut view, _) = state.view.clone().unwrap();
+        view.members.retain(|member| member.node == node);
+        view.replication = Replication::new(1).unwrap();
+        let replicas = vec![node; PARTITIONS as usize];
+        let ring = RingView { version: 1, replication: view.replication, replicas };
         state.last_views.insert(node, (view, ring));
     }
 
@@ -132,7 +145,7 @@ impl FakeCluster {
         };
         let n = usize::from(replication.get());
         let ring = RingView {
-            version: 1,
+            version: 2,
             replication,
             replicas: (0..PARTITIONS as usize)
                 .flat_map(|p| (0..n).map(move |i| (p, i)))
@@ -202,6 +215,10 @@ impl FakeCluster {
         self.state.lock().unwrap().time_questions
     }
 
+    pub(crate) fn ring_questions(&self) -> usize {
+        self.state.lock().unwrap().ring_questions
+    }
+
     /// Like [`asked`](Self::asked), without the extras of the requests.
     pub(crate) fn asked_plain(&self) -> Vec<(NodeId, Request)> {
         self.asked().into_iter().map(|(node, request)| (node, request.into_parts().0)).collect()
@@ -223,7 +240,10 @@ impl State {
                 self.time_questions += 1;
                 Behaviour::Answer(Reply::Time(node_time()))
             }
-            Request::Ring => Behaviour::Answer(Reply::Ring(ring)),
+            Request::Ring => {
+                self.ring_questions += 1;
+                Behaviour::Answer(Reply::Ring(ring))
+            }
             other => {
                 self.asked.push((node, other.clone()));
                 (self.script)(node, other)

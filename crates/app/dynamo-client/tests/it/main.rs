@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
 
 mod bad_node;
+mod batches;
+mod bursts;
 mod changes;
 mod edits;
 mod fake_cluster;
@@ -10,6 +12,7 @@ mod fake_node;
 mod feeds;
 mod large;
 mod linearizable;
+mod logs;
 mod outcomes;
 mod ranges;
 mod repeated_calls;

@@ -211,3 +211,42 @@ async fn connecting_fails_if_no_seed_answers() {
     config.seeds.clear();
     assert!(matches!(Client::connect(config).await, Err(ConnectError::NoSeed)));
 }
+
+#[tokio::test]
+async fn a_wrong_ca_and_a_bad_address_are_not_reported_as_timeouts() {
+    let (cluster, other) = (FakeCluster::start(1, healthy), FakeCluster::start(1, healthy));
+    let mut config = cluster.config();
+    config.trust = other.config().trust;
+    let said = Client::connect(config).await.unwrap_err().to_string();
+    assert!(said.contains("certificate") && !said.contains("in time"), "{said}");
+
+    let mut config = cluster.config();
+    config.seeds = vec!["127.0.0.1".to_owned()];
+    let said = Client::connect(config).await.unwrap_err().to_string();
+    assert!(said.contains("HOST:PORT") && !said.contains("in time"), "{said}");
+}
+
+#[tokio::test]
+async fn spaces_around_a_seed_are_ignored() {
+    let cluster = FakeCluster::start(1, healthy);
+    let mut config = cluster.config();
+    config.seeds[0] += " \n";
+    Client::connect(config).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_first_node_with_an_empty_disk_does_not_make_the_client_forget_the_others() {
+    let mut cluster = FakeCluster::start(2, healthy);
+    let mut config = cluster.config();
+    config.seeds.truncate(1);
+    config.refresh_interval = Duration::from_millis(5);
+    let client = Client::connect(config).await.unwrap();
+    until("both nodes are connected", || client.connected_nodes().len() == 2).await;
+    cluster.stop(NodeId(2)).await;
+    until("the client notices the stop", || client.connected_nodes().len() == 1).await;
+    cluster.lose_disk(NodeId(1));
+    let before = cluster.ring_questions();
+    until("the client has the empty node's view", || cluster.ring_questions() > before + 1).await;
+    cluster.restart(NodeId(2)).await;
+    until("the other node is found again", || client.connected_nodes().len() == 2).await;
+}

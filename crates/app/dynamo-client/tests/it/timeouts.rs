@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynamo_client::{Client, GetError, PutError};
 use dynamo_messages::Request;
 
-use crate::fake_cluster::{Behaviour, FakeCluster, healthy, object, until};
+use crate::fake_cluster::{Behaviour, FakeCluster, connected, healthy, object, until};
 
 #[tokio::test]
 async fn a_request_that_never_gets_its_turn_reports_overload() {
@@ -59,4 +59,13 @@ async fn a_client_with_the_largest_limits_connects_and_reconnects() {
     until("the client notices the stop", || client.connected_nodes().is_empty()).await;
     cluster.restart(node).await;
     until("the client reconnects", || client.connected_nodes() == [node]).await;
+}
+
+#[test]
+fn a_write_is_certainly_not_applied_after_the_clients_runtime_has_ended() {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (_cluster, client) = runtime().block_on(connected(1, healthy));
+    let (bucket, key) = object(1);
+    let put = client.put(&bucket, &key, "v").timeout(Duration::from_millis(10));
+    assert_eq!(runtime().block_on(put.send()), Err(PutError::Unreachable));
 }
