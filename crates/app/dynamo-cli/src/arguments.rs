@@ -29,7 +29,7 @@ pub use dynamo_import::Origin;
 pub use imports::{
     ExportArguments, ImportArguments, SourceArguments, TableArguments, VerifyArguments,
 };
-pub use keys::{ChangesArguments, KeyFormatArguments};
+pub use keys::{ChangesArguments, DeletePrefixArguments, KeyFormatArguments};
 pub use period::Period;
 pub(crate) use typed::score;
 pub use typed::{
@@ -80,6 +80,11 @@ pub enum Command {
     ///
     /// Deletes all current versions, or only the versions that --context covers.
     Delete(DeleteArguments),
+    /// Deletes all keys that begin with a prefix, after asking for confirmation.
+    ///
+    /// Stop all writes to these keys first. The command fails if any key with the prefix has a value
+    /// afterwards. It is safe to run an interrupted deletion again.
+    DeletePrefix(DeletePrefixArguments),
     /// Changes counters, sets, hashes and sorted sets.
     #[command(flatten)]
     Typed(TypedCommand),
@@ -701,7 +706,8 @@ impl Command {
     pub(crate) fn is_bulk(&self) -> bool {
         matches!(
             self,
-            Self::Import(_)
+            Self::DeletePrefix(_)
+                | Self::Import(_)
                 | Self::Export(_)
                 | Self::Verify(_)
                 | Self::Backup(_)

@@ -1,4 +1,4 @@
-//! The arguments of `changes`, and how it and `list` select and print keys.
+//! The arguments of `changes` and `delete-prefix`, and how they and `list` select and print keys.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -56,6 +56,39 @@ pub struct ChangesArguments {
     /// How to print keys.
     #[command(flatten)]
     pub format: KeyFormatArguments,
+}
+
+/// `dynamo delete-prefix`.
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct DeletePrefixArguments {
+    /// The bucket. Its settings are kept.
+    #[arg(value_parser = bucket)]
+    pub bucket: Bucket,
+    /// The text with which the keys begin. It is not a pattern, and must not be empty.
+    #[arg(value_parser = prefix)]
+    pub prefix: Key,
+    /// How many replicas must list and read each key. The default is enough to find every acknowledged
+    /// put. With fewer, some keys may not be deleted.
+    #[arg(long, short = 'r', value_parser = clap::value_parser!(u8).range(1..))]
+    pub r: Option<u8>,
+    /// How many replicas must store each delete. Overrides the bucket's w.
+    #[arg(long, short = 'w', value_parser = clap::value_parser!(u8).range(1..))]
+    pub w: Option<u8>,
+    /// Skips the confirmation prompt. Required if stdin is not a terminal.
+    #[arg(long)]
+    pub yes: bool,
+    /// Prints JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// An unset shell variable gives an empty prefix, which would match every key.
+fn prefix(text: &str) -> Result<Key, String> {
+    if text.is_empty() {
+        return Err("an empty prefix matches every key; use `dynamo bucket delete` for that".into());
+    }
+    bound(text).map_err(|error| error.to_string())
 }
 
 /// An unset shell variable gives an empty command, which would succeed and discard every key.

@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use dynamo_bulk::reading::listing;
-use dynamo_client::{Client, Key};
+use dynamo_client::{Client, Key, List};
 
 use super::key_lines::KeyLines;
 use crate::arguments::ListArguments;
@@ -36,4 +37,12 @@ pub(super) async fn list(client: &Client, arguments: ListArguments) -> anyhow::R
     }
     lines.warn_of_escapes();
     Ok(ExitCode::SUCCESS)
+}
+
+/// The size of a listing for a confirmation prompt, such as `3 keys` or `more than 1000 keys`.
+pub(super) async fn count_first_page(mut list: List) -> anyhow::Result<String> {
+    let listed = list.next_page().await.context("cannot list the keys")?.unwrap_or_default();
+    let has_more = list.next_page().await.context("cannot list the keys")?.is_some();
+    let keys = output::counted(listed.len(), "key");
+    Ok(if has_more { format!("more than {keys}") } else { keys })
 }

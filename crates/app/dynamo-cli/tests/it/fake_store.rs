@@ -199,6 +199,14 @@ impl FakeStore {
         (child.wait().unwrap().code(), text(&shown).replace("\r\n", "\n"))
     }
 
+    /// Runs the command with a terminal as its stdin, on which this line is typed.
+    pub(crate) fn dynamo_answering(&self, arguments: &[&str], line: &str) -> Output {
+        let terminal = openpty(None, None).unwrap();
+        let mut keyboard = File::from(terminal.master);
+        writeln!(keyboard, "{line}").unwrap();
+        self.command(arguments).stdin(terminal.slave).output().unwrap()
+    }
+
     /// How many puts the nodes have accepted.
     pub(crate) fn puts(&self) -> u64 {
         self.store.lock().unwrap().puts
@@ -432,10 +440,12 @@ impl Store {
             Request::PutBucket { .. } if self.forgetful => {
                 Reply::Failed(Failure::OutcomeUnknown { reached: 1, needed: 2 })
             }
-            Request::List { bucket, after, limit, .. } => {
+            Request::List { bucket, after, prefix, limit, .. } => {
                 let plain = self.objects.iter().filter(|(_, siblings)| !siblings.is_empty());
                 let keys: Vec<Key> = (plain.map(|(name, _)| name).chain(self.typed.keys()))
-                    .filter(|name| name.bucket == bucket)
+                    .filter(|name| {
+                        name.bucket == bucket && name.key.as_bytes().starts_with(&prefix)
+                    })
                     .map(|name| name.key.clone())
                     .filter(|key| after.as_ref().is_none_or(|after| key > after))
                     .collect();

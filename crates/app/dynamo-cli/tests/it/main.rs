@@ -18,6 +18,7 @@ mod increments;
 mod large;
 mod linearizable;
 mod objects;
+mod prefixes;
 mod redis_imports;
 mod saved_files;
 mod typed;

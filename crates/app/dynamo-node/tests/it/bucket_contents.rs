@@ -76,3 +76,25 @@ fn while_a_node_is_down_only_a_bucket_with_single_copies_needs_r_for_its_deletio
         assert_eq!(get(cluster.http(1), &object(bucket)).status, 404);
     }
 }
+
+#[test]
+fn a_prefix_is_deleted_in_every_kind_of_bucket() {
+    let mut cluster = Cluster::start(3);
+    dynamo(&cluster, "bucket set latest --profile timestamp".split(' '));
+    dynamo(&cluster, "bucket set single -r 1 -w 1".split(' '));
+    let buckets = ["plain", "latest", "@typed", ":ordered", "@:both"];
+    for bucket in buckets.into_iter().chain(["single"]) {
+        for key in ["old1", "old2", "new"] {
+            dynamo(&cluster, ["put", bucket, key, "v"]);
+        }
+    }
+    assert!(cluster.terminate(3).success());
+
+    let refusal = try_dynamo(&cluster, "delete-prefix single old --yes".split(' ')).unwrap_err();
+    assert!(refusal.to_string().contains("with -r"), "{refusal}");
+    for bucket in buckets {
+        dynamo(&cluster, ["delete-prefix", bucket, "old", "--yes"]);
+        let page = get(cluster.http(1), &format!("/v1/kv/{bucket}?r=2&{PATIENT}")).json();
+        assert_eq!(page["keys"], json!(["new"]), "{bucket}");
+    }
+}

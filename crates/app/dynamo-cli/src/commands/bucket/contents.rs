@@ -8,6 +8,7 @@ use dynamo_json::{BucketBody, DeletionBody, SizeBody};
 use serde::Serialize;
 
 use super::super::change::confirm;
+use super::super::list::count_first_page;
 use crate::arguments::{BucketDeleteArguments, BucketListArguments};
 use crate::output;
 use crate::output::counted;
@@ -71,10 +72,7 @@ pub(super) async fn delete(
             let majority = metadata.cluster.replication.majority();
             list = list.r(metadata.settings(&bucket).await?.settings.r.max(majority));
         }
-        let listed = list.next_page().await.context("cannot list the keys")?.unwrap_or_default();
-        let has_more = list.next_page().await.context("cannot list the keys")?.is_some();
-        let keys = counted(listed.len(), "key");
-        let keys = if has_more { format!("more than {keys}") } else { keys };
+        let keys = count_first_page(list).await?;
         confirm(&format!("{bucket} has {keys}. Delete all its objects and its settings for good?"))
             .await?;
     }

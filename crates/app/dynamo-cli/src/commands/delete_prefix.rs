@@ -1,0 +1,192 @@
+//! `delete-prefix`.
+//!
+//! A node deletes only whole buckets, so this command lists the keys and deletes them one by one, with
+//! the quorums that a node uses for a bucket. A second listing then confirms that none is left.
+
+use std::io::{self, IsTerminal as _};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::reading::{listing, next_page};
+use dynamo_bulk::retries::{ObjectError, RequestError as _, SHORT_PATIENCE, repeat};
+use dynamo_client::{
+    Bucket, BucketDetails, Client, Degraded, DeleteError, GetError, Invalid, Key, List,
+    QuorumScope, Replication,
+};
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use super::change::confirm;
+use super::list::count_first_page;
+use crate::arguments::DeletePrefixArguments;
+use crate::output::{self, counted, harmless};
+use crate::progress::Progress;
+
+/// Enough deletes to share syncs. Each reads its value first, so more would queue behind large values.
+const CONCURRENT_DELETES_MAX: usize = 32;
+
+/// With a lowered r or w, the second listing may ask a replica that is still storing the last deletes.
+const RECHECK_PAUSE: Duration = Duration::from_secs(1);
+
+const QUORUM_REMEDY: &str = "if nodes are down, start them, or use fewer replicas with -r and -w";
+
+pub(super) async fn delete_prefix(
+    client: &Client,
+    arguments: DeletePrefixArguments,
+) -> anyhow::Result<ExitCode> {
+    let DeletePrefixArguments { bucket, prefix, r, w, yes, json } = arguments;
+    ensure!(
+        yes || io::stdin().is_terminal(),
+        "nothing was deleted: there is no terminal to confirm on; pass --yes"
+    );
+    ensure!(
+        w.is_none() || !bucket.is_linearizable(),
+        "nothing was deleted: a linearizable bucket always writes to a majority; leave out -w"
+    );
+    let (r, metadata) = match r {
+        Some(r) => (r, None),
+        None => {
+            let metadata = Metadata::discover(client, None, SHORT_PATIENCE).await?;
+            let settings = metadata.settings(&bucket).await?;
+            (listing_quorum(&settings, metadata.cluster.replication, w), Some(metadata))
+        }
+    };
+    let list = listing(client, &bucket, None, Some(r)).prefix(prefix.as_bytes().clone());
+    let shown = format!("with the prefix `{}`", harmless(prefix.as_bytes()));
+    if !yes {
+        let keys = count_first_page(list.clone()).await.context(QUORUM_REMEDY)?;
+        confirm(&format!("{bucket} has {keys} {shown}. Delete all such keys for good?")).await?;
+    }
+    let deletion = Deletion { client: client.clone(), bucket: bucket.clone(), r, w };
+    let mut progress = Progress::new("keys", None);
+    let outcome = deletion.run(list.clone(), &mut progress).await;
+    progress.finish();
+    let keys = counted(progress.done(), "key");
+    outcome.with_context(|| {
+        format!("stopped after at least {keys}; repeat the command to go on; {QUORUM_REMEDY}")
+    })?;
+    let left = find_remaining(list).await.with_context(|| {
+        format!("deleted {keys}, but cannot check that none is left; repeat the command")
+    })?;
+    if let Some(key) = left {
+        bail!(
+            "deleted {keys}, but `{}` has a value; stop all writes {shown}, and repeat the command",
+            harmless(key.as_bytes())
+        );
+    }
+    if let Some(metadata) = metadata {
+        metadata.ensure_same_replication().await?;
+    }
+    if json {
+        let prefix = String::from_utf8_lossy(prefix.as_bytes());
+        output::json(
+            &json!({"bucket": bucket.as_str(), "prefix": prefix, "deleted": progress.done()}),
+        )?;
+    } else {
+        output::line(&format!("deleted {keys} {shown} from {bucket}"))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// An r that overlaps every acknowledged put, and the deletes of this command. A local or degraded put
+/// may have a single copy.
+fn listing_quorum(bucket: &BucketDetails, n: Replication, w: Option<u8>) -> u8 {
+    let BucketDetails { settings, policy, .. } = bucket;
+    let keeps_w = policy.quorum == QuorumScope::Any && policy.degraded == Degraded::Refuse;
+    let copies = if keeps_w { settings.w.min(w.unwrap_or(u8::MAX)) } else { 1 };
+    settings.r.max((n.get() + 1).saturating_sub(copies))
+}
+
+async fn find_remaining(list: List) -> anyhow::Result<Option<Key>> {
+    let first = async || {
+        let page = next_page(list.clone(), SHORT_PATIENCE).await?;
+        anyhow::Ok(page.and_then(|(keys, _)| keys.into_iter().next()))
+    };
+    if first().await?.is_none() {
+        return Ok(None);
+    }
+    tokio::time::sleep(RECHECK_PAUSE).await;
+    first().await
+}
+
+#[derive(Clone)]
+struct Deletion {
+    client: Client,
+    bucket: Bucket,
+    r: u8,
+    w: Option<u8>,
+}
+
+impl Deletion {
+    async fn run(&self, mut list: List, progress: &mut Progress) -> anyhow::Result<()> {
+        while let Some((keys, rest)) =
+            next_page(list, SHORT_PATIENCE).await.context("cannot list the keys")?
+        {
+            self.delete_page(keys, progress).await?;
+            list = rest;
+        }
+        Ok(())
+    }
+
+    /// After a failure, no further delete starts until the failed ones have succeeded one at a time. This
+    /// relieves nodes that large values have overloaded, and ends the command soon during an outage.
+    async fn delete_page(&self, keys: Vec<Key>, progress: &mut Progress) -> anyhow::Result<()> {
+        let (mut keys, mut running, mut failed) = (keys.into_iter(), JoinSet::new(), Vec::new());
+        loop {
+            while failed.is_empty()
+                && running.len() < CONCURRENT_DELETES_MAX
+                && let Some(key) = keys.next()
+            {
+                let deletion = self.clone();
+                running.spawn(async move { deletion.delete(&key).await.map_err(|why| (key, why)) });
+            }
+            match running.join_next().await.transpose()? {
+                Some(Ok(())) => progress.step(),
+                Some(Err(failure)) => failed.push(failure),
+                None if failed.is_empty() => return Ok(()),
+                None => {
+                    for (key, error) in failed.drain(..) {
+                        let retried = match error.is_refusal() {
+                            true => Err(error),
+                            false => repeat(SHORT_PATIENCE, || self.delete(&key)).await,
+                        };
+                        retried.map_err(|error| error.in_bucket(&self.bucket)).with_context(
+                            || format!("cannot delete `{}`", harmless(key.as_bytes())),
+                        )?;
+                        progress.step();
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reads with the listing's r, to see the versions that the listing found. The requests are strict,
+    /// because listings do not ask fallbacks.
+    async fn delete(&self, key: &Key) -> Result<(), ObjectError> {
+        let Self { client, bucket, r, w } = self;
+        if bucket.is_typed() {
+            let mut delete = client.typed(bucket, key).delete();
+            if !bucket.is_linearizable() {
+                delete = w.iter().fold(delete.r(*r).strict(), |delete, w| delete.w(*w));
+            }
+            return Ok(delete.await?);
+        }
+        let mut delete = client.delete(bucket, key);
+        if !bucket.is_linearizable() {
+            delete = w.iter().fold(delete.strict(), |delete, w| delete.w(*w));
+            match client.get(bucket, key).r(*r).strict().await {
+                Ok(seen) => delete = delete.context(seen.context),
+                // The versions fit into no reply, so the node has to read them itself.
+                Err(GetError::Invalid { reason: Invalid::ValueTooLarge, .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        match delete.await {
+            Ok(_) => Ok(()),
+            Err(DeleteError::Read(error)) => Err(error.into()),
+            Err(DeleteError::Write(error)) => Err(error.into()),
+        }
+    }
+}
