@@ -27,7 +27,6 @@ const PYTHON_CART: &str = "docs/clients/cart.py";
 const JAVASCRIPT_CART: &str = "docs/clients/cart.mjs";
 /// The nodes live for one run, on loopback.
 const TOKEN: &str = "token-of-the-sdk-tests";
-const SECURE: [&str; 3] = ["--nodes=3", "--partitions=16", "--https"];
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
@@ -55,20 +54,22 @@ pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let programs = || programs::given_or_built(workspace, options.binaries.as_deref(), &[NODE]);
-    if options.packages || options.generated {
-        let check = if options.packages { packages::run } else { generated::run };
+    if options.packages || options.generated || options.services {
+        let check = match options {
+            Options { packages: true, .. } => packages::run,
+            Options { generated: true, .. } => generated::run,
+            Options { .. } => services::run,
+        };
         let shape = ["--nodes=3", "--partitions=16"];
         return Cluster::with(workspace, &programs()?, &shape, |it| check(workspace, it));
-    }
-    if options.services {
-        return Cluster::with(workspace, &programs()?, &SECURE, |it| services::run(workspace, it));
     }
     scripts::run(workspace, &scripts::Options { fix: options.fix })?;
     let copy = install_typescript(workspace)?;
     npm::check(workspace, &copy, &[TYPESCRIPT, generated::SOURCES, JAVASCRIPT_CART], options.fix)
         .context("`cargo xtask sdk --fix` repairs the format")?;
     compile_tests(workspace, &copy)?;
-    Cluster::with(workspace, &programs()?, &SECURE, |cluster| test(workspace, &copy, cluster))
+    let shape = ["--nodes=3", "--partitions=16", "--https"];
+    Cluster::with(workspace, &programs()?, &shape, |cluster| test(workspace, &copy, cluster))
 }
 
 /// An interpreter that can import the Python library.
@@ -115,7 +116,9 @@ fn install_typescript(workspace: &Workspace) -> Result<PathBuf> {
 }
 
 fn compile_tests(workspace: &Workspace, copy: &Path) -> Result<()> {
-    fs::copy(workspace.root().join(SOURCES).join("retries.json"), copy.join("retries.json"))?;
+    for cases in ["retries.json", "batches.json"] {
+        fs::copy(workspace.root().join(SOURCES).join(cases), copy.join(cases))?;
+    }
     fs::copy(workspace.root().join(JAVASCRIPT_CART), copy.join("test/cart.mjs"))?;
     must_succeed(tsc(copy).args(["--project", "test"]))
 }
@@ -126,16 +129,16 @@ fn test(workspace: &Workspace, copy: &Path, cluster: &Cluster) -> Result<()> {
     for suite in ["retries", "api", "faults"] {
         let mut python = python(workspace)?;
         python.args(["-m", "unittest", &format!("test_{suite}")]);
-        run_on(cluster, python.current_dir(workspace.root().join(PYTHON_TESTS)))?;
+        run_on(cluster, "https", python.current_dir(workspace.root().join(PYTHON_TESTS)))?;
         let mut node = Command::new("node");
         node.args(["--test-reporter=spec", &format!("build/{suite}.test.js")]);
-        run_on(cluster, node.current_dir(copy))?;
+        run_on(cluster, "https", node.current_dir(copy))?;
     }
     Ok(())
 }
 
-fn run_on(cluster: &Cluster, tests: &mut Command) -> Result<()> {
-    let nodes = [1, 2, 3].map(|node| format!("https://{}", cluster.http(node))).join(" ");
+fn run_on(cluster: &Cluster, scheme: &str, tests: &mut Command) -> Result<()> {
+    let nodes = [1, 2, 3].map(|node| format!("{scheme}://{}", cluster.http(node))).join(" ");
     tests.env("SDK_NODES", nodes).env("SDK_TOKEN", TOKEN);
     tests.env("SDK_CA", cluster.authority()).env("NODE_EXTRA_CA_CERTS", cluster.authority());
     tests.env("SDK_XTASK", env::current_exe().context("cannot find this program")?);

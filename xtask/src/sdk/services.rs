@@ -23,5 +23,6 @@ pub(super) fn run(workspace: &Workspace, cluster: &Cluster) -> Result<()> {
     super::require_token(cluster)?;
     driver.args(["-m", "unittest", "--failfast", "test_services"]);
     driver.env("SDK_NODE_SERVICE", copy.join("build/service.js"));
-    super::run_on(cluster, driver.current_dir(workspace.root().join(PYTHON_TESTS)))
+    // With TLS, a connection that two processes share would break instead of mixing up responses.
+    super::run_on(cluster, "http", driver.current_dir(workspace.root().join(PYTHON_TESTS)))
 }

@@ -1,10 +1,11 @@
 """A client for the Dynamo key-value store. Start with `Client` or `AsyncClient`."""
 
-from ._bucket import AsyncBucket, Bucket, Entry, Version
+from ._bucket import AsyncBucket, Bucket, Delete, Entry, Put, Version
 from ._client import AsyncClient, Client
 from ._cluster import Attempt
 from ._encoding import BYTES, JSON, TEXT, Codec
 from ._errors import (
+    BatchFailed,
     ChangesLost,
     ConditionFailed,
     Conflict,
@@ -45,6 +46,7 @@ __all__ = [
     "AsyncSortedSet",
     "AsyncTypedBucket",
     "Attempt",
+    "BatchFailed",
     "Bucket",
     "Changes",
     "ChangesLost",
@@ -53,6 +55,7 @@ __all__ = [
     "ConditionFailed",
     "Conflict",
     "Counter",
+    "Delete",
     "DynamoError",
     "Entry",
     "Hash",
@@ -63,6 +66,7 @@ __all__ = [
     "NotFound",
     "OutcomeUnknown",
     "Page",
+    "Put",
     "Set",
     "SortedSet",
     "TypedBucket",

@@ -1,16 +1,17 @@
 """Buckets of objects, both always-writable and linearizable."""
 
-from base64 import b64decode
-from collections.abc import Callable
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime
 from functools import cached_property
 from typing import Any, Generic, Literal, TypeVar
 
+from ._batch import Operation, write_all
 from ._cluster import Backoff, Cluster, Kind, Query, Request
 from ._encoding import Codec, Duration, Key, check, from_json, milliseconds, seconds, to_bytes, to_datetime, to_json
-from ._errors import ConditionFailed, Conflict, NotFound, Undecodable
+from ._errors import BatchFailed, ConditionFailed, Conflict, DynamoError, NotFound, Undecodable
 from ._keyspace import Keyspace
 from ._pool import Lane
 from ._steps import Async, Steps, Sync, operation
@@ -66,6 +67,28 @@ class Entry(Version, Generic[T]):
         if value is None:  # The caller would take the key for absent, and overwrite all siblings.
             raise TypeError("the merge function returned None; it must return the merged value")
         return value
+
+
+@dataclass(frozen=True)
+class Put(Generic[T]):
+    """An entry of `put_many`, with the options of `put`."""
+
+    key: Key
+    value: T
+    _: KW_ONLY
+    context: str | None = None
+    only_if: Condition | None = None
+    ttl: Duration | None = None
+
+
+@dataclass(frozen=True)
+class Delete:
+    """An entry of `delete_many`, with the options of `delete`."""
+
+    key: Key
+    _: KW_ONLY
+    context: str | None = None
+    only_if: Condition | None = None
 
 
 class BaseBucket(Keyspace[Entry[T]], Generic[T]):
@@ -127,6 +150,35 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
         return self._write("DELETE", key, context=context, only_if=only_if, idempotency_key=idempotency_key)
 
     @operation
+    def put_many(
+        self,
+        entries: Mapping[str, T] | Mapping[bytes, T] | Iterable[tuple[Key, T] | Put[T]],
+        *,
+        ttl: Duration | None = None,
+        idempotency_key: str | None = None,
+    ) -> Steps[list[Version]]:
+        """Puts any number of different keys, not atomically. If any put fails, it raises `BatchFailed`."""
+        check("entries", entries, Iterable, "a mapping or a list")
+        operations = []
+        for entry in entries.items() if isinstance(entries, Mapping) else entries:
+            if isinstance(entry, tuple | list) and len(entry) == 2:
+                entry = Put(*entry)
+            if not isinstance(entry, Put):
+                raise TypeError(f"each entry must be a (key, value) pair or a Put, not {type(entry).__name__}")
+            value, expiry = b64encode(self._encode(entry.value)).decode(), ttl if entry.ttl is None else entry.ttl
+            fields = {"op": "put", "value": value, "content_type": self._codec.content_type, **_expiry(expiry)}
+            operations.append(self._operation(entry, fields))
+        return self._write_many(operations, idempotency_key)
+
+    @operation
+    def delete_many(self, keys: Iterable[Key | Delete], *, idempotency_key: str | None = None) -> Steps[list[Version]]:
+        """Deletes any number of different keys, not atomically. If any delete fails, it raises `BatchFailed`."""
+        if isinstance(keys, str | bytes) or not isinstance(keys, Iterable):
+            raise TypeError(f"keys must be a list, not {type(keys).__name__}")
+        entries = (key if isinstance(key, Delete) else Delete(key) for key in keys)
+        return self._write_many([self._operation(entry, {"op": "delete"}) for entry in entries], idempotency_key)
+
+    @operation
     def renew(self, key: Key, ttl: Duration, *, only_if: Condition | None = None) -> Steps[Version]:
         """Keeps the value for at least `ttl` from now. Raises `NotFound` if there is none."""
         return self._write("PATCH", key, only_if=only_if, expiry=_expiry(seconds(ttl)))
@@ -171,6 +223,28 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
             except (ConditionFailed, Conflict):  # Other writers were faster, or have added too many siblings.
                 if not (yield from backoff.pause()):
                     raise
+
+    def _operation(self, entry: Put[T] | Delete, fields: Mapping[str, object]) -> Operation:
+        check("context", entry.context, str | None, "a str, such as entry.context")
+        headers = _condition_headers(entry.only_if)
+        tag = headers.get("If-Match")
+        condition = {"if_match": tag} if tag != "*" else {"only_if": "present"}
+        if "If-None-Match" in headers:
+            condition = {"only_if": "absent"}
+        return Operation.of(entry.key, {**fields, **condition, "context": entry.context}, self._is_linearizable)
+
+    def _write_many(self, operations: list[Operation], idempotency_key: str | None) -> Steps[list[Version]]:
+        yield from write_all(self._cluster, f"/v1/write/{self._segment}", self._quorum, operations, idempotency_key)
+        results: list[Any] = [
+            Version(it.result.get("context", ""), it.result.get("etag")) if isinstance(it.result, dict) else it.result
+            for it in operations
+        ]
+        if errors := {it.key: it.result for it in operations if isinstance(it.result, DynamoError)}:
+            key, first = next(iter(errors.items()))
+            error = BatchFailed(f"{len(errors)} of {len(results)} writes failed; the first is {key!r}: {first}")
+            error.errors, error.results = errors, results
+            raise error
+        return results
 
     def _encode(self, value: T) -> bytes:
         body = self._codec.encode(value)

@@ -20,7 +20,7 @@ import httpx
 from ._clock import FRESH_SECONDS, ClusterClock
 from ._discovery import Discovery
 from ._encoding import check, milliseconds
-from ._errors import REJECTIONS, NotApplied, OutcomeUnknown, Unavailable
+from ._errors import REJECTIONS, DynamoError, NotApplied, OutcomeUnknown, Unavailable
 from ._http import Response, Send
 from ._node import AVOID_SECONDS, Node, base_url, log
 from ._pool import Connections, Lane
@@ -51,6 +51,9 @@ class Request:
     idempotency_key: str | None = None
     takes_timeout: bool = True
     """Whether the route accepts `timeout_ms`."""
+    generated_key: str = ""
+    in_doubt: int = 0
+    """Attempts with `generated_key` that may have been applied. A batch keeps both fields when it is sent again."""
 
 
 @dataclass(frozen=True)
@@ -162,15 +165,15 @@ class Cluster:
             yield Spawn(self._discover(self._discovery))
         backoff = Backoff(self.retry_for + request.long_poll)
         patience = request.long_poll + self.attempt_seconds
-        in_doubt = 0  # Attempts that may have been applied. No later rejection can rule that out.
+        in_doubt = False  # Whether an attempt may have been applied. No later rejection can rule that out.
         untrusted: list[Node] = []  # Their certificates were rejected, which waiting does not change.
         message, code = "", None
         for number in count(1):
             # An earlier call may have used the caller's key. Without `Dynamo-Attempt`, the node always checks for that.
             if request.kind != "read" and request.idempotency_key is None:
-                if not in_doubt:
-                    headers["Idempotency-Key"] = str(uuid4())
-                headers["Dynamo-Attempt"] = str(in_doubt + 1)
+                if not request.in_doubt:
+                    request.generated_key = str(uuid4())
+                headers["Idempotency-Key"], headers["Dynamo-Attempt"] = request.generated_key, str(request.in_doubt + 1)
             nodes = [node for node in self.nodes if node not in untrusted]
             if not nodes:
                 is_temporary = False
@@ -190,7 +193,8 @@ class Cluster:
             if is_temporary and self._discovery:
                 self._discovery.notice_failure()
             if result.may_have_applied and request.kind != "read":
-                in_doubt += 1
+                in_doubt = True
+                request.in_doubt += 1
             # A node's own error, or its rejected certificate, explains more than a dead node's silence.
             if result.code or not (code or untrusted):
                 message, code = f"{request.method} {node.url}{request.path}: {result.message}", result.code
@@ -205,10 +209,7 @@ class Cluster:
             # The abandoned attempt could still run, and overwrite writes that follow the retry. An ETag prevents that.
             if "If-Match" not in headers and (left := result.may_run_until - monotonic()) > 0:
                 yield Sleep(left)
-        if in_doubt:
-            raise OutcomeUnknown(f"the write may have been applied; one attempt ended with {message}", code)
-        error = Unavailable if is_temporary else REJECTIONS.get(code or "", NotApplied)
-        raise error(message, code)
+        raise to_error(message, code, in_doubt, is_temporary)
 
     def _headers(self, request: Request) -> dict[str, str]:
         headers = dict(request.headers)
@@ -352,12 +353,22 @@ class Cluster:
         return response
 
 
+def to_error(message: str, code: str | None, in_doubt: bool, is_temporary: bool) -> DynamoError:
+    if in_doubt:
+        return OutcomeUnknown(f"the write may have been applied; one attempt ended with {message}", code)
+    return (Unavailable if is_temporary else REJECTIONS.get(code or "", NotApplied))(message, code)
+
+
 def _classify(request: Request, reply: Reply) -> Reply | Failure:
     status = reply.http.status
     # The 404 for an absent key has a context, unlike the 404 for a wrong path.
     if status in (200, 204, 300, 404) and (request.expect in reply.http.headers or request.expect in reply.json):
         return reply
-    problem = str(reply.json.get("type"))
+    return classify_problem(status, reply.json)
+
+
+def classify_problem(status: int, body: dict[str, Any]) -> Failure:
+    problem = str(body.get("type"))
     if not problem.startswith(PROBLEM):
         # A proxy may have forwarded the request before it failed.
         message = f"the response (status {status}) is not from a Dynamo node"
@@ -366,12 +377,12 @@ def _classify(request: Request, reply: Reply) -> Reply | Failure:
     is_unknown = code in ("outcome-unknown", "internal")
     return Failure(
         code,
-        f"{code}: {reply.json.get('detail')}",
+        f"{code}: {body.get('detail')}",
         may_have_applied=is_unknown,
         is_temporary=is_unknown or status == 503,
         status=status,
         code=code,
-        retry_after=reply.json.get("retry_after_ms", 0) / 1000,
+        retry_after=body.get("retry_after_ms", 0) / 1000,
     )
 
 

@@ -1,5 +1,7 @@
 """A request fails with either `NotApplied` or `OutcomeUnknown`."""
 
+from typing import Any
+
 
 class DynamoError(Exception):
     """`code` is the node's name for the error, such as `value-too-large`, if a node reported it."""
@@ -49,6 +51,15 @@ class Undecodable(DynamoError, ValueError):
     """The codec failed on a value of `key` in a listing or multi-get. The codec's error is the cause."""
 
     key: str
+
+
+class BatchFailed(DynamoError):
+    """Some writes of `put_many` or `delete_many` failed. The others were applied."""
+
+    errors: dict[str, DynamoError]
+    """The `NotApplied` or `OutcomeUnknown` of each key that failed."""
+    results: list[Any]
+    """A `Version` or an error for each entry, in the given order."""
 
 
 REJECTIONS: dict[str, type[NotApplied]] = {

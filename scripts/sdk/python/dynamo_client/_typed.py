@@ -255,6 +255,15 @@ class BaseSortedSet(Collection):
         """Returns how many of the members existed."""
         return self._command("remove-scores", members=[*map(to_json, members)])
 
+    @operation
+    def trim(self, keep: int, *, lowest: bool = False) -> Steps[int]:
+        """Keeps the `keep` members with the highest or lowest scores, and returns how many were removed."""
+        check("keep", keep, int, "an int")
+        check("lowest", lowest, bool, "a bool")
+        if keep < 0:
+            raise ValueError(f"keep must not be negative, not {keep}")
+        return self._command("remove-ranks", start=keep if lowest else 0, stop=-1 if lowest else -keep - 1)
+
 
 def _members(found: Any) -> set[str]:
     return set(map(from_json, found))

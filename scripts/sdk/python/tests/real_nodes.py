@@ -1,4 +1,4 @@
-"""The three nodes that `cargo xtask sdk` has started. They serve HTTPS and require a token."""
+"""The three nodes that `cargo xtask sdk` has started. They require a token."""
 
 import os
 import subprocess
@@ -8,7 +8,7 @@ from typing import Any
 
 NODES = os.environ["SDK_NODES"].split()
 TOKEN = os.environ["SDK_TOKEN"]
-CA = os.environ["SDK_CA"]
+CA = os.environ["SDK_CA"] if NODES[0].startswith("https:") else None
 PATIENT: dict[str, Any] = {"token": TOKEN, "ca": CA, "timeout": 30, "retry_for": 60}
 
 

@@ -14,8 +14,8 @@ from real_nodes import CA, NODES, TOKEN
 LOCK_SECONDS = 3600  # A lock that is left behind must outlast the test.
 
 db, async_db = Client(NODES, token=TOKEN, ca=CA), AsyncClient(NODES, token=TOKEN, ca=CA)
-for _ in NODES:  # With --preload, the workers inherit these connections.
-    db.bucket("sessions", TEXT).get("warm-up")
+with ThreadPoolExecutor(20) as warm_up:  # With --preload, the workers inherit these connections.
+    list(warm_up.map(db.bucket("sessions", TEXT).get, 100 * ["warm-up"]))
 
 
 def call(kind: str, key: str, lock: str) -> object:

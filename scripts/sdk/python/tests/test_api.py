@@ -118,6 +118,31 @@ class Objects(unittest.TestCase):
         self.assertEqual([entry.value for entry in orders.entries("a/", order="desc", limit=2)], ["A/3", "A/2"])
         self.assertEqual([entry.value for entry in orders.get_many(["b/1", "c"] * 151)], ["B/1", None] * 151)
 
+    def test_batches_of_any_size_report_each_outcome(self) -> None:
+        bucket = db.bucket("py-batch", BYTES, strict=True)
+        values = {key: key.encode(errors="replace") for key in [*ODD_KEYS, *map(str, range(1100))]}
+        for _ in range(2):
+            versions = bucket.put_many(values, ttl=3600, idempotency_key="batch")
+        stored = bucket.get_many(values)
+        self.assertEqual([entry.siblings for entry in stored], [[value] for value in values.values()])
+        self.assertTrue(all(entry.expires_at for entry in stored))
+        with self.assertRaises(dynamo.BatchFailed) as caught:
+            bucket.put_many([("large", bytes(2**20 + 1)), dynamo.Put(ODD_KEYS[0], b"new", context=versions[0].context)])
+        self.assertEqual({key: it.code for key, it in caught.exception.errors.items()}, {"large": "value-too-large"})
+        self.assertEqual(bucket.get(ODD_KEYS[0]).siblings, [b"new"])
+        bucket.delete_many(values)
+        self.assertEqual(list(bucket.keys()), [])
+
+    def test_batches_with_conditions(self) -> None:
+        bucket = db.bucket(":py-batch", TEXT)
+        first, second = bucket.put_many([dynamo.Put(key, "old", only_if="absent") for key in "ab"])
+        self.assertEqual(first.etag, bucket.get("a").etag)
+        bucket.put_many([dynamo.Put("a", "new", only_if="present")])
+        with self.assertRaises(dynamo.BatchFailed) as caught:
+            bucket.delete_many([dynamo.Delete("a", only_if=first), dynamo.Delete("b", only_if=second)])
+        self.assertEqual([*map(type, caught.exception.results)], [dynamo.ConditionFailed, dynamo.Version])
+        self.assertEqual([entry.value for entry in bucket.get_many(["a", "b"])], ["new", None])
+
     def test_pages_follow_their_cursors(self) -> None:
         bucket = db.bucket("py-pages", TEXT, strict=True)
         for key in ODD_KEYS:
@@ -285,6 +310,13 @@ class TypedValues(unittest.TestCase):
         self.assertEqual([user.remove("\udcff", "visits"), user.fields()], [2, {"base64": "Ada"}])
         self.assertEqual([user.get("base64"), user.get("visits")], ["Ada", None])
 
+    def test_trim(self) -> None:
+        board = self.shop.sorted_set("trimmed")
+        board.add({"a": 1, "b": 2, "c": 3, "d": 4, "e": 5})
+        self.assertEqual([board.trim(9), board.trim(5), board.trim(3), board.trim(2, lowest=True)], [0, 0, 2, 1])
+        self.assertRaises(ValueError, board.trim, -1)
+        self.assertEqual([board.range(), board.trim(0)], [[("c", 3), ("d", 4)], 2])
+
     def test_sorted_set(self) -> None:
         board = self.shop.sorted_set("board")
         self.assertEqual([board.add({"a": 1, "b": 2, "c": math.inf}), board.increment("a", 1.5)], [3, 2.5])
@@ -357,6 +389,13 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             typed = client.typed("@py-async", strict=True)
             self.assertEqual(assert_type(await typed.counter("k").increment(), int), 1)
             self.assertEqual([key async for key in typed.keys(order="ring")], ["k"])
+
+    async def test_batches(self) -> None:
+        async with AsyncClient(NODES, **PATIENT) as client:
+            bucket = client.bucket("py-async-batch", TEXT, strict=True)
+            await bucket.put_many({"a": "1", "b": "2"})
+            await bucket.delete_many(["a"])
+            self.assertEqual([entry.value for entry in await bucket.get_many(["a", "b"])], [None, "2"])
 
     async def test_a_lock_is_renewed_and_cancellation_releases_it(self) -> None:
         async def work() -> None:

@@ -27,7 +27,7 @@ CALLS: dict[str, Callable[[Client], object]] = {
 
 def load_tests(loader: unittest.TestLoader, tests: unittest.TestSuite, _: object) -> unittest.TestSuite:
     """Adds the other modules that need no real nodes."""
-    modules = ["connections", "deadlines", "http", "locks", "options"]
+    modules = ["batches", "connections", "deadlines", "http", "locks", "options"]
     tests.addTests(loader.loadTestsFromNames([f"test_{name}" for name in modules]))
     return tests
 
@@ -196,6 +196,12 @@ class Safeguards(unittest.TestCase):
             ("context", lambda: text.put("k", "v", context=5)),
             ("duration", lambda: text.put("k", "v", ttl="60")),
             ("duration", lambda: text.renew("k", None)),
+            ("entries", lambda: text.put_many(5)),
+            ("each entry", lambda: text.put_many(["kv"])),
+            ("TEXT value", lambda: text.put_many({"a": "v", "b": 5})),
+            ("keys", lambda: text.delete_many("ab")),
+            ("key", lambda: text.delete_many([42])),
+            ("keep", lambda: shop.sorted_set("k").trim("5")),
             ("change", lambda: text.update("k", "v")),
             ("stop", lambda: list(text.changes("c", stop=True))),
             ("stop", lambda: db.lock(":b", "k", stop=True).__enter__()),

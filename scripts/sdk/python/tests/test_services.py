@@ -87,9 +87,9 @@ class Driver:
             with self._mutex:
                 self._streak = 0 if errors else self._streak + 1
 
-    def healthy_burst(self) -> None:
-        errors = self.request(BURST, deadline=None)
-        assert not errors, f"{len(errors)} calls of a burst failed on a healthy cluster, such as {errors[0]}"
+    def must_succeed(self, kinds: list[str]) -> None:
+        errors = self.request(kinds, deadline=None)
+        assert not errors, f"{len(errors)} calls failed on a healthy cluster, such as {errors[0]}"
 
     def run(self) -> None:
         def has_recovered() -> bool:
@@ -105,10 +105,12 @@ class Driver:
 
         done = threading.Event()
         with ThreadPoolExecutor(USERS + 1) as threads:
+            # The workers must use any inherited connections concurrently, before those expire.
+            list(threads.map(self.must_succeed, [20 * ["read"]] * 40))
             users = [threads.submit(self.use, done) for _ in range(USERS)]
             try:
                 await_recovery()
-                self.healthy_burst()
+                self.must_succeed(BURST)
                 for fault in FAULTS:
                     burst = threads.submit(self.request, BURST, deadline=1)
                     cluster(*fault.split())
@@ -116,7 +118,7 @@ class Driver:
                         cluster("up")  # Waits until the node is ready.
                     burst.result()
                     await_recovery()
-                self.healthy_burst()
+                self.must_succeed(BURST)
             finally:
                 done.set()
             for user in users:
@@ -135,7 +137,6 @@ class Driver:
 
 class Services(unittest.TestCase):
     def check(self, name: str, command: list[str], processes: int) -> None:
-        self.addCleanup(cluster, "up")
         with socket.create_server(("127.0.0.1", 0)) as listener:
             driver = Driver(name, listener.getsockname()[1])
             words = [word.replace("{fd}", str(listener.fileno())) for word in command]

@@ -1,11 +1,18 @@
 // Buckets of objects, both always-writable and linearizable.
 
 import { Buffer } from "node:buffer";
+import { Operation, writeAll } from "./batch.js";
 import { Backoff, type Sender } from "./cluster.js";
 import { type Codec, fromJson, type JsonString, type Key, toJson } from "./encoding.js";
-import { ConditionFailedError, ConflictError, UndecodableError } from "./errors.js";
+import {
+  BatchFailedError,
+  ConditionFailedError,
+  ConflictError,
+  DynamoError,
+  UndecodableError,
+} from "./errors.js";
 import { Keyspace, type Quorum } from "./keyspace.js";
-import { checkEnd, checkOptions, checkType } from "./options.js";
+import { checkEnd, checkOptions, checkType, isRecord } from "./options.js";
 
 /** Combines two or more siblings. Neither their order nor duplicates may affect the result. */
 export type Merge<T> = (siblings: T[]) => T;
@@ -27,6 +34,14 @@ export interface WriteOptions {
   /** Lets the cluster recognise a repeated call, even from another process. */
   idempotencyKey?: string;
 }
+
+export type PutEntry<T> = readonly [
+  key: Key,
+  value: T,
+  options?: Omit<WriteOptions, "idempotencyKey">,
+];
+export type DeleteEntry =
+  Key | readonly [key: Key, options: Pick<WriteOptions, "context" | "onlyIf">];
 
 export interface UpdateOptions<T> {
   merge?: Merge<T>;
@@ -144,6 +159,50 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
     return this.#write("DELETE", key, options);
   }
 
+  /** Puts any number of different keys, not atomically. Any failure is a `BatchFailedError`. */
+  async putMany(
+    entries: Iterable<PutEntry<T>> | Record<string, T>,
+    options: Pick<WriteOptions, "ttlMs" | "idempotencyKey"> = {},
+    ...extra: []
+  ): Promise<Version[]> {
+    checkEnd(extra);
+    checkOptions(options, "ttlMs", "idempotencyKey");
+    const isPlain = isRecord(entries) && !(Symbol.iterator in entries);
+    const given = isPlain ? Object.entries(entries) : toList("the entries", entries);
+    const operations = (given as PutEntry<T>[]).map((entry) => {
+      if (!(Array.isArray(entry) && (entry.length === 2 || entry.length === 3))) {
+        throw new TypeError("each entry must be [key, value] or [key, value, options]");
+      }
+      const [key, value, own = {}] = entry as PutEntry<T>;
+      checkOptions(own, "context", "onlyIf", "ttlMs");
+      const ttlMs = own.ttlMs ?? options.ttlMs ?? undefined;
+      return this.#operation(key, own, {
+        op: "put",
+        value: Buffer.from(this.#codec.encode(value)).toString("base64"),
+        content_type: this.#codec.contentType,
+        expiry_ms: ttlMs === undefined ? undefined : toMilliseconds(ttlMs),
+      });
+    });
+    return this.#writeMany(operations, options.idempotencyKey);
+  }
+
+  /** Deletes any number of different keys, not atomically. Any failure is a `BatchFailedError`. */
+  async deleteMany(
+    keys: Iterable<DeleteEntry>,
+    options: Pick<WriteOptions, "idempotencyKey"> = {},
+    ...extra: []
+  ): Promise<Version[]> {
+    checkEnd(extra);
+    checkOptions(options, "idempotencyKey");
+    const operations = toList("the keys", keys).map((entry) => {
+      const [key, own = {}, ...rest] = Array.isArray(entry) ? entry : [entry];
+      checkEnd(rest);
+      checkOptions(own, "context", "onlyIf");
+      return this.#operation(key, own, { op: "delete" });
+    });
+    return this.#writeMany(operations, options.idempotencyKey);
+  }
+
   /** Keeps the value for at least `ttlMs` from now. Throws `NotFoundError` if there is none. */
   async renew(
     key: Key,
@@ -215,6 +274,25 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
     return new Entry(found, this.#codec, this.#merge);
   }
 
+  #operation(key: Key, { context, onlyIf }: WriteOptions, fields: object): Operation {
+    const { "If-Match": tag, "If-None-Match": absent } = conditionHeaders(onlyIf);
+    const condition =
+      tag === "*" ? { only_if: "present" } : { if_match: tag, only_if: absent && "absent" };
+    return new Operation(key, { ...fields, ...condition, context }, this.isLinearizable);
+  }
+
+  async #writeMany(operations: Operation[], idempotencyKey?: string): Promise<Version[]> {
+    const target = { path: `/v1/write/${this.segment}`, query: this.quorum, idempotencyKey };
+    const errors = new Map<string, DynamoError>();
+    const results = (await writeAll(this.cluster, target, operations)).map(([key, result]) => {
+      if (!(result instanceof DynamoError)) return new Version(result.context, result.etag);
+      errors.set(key, result);
+      return result;
+    });
+    if (errors.size) throw new BatchFailedError(errors, results);
+    return results as Version[];
+  }
+
   async #write(
     method: string,
     key: Key,
@@ -250,6 +328,20 @@ function merged<T>({ key, siblings }: Entry<T>, merge: Merge<T> | undefined): T 
   // An update would take the key for absent, and overwrite all siblings.
   if (value === undefined) throw new TypeError("the merge function must return the merged value");
   return value;
+}
+
+function toList(name: string, items: unknown): unknown[] {
+  const isOneKey = typeof items === "string" || items instanceof Uint8Array;
+  if (isOneKey || !(Symbol.iterator in Object(items))) {
+    throw new TypeError(`${name} must be an array or another iterable`);
+  }
+  return [...(items as Iterable<unknown>)];
+}
+
+/** JSON would turn `Infinity` into null, which means no expiry. */
+function toMilliseconds(ttlMs: number): number {
+  if (!Number.isFinite(+ttlMs)) throw new RangeError("ttlMs must be finite");
+  return Math.ceil(ttlMs);
 }
 
 function versionOf(headers: Headers): Version {

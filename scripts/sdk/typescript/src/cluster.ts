@@ -58,6 +58,8 @@ export interface Request extends Claim {
   longPollMs?: number;
   retryForMs?: number;
   idempotencyKey?: string;
+  /** The generated key, and its attempts that may have been applied. A batch's requests share it. */
+  history?: { key: string; inDoubt: number };
 }
 
 /** What buckets need of the cluster. */
@@ -168,13 +170,15 @@ export class Cluster {
     const headers = await this.#headers(request);
     const periodMs = retryForMs + (request.longPollMs ?? 0);
     let backoff = new Backoff(periodMs);
-    let inDoubt = 0; // Attempts that may have been applied. No later rejection can rule that out.
+    const { history = { key: "", inDoubt: 0 } } = request;
+    let inDoubt = false; // Whether an attempt may have been applied. No rejection rules that out.
     let reported: Failure | undefined;
     for (let number = 1; ; number++) {
       // An earlier call may have used the caller's key, so no attempt can claim to be the first.
       if (kind !== "read" && !idempotencyKey) {
-        if (!inDoubt) headers["Idempotency-Key"] = randomUUID();
-        headers["Dynamo-Attempt"] = String(inDoubt + 1);
+        if (!history.inDoubt) history.key = randomUUID();
+        headers["Idempotency-Key"] = history.key;
+        headers["Dynamo-Attempt"] = String(history.inDoubt + 1);
       }
       const node = await this.#pool.acquire(request, Math.max(backoff.leftMs, this.#attemptMs));
       if (typeof node === "string") {
@@ -186,7 +190,10 @@ export class Cluster {
         this.#pool.release(node, request),
       );
       if (result instanceof Reply) return result;
-      if (result.mayHaveApplied && kind !== "read") inDoubt++;
+      if (result.mayHaveApplied && kind !== "read") {
+        inDoubt = true;
+        history.inDoubt++;
+      }
       // A node's own error explains more than a dead node's silence.
       if (result.code || !reported?.code) {
         reported = { ...result, message: `${method} ${node.url}${path}: ${result.message}` };
@@ -291,11 +298,11 @@ function networkFailure(cause: unknown, mayHaveApplied: boolean): Failure {
   return { message: String(cause), mayHaveApplied, isTemporary: true, cause };
 }
 
-function toError(
+export function toError(
   failure: Pick<Failure, "message" | "code" | "cause">,
-  inDoubt: number,
+  inDoubt: boolean,
   isTemporary: boolean,
-): Error {
+): errors.DynamoError {
   const { message, code = "" } = failure;
   if (inDoubt) {
     const warning = `the write may have been applied; one attempt ended with ${message}`;
@@ -319,7 +326,13 @@ function classify({ expect }: Request, reply: Reply): Reply | Failure {
   // The 404 for an absent key has a context, unlike the 404 for a wrong path.
   if ([200, 204, 300, 404].includes(status) && (headers.has(expect) || expect in reply.json()))
     return reply;
-  const problem = reply.json<{ type?: unknown; detail?: string; retry_after_ms?: number }>();
+  return classifyProblem(status, reply.json());
+}
+
+export function classifyProblem(
+  status: number,
+  problem: { type?: unknown; detail?: string; retry_after_ms?: number },
+): Failure {
   if (typeof problem.type !== "string" || !problem.type.startsWith(PROBLEM)) {
     // A proxy may have forwarded the request before it failed.
     const message = `the response (status ${status}) is not from a Dynamo node`;

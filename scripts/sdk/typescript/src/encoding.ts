@@ -73,7 +73,7 @@ function rejectLossy(_: string, value: unknown): unknown {
   return value;
 }
 
-function toBytes(key: Key): Buffer {
+export function toBytes(key: Key): Buffer {
   if (key instanceof Uint8Array) return Buffer.from(key);
   if (typeof key !== "string") throw new TypeError("expected a string or a Uint8Array");
   const encode = (part: string) =>

@@ -1,5 +1,7 @@
 // A request fails with either `NotAppliedError` or `OutcomeUnknownError`.
 
+import type { Version } from "./bucket.js";
+
 export class DynamoError extends Error {
   override readonly name = this.constructor.name;
   /** The node's name for the error, such as `value-too-large`, if a node reported it. */
@@ -42,6 +44,19 @@ export class UndecodableError extends DynamoError {
     cause: unknown,
   ) {
     super(`cannot decode ${key}: ${cause}; to skip such keys, set onUndecodable`, { cause });
+  }
+}
+
+/** Some writes of `putMany` or `deleteMany` failed. The others were applied. */
+export class BatchFailedError extends DynamoError {
+  constructor(
+    /** The `NotAppliedError` or `OutcomeUnknownError` of each key that failed. */
+    readonly errors: Map<string, DynamoError>,
+    /** One for each entry, in the given order. */
+    readonly results: (Version | DynamoError)[],
+  ) {
+    const [[key, first] = []] = errors;
+    super(`${errors.size} of ${results.length} writes failed; the first is ${key}: ${first}`);
   }
 }
 

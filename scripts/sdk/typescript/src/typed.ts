@@ -294,6 +294,18 @@ export class SortedSet extends Collection {
   async remove(...members: Key[]): Promise<number> {
     return this.command("remove-scores", { members: members.map(toJson) });
   }
+
+  /** Keeps the `keep` members with the highest or lowest scores. Returns how many were removed. */
+  async trim(keep: number, options: { lowest?: boolean } = {}, ...extra: []): Promise<number> {
+    checkEnd(extra);
+    checkType("keep", keep, "a number");
+    checkOptions(options, "lowest");
+    if (!(Number.isSafeInteger(+keep) && keep >= 0)) {
+      throw new RangeError("keep must be an integer, and not negative");
+    }
+    const [start, stop] = options.lowest ? [+keep, -1] : [0, -keep - 1];
+    return this.command("remove-ranks", { start, stop });
+  }
 }
 
 function exact(count: number): number {

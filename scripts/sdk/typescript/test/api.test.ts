@@ -96,6 +96,46 @@ test("ranges and multi-get", async () => {
   deepEqual(values(many), Array(151).fill(["B/1", undefined]).flat());
 });
 
+test("batches of any size report each outcome", async () => {
+  const bucket = db.bucket("ts-batch", text, strict);
+  const keys = [".", "\udcff", ...Array.from({ length: 1100 }, (_, index) => `${index}`)];
+  const entries = new Map(keys.map((key, index) => [key, `${index}`]));
+  const options = { ttlMs: HOUR, idempotencyKey: "batch" };
+  await bucket.putMany(entries, options);
+  const [first] = await bucket.putMany(entries, options);
+  const stored = await bucket.getMany(keys);
+  deepEqual(values(stored), [...entries.values()]);
+  ok(stored.every((entry) => entry.expiresAt));
+  const error = await bucket
+    .putMany([
+      ["large", "x".repeat(2 ** 20 + 1)],
+      [".", "new", { context: first?.context }],
+    ])
+    .catch((error) => error);
+  deepEqual([error.errors.size, error.errors.get("large").code], [1, "value-too-large"]);
+  deepEqual(values(await bucket.getMany(["."])), ["new"]);
+  await bucket.deleteMany(entries.keys());
+  deepEqual(await all(bucket.keys()), []);
+});
+
+test("batches with conditions", async () => {
+  const bucket = db.bucket(":ts-batch", text);
+  const [first, second] = await bucket.putMany(
+    ["a", "b"].map((key) => [key, "old", { onlyIf: "absent" }] as const),
+  );
+  equal(first?.etag, (await bucket.get("a")).etag);
+  await bucket.putMany([["a", "new", { onlyIf: "present" }]]);
+  const error = await bucket
+    .deleteMany([
+      ["a", { onlyIf: first }],
+      ["b", { onlyIf: second }],
+    ])
+    .catch((error) => error);
+  ok(error instanceof dynamo.BatchFailedError);
+  ok(error.results[0] instanceof dynamo.ConditionFailedError);
+  deepEqual(values(await bucket.getMany(["a", "b"])), ["new", undefined]);
+});
+
 test("the feed reports changes and its own loss", async () => {
   const headers = { Authorization: `Bearer ${token}` };
   const settings = (node: string, init = {}) =>
@@ -327,6 +367,15 @@ test("hash", async () => {
   equal(await user.remove("\udcff", "visits"), 2);
   deepEqual(await user.fields(), new Map([["base64", "Ada"]]));
   deepEqual([await user.get("base64"), await user.get("visits")], ["Ada", undefined]);
+});
+
+test("trim", async () => {
+  const board = shop.sortedSet("trimmed");
+  await board.add({ a: 1, b: 2, c: 3, d: 4, e: 5 });
+  deepEqual([await board.trim(9), await board.trim(5), await board.trim(3)], [0, 0, 2]);
+  equal(await board.trim(2, { lowest: true }), 1);
+  await rejects(board.trim(-1), RangeError);
+  deepEqual([(await board.range()).flat(), await board.trim(0)], [["c", 3, "d", 4], 2]);
 });
 
 test("sorted set", async () => {

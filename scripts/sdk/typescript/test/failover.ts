@@ -107,6 +107,13 @@ test("a node is avoided once a request to it is overdue or cancelled", async (t)
   }
 });
 
+test("a long poll is short, so that a paused node delays the feed only briefly", async () => {
+  const db = mockClient("a", ({ url }) =>
+    success(200, { keys: [], cursor: url.searchParams.get("wait_ms") }),
+  );
+  equal((await db.bucket("b", text).changes("c").next()).value?.cursor, "2000");
+});
+
 test("no request waits for a probe while another node is healthy", async (t) => {
   const [paused, skip] = [gate(t), fastClock(t)];
   let served = 0;

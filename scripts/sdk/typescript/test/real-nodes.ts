@@ -1,4 +1,4 @@
-// The three nodes that `cargo xtask sdk` has started. They serve HTTPS and require a token.
+// The three nodes that `cargo xtask sdk` has started. They require a token.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

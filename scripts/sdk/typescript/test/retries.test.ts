@@ -17,6 +17,7 @@ import {
 } from "dynamo-client";
 import { all } from "./real-nodes.js";
 import "./arguments.js";
+import "./batches.js";
 import "./deadlines.js";
 import "./failover.js";
 import "./options.js";
