@@ -226,7 +226,7 @@ impl Turn<'_> {
                     // A plain value matters only to a delete that must go on hiding it.
                     || !self.key.name.bucket.is_typed()
                         && !job.pieces.iter().any(Record::has_renewals)
-                        && !row.writes().any(Sibling::is_tombstone)
+                        && !job.pieces.iter().any(|piece| has_value_hidden_by(piece, row))
             });
         }
         for piece in &job.pieces {
@@ -305,4 +305,10 @@ impl Turn<'_> {
 
 fn replaces(piece: &Record, row: &Record) -> bool {
     row.dots().all(|dot| piece.covers(dot) && piece.sibling(dot).is_none())
+}
+
+/// Whether the piece has a value that a delete in the row hides by its timestamp.
+fn has_value_hidden_by(piece: &Record, row: &Record) -> bool {
+    let deleted_at = row.writes().filter(|it| it.is_tombstone()).map(|it| it.hlc).max();
+    piece.writes().any(|it| !it.is_tombstone() && Some(it.hlc) <= deleted_at)
 }
