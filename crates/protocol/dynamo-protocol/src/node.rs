@@ -516,7 +516,7 @@ impl Node {
     lend! {
         membership: Membership { membership; base }
         revocations: Revocations { revocations; base, membership }
-        bucket_settings: Buckets { buckets; base }
+        bucket_settings: Buckets { buckets; base, registers }
         start: Start { start; base, membership, registers, buckets }
         time: Time { time; base, membership, registers, placement }
         holder: Holder { holder; base, membership, registers, buckets }

@@ -8,6 +8,7 @@ mod known;
 mod quorums;
 mod removals;
 
+use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -26,11 +27,15 @@ use dynamo_versioning::Sibling;
 use crate::config::Recovered;
 use crate::effect::{Column, Lane, StoreWrite};
 use crate::machines::base::{Base, invalid};
+use crate::registers::Registers;
 use crate::rows;
 use known::Known;
 use removals::KnownRemovals;
 
 pub(crate) use quorums::Quorums;
+
+/// A fingerprint that no state has, so that the receiver answers with its digests.
+pub(crate) const UNMATCHED: u128 = 0;
 
 /// Settings in one message: far below a frame.
 const ENTRIES_PER_MESSAGE: usize = 512;
@@ -41,12 +46,15 @@ pub(crate) struct BucketsState {
     /// Whether the disk may lack some of these settings.
     is_unstored: bool,
     known: Known,
+    /// The members that have asked for this node's digests while its settings were lost.
+    unanswered: BTreeSet<NodeId>,
     known_removals: KnownRemovals,
 }
 
 pub(crate) struct Buckets<'a> {
     pub(crate) state: &'a mut BucketsState,
     pub(crate) base: &'a mut Base,
+    pub(crate) registers: &'a Registers,
 }
 
 impl BucketsState {
@@ -55,6 +63,7 @@ impl BucketsState {
             table: BucketTable::new(of_genesis),
             is_unstored: false,
             known: Known::Never,
+            unanswered: BTreeSet::new(),
             known_removals: KnownRemovals::default(),
         }
     }
@@ -308,20 +317,28 @@ impl Buckets<'_> {
         if self.state.is_unstored {
             return;
         }
-        let fingerprint = self.state.table.fingerprint();
+        // Lost settings must not confirm those of another empty node, so this node only asks.
+        let are_lost = self.state.are_lost(self.registers);
+        let fingerprint = if are_lost { UNMATCHED } else { self.state.table.fingerprint() };
         self.base.send(to, Lane::Background, PeerMessage::BucketsFingerprint { fingerprint });
     }
 
     /// Another node sent a digest of its bucket settings. If it differs from this node's, the
-    /// answer has a digest for each group of buckets.
+    /// answer has a digest for each group of buckets. A node that has lost its settings answers later.
     pub(crate) fn buckets_fingerprint_received(&mut self, from: NodeId, fingerprint: u128) {
         if fingerprint == self.state.table.fingerprint() {
-            self.state.table_confirmed();
+            self.table_confirmed();
             self.state.known_removals.table_equals(from, self.state.table.greatest_version());
+        } else if self.state.are_lost(self.registers) {
+            self.state.unanswered.insert(from);
         } else {
-            let groups = self.state.table.groups().to_vec();
-            self.base.send(from, Lane::Background, PeerMessage::BucketGroups { groups });
+            self.send_groups(from);
         }
+    }
+
+    fn send_groups(&mut self, to: NodeId) {
+        let groups = self.state.table.groups().to_vec();
+        self.base.send(to, Lane::Background, PeerMessage::BucketGroups { groups });
     }
 
     /// Sends the settings of all groups that differ, and asks for the other node's.
@@ -332,7 +349,7 @@ impl Buckets<'_> {
         };
         let groups = self.state.table.differing_groups(groups);
         if groups == 0 {
-            self.state.table_confirmed();
+            self.table_confirmed();
         } else {
             self.send_buckets_in(from, groups);
             self.base.send(from, Lane::Background, PeerMessage::AskBucketGroups { groups });

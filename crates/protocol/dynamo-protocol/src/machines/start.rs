@@ -145,10 +145,15 @@ impl Start<'_> {
         if now < due + LONG_PAUSE || self.state.paused_at == Some(due) {
             return;
         }
-        let held = core::mem::take(&mut self.state.held);
         let tried_in_vain = self.unlinked_members();
-        *self.state =
-            StartState { held, paused_at: Some(due), tried_in_vain, ..StartState::new(now) };
+        self.begin_again();
+        (self.state.paused_at, self.state.tried_in_vain) = (Some(due), tried_in_vain);
+    }
+
+    /// Begins the start again. Requests that wait already keep waiting.
+    pub(crate) fn begin_again(&mut self) {
+        let held = core::mem::take(&mut self.state.held);
+        *self.state = StartState { held, ..StartState::new(self.base.now.monotonic) };
         self.base.is_starting = true;
     }
 

@@ -125,7 +125,12 @@ impl Node {
     }
 
     pub(super) fn gossip_event(&mut self, event: GossipEvent) {
+        let awaited_any_member = self.awaits_any_member();
         self.membership().handle_gossip(event);
+        if awaited_any_member && !self.awaits_any_member() {
+            // The node has found its cluster, but still has the partition configurations of the genesis.
+            self.start().begin_again();
+        }
         self.drive_gossip(false);
     }
 

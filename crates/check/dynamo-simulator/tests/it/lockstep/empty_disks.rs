@@ -8,7 +8,7 @@ use dynamo_messages::feed::{FeedRequest, FeedSetting};
 use dynamo_messages::{
     Failure, Invalid, Options, PeerMessage, Reply, Request, RequestExtras, Update,
 };
-use dynamo_simulator::script::{self, Script, name};
+use dynamo_simulator::script::{self, Script, Traffic, name};
 use dynamo_types::{Bucket, BucketSettings, ObjectName, Profile, Retention};
 
 use super::listings::{LATENCY_MAX, listing};
@@ -192,12 +192,20 @@ fn the_first_node_of_a_grown_cluster_refuses_data_requests_until_a_member_has_br
     assert!(matches!(reply, Reply::Failed(Failure::Overloaded { .. })), "{reply:?}");
     assert!(is_invalid(&script.force(node(1), &[]), Invalid::Change));
 
+    // The members arrive before the partition configurations.
+    let links = [2, 3].map(|from| (node(from), node(1), Traffic::Configurations));
+    script.faults().held_messages.extend(links);
     script.isolate(node(1), false);
     assert!(script.wait_for(MINUTE, milliseconds(10), |it| !it.node(node(1)).awaits_any_member()));
-    script.wait(10 * SECOND);
+    let asked = script.ask(node(1), get);
+    script.wait(milliseconds(200));
+    assert_eq!(script.answer(asked), None);
+    assert!(script.node(node(1)).is_starting());
+    script.release_messages();
+    assert!(script.wait_for(SECOND, milliseconds(10), |it| it.answer(asked).is_some()));
+    assert!(matches!(script.answer(asked), Some(Reply::Object(_))), "{:?}", script.answer(asked));
     let reply = script.request(node(1), Request::GetBucket { bucket: bucket() });
     assert!(matches!(reply.plain(), Reply::Bucket { version: 1, .. }), "{reply:?}");
-    assert!(matches!(reply_within(&mut script, node(1), SECOND, get), Reply::Object(_)));
 }
 
 #[test]
@@ -215,4 +223,40 @@ fn a_single_node_keeps_its_settings_available_with_seeds_and_after_force() {
     script.restart(node(1));
     let reply = script.request(node(1), Request::GetBucket { bucket: bucket() });
     assert!(matches!(reply.plain(), Reply::Bucket { version: 1, .. }), "{reply:?}");
+}
+
+#[test]
+fn two_empty_nodes_do_not_confirm_each_others_settings() {
+    for nodes in [3, 5] {
+        let mut script = Script::lockstep(nodes, 3);
+        enable_feed(&mut script);
+        let settings = script.request(node(1), Request::ListBuckets);
+        let empty = [node(1), node(2)];
+        script.split(&empty, true);
+        script.lose_disks(&empty);
+        script.wait(MINUTE);
+        assert_refuses_settings(&mut script);
+
+        script.split(&empty, false);
+        script.wait(10 * SECOND);
+        for host in empty {
+            assert_eq!(script.request(host, Request::ListBuckets), settings);
+        }
+    }
+}
+
+#[test]
+fn force_makes_the_settings_available_after_the_loss_of_all_disks() {
+    let mut script = Script::lockstep(3, 3);
+    enable_feed(&mut script);
+    let hosts = script.hosts();
+    script.lose_disks(&hosts);
+    script.wait(MINUTE);
+    assert_refuses_settings(&mut script);
+    committed(&script.force(node(1), &[]));
+    script.await_rest(AT_REST);
+    for host in hosts {
+        assert_eq!(script.request(host, Request::ListBuckets), Reply::Buckets(Vec::new()));
+    }
+    enable_feed(&mut script);
 }

@@ -44,6 +44,11 @@ impl BucketsState {
         self.known > Known::Never
     }
 
+    /// Whether this node has lost the settings with its disk, and no member has confirmed them since.
+    pub(super) fn are_lost(&self, registers: &Registers) -> bool {
+        !self.has_cluster_settings() && registers.has_forgotten_all()
+    }
+
     /// Refuses a request that this node would decide from state that it has lost with its disk. The
     /// refusals end when a member has confirmed the settings, or when `force` has accepted the loss.
     pub(crate) fn check_not_lost(
@@ -52,20 +57,24 @@ impl BucketsState {
         registers: &Registers,
     ) -> Result<(), Failure> {
         match refusal_after_loss(request) {
-            Some(failure) if !self.has_cluster_settings() && registers.has_forgotten_all() => {
-                Err(failure)
-            }
+            Some(failure) if self.are_lost(registers) => Err(failure),
             _ => Ok(()),
         }
-    }
-
-    /// Another member has the same table.
-    pub(super) fn table_confirmed(&mut self) {
-        self.known = self.known.max(Known::InMemory);
     }
 }
 
 impl Buckets<'_> {
+    /// Another member has the same table.
+    pub(super) fn table_confirmed(&mut self) {
+        self.state.known = self.state.known.max(Known::InMemory);
+        // The starts of these members wait for the answer.
+        while let Some(member) = self.state.unanswered.pop_first() {
+            if self.base.is_reachable(member) {
+                self.send_groups(member);
+            }
+        }
+    }
+
     /// Notes on the disk that it has the cluster's settings, if that is news and the format has the row.
     pub(crate) fn store_settings_known(&mut self, format: Format) {
         let is_due = self.state.known == Known::InMemory && !self.state.is_unstored;

@@ -158,7 +158,8 @@ impl Requests<'_> {
         change: Change,
         n: Replication,
     ) -> Result<BucketRow, Failure> {
-        let mut buckets = Buckets { state: self.buckets, base: self.base };
+        let mut buckets =
+            Buckets { state: self.buckets, base: self.base, registers: self.registers };
         match change {
             Change::Set(settings, policy, feed) => buckets.set(bucket, (settings, n), policy, feed),
             Change::Remove => {
@@ -169,7 +170,8 @@ impl Requests<'_> {
 
     fn await_majority(&mut self, set: SetBucket) {
         let members = self.membership.connected(self.base);
-        let id = Buckets { state: self.buckets, base: self.base }.spread(&set.bucket, members);
+        let id = Buckets { state: self.buckets, base: self.base, registers: self.registers }
+            .spread(&set.bucket, members);
         self.keep(id, Operation::SetBucket(Box::new(set)));
     }
 
@@ -200,7 +202,8 @@ impl Requests<'_> {
         acknowledge: Option<OperationId>,
         rows: Vec<(Bucket, Bytes)>,
     ) {
-        let mut buckets = Buckets { state: self.buckets, base: self.base };
+        let mut buckets =
+            Buckets { state: self.buckets, base: self.base, registers: self.registers };
         for (bucket, version) in buckets.buckets_received(from, acknowledge, rows) {
             self.row_merged(&bucket, version);
         }

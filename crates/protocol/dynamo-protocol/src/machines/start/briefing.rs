@@ -17,9 +17,7 @@ use dynamo_types::NodeId;
 use super::Start;
 use crate::effect::Lane;
 use crate::machines::base::Base;
-
-/// A fingerprint that no state has, so that the receiver answers with its digests.
-const UNMATCHED: u128 = 0;
+use crate::machines::buckets::UNMATCHED;
 
 /// Questions that follow an answer at once. A briefing usually takes two to five. If two nodes cannot
 /// agree, the rest are spread over time.
