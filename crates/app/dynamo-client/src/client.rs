@@ -5,6 +5,7 @@ mod buckets;
 mod in_flight;
 #[cfg(feature = "serde")]
 mod json;
+mod late_writes;
 mod revocations;
 
 use std::sync::{Arc, Mutex};

@@ -109,6 +109,10 @@ impl PeerMessage {
             Self::ForwardToHome { request, .. } if needs_attempts(request) => {
                 Needs::Cluster(ATTEMPTS_FROM)
             }
+            Self::ForwardReply {
+                reply: Reply::Extended { extras: ReplyExtras { late_by_ms: Some(_), .. }, .. },
+                ..
+            } => Needs::Cluster(TIME_LIMITS_FROM),
             Self::Batch(_) | Self::CachedReply(_) | Self::ForwardWithAnswer { .. } => {
                 Needs::Cluster(BATCHES_FROM)
             }

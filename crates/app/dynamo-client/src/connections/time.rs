@@ -1,6 +1,6 @@
 //! Reads the time of each node, from which writes get their time limits (protocol rule 15).
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use dynamo_messages::{ClientFrame, ClockReading, Request, TIME_LIMITS_FROM, encode_client};
 use dynamo_transport::Lane;
@@ -15,16 +15,11 @@ use crate::clock::{self, Origin};
 /// limits for no longer than this.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
-/// If the wall clock has gained this much on the monotonic clock, the machine may have been suspended. A
-/// shorter suspension takes less than the patience of an attempt.
-const SUSPENSION_MIN: Duration = Duration::from_millis(100);
-
 /// What a client knows of one node's clock.
 #[derive(Debug)]
 pub(super) struct NodeClock {
     origin: Origin,
-    /// The best reading, and both of the client's clocks at the last reply.
-    reading: Option<(ClockReading, Instant, SystemTime)>,
+    reading: Option<ClockReading>,
     asked_at: Option<Instant>,
     /// The id of the unanswered question. A link has at most one.
     question: Option<u64>,
@@ -43,18 +38,9 @@ impl NodeClock {
         }
         if let Some((asked_at, time)) = self.asked_at.zip(time) {
             let new = ClockReading::new(self.origin.until(asked_at), time, self.origin.until(now));
-            let best = self.reading.map_or(new, |(old, ..)| old.updated(new));
-            self.reading = Some((best, now, clock::wall()));
+            self.reading = Some(self.reading.map_or(new, |old| old.updated(new)));
         }
         true
-    }
-
-    /// `None` after a suspension, which the monotonic clock does not count. A limit from the old reading
-    /// would lie in the past, and its write could lose against an earlier one.
-    fn reading_at(&self, now: Instant, wall: SystemTime) -> Option<ClockReading> {
-        let (reading, read_at, wall_then) = self.reading?;
-        let passed = wall.duration_since(wall_then).unwrap_or_default();
-        (passed < now.saturating_duration_since(read_at) + SUSPENSION_MIN).then_some(reading)
     }
 }
 
@@ -84,30 +70,22 @@ impl Connections {
         links.iter().for_each(|link| link.refresh_clock());
     }
 
+    /// Discards all readings, including those of unanswered questions, because they predate a pause.
+    pub(crate) fn forget_clocks(&self) {
+        let links: Vec<_> = self.nodes().values().cloned().collect();
+        for link in links {
+            let clock = &mut link.state().clock;
+            (clock.reading, clock.asked_at) = (None, None);
+        }
+    }
+
     /// The clock of this link's node, or that of another node if this one has not told its time yet.
     /// `None` if the node runs a release without time limits.
     pub(crate) fn clock_of(&self, link: &NodeLink) -> Option<ClockReading> {
         if link.format < TIME_LIMITS_FROM {
             return None;
         }
-        let (now, wall) = (clock::now(), clock::wall());
-        let reading_of = |link: &NodeLink| link.state().clock.reading_at(now, wall);
-        reading_of(link).or_else(|| self.nodes().values().find_map(|other| reading_of(other)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_reading_from_before_a_suspension_does_not_count() {
-        let (now, minute) = (clock::now(), Duration::from_secs(60));
-        let mut node = NodeClock::new(Origin::default());
-        (node.asked_at, node.question) = (Some(now), Some(7));
-        assert!(!node.take_reply(6, None, now) && node.take_reply(7, Some(WallTime(1)), now));
-        let (.., wall) = node.reading.unwrap();
-        assert!(node.reading_at(now + minute, wall + minute).is_some());
-        assert!(node.reading_at(now + minute, wall + minute + Duration::from_secs(1)).is_none());
+        let own = link.state().clock.reading;
+        own.or_else(|| self.nodes().values().find_map(|other| other.state().clock.reading))
     }
 }

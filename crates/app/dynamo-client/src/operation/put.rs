@@ -127,7 +127,7 @@ impl Change {
             })
             .with(attempt.extras_of_write(extras))
         };
-        client.call(call, request).await
+        client.call_mutation(call, request).await
     }
 
     fn unsent(self) -> PutError {

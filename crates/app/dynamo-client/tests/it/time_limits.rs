@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dynamo_client::{Client, ClientConfig};
-use dynamo_messages::Failure;
-use dynamo_types::{Format, WallTime};
+use dynamo_client::{Client, ClientConfig, PutError};
+use dynamo_messages::{Failure, Invalid, Receipt, Reply, ReplyExtras, Request};
+use dynamo_types::{Format, RequestId, WallTime};
 
 use crate::fake_cluster::{
-    Behaviour, FakeCluster, failed, healthy, in_turn, node_time, object, until,
+    Behaviour, FakeCluster, connected, failed, healthy, in_turn, node_time, object, until,
 };
 
 /// Puts a value with the default attempt timeout. Returns each attempt's limit, and the time of its arrival.
@@ -65,4 +65,42 @@ async fn a_client_that_does_not_write_keeps_reading_the_time() {
     let config = ClientConfig { refresh_interval: Duration::from_millis(100), ..cluster.config() };
     let _client = Client::connect(config).await.unwrap();
     until("the client has asked again", || cluster.time_questions() > 1).await;
+}
+
+fn stored_late(by_ms: u32) -> Behaviour {
+    let mut extras = ReplyExtras::default();
+    extras.late_by_ms = Some(by_ms);
+    let reply = Reply::Stored { context: "late".into(), receipt: Receipt::default() };
+    Behaviour::Answer(reply.with(extras))
+}
+
+#[tokio::test]
+async fn history_169_a_write_whose_limit_passed_before_it_began_is_written_once_more() {
+    let (cluster, client) = connected(3, |_, _| stored_late(60_000)).await;
+    until("the client has read the time", || cluster.time_questions() >= 3).await;
+    let (bucket, key) = object(1);
+    client.put(&bucket, &key, "v").await.unwrap();
+    let asked = cluster.asked_plain();
+    let [(_, Request::Mutate(first)), (_, Request::Mutate(second))] = &asked[..] else {
+        panic!("{asked:?}")
+    };
+    assert!(first.request != second.request && first.content == second.content && !second.retry);
+    let (_, second) = cluster.asked().remove(1);
+    assert_eq!(second.into_parts().1.time_limit, None, "no reading from before the pause counts");
+}
+
+#[tokio::test]
+async fn a_write_that_was_only_delayed_is_not_written_again() {
+    let unknown = failed(Failure::OutcomeUnknown { reached: 0, needed: 2 });
+    assert_eq!(attempts(Format::NEWEST, vec![unknown, stored_late(10)]).await.len(), 2);
+}
+
+#[tokio::test]
+async fn the_outcome_is_unknown_if_the_second_write_is_rejected() {
+    let rejection = Failure::Invalid { reason: Invalid::ValueTooLarge, detail: String::new() };
+    let (_cluster, client) =
+        connected(3, in_turn(vec![stored_late(60_000), failed(rejection)])).await;
+    let (bucket, key) = object(1);
+    let error = client.put(&bucket, &key, "v").request_id(RequestId(7)).await.unwrap_err();
+    assert!(matches!(error, PutError::OutcomeUnknown { request: RequestId(7), .. }), "{error:?}");
 }

@@ -19,7 +19,7 @@ pub(crate) fn milliseconds(count: u64) -> Duration {
 }
 
 pub(crate) fn stored(reply: &Reply) -> String {
-    match reply {
+    match reply.plain() {
         Reply::Stored { context, .. } => context.clone(),
         other => panic!("not stored: {other:?}"),
     }

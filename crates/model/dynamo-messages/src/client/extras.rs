@@ -88,6 +88,9 @@ pub struct ReplyExtras {
     pub version: Option<Dot>,
     /// The retentions of the reply's buckets, if any has a feed. Read them with [`retention`](Self::retention).
     pub(crate) retentions: Option<Vec<FeedSetting>>,
+    /// For a put or delete in a last-write-wins bucket: how many milliseconds ago its
+    /// [time limit](RequestExtras::time_limit) passed, if it has.
+    pub late_by_ms: Option<u32>,
 }
 
 impl ReplyExtras {

@@ -34,7 +34,7 @@ structures! {
         quorum: QuorumMet,
         policies: List<BucketPolicy, BUCKETS_MAX>,
         typed: List<TypedVersion, SIBLINGS_MAX>,
-    } [version] [retentions]
+    } [version] [retentions] [late_by_ms]
     TypedVersion { dot: Dot, kind: Kind, length: u64 }
 }
 
@@ -220,6 +220,7 @@ wrapper! {
 }
 wrapper! {
     150 "extended reply", Reply.reply, ReplyExtras,
+    176 with late_by_ms, late_by_ms: u32;
     157 with retentions and version, (version, retentions): (Option<Dot>, List<FeedSetting, BUCKETS_MAX>);
     155 with version, version: Dot;
     by encode_reply, decode_reply

@@ -353,6 +353,11 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     replies.extend(listing_messages::replies());
     replies.extend(crate::range_messages::replies());
     replies.push(("reply_time", Reply::Time(WallTime(1_800_000_000_000_000))));
+    let mut late = ReplyExtras::of_quorum(QuorumMet::Local);
+    late.late_by_ms = Some(1500);
+    let receipt = Receipt { copies: 5, synced: 4, nodes: 3, zones: 2, hints: 1 };
+    let stored = Reply::Stored { context: "context".into(), receipt };
+    replies.push(("reply_stored_late", stored.with(late)));
     replies.push(("reply_activity", Reply::Activity("{}".into())));
     replies.extend(crate::feed_messages::replies());
     replies.extend(crate::revocation_messages::replies());

@@ -116,8 +116,8 @@ pub struct Cutoff {
     pub at: Instant,
     /// The timestamp of a late attempt. It lies between the beginning of the write and `at`.
     pub timestamp: Hlc,
-    /// From when a late attempt that meets a later write is refused, instead of losing against it. By then the
-    /// sender of a first attempt has stopped waiting, unless a wrong clock only makes the attempt seem late.
+    /// From when a late attempt that meets a later write is refused, instead of losing against it. By then the node
+    /// that forwarded a first attempt has stopped waiting, unless a wrong clock only makes the attempt seem late.
     pub refused_from: Instant,
 }
 

@@ -3,14 +3,14 @@
 use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_messages::{Attempt, Failure, Mutation, Options, Reply, Request, RequestExtras};
+use dynamo_messages::{Attempt, Mutation, Options, Reply, Request, RequestExtras};
 use dynamo_protocol::{Counters, StoreWrite, Timing};
 use dynamo_simulator::script::{Script, Traffic};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Profile, WallTime};
 
 use super::{DAY, HOUR, MINUTE, SECOND};
-use crate::steps::{shown, stored};
+use crate::steps::{milliseconds, shown, stored};
 
 const ALONE: Options = Options { r: Some(1), w: Some(1), strict: false, timeout_ms: None };
 
@@ -122,19 +122,37 @@ fn a_late_attempt_loses_against_a_later_write_that_its_coordinator_has_or_lacks(
 }
 
 #[test]
-fn a_first_attempt_that_its_client_must_have_abandoned_is_refused_if_it_would_lose() {
-    for value in [Some("late"), None] {
-        let mut script = sessions(3);
-        let at = script.hosts()[0];
-        // The client may instead have been suspended, and have just begun this write.
+fn history_169_the_reply_tells_a_paused_client_how_long_ago_its_limit_passed() {
+    // Both a replica and a node that forwards the write tell it.
+    for (entry, pause_ms, value) in
+        [(0, 2_000, Some("v")), (3, 2_000, None), (3, 60_000, Some("v"))]
+    {
+        let mut script = sessions(4);
+        let at = script.preference_list("k")[entry];
         let limit = limit_in(&mut script, at, SECOND / 2);
-        script.wait(10 * SECOND);
+        script.wait(milliseconds(pause_ms));
         script.write(at, "k", "earlier", &[]);
         let write = script.mutation("k", value, &[]);
-        let reply = script.request(at, first_attempt(&write, limit));
-        assert!(matches!(reply, Reply::Failed(Failure::Overloaded { .. })), "{reply:?}");
-        assert_eq!(final_values(&mut script, at), ["earlier"]);
+        let (reply, extras) = script.request(at, first_attempt(&write, limit)).into_parts();
+        stored(&reply);
+        let late_by_ms = extras.late_by_ms.map(u64::from);
+        assert!(late_by_ms.is_some_and(|it| it.abs_diff(pause_ms - 500) < 100), "{extras:?}");
+
+        let limit = limit_in(&mut script, at, SECOND / 2);
+        let again = script.mutation("k", value, &[]);
+        assert!(matches!(script.request(at, first_attempt(&again, limit)), Reply::Stored { .. }));
+        assert_eq!(final_values(&mut script, at), Vec::from_iter(value));
     }
+}
+
+#[test]
+fn a_write_that_becomes_a_sibling_is_never_reported_as_late() {
+    let mut script = Script::lockstep(3, 3);
+    let at = script.hosts()[0];
+    let limit = limit_in(&mut script, at, SECOND / 2);
+    script.wait(2 * SECOND);
+    let write = script.mutation("k", Some("v"), &[]);
+    assert!(matches!(script.request(at, first_attempt(&write, limit)), Reply::Stored { .. }));
 }
 
 #[test]
@@ -296,4 +314,23 @@ fn a_full_disk_keeps_a_delete_until_it_has_taken_the_older_put() {
     script.faults().refused_writes.clear();
     assert_eq!(final_values(&mut script, other), [""; 0]);
     assert!(script.wait_for(HOUR, MINUTE, |script| script.holders("k").is_empty()));
+}
+
+#[test]
+fn a_full_disk_collects_a_delete_although_it_rejects_a_newer_put() {
+    let mut script = sessions(3);
+    let [other, _, full] = script.hosts()[..] else { panic!() };
+    let context = script.write(full, "k", "old", &[]);
+    let has_value: fn(&StoreWrite) -> bool = |write| matches!(write, StoreWrite::Put { value, .. } if value.windows(7).any(|it| it == b"refused"));
+    script.faults().refused_writes.insert(full, has_value);
+    // The coordinator of the put lacks the delete, and so does not cover it.
+    script.isolate(other, true);
+    script.delete(full, "k", &[&context]);
+    script.wait(SECOND);
+    stored(&script.mutate(other, "k", Some("refused"), &[], ALONE));
+    script.isolate(other, false);
+    assert!(script.has_row(full, "k"));
+    assert!(script.wait_for(10 * MINUTE, SECOND, |script| !script.has_row(full, "k")));
+    script.faults().refused_writes.clear();
+    assert_eq!(final_values(&mut script, other), ["refused"]);
 }

@@ -12,6 +12,7 @@ use dynamo_replica::Place;
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{
     Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, Replication,
+    WallTime,
 };
 use dynamo_versioning::{Hlc, Record};
 
@@ -92,6 +93,7 @@ pub(super) struct PutOperation {
     pub(super) deadline: Instant,
     pub(super) options: Options,
     pub(super) scope: Option<QuorumScope>,
+    pub(super) time_limit: Option<WallTime>,
     /// Whether the write's get has ended with fewer than r answers.
     pub(super) has_read_degraded: bool,
     /// Copies needed of each set (w).

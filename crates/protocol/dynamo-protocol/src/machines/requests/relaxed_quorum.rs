@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use dynamo_coordination::put::LocalQuorum;
-use dynamo_messages::{Options, Reply, ReplyExtras, Updated};
+use dynamo_messages::{Options, Reply, Updated};
 use dynamo_types::{
     Degraded, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, Replication,
 };
@@ -145,6 +145,8 @@ impl Requests<'_> {
             (QuorumMet::Degraded, true) => counters.gets_degraded += 1,
             (QuorumMet::Degraded, false) => counters.puts_degraded += 1,
         }
-        self.answer(origin, reply.with(ReplyExtras::of_quorum(met)));
+        let (reply, mut extras) = reply.into_parts();
+        extras.quorum = met;
+        self.answer(origin, reply.with(extras));
     }
 }

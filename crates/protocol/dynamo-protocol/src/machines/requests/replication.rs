@@ -8,7 +8,8 @@ use dynamo_coordination::put::{
     Copy, Placement, PutAcknowledgements, PutEffect, PutEvent, PutPlan,
 };
 use dynamo_messages::{
-    Failure, HintFor, OperationId, Options, ReplicaWrite, ReplicaWriteReply, Reply, WriteOutcome,
+    Failure, HintFor, OperationId, Options, ReplicaWrite, ReplicaWriteReply, Reply, ReplyExtras,
+    WriteOutcome,
 };
 use dynamo_replica::{Attempt, IncomingWrite, Job, Place, ReplyTo};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -82,6 +83,7 @@ impl Requests<'_> {
             deadline: intent.deadline,
             options: intent.options,
             scope: intent.scope,
+            time_limit: intent.sending.time_limit,
             has_read_degraded: intent.has_read_degraded,
             needed: intent.needed,
             register,
@@ -281,7 +283,12 @@ impl Requests<'_> {
         if matches!(success, Success::Renewed { .. }) {
             self.base.counters.renewals_stored += 1;
         }
-        let reply = success.into_reply(receipt(self.membership.members(), copies));
+        let mut reply = success.into_reply(receipt(self.membership.members(), copies));
+        if let Some(late_by_ms) = self.late_by_ms(&put.name, put.time_limit) {
+            let mut extras = ReplyExtras::default();
+            extras.late_by_ms = Some(late_by_ms);
+            reply = reply.with(extras);
+        }
         let met =
             if put.has_read_degraded { QuorumMet::Degraded } else { put.machine.quorum_met() };
         self.succeed(put.origin, reply, met);

@@ -6,7 +6,7 @@ use dynamo_datatypes::Command;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
 use dynamo_replica::{Cutoff, salt_at};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, RegisterTag, WallTime};
+use dynamo_types::{Instant, ObjectName, RegisterTag, WallTime};
 use dynamo_versioning::Hlc;
 
 use super::Requests;
@@ -88,7 +88,7 @@ impl Requests<'_> {
             }
             _ => (sent, later_by(sent, usual)),
         });
-        let cutoff = self.cutoff_of(attempt, forwarded, time_limit, deadline);
+        let cutoff = self.cutoff_of(attempt, forwarded, time_limit);
         // The second attempt beats the first, because later commands build on the one that has answered.
         let (first, stamp) = match attempt {
             Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
@@ -121,27 +121,28 @@ impl Requests<'_> {
         attempt: Option<Attempt>,
         forwarded: Option<(Hlc, WallTime)>,
         time_limit: Option<WallTime>,
-        deadline: Instant,
     ) -> Cutoff {
         let is_first = matches!(attempt, None | Some(Attempt::Resent { takes_over: None, .. }));
         // New timestamps follow the latest time that the cluster may have, so that time must decide here too.
         let moment_of = |time| self.moment_of(time, self.base.now.wall);
-        let cutoff = |timestamp, at, abandoned| Cutoff {
-            at: moment_of(at),
-            timestamp,
-            refused_from: if is_first { moment_of(abandoned) } else { Cutoff::NEVER.refused_from },
-        };
-        // The reply to an attempt in doubt may arrive at any moment, so each further attempt is late as soon
-        // as it is sent.
-        let by_node = forwarded.map_or(Cutoff::NEVER, |(sent, overdue)| {
-            cutoff(sent, if is_first { overdue } else { sent.wall() }, overdue)
+        let cutoff = |timestamp, at| Cutoff { at: moment_of(at), timestamp, ..Cutoff::NEVER };
+        let by_node = forwarded.map_or(Cutoff::NEVER, |(sent, overdue)| match is_first {
+            true => Cutoff { refused_from: moment_of(overdue), ..cutoff(sent, overdue) },
+            // The reply to an attempt in doubt may arrive at any moment, so each further attempt is late as
+            // soon as it is sent.
+            false => cutoff(sent, sent.wall()),
         });
-        // A client waits beyond its limit for a node that answers, for example while it uploads large values.
-        let timeout = deadline.saturating_since(self.base.now.monotonic);
-        let by_client = time_limit.map_or(Cutoff::NEVER, |limit| {
-            cutoff(Hlc::at(limit), limit, later_by(Hlc::at(limit), timeout))
-        });
+        // A client's attempt is never refused, because the client waits beyond its limit for a node that
+        // answers, for example while it uploads large values. The reply tells it if its limit was wrong.
+        let by_client = time_limit.map_or(Cutoff::NEVER, |limit| cutoff(Hlc::at(limit), limit));
         by_node.earlier(by_client)
+    }
+
+    /// The value for [`ReplyExtras::late_by_ms`](dynamo_messages::ReplyExtras::late_by_ms). The client may
+    /// write again because of it, which would add a sibling in any other kind of bucket.
+    pub(super) fn late_by_ms(&self, name: &ObjectName, limit: Option<WallTime>) -> Option<u32> {
+        let micros = self.base.now.wall.0.checked_sub(limit?.0)?;
+        self.is_last_write_wins(name).then(|| u32::try_from(micros / 1000).unwrap_or(u32::MAX))
     }
 
     /// When a forwarded attempt becomes overdue, or the present time if it is overdue already.

@@ -1,0 +1,54 @@
+//! Writes again if a put or delete got a timestamp from before its call began (protocol rule 15).
+//!
+//! The client's clock stops while its machine is paused or suspended, so the time limits that it computes
+//! afterwards lie in the past. Only a node can notice that (history 169).
+
+use std::time::Duration;
+
+use dynamo_messages::{Reply, Request};
+use dynamo_types::{NodeId, RequestId};
+
+use super::{Attempt, CallOptions, Client};
+use crate::clock;
+use crate::outcome::Failed;
+
+/// Half of the usual time between the beginning of a call and its time limit.
+const MARGIN_MAX: Duration = Duration::from_millis(250);
+
+impl Client {
+    /// Like [`call`](Self::call), for a put or delete.
+    pub(crate) async fn call_mutation(
+        &self,
+        options: CallOptions,
+        request: impl Fn(Attempt) -> Request,
+    ) -> Result<(NodeId, Reply), Failed> {
+        let began = clock::now();
+        let answer = self.call(options.clone(), &request).await?;
+        let Reply::Extended { extras, .. } = &answer.1 else { return Ok(answer) };
+        let Some(late_by_ms) = extras.late_by_ms else { return Ok(answer) };
+        let (elapsed, timeout) =
+            (clock::now() - began, options.timeout.unwrap_or(self.inner.timeout));
+        let attempt_timeout = options.attempt_timeout.unwrap_or(self.inner.attempt_timeout);
+        // The reply's own delay makes the limit seem later than it was. A correct limit lies about
+        // twice this margin after the beginning of the call.
+        let margin = MARGIN_MAX.min(timeout.min(attempt_timeout) / 4);
+        if Duration::from_millis(late_by_ms.into()) + margin <= elapsed {
+            return Ok(answer);
+        }
+        self.inner.connections.forget_clocks();
+        // Under the same id, the nodes would only acknowledge the first version again.
+        let id = RequestId(rand::random());
+        let again = |attempt| {
+            let (mut request, extras) = request(attempt).into_parts();
+            if let Request::Mutate(mutation) = &mut request {
+                mutation.request = id;
+            }
+            request.with(extras)
+        };
+        let options = CallOptions { timeout: Some(timeout.saturating_sub(elapsed)), ..options };
+        // The first version is stored whatever happens to the second. The box keeps this rare path
+        // out of the future of every write.
+        let result = Box::pin(self.call(options, again)).await;
+        result.map_err(|failed| Failed { certain: false, ..failed })
+    }
+}
