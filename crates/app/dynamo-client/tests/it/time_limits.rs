@@ -76,8 +76,8 @@ fn stored_late(by_ms: u32) -> Behaviour {
 
 #[tokio::test]
 async fn history_169_a_write_whose_limit_passed_before_it_began_is_written_once_more() {
-    let (cluster, client) = connected(3, |_, _| stored_late(60_000)).await;
-    until("the client has read the time", || cluster.time_questions() >= 3).await;
+    // With one node there is no probe, during which a new reading of the time could arrive.
+    let (cluster, client) = connected(1, |_, _| stored_late(60_000)).await;
     let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
     let asked = cluster.asked_plain();
@@ -85,8 +85,9 @@ async fn history_169_a_write_whose_limit_passed_before_it_began_is_written_once_
         panic!("{asked:?}")
     };
     assert!(first.request != second.request && first.content == second.content && !second.retry);
-    let (_, second) = cluster.asked().remove(1);
-    assert_eq!(second.into_parts().1.time_limit, None, "no reading from before the pause counts");
+    let limits = cluster.asked().into_iter().map(|(_, it)| it.into_parts().1.time_limit);
+    let limits = Vec::from_iter(limits);
+    assert!(matches!(limits[..], [Some(_), None]), "the old reading is discarded: {limits:?}");
 }
 
 #[tokio::test]
