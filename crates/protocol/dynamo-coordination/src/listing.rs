@@ -2,7 +2,8 @@
 //!
 //! Keys come in the order of their positions on the ring, so a page can begin at any position. For
 //! each partition, r replicas send their records without values, and the listing merges them as a
-//! get would. A key is listed if a get would find a value.
+//! get would. A key is listed if a get would find a value. If fewer than r replicas show a value, the
+//! key is read twice, as `candidates.rs` explains.
 //!
 //! Each node gets one question for all the partitions that it answers for, so a small bucket takes
 //! one round trip. A node that stops early is asked again from there. A node of an older release
@@ -14,6 +15,7 @@
 //! [`RangeList`] follows the same rules for keys in sorted order.
 
 mod any;
+mod candidates;
 mod cursor;
 pub mod pacing;
 mod quorum;
@@ -30,6 +32,7 @@ use dynamo_types::{
 use dynamo_versioning::{Record, View};
 
 pub use any::AnyList;
+use candidates::{Candidate, forget_doubtful};
 use quorum::PartitionScan;
 pub use range::RangeList;
 
@@ -63,6 +66,12 @@ pub struct ListPlan {
     pub wall: WallTime,
     /// When the client stops waiting.
     pub deadline: Instant,
+}
+
+impl ListPlan {
+    fn has_value(&self, record: &Record) -> bool {
+        !View::of(record, self.reconciliation, self.wall).visible.is_empty()
+    }
 }
 
 /// A question for one node.
@@ -114,7 +123,7 @@ pub struct List {
     settled: Option<Position>,
     /// Merged records after `settled`. While they could fill the page, only the replicas that hold
     /// up the first partition are asked for more.
-    ahead: BTreeMap<(Position, Key), Record>,
+    ahead: BTreeMap<(Position, Key), Candidate>,
     keys: Vec<ScannedKey>,
     done: bool,
     effects: VecDeque<ListEffect>,
@@ -125,6 +134,8 @@ struct NodeWork {
     /// Partitions that the node has not finished, and that no open question is about.
     unasked: BTreeSet<PartitionId>,
     open_questions: usize,
+    /// Whether the open questions were sent before a second read began, so that their answers do not count.
+    is_outdated: bool,
 }
 
 impl List {
@@ -167,7 +178,7 @@ impl List {
     /// It stays at least one above the number of confirmed keys.
     pub fn answered_with_enough(&mut self, question: &Question, reply: BucketScanReply) {
         self.merge_answer(question, reply);
-        let unconfirmed = self.ahead.values().filter(|record| self.has_value(record)).count();
+        let unconfirmed = self.ahead.values().filter(|it| self.plan.has_value(&it.record)).count();
         // A page reaches its limit only when it gains a key.
         let found = u32::try_from(self.keys.len() + unconfirmed.max(1)).unwrap_or(u32::MAX);
         self.plan.limit = self.plan.limit.min(found);
@@ -178,6 +189,10 @@ impl List {
         let node = question.node;
         let Some(work) = self.nodes.get_mut(&node) else { return };
         work.open_questions = work.open_questions.saturating_sub(1);
+        if work.is_outdated {
+            work.is_outdated = work.open_questions > 0;
+            return work.unasked.extend(&question.partitions);
+        }
         // Asking again would never end if the node makes no progress.
         let is_stuck = Some(reply.reached) <= question.after;
         let counts = |partition| {
@@ -194,14 +209,15 @@ impl List {
         }
         for ScannedKey { key, record } in reply.keys {
             let position = Position::of(&self.plan.bucket, &key);
-            if Some(position) > self.settled && counts(self.plan.count.partition_of(position)) {
-                self.ahead.entry((position, key)).or_default().merge(&record);
+            let partition = self.plan.count.partition_of(position);
+            let is_wanted = Some(position) > self.settled && counts(partition);
+            let Some(index) = self.index_of(partition).filter(|_| is_wanted) else { continue };
+            let place = (position, key);
+            if !self.scans[index].has_passed_before(&position) || self.ahead.contains_key(&place) {
+                let candidate = self.ahead.entry(place).or_insert(Candidate::new(partition));
+                candidate.merge(node, &record, &self.plan);
             }
         }
-    }
-
-    fn has_value(&self, record: &Record) -> bool {
-        !View::of(record, self.plan.reconciliation, self.plan.wall).visible.is_empty()
     }
 
     /// Takes back a question that was not sent, because its node has turned out to run an older release.
@@ -210,6 +226,7 @@ impl List {
         self.plan.older_nodes.insert(question.node);
         let Some(work) = self.nodes.get_mut(&question.node) else { return };
         work.open_questions = work.open_questions.saturating_sub(1);
+        work.is_outdated &= work.open_questions > 0;
         work.unasked.extend(&question.partitions);
         self.advance();
     }
@@ -328,9 +345,12 @@ impl List {
                 return self.fail(|_| true);
             }
             let end = self.plan.count.last_position(scan.partition);
-            let reached = scan.frontier().copied();
+            let (reached, needed) = (scan.frontier().copied(), scan.needed);
             self.settled = self.settled.max(reached);
-            self.take_settled_keys();
+            if let Some(doubtful) = self.take_settled_keys(needed) {
+                self.read_again(doubtful);
+                continue;
+            }
             if reached < Some(end) {
                 return self.ask();
             }
@@ -338,13 +358,17 @@ impl List {
         }
     }
 
-    fn take_settled_keys(&mut self) {
+    /// Stops at the first doubtful key, and returns its position.
+    fn take_settled_keys(&mut self, needed: u8) -> Option<Position> {
         while !self.done
             && let Some(first) = self.ahead.first_entry()
             && Some(first.key().0) <= self.settled
         {
-            let ((_, key), record) = first.remove_entry();
-            if !self.has_value(&record) {
+            if first.get().is_doubtful(needed, &self.plan) {
+                return Some(first.key().0);
+            }
+            let ((_, key), Candidate { record, .. }) = first.remove_entry();
+            if !self.plan.has_value(&record) {
                 continue;
             }
             self.keys.push(ScannedKey { key: key.clone(), record });
@@ -352,6 +376,22 @@ impl List {
                 self.finish(Some(key));
             }
         }
+        None
+    }
+
+    /// Begins the second read of all doubtful keys, of which the first is at this position.
+    fn read_again(&mut self, first: Position) {
+        self.settled = first.0.checked_sub(1).map(Position);
+        let candidates = self.ahead.iter_mut().map(|((position, _), it)| (position, it));
+        for index in forget_doubtful(candidates, self.scans.make_contiguous(), &self.plan) {
+            let scan = &mut self.scans[index];
+            scan.rewind(self.settled.as_ref(), |node| self.nodes.contains_key(&node));
+            for (node, _) in &scan.sources {
+                self.nodes.entry(*node).or_default().unasked.insert(scan.partition);
+            }
+            self.add_sources(index);
+        }
+        self.nodes.values_mut().for_each(|work| work.is_outdated = work.open_questions > 0);
     }
 
     fn ask(&mut self) {
@@ -363,7 +403,7 @@ impl List {
         for (&node, work) in &mut self.nodes {
             // After a hedge, partitions can finish without this node.
             work.unasked = work.unasked.split_off(&first.partition);
-            if self.ahead.len() >= missing && !is_behind(node) {
+            if work.is_outdated || self.ahead.len() >= missing && !is_behind(node) {
                 continue;
             }
             if self.plan.older_nodes.contains(&node) {

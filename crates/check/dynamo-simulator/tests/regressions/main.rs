@@ -413,3 +413,10 @@ fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_k
         assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
     }
 }
+
+/// One replica answers a page before it has a delete, and another after collecting the tombstone (history 170).
+#[test]
+fn seed_304533_a_page_does_not_list_a_key_whose_tombstone_was_collected_meanwhile() {
+    let report = run_seed(SeedOptions::of_seed(304_533, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}

@@ -18,12 +18,14 @@ pub(super) struct PartitionScan<P> {
     spares: VecDeque<NodeId>,
     /// Replicas that refused the partition, and wait for a retry.
     refusers: Vec<NodeId>,
+    /// How far r replicas had come before the last [`rewind`](Self::rewind).
+    passed_before: Option<P>,
 }
 
 impl<P: Ord> PartitionScan<P> {
     pub(super) fn new(partition: PartitionId, replicas: Vec<NodeId>, needed: u8, end: P) -> Self {
-        let spares = replicas.into();
-        Self { partition, needed, sources: Vec::new(), end, spares, refusers: Vec::new() }
+        let (sources, spares, refusers) = (Vec::new(), replicas.into(), Vec::new());
+        Self { partition, needed, sources, end, spares, refusers, passed_before: None }
     }
 
     /// The furthest place that r replicas have reached.
@@ -37,6 +39,12 @@ impl<P: Ord> PartitionScan<P> {
     /// How far a node has scanned, if it is one of the sources.
     pub(super) fn progress_mut(&mut self, node: NodeId) -> Option<&mut Option<P>> {
         self.sources.iter_mut().find(|(source, _)| *source == node).map(|(_, reached)| reached)
+    }
+
+    /// Whether r replicas had passed this place before a rewind. The page ignores keys that first appear
+    /// there now, because a stream of new keys could otherwise rewind it for ever.
+    pub(super) fn has_passed_before(&self, place: &P) -> bool {
+        Some(place) <= self.passed_before.as_ref()
     }
 
     /// Makes the best spare a source if one is lacking, and returns it.
@@ -91,5 +99,23 @@ impl<P: Ord> PartitionScan<P> {
             at.as_ref() == Some(&self.end) || !slow.contains(node)
         };
         self.sources.iter().filter(is_reliable).count() < self.needed.into()
+    }
+}
+
+impl<P: Ord + Clone> PartitionScan<P> {
+    /// Moves the sources back to `place` for a second read, and drops those that are no longer reachable.
+    pub(super) fn rewind(&mut self, place: Option<&P>, is_reachable: impl Fn(NodeId) -> bool) {
+        let passed = self.frontier().max(self.passed_before.as_ref()).cloned();
+        self.sources.retain(|(node, _)| is_reachable(*node));
+        self.forget_after(place);
+        self.passed_before = passed;
+    }
+
+    /// Forgets all progress beyond `place`, so that the sources send those keys again.
+    pub(super) fn forget_after(&mut self, place: Option<&P>) {
+        let progress = self.sources.iter_mut().map(|(_, reached)| reached);
+        for reached in progress.chain([&mut self.passed_before]) {
+            *reached = reached.as_ref().min(place).cloned();
+        }
     }
 }

@@ -15,8 +15,9 @@ use dynamo_messages::range::{KeyRange, Order, RangeScanReply};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Key, NodeId, PartitionId, Position};
-use dynamo_versioning::{Record, View};
+use dynamo_versioning::Record;
 
+use super::candidates::{Candidate, forget_doubtful};
 use super::quorum::PartitionScan;
 use super::{ListEffect, ListPlan, Question};
 
@@ -58,6 +59,8 @@ impl Place {
 #[derive(Debug, Default)]
 struct NodeWork {
     open_questions: usize,
+    /// Whether the open questions were sent before a second read began, so that their answers do not count.
+    is_outdated: bool,
     /// The number of keys that the node was asked for in its last successful scan.
     last_limit: u32,
     /// How many consecutive answers said that the sorted index is incomplete.
@@ -78,7 +81,7 @@ pub struct RangeList {
     /// `None` at the start of the page. It never moves back.
     frontier: Option<Place>,
     /// The merged records beyond the frontier, each with its share of `ahead_bytes`.
-    ahead: BTreeMap<Place, (Record, usize)>,
+    ahead: BTreeMap<Place, (Candidate, usize)>,
     ahead_bytes: usize,
     ahead_bytes_max: usize,
     keys: Vec<ScannedKey>,
@@ -125,6 +128,10 @@ impl RangeList {
     pub fn answered(&mut self, question: &Question, mut reply: RangeScanReply) {
         let Some(work) = self.nodes.get_mut(&question.node) else { return };
         work.open_questions = work.open_questions.saturating_sub(1);
+        if work.is_outdated {
+            work.is_outdated = work.open_questions > 0;
+            return self.advance();
+        }
         work.index_refusals =
             if reply.lacks_index { work.index_refusals.saturating_add(1) } else { 0 };
         if work.index_refusals >= INDEX_REFUSALS_MAX {
@@ -151,7 +158,7 @@ impl RangeList {
         for ScannedKey { key, record } in reply.keys {
             let partition = self.plan.count.partition_of(Position::of(&self.plan.bucket, &key));
             if question.partitions.binary_search(&partition).is_ok() && !is_refused(partition) {
-                self.merge(key, &record);
+                self.merge(question.node, partition, key, &record);
             }
         }
         self.advance();
@@ -205,15 +212,18 @@ impl RangeList {
         self.frontier.as_ref()?.key()
     }
 
-    fn merge(&mut self, key: Key, record: &Record) {
+    fn merge(&mut self, from: NodeId, partition: PartitionId, key: Key, record: &Record) {
         let key_bytes = key.as_bytes().len();
         let place = Place::of(self.range.order, key);
-        if Some(&place) > self.frontier.as_ref() {
-            let (merged, bytes) = self.ahead.entry(place).or_default();
+        let is_too_new = self.scans[usize::from(partition.0)].has_passed_before(&place)
+            && !self.ahead.contains_key(&place);
+        if Some(&place) > self.frontier.as_ref() && !is_too_new {
+            let (merged, bytes) = self.ahead.entry(place).or_insert((Candidate::new(partition), 0));
             // This copies the content types, whose slices would keep the whole reply in memory.
-            merged.merge(&record.without_values());
+            merged.merge(from, &record.without_values(), &self.plan);
             self.ahead_bytes -= *bytes;
-            *bytes = size_of::<Place>() + RECORD_OVERHEAD_BYTES + key_bytes + merged.encoded_len();
+            let fixed_bytes = size_of::<(Place, Candidate)>() + RECORD_OVERHEAD_BYTES;
+            *bytes = fixed_bytes + key_bytes + merged.record.encoded_len();
             self.ahead_bytes += *bytes;
         }
     }
@@ -228,8 +238,7 @@ impl RangeList {
             let sources = self.scans.iter().map(|scan| scan.sources.iter());
             reached = sources.map(|it| it.filter_map(|(_, at)| at.as_ref()).max()).min().flatten();
         }
-        self.frontier = reached.max(self.frontier.as_ref()).cloned();
-        self.list_passed_keys();
+        self.move_frontier(reached.cloned());
         if self.frontier == Some(Place::End) && self.ahead.is_empty() {
             self.finish(None);
         } else if self.missing() == 0 {
@@ -250,17 +259,34 @@ impl RangeList {
         self.plan.limit as usize - self.keys.len()
     }
 
-    fn list_passed_keys(&mut self) {
+    /// Lists the keys up to `reached`, or up to the first doubtful key.
+    fn move_frontier(&mut self, reached: Option<Place>) {
         while self.missing() > 0
             && let Some(first) = self.ahead.first_entry()
-            && Some(first.key()) <= self.frontier.as_ref()
+            && Some(first.key()) <= reached.as_ref()
         {
-            let (place, (record, bytes)) = first.remove_entry();
+            let (candidate, _) = first.get();
+            let needed = self.scans[usize::from(candidate.partition.0)].needed;
+            if candidate.is_doubtful(needed, &self.plan) {
+                return self.read_again();
+            }
+            let (place, (Candidate { record, .. }, bytes)) = first.remove_entry();
             self.ahead_bytes -= bytes;
-            if !View::of(&record, self.plan.reconciliation, self.plan.wall).visible.is_empty() {
+            if self.plan.has_value(&record) {
                 self.keys.extend(place.key().map(|key| ScannedKey { key, record }));
             }
+            self.frontier = Some(place);
         }
+        self.frontier = reached.max(self.frontier.take());
+    }
+
+    /// Begins the second read of all doubtful keys.
+    fn read_again(&mut self) {
+        let candidates = self.ahead.iter_mut().map(|(place, (it, _))| (place, it));
+        for index in forget_doubtful(candidates, &self.scans, &self.plan) {
+            self.scans[index].rewind(self.frontier.as_ref(), |node| self.nodes.contains_key(&node));
+        }
+        self.nodes.values_mut().for_each(|work| work.is_outdated = work.open_questions > 0);
     }
 
     /// Keeps `ahead` within its bound. All sources move back before the dropped records, and will send them
@@ -276,9 +302,7 @@ impl RangeList {
             self.ahead_bytes -= bytes;
         }
         let last_kept = self.ahead.keys().next_back();
-        for (_, progress) in self.scans.iter_mut().flat_map(|scan| &mut scan.sources) {
-            *progress = progress.as_ref().min(last_kept).cloned();
-        }
+        self.scans.iter_mut().for_each(|scan| scan.forget_after(last_kept));
     }
 
     /// Asks each idle node about the partitions in which it holds back the frontier.

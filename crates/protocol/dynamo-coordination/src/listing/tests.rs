@@ -93,6 +93,9 @@ fn a_page_with_enough_keys_counts_neither_tombstones_nor_later_empty_answers() {
     list.answered_with_enough(&asked[0], reply(keys, position(&names[4])));
     assert_eq!(questions(&mut list), []);
     list.answered_with_enough(&asked[1], reply(Vec::new(), END));
+    for again in questions(&mut list) {
+        list.answered(&again, reply(names[2..].iter().map(|it| key(it, 1, false)).collect(), END));
+    }
     assert_eq!(page(&mut list), (names[2..].to_vec(), Some(names[4].clone())));
 }
 
@@ -104,8 +107,43 @@ fn one_question_to_r_nodes_lists_what_a_get_would_find() {
     assert_eq!((first.partitions.len(), second.partitions.len()), (1024, 1024));
     list.answered(&first, reply(vec![key(&stale, 1, false), key(&alive, 1, false)], END));
     assert_eq!(list.poll_effect(), None);
-    list.answered(&second, reply(vec![key(&stale, 2, true)], END));
+    list.answered(&second, reply(vec![key(&stale, 2, true), key(&alive, 1, false)], END));
     assert_eq!(page(&mut list), (vec![alive], None));
+}
+
+#[test]
+fn history_170_a_key_that_one_replica_lacks_is_listed_only_if_a_second_read_finds_it() {
+    let mut list = List::new(plan(1, 10));
+    let [common, new, collected, lagging] = names(4).try_into().unwrap();
+    let live = |names: &[&Key]| reply(names.iter().map(|it| key(it, 1, false)).collect(), END);
+    let [first, second] = questions(&mut list).try_into().unwrap();
+    list.answered(&first, live(&[&common, &collected, &lagging]));
+    list.answered(&second, live(&[&common]));
+    let [first, second] = questions(&mut list).try_into().unwrap();
+    assert!(first.after > Some(position(&new)), "the second read begins at the doubtful key");
+    list.answered(&first, live(&[&lagging]));
+    list.answered(&second, live(&[]));
+    assert_eq!(page(&mut list), (vec![common, lagging], None));
+}
+
+#[test]
+fn a_second_read_ignores_new_keys_earlier_questions_and_lost_nodes() {
+    let mut list = List::new(plan(1, 10));
+    let [collected, new] = names(2).try_into().unwrap();
+    let live = |name| reply(vec![key(name, 1, false)], END);
+    let [first, slow] = questions(&mut list).try_into().unwrap();
+    list.answered(&first, live(&collected));
+    list.hedge([slow.node]);
+    let [spare] = questions(&mut list).try_into().unwrap();
+    list.lost(first.node);
+    list.answered(&spare, reply(vec![], END));
+    let [again] = questions(&mut list).try_into().unwrap();
+    assert_eq!(again.node, spare.node);
+    list.answered(&again, live(&new));
+    list.answered(&slow, live(&collected));
+    let [again] = questions(&mut list).try_into().unwrap();
+    list.answered(&again, reply(vec![], END));
+    assert_eq!(page(&mut list), (vec![], None));
 }
 
 #[test]
@@ -117,7 +155,7 @@ fn a_node_that_turns_out_to_be_older_is_asked_about_each_partition_separately() 
     let asked: Vec<_> = singles.iter().map(|it| (it.node, it.partitions.clone())).collect();
     assert_eq!(asked, [0, 1, 2, 3].map(|id| (unsent.node, vec![PartitionId(id)])));
     let [name] = names(1).try_into().unwrap();
-    list.answered(&first, reply(vec![], END));
+    list.answered(&first, reply(vec![key(&name, 1, false)], END));
     for question in &singles {
         list.answered(question, reply(vec![key(&name, 1, false)], END));
     }
@@ -143,7 +181,7 @@ fn after_a_hedge_any_r_replicas_finish_the_page() {
         let mut list = List::new(plan(8, 10));
         let [deleted, alive] = names(2).try_into().unwrap();
         let [first, slow] = questions(&mut list).try_into().unwrap();
-        list.answered(&first, reply(vec![key(&deleted, 1, false)], END));
+        list.answered(&first, reply(vec![key(&deleted, 1, false), key(&alive, 1, false)], END));
         list.hedge([slow.node]);
         let [spare] = questions(&mut list).try_into().unwrap();
         let winner = if slow_node_wins { slow } else { spare };

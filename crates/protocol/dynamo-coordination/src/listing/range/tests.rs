@@ -128,6 +128,25 @@ fn a_stale_replica_passes_a_long_run_of_deleted_keys_in_few_rounds() {
 }
 
 #[test]
+fn history_170_a_second_read_drops_collected_keys_and_ignores_new_keys_and_earlier_questions() {
+    let mut list = RangeList::new(plan(1, 10), KeyRange::new(Order::Ascending), |_| 2);
+    let live = |all: &[usize]| reply(all.iter().map(|n| key(&name(*n), 1, false)).collect(), None);
+    let [first, slow] = [question(&mut list), question(&mut list)];
+    list.answered(&first, live(&[1, 3, 4]));
+    list.hedge([slow.node]);
+    let spare = question(&mut list);
+    list.answered(&spare, live(&[1]));
+    let [first, spare] = [question(&mut list), question(&mut list)];
+    assert_eq!(list.remaining().after, Some(name(1)));
+    list.answered(&slow, live(&[1, 3, 4]));
+    question(&mut list);
+    list.answered(&first, live(&[2, 4]));
+    list.answered(&spare, live(&[]));
+    let keys = [1, 4].map(|n| key(&name(n), 1, false)).to_vec();
+    assert_eq!(list.poll_effect(), Some(ListEffect::Page { keys, next: None }));
+}
+
+#[test]
 fn a_page_without_a_quorum_fails() {
     let failed = Some(ListEffect::Failed { reached: 1, needed: 2 });
     let mut silent = ascending(10);
