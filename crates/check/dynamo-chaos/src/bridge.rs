@@ -58,6 +58,8 @@ pub struct Audit {
     pub kills: Vec<(Instant, HostIndex)>,
     /// Whether nodes of the last release have taken part.
     pub had_old_programs: bool,
+    /// When all nodes had begun the new format, if the run has upgraded them.
+    pub upgraded_at: Option<Instant>,
 }
 
 /// Builds the evidence. `nodes` are the nodes' ids in order.
@@ -102,8 +104,9 @@ pub fn gather(mut observations: Observations, audit: Audit, nodes: &[NodeId]) ->
     for (id, write) in (0u32..).map(WriteId).zip(&observations.history.writes) {
         let by_application = write.attempts.iter().filter(|attempt| attempt.host != NATIVE);
         evidence.sent_again.extend((by_application.count() > 1).then_some(id));
-        evidence.below_format_5.extend(audit.had_old_programs.then_some(id));
-        evidence.below_format_7.extend(audit.had_old_programs.then_some(id));
+        let is_old =
+            audit.had_old_programs && audit.upgraded_at.is_none_or(|at| write.invoked < at);
+        evidence.below_format_7.extend(is_old.then_some(id));
     }
     evidence.history = observations.history;
     add_retries(&mut evidence, &audit.retried, &audit.covered);

@@ -39,6 +39,7 @@ struct Entries {
     lines: Vec<String>,
     counts: BTreeMap<&'static str, u64>,
     kills: Vec<(Instant, HostIndex)>,
+    upgraded_at: Option<Instant>,
 }
 
 impl Journal {
@@ -93,6 +94,12 @@ impl Journal {
     #[must_use]
     pub fn kills(&self) -> Vec<(Instant, HostIndex)> {
         self.lock().kills.clone()
+    }
+
+    /// When all nodes had begun the new format.
+    #[must_use]
+    pub fn upgraded_at(&self) -> Option<Instant> {
+        self.lock().upgraded_at
     }
 }
 

@@ -406,6 +406,7 @@ async fn judge(
     }
     journal.note("looked at everything");
     (audit.kills, audit.had_old_programs) = (journal.kills(), options.scenario.upgrades());
+    audit.upgraded_at = journal.upgraded_at();
     cluster.kill(&cluster.running())?;
     if let Some(panic) = cluster.panics()?.first() {
         return Ok(broken("nodes_run", panic));

@@ -284,6 +284,7 @@ impl<'a> UpgradeNemesis<'a> {
             Ok(())
         };
         self.cluster.wait_for_each(&self.cluster.members(), FORMAT_WITHIN, has_begun).await?;
+        self.journal.lock().upgraded_at = Some(self.journal.clock.moment());
         self.journal.note(&format!("all nodes have begun format {NEW_FORMAT}"));
         Ok(())
     }

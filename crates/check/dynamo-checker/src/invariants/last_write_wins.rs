@@ -7,7 +7,7 @@
 //!
 //! An earlier write may win against a later one only if:
 //!
-//! - the nodes' clocks differ by as much as the time between them;
+//! - the time between them is at most twice the difference between the nodes' clocks;
 //! - an application sent a write again, and no replica recognised it;
 //! - every copy of the later write was destroyed, which takes two faults with the default settings;
 //! - one of the two was sent while the cluster used the format of an older release.

@@ -74,14 +74,17 @@ impl Cluster {
         let state = &self.hosts[host.index()];
         let Some(machine) = &state.machine else { return };
         let right = WallClock::default().at(self.now).0.cast_signed();
-        let times = [state.wall.at(self.now), machine.cluster_time().latest];
-        let mut error = u64::MAX;
+        // Until a node has read a majority of the clocks, its own clock is all that it has. Counting that
+        // time would let one wrong clock excuse every write of the run.
+        let cluster_time = machine.clock_offset(state.id).map(|_| machine.cluster_time().latest);
+        let times = [Some(state.wall.at(self.now)), cluster_time];
         for (time, seen) in times.into_iter().zip(&mut self.node_clocks.errors) {
-            let ahead = time.0.cast_signed() - right;
+            let Some(ahead) = time.map(|time| time.0.cast_signed() - right) else { continue };
             let (least, most) = seen.get_or_insert((ahead, ahead));
             (*least, *most) = (ahead.min(*least), ahead.max(*most));
-            error = error.min(most.abs_diff(*least));
         }
-        self.evidence.clock_error = Duration::from_micros(error);
+        let spreads =
+            self.node_clocks.errors.iter().flatten().map(|(low, high)| high.abs_diff(*low));
+        self.evidence.clock_error = Duration::from_micros(spreads.min().unwrap_or(0));
     }
 }
