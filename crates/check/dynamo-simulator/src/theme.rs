@@ -49,6 +49,8 @@ pub enum Theme {
     Sessions,
     /// Faults come one after the other, until every member was replaced several times.
     LongLife,
+    /// Operators keep changing N, while lost messages and slow anti-entropy leave replicas behind.
+    Resizing,
 }
 
 /// Themes take turns, so that a small batch has each. The other seeds of a round have none.
@@ -59,6 +61,8 @@ const SEEDS_PER_ROUND: u64 = 16;
 /// planted bugs, and those that tests name.
 const LONG_LIFE_REMAINDERS: Range<u64> = 234..302;
 const LONG_LIFE_DIVISOR: u64 = 331;
+/// Seeds with these remainders of the same division have the theme of resizing.
+const RESIZING_REMAINDERS: Range<u64> = 303..309;
 
 impl Theme {
     const ALL: [Self; 15] = [
@@ -82,6 +86,9 @@ impl Theme {
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
         if LONG_LIFE_REMAINDERS.contains(&(seed % LONG_LIFE_DIVISOR)) {
             return Some(Self::LongLife);
+        }
+        if RESIZING_REMAINDERS.contains(&(seed % LONG_LIFE_DIVISOR)) {
+            return Some(Self::Resizing);
         }
         Self::ALL.get(usize::try_from(seed % SEEDS_PER_ROUND).expect("small")).copied()
     }
@@ -192,6 +199,19 @@ impl Theme {
                 options.fault_pause_max = options.fault_pause_max.min(Duration::from_secs(3));
                 options.partitions =
                     PartitionCount::new(*random.pick(&[1, 4, 8])).expect("powers of two");
+            }
+            Self::Resizing => {
+                (options.zones, options.expiry, options.programs) = (None, None, Programs::New);
+                let n = *random.pick(&[3, 3, 5]);
+                resize(options, n, n);
+                options.resizes = Some(1..=n);
+                options.faults = vec![Fault::OperatorsChangeMembers; 3];
+                options.faults.extend([Fault::CutLinks, Fault::Isolate]);
+                options.partitions =
+                    PartitionCount::new(*random.pick(&[1, 4, 8])).expect("powers of two");
+                options.network.loss_per_mille = *random.pick(&[0, 30, 100]);
+                (options.workload.keys_per_bucket, options.workload.large_per_mille) = (8, 0);
+                options.timing.anti_entropy_interval = Duration::from_secs(10);
             }
             Self::Sessions => shape_sessions(options, &mut random),
             Self::LongLife => shape_long_life(options, &mut random),
@@ -381,6 +401,7 @@ mod tests {
     fn a_fifth_of_the_seeds_has_a_long_life_and_every_other_theme_stays() {
         let count = |theme| (1..=10_000).filter(|seed| Theme::of_seed(*seed) == theme).count();
         assert!(count(Some(Theme::LongLife)) >= 2_000);
+        assert!(count(Some(Theme::Resizing)) >= 150);
         assert!(count(None) >= 480);
         assert!(Theme::ALL.into_iter().all(|theme| count(Some(theme)) >= 480));
     }

@@ -34,6 +34,8 @@ pub enum Finder {
     Followers,
     /// The simulator's seeds whose clients write sessions in last-write-wins buckets.
     Sessions,
+    /// The simulator's seeds in which operators keep changing N while replicas lag.
+    Resizing,
 }
 
 macro_rules! planted_bugs {
@@ -260,7 +262,7 @@ planted_bugs! {
     /// r and w keep their numbers when N changes.
     QuorumsKeepTheirNumbers = "quorums_keep_their_numbers" by Simulator,
     /// A replica set shrinks although the members that stay have copied nothing.
-    ShrinksWithoutCopying = "shrinks_without_copying" by Simulator,
+    ShrinksWithoutCopying = "shrinks_without_copying" by Resizing,
     /// A node that has lost its disk believes the genesis, in which it is the only replica.
     LoneReplicaAsksNoMember = "lone_replica_asks_no_member" by LongLives,
     /// A replica does not log the versions that hints and repairs bring.

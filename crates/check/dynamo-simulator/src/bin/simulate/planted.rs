@@ -39,7 +39,6 @@ const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
     (PlantedBug::RewriteLeavesTails, 10),
     (PlantedBug::SmallerQuorumForBothSets, 93),
     (PlantedBug::QuorumsKeepTheirNumbers, 13),
-    (PlantedBug::ShrinksWithoutCopying, 172),
     (PlantedBug::LoneReplicaAsksNoMember, 140),
     (PlantedBug::FeedOmitsRepairs, 1_000_002),
 ];
@@ -79,10 +78,8 @@ pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
     let name = arguments.planted.as_deref().unwrap_or("all");
     let bugs = if name == "all" {
         let found_here = |bug: &&PlantedBug| {
-            matches!(
-                bug.finder(),
-                Finder::Simulator | Finder::LongLives | Finder::Followers | Finder::Sessions
-            )
+            matches!(bug.finder(), Finder::Simulator | Finder::Followers)
+                || theme_of(bug.finder()).is_some()
         };
         PlantedBug::ALL.iter().filter(found_here).copied().collect()
     } else {
@@ -105,14 +102,21 @@ pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
     if all_found { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+fn theme_of(finder: Finder) -> Option<Theme> {
+    match finder {
+        Finder::LongLives => Some(Theme::LongLife),
+        Finder::Sessions => Some(Theme::Sessions),
+        Finder::Resizing => Some(Theme::Resizing),
+        _ => None,
+    }
+}
+
 fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
     let watch = crate::clock::Stopwatch::start();
     let mut plan = BatchPlan { runs: arguments.expect_found_within, ..arguments.plan() };
-    match bug.finder() {
-        Finder::LongLives => plan.theme = plan.theme.or(Some(Theme::LongLife)),
-        Finder::Sessions => plan.theme = plan.theme.or(Some(Theme::Sessions)),
-        Finder::Followers => plan.first_seed += SEEDS_WITHOUT_FOLLOWERS,
-        _ => {}
+    plan.theme = plan.theme.or(theme_of(bug.finder()));
+    if bug.finder() == Finder::Followers {
+        plan.first_seed += SEEDS_WITHOUT_FOLLOWERS;
     }
     let report = likely_part(plan, bug)
         .map(|part| run_batch(part, |_| {}))
