@@ -4,6 +4,11 @@
 //! [`builds`] compiles their programs first, [`checks`] collects their outcomes, [`records`] remembers
 //! which have passed with which [`inputs`], [`watchdog`] fails a check that hangs, and [`report`] ends
 //! the run. Nothing writes in the tree.
+//!
+//! A check times out after 30 minutes in the gate, and after 75 in the full tier. All running programs
+//! are then killed, so a concurrent check fails too. Installations and builds have no timeout. The
+//! simulator has a virtual clock, so the gate runs it at the lowest CPU priority during the checks of
+//! real nodes. Checks that measure latency or resources run last and alone.
 
 mod builds;
 mod checks;

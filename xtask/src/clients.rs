@@ -8,6 +8,12 @@
 //! a connection to that node breaks. Rounds that fail then are printed. All others must pass.
 //!
 //! Afterwards, processes contend for [`locks`] during further faults.
+//!
+//! The session stores without locks must also pass during the first kill. The task needs Python 3.10,
+//! Node.js 20, Go 1.26 and PHP 8.1. To try a new release of a library, change its version in
+//! `scripts/clients`, and let npm or Go update the lock file. The task also runs
+//! `scripts/redis_compare.py` and `scripts/redis_compare_scripts.py` briefly; run them by hand for more
+//! rounds.
 
 mod balancer;
 mod holdings;

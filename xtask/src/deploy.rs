@@ -2,6 +2,12 @@
 //!
 //! This task installs the tools. `scripts/deploy/checks/lab.sh` gives them a machine of their own, and the
 //! scripts beside it do the rest.
+//!
+//! Docker runs the README's commands, a backup, the growth of a single node and the compose file, also
+//! behind nginx during a rolling restart. `--build` also builds the image there, without PGO.
+//! Kubernetes runs the chart with HTTPS under the pod security standard `restricted`. While clients
+//! write, it passes an upgrade, a new token, scaling, a renewal, a new CA, a lost volume and a
+//! scheduled backup, and no request may fail. Then everything is deleted and restored.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -10,6 +10,9 @@
 //!
 //! With another Cargo profile the directory is `target/image-PROFILE/`, and with `--binaries` it is
 //! `target/image-given/`.
+//!
+//! With `--check`, a single node under `runc` must require a token, pass the health check, stop with 0
+//! and find its data again. `dynamo` must end at a signal, and the licences must be there.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

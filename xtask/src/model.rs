@@ -3,6 +3,9 @@
 //!
 //! The model lives in the tests of dynamo-versioning. It is compiled like the simulator, with
 //! planted bugs and optimised, since every mistake is looked for in thousands of histories.
+//!
+//! The model must notice each omission of `model/left_out.rs` within 20,000 histories.
+//! `DYNAMO_MODEL_PROMISES=1` prints the first history in which a client would notice.
 
 use anyhow::Result;
 

@@ -1,4 +1,8 @@
 //! Which files of the tree can change the outcome of a check.
+//!
+//! Every check depends on the toolchain, `xtask/src`, `.ci`, `.cargo`, the manifests and the lock file.
+//! A check in the table also depends on the crates and files that its row lists. A crate's tests depend
+//! on the crate, its dependencies and the pages that they read.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,9 @@
 //!
 //! `target/passed/` has a file for each check that passed when it last ran. The file holds one hash
 //! of the check's inputs, the toolchain and the variables that steer tests.
+//!
+//! A check is not recorded if an input changed while it ran. If a test fails, no crate of that test run
+//! is recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;

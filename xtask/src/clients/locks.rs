@@ -8,6 +8,9 @@
 //!
 //! This program reads the clock before each request and after each answer. So a slow machine only
 //! shortens the [holdings](super::holdings). A fault lasts until there is enough evidence.
+//!
+//! The check also fails if, during a fault or after it, a lock does not change nodes or turns no rival
+//! away within 90 seconds.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

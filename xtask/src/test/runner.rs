@@ -2,6 +2,8 @@
 //!
 //! cargo-nextest runs the tests of all programs concurrently, and gives each test the timeout in
 //! [`CONFIGURATION`]. Without nextest, `cargo test` runs the same tests, with a timeout for each program.
+//!
+//! `cargo test` also runs the doc tests, and all tests if the user passes any option other than `-p`.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,6 +1,11 @@
 //! After the faults: gathers what the healed cluster shows, until there is enough for a verdict.
 //!
 //! If something cannot be found out, the audit reports that: a verdict without it would be a guess.
+//!
+//! After healing, all replicas must agree, no hint may be left, and reads must cause no writes. Resent
+//! writes must be recognised, and every key must take another write. All nodes must know the same
+//! members, settings and addresses, and consider each other up. The audit cannot see what a delete
+//! without a context covered, so fewer checks judge such keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

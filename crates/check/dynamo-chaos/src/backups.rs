@@ -5,6 +5,14 @@
 //! compared with the client's history. Only the commands and flags of release 0.1.4 are used, so that
 //! `--binaries` can test that release too.
 //!
+//! The comparison covers siblings, content types, expiry times and bucket settings. Whenever a run
+//! prunes the series, the oldest remaining backup is restored again. Each step must end within two
+//! minutes, every restore must exit with 0, and at most two consecutive backups may fail. A wrong
+//! restore does not end the run, so the report lists every affected backup. The run's directory keeps
+//! the backups in `series`.
+//!
+//! The scenario does not cover typed or linearizable buckets, or S3.
+//!
 //! # Map, in reading order
 //! - `plan`: the episodes. `schedule`: plays them, and verifies each backup.
 //! - `source`: the cluster that is backed up, and its faults. `writer`: its client.

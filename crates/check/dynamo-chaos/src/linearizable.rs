@@ -7,6 +7,14 @@
 //! 4. Nodes of the calm cluster are killed one at a time. Every key must soon take a write again.
 //! 5. A node leaves, and every key is read.
 //!
+//! Fencing tokens must grow, and a lock may end up to 3 s early. Each answer must have its `ETag`, and
+//! each error must be a refusal or `outcome-unknown`. Within five seconds of a death in the calm
+//! cluster, a write of every key must be answered.
+//!
+//! From `--seconds 120` on, each node dies once, and every death is judged. A shorter run kills one
+//! leader. Such a run may share its machine, so it repeats a slow recovery, and fails at the fourth. A
+//! run also fails unless conditions of each kind have both held and failed.
+//!
 //! # Map, in reading order
 //! - `history`: keys, calls and their judgement. `clients`: chooses the requests. `caller`: sends
 //!   and records them.

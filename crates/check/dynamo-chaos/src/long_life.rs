@@ -5,6 +5,11 @@
 //! written. Clients send their requests to all running nodes, removed ones too. Only their histories
 //! are judged.
 //!
+//! Five names and five addresses serve all nodes, in changing pairs. New nodes get `seeds` only if no
+//! first member runs. Each step must end within two minutes. After each episode, one `dynamo cluster
+//! wait` must succeed, the members must be the intended ones, and an old disk must have been noticed. A
+//! lock that is never released must keep its holder and its fencing token.
+//!
 //! # Map, in reading order
 //! - `episodes`: the plan. `operator`: the commands.
 //! - `histories`: the keys and their checks. `quiet`: visits the quiet keys. `plain`: the client of an

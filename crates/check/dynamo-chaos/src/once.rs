@@ -4,6 +4,10 @@
 //! Meanwhile one fault follows the other. After healing, every key is read from all its replicas.
 //!
 //! `visits` has the steps for each key, and what they promise.
+//!
+//! The first fault is a network partition that outlasts `timing.retry_window`. No deleted value may
+//! show, no put may have become two siblings, no reply may be impossible, and deleted keys must leave
+//! no record.
 
 mod visits;
 

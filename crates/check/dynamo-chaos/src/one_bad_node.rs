@@ -3,6 +3,10 @@
 //! Each fault gets a new cluster with default settings. Clients that never retry work before the
 //! fault, during it, and while the node recovers. `clients` chooses their requests, `requests` sends
 //! them, and `results` applies the availability check and the sequential model.
+//!
+//! The clients use HTTP with and without `Idempotency-Key`, the Redis protocol, and one shared native
+//! client. HTTP and Redis clients use the healthy nodes, and during disk faults the bad node too. A
+//! node with a slow disk must also stay ready, and report its disk as `behind`.
 
 mod clients;
 mod requests;

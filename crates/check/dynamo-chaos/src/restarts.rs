@@ -14,6 +14,10 @@
 //! Each node misses a change of a bucket's settings while it is down, and gets puts into that bucket
 //! as soon as it listens.
 //!
+//! The run also fails unless each protocol, and each kind of start, has early requests that the node
+//! answered or refused. It needs a machine on which nodes answer within a second: slower requests
+//! degrade, and may then miss writes.
+//!
 //! # Map, in reading order
 //! - `history`: commands, replies and starts. `clients`: the Redis clients. `judgement`: the checks.
 

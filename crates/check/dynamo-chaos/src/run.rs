@@ -1,4 +1,8 @@
 //! Runs one scenario from beginning to end.
+//!
+//! Six clients use HTTP and two the native library, and they work as those of the simulator do. With
+//! `--wipe`, the disk of one killed node is emptied repeatedly, so every write asks for two synced
+//! copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -2,6 +2,10 @@
 //!
 //! A client that picks nodes at random seldom meets that moment, in which a node knows only what its
 //! disk says. So each node has *early clients*, which wait for its next start.
+//!
+//! The facts `early_http_requests`, `early_native_requests` and `early_redis_requests` count the
+//! requests that begin in the first 100 ms. The scenarios `upgrade`, `long-life` and `backups` have no
+//! early clients.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

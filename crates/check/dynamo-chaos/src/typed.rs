@@ -8,6 +8,8 @@
 //! 3. The clients stop, and the replicas converge without any read.
 //! 4. Every key is read and judged. Its contents are the start of the next round.
 //!
+//! `--seconds` includes the calm parts. `--wipe` and `--converge` do not apply.
+//!
 //! # Map, in reading order
 //! - `history`: keys, commands and their outcomes. `clients`: chooses the commands. `commands`:
 //!   sends them. `judgement`: the checks.

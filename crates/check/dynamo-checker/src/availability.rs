@@ -3,6 +3,9 @@
 //! No request may fail or get a degraded reply. A request may take [`EARLY_LATENCY_MAX`] if it starts
 //! within [`DETECTION_TIME`] of the fault, and [`LATENCY_MAX`] otherwise, including during recovery.
 //! The check uses only the clients' clock and the replies, so it also works for real nodes.
+//!
+//! Read-modify-write requests and linearizable writes that start within 100 ms of the fault may end as
+//! unknown, after up to 2.3 s.
 
 use core::fmt;
 use core::time::Duration;

@@ -4,6 +4,9 @@
 //! writes must apply once and in order, failed writes never, and writes with an unknown outcome at
 //! most once, at any later time. The model tracks every state that these rules allow. It sees only
 //! requests, replies and the client's clock, so no timestamp of a node can justify a lost write.
+//!
+//! Outside linearizable buckets, replies may alternate between including and omitting an unknown write
+//! until repair. In a run with a fault, `DEL` may also return 0 for a key that it deleted.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! The paper's experiments on real nodes (Paper §6.1 to §6.4).
 //!
 //! Each experiment gets a new cluster with the default settings. It prints its figures beside the
-//! paper's, and writes a CSV file and a chart. `docs/paper/real-nodes.md` has the results.
+//! paper's, and writes a CSV file and a chart. `docs/paper/README.md` has the results.
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `testbed`: a cluster and its client.

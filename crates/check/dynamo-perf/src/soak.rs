@@ -1,7 +1,11 @@
 //! The soak: finds resources that keep growing while the live data does not.
 //!
 //! Each life is a steady load on three real nodes whose periods are shortened. All lives run side by
-//! side. Then one more life fills a small disk. `docs/internals/soak.md` describes them.
+//! side. Then one more life fills a small disk. `docs/internals/testing.md` says how to run them.
+//!
+//! A steady life also fails if a request fails, a get misses the last put, a node exits or panics, or a
+//! node uses 512 MiB. At its end, the life `large` deletes all keys, and the space must return within
+//! 75 s.
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `life`: the loads and the nodes' settings.

@@ -1,7 +1,17 @@
 //! The sweep: sends every kind of request to the largest values, in every way that multiplies its cost.
 //!
 //! It fails if a node ends, outgrows its memory, is judged down, or lets a small get wait.
-//! `docs/internals/sweep.md` describes it.
+//! `docs/internals/testing.md` says how to run it, and lists its known misses.
+//!
+//! A *trial* sends one case in one way to a value in one state. It also fails if no client is answered
+//! within a minute, or if the value cannot be restored for the next trial. The nodes have `sizing =
+//! "fixed"`, so that the memory bound is the same on every host, and `threads = 1`. The small gets use
+//! HTTP, Redis and QUIC in turn. In a virtual machine, most of a long wait can go to the kernel, which
+//! takes up to 2 ms per MiB to clear fresh pages.
+//!
+//! The full tier uses cached values and a `limits.bytes_in_flight_max` of a 64th of the size, and
+//! judges no time. Its node is the example `counted_node`, whose peak of allocated bytes takes the
+//! place of resident memory.
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `cases`: one request for each command, route and native request.

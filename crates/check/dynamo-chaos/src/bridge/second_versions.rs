@@ -3,6 +3,10 @@
 //! Such a version excuses a finding only if its application has sent the put again.
 //! An HTTP answer with one value does not name its dot, but the answer's
 //! context covers it.
+//!
+//! If such an answer shows a replaced value that its client has sent again, and its context has a dot
+//! that no write accounts for, the value counts as the second version of that put, unless a replica
+//! still holds it at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 

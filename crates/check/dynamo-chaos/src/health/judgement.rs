@@ -2,6 +2,11 @@
 //!
 //! An overview may lag behind a fault, and a busy machine may fail single requests. So a
 //! disagreement counts only if every sample shows it for longer than [`TOLERANCE`].
+//!
+//! An overview is wrong if it says `ok` while the node refuses the put or the same read for lack of
+//! replicas. It is also wrong if it calls all partitions readable while the node refuses the same read,
+//! or calls more partitions unreadable than the reads show. The scenario `lost-disks` continues until
+//! reads have failed at every node for longer than the tolerance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Compares what a key holds after a round with the commands of that round.
+//!
+//! The amounts of increments are random, so no wrong sum of a counter fits by chance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

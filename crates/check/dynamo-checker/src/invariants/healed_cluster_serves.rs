@@ -3,6 +3,8 @@
 //!
 //! The simulator also reports here every row, and every message on an open link, whose format is too
 //! new. In seeds with large values, its gets after healing may take five seconds.
+//!
+//! It also reports a key that a node calls divergent although each of its dots has only one write.
 
 use super::Violation;
 use crate::evidence::Evidence;

@@ -15,6 +15,11 @@
 //!   was cut off.
 //! - An outdated copy has brought back a replaced version, and no other replica could correct it. Either
 //!   N is 1, or the node updated the key while it was isolated.
+//!
+//! Even then, every acknowledged update must count once. An isolated node may also serve an outdated
+//! copy (history 81). Commands that make no version there count as a stale read: each outcome must be
+//! `Unavailable` or match that copy, even if it holds a deleted value. If a hint adds a newer sibling
+//! to such a copy, neither the row nor its gets are compared with the specification.
 
 use std::collections::{BTreeMap, BTreeSet};
 

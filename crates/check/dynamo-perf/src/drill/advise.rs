@@ -2,6 +2,12 @@
 //!
 //! Each predicted choice gets a bucket of its own. All run side by side with the bucket from whose
 //! samples the predictions come, so that they meet the same disturbances of the machine.
+//!
+//! No request may fail, and the recommended choice must meet the SLA. Each predicted share of stale
+//! gets above 1 % must be within a factor of two, and each predicted p99 within 30 % of the measured
+//! range. If about one request in a hundred takes a second trip between sites, chance decides whether
+//! the p99 is one trip or two. The range therefore spans the percentiles that sampling error allows at
+//! 99 % confidence, at most p98.5 to p99.5.
 
 mod visits;
 

@@ -3,6 +3,9 @@
 //!
 //! One bucket expires after a minute and one after a day. At the end all clocks advance, so that the
 //! day passes too. libfaketime shifts a node's wall clock, and leaves its monotonic clock alone.
+//!
+//! The wrong clocks must appear in logs and metrics, every node must show exactly the live values, and
+//! expired values must leave all disks.
 
 use std::process::Command;
 use std::time::Duration;

@@ -3,6 +3,14 @@
 //! Three nodes each hold all data. Work that grows with the size of a partition costs as much per
 //! partition here as on a large node. This file has the phases, `data` sends and checks the
 //! requests, and `meter` measures the nodes. The drill judges data and completion, never speed.
+//!
+//! At the end, the drill kills two nodes and reads every key from the refilled one. It fails on a wrong
+//! or missing value, on a request that still fails after two minutes of retries, and if garbage
+//! collection or repair outlasts `--patience`.
+//!
+//! The full size needs 6 GB of free disk space, and the drill removes the nodes' data even if it fails.
+//! Do not use `--profile dev` at that size, because the unoptimised drill writes only about 1,000 keys
+//! per second.
 
 mod data;
 mod meter;

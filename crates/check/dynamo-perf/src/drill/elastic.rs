@@ -1,6 +1,11 @@
 //! The drill `elastic`: three nodes grow to six and shrink to four under load, and no promise breaks.
 //!
 //! This file makes and measures the changes. `clients` is the load, and `verdict` judges it.
+//!
+//! No request may fail, each plan must move its lower bound, and the nodes' shares must be within 2 %.
+//! Each get must also see all earlier acknowledged writes where r is a majority. `--kill` drops that
+//! requirement: it kills nodes during each transfer, and clients resend a request whose connection
+//! broke.
 
 mod clients;
 mod stale_reads;

@@ -1,4 +1,9 @@
 //! Measures the delay and the costs of a bucket's feed, and compares a full backup with an increment.
+//!
+//! The p99 until a consumer learns of a put must be at most 100 ms, and a put may take at most 1.1
+//! times the CPU that it takes without a feed. A page must cost the same in a small and a large bucket,
+//! and an expired log's space must return. After 1 % of the keys have changed, the increment must take
+//! under 5 % of the full backup's bytes and 10 % of its time.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;

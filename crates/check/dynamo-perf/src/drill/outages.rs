@@ -1,4 +1,9 @@
 //! The drills in which nodes miss writes and return: `two-down`, `wiped` and `deletes`.
+//!
+//! In `two-down`, every put must succeed and be readable, all hints must be delivered, and the replicas
+//! must agree and fall silent. In `wiped`, the node must become complete, nothing may be lost, and
+//! nothing deleted may return. In `deletes`, the tombstones must stay until the node returns, and then
+//! all be collected.
 
 use std::time::Duration;
 

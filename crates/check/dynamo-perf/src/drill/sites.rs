@@ -1,6 +1,15 @@
 //! The drill `sites`: one cluster in two or three data centres, with the proxy between them.
 //!
 //! The layouts take turns where latency and bytes are measured. Their cuts run side by side.
+//!
+//! Local requests must have a p99 under 20 ms, and miss none of their own writes. Other puts must take
+//! one round trip, as must linearizable writes at their leader, also back to back. During the network
+//! partition, no local request may fail, and no degraded request after 3 s. Afterwards the copies must
+//! agree and `cluster wait` must end within 10 s, and no item may be lost. Under a tenth of the bytes
+//! of a join and of large gets may cross sites.
+//!
+//! Even with `--small`, three successive linearizable writes must take one round trip each. The drill
+//! tries up to 100 keys for that.
 
 mod linearizable;
 mod shoppers;

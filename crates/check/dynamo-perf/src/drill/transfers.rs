@@ -2,6 +2,10 @@
 //!
 //! The load is `dynamo bench`. It runs in windows, each with its own 99th percentile, and shares the
 //! processors with the nodes.
+//!
+//! No request may fail. In `grow`, each change must settle within 30 s, and the p99 may grow at most
+//! 1.5 times. That margin is small, because the minimum transfer rate applies to each node, and up to
+//! five nodes share the processors. In `latency`, the median p99 may at most double.
 
 mod scripts;
 

@@ -2,6 +2,13 @@
 //!
 //! One node shares a processor with a busy process, so its compactions get little time. It must
 //! stop puts before the disk is full, restart, take every delete, and then take puts again.
+//!
+//! The values must take over a third of the disk before puts stop. After every third key is deleted, a
+//! sixteenth as many puts must succeed. Free space must never reach zero, and no flush or compaction
+//! may fail.
+//!
+//! The disk is a tmpfs, which needs root, and memory of the disk's size. Without them the soak prints
+//! `not checked`, or fails if `--lives` lists this life.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::OsString;

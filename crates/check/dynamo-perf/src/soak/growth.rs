@@ -3,6 +3,8 @@
 //! The first quarter of a series is the warm-up. Each of the other three is reduced to one level. A
 //! series grows if the level rises twice, and in all by more than a tolerance. A single rise is a
 //! step to a new plateau.
+//!
+//! The level is normally the least sample, which neither a sawtooth nor a busy machine raises.
 
 /// With fewer samples, a few disturbed ones would decide the level of a quarter.
 pub(super) const SAMPLES_MIN: usize = 24;

@@ -1,4 +1,7 @@
 //! The lives of a cluster, and the settings of its nodes.
+//!
+//! The shortened periods make a minute stand for two minutes to ten hours. Probes and clock readings
+//! keep their periods. The caches and the write buffer are small, so that plateaus come early.
 
 use std::ffi::OsString;
 

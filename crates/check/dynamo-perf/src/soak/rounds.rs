@@ -2,6 +2,9 @@
 //!
 //! Every round has the same requests and then a quiet moment. A slow machine therefore takes fewer
 //! samples, and each still stands for the same work.
+//!
+//! A sample is the greater value of the two nodes that do not restart. At the end both restart, and the
+//! lesser cost of a start counts, because a late sample can add up to 9 MiB.
 
 use std::fs::Metadata;
 use std::net::SocketAddr;

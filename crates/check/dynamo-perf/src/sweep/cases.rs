@@ -1,4 +1,8 @@
 //! The most expensive form of every request.
+//!
+//! Gets and puts also go to a value of 60 KiB, which is just too small to count in the budgets by
+//! itself. `DEL` of different keys runs last, because its dead records would make later listings take
+//! minutes.
 
 use bytes::Bytes;
 use dynamo_messages::datatypes::{Command, Kind, Script};

@@ -1,4 +1,7 @@
 //! Sends a case in one way. The clients only count on the end of the replies, so that they stay cheap.
+//!
+//! Clients that lack replies leave once one of them is answered, and the nodes' memory has been steady
+//! for half a second. The trial ends when the nodes have finished what those clients left behind.
 
 use std::net::SocketAddr;
 use std::pin::pin;

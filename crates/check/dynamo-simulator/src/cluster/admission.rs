@@ -2,6 +2,12 @@
 //!
 //! The gets and writes of operators and of the audit bypass it, because their checks count on an answer
 //! of the state machine. Their listings and administrative requests do not.
+//!
+//! The bounds on the started and waiting requests of each class, and on known keys, must hold after
+//! every verdict and reply. No wait may outlast the iteration in which it is due. A request gets
+//! exactly one answer unless its process dies, and a refused write never reaches the state machine. A
+//! small write of bulk work is never refused for having waited. Violations are reported as `panic`,
+//! `healed_cluster_serves` or `failed_means_not_applied`.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,7 @@
 //! Operators change the members during faults, and the simulator checks the resulting replica sets.
+//!
+//! If the seed has crashes, a node is killed when it is removed. After healing, operators plan again,
+//! and force the partitions that lack a majority.
 
 use core::time::Duration;
 

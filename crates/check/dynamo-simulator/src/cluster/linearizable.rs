@@ -6,6 +6,13 @@
 //! `requests` draws what they ask, and `answers` reads the replies. `media` damages rows within the
 //! limits of the promise. `audit` examines the healed cluster, and `verdicts` judges the run. `locks`
 //! serves the theme of a long life.
+//!
+//! Each key's history must be linearizable, with growing version numbers, except after a plan was
+//! forced on its partition. No value may expire more than 1.1 s early unless a clock is wrong, and no
+//! replica may get the value of a refused write. At the end, no record or ledger may hold a key, except
+//! a tombstone whose numbers no clock has in full after a forced plan or a disk fault. A search that
+//! uses up its budget fails its seed. A batch fails if it excuses more than 5 % of the histories, or
+//! the tombstones of 10 % of the keys.
 
 mod answers;
 mod audit;

@@ -1,4 +1,8 @@
 //! Checks the index of names, and the listings that rest on it, against the records.
+//!
+//! After every store, a complete ring index or sorted index must have a row for each written record.
+//! After healing, the listings of plain buckets must match the disks. A seed has only a few keys per
+//! bucket, so the scripts in `lockstep/ranges.rs` cover long ranges and binary keys.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

@@ -6,6 +6,12 @@
 //!
 //! `members` and `disks` play the episodes, `keys` the clients, and `rest` judges the cluster between
 //! two episodes.
+//!
+//! The cluster has three or four members with N = 3, or begins as one node with N = 1 and grows. These
+//! checks replace the usual ones: each step ends within 90 s, strict gets show the last writes, each
+//! lock's history is linearizable, and members and bucket settings are as the operator has set them at
+//! a member. The only exemption is a key whose only copy the operator has abandoned with `force`. A
+//! finding lists the episodes before it.
 
 mod disks;
 mod keys;

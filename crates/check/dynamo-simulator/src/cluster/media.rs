@@ -2,6 +2,10 @@
 //! earlier state.
 //!
 //! No fault goes beyond what promise 1 covers. Each function says which damage it avoids.
+//!
+//! Outside a long life, at most one disk is lost or rolled back per run (two in one theme), and each
+//! key loses at most one row or hint. In the theme of linearizable buckets, no row vanishes and no disk
+//! is rolled back.
 
 use std::collections::BTreeMap;
 
@@ -172,7 +176,7 @@ impl Cluster {
 
     /// Removes a row without a trace. Within a partition, only one node may lose rows by damage or
     /// without a trace: an incomplete copy trusts a complete one, and a copy with a vanished row
-    /// seems complete (docs/internals/simulator.md).
+    /// seems complete (docs/internals/anti-entropy.md, "Limits").
     pub(super) fn vanish_row(&mut self, host: HostIndex) {
         let Some((key, row)) = self.draw_repairable_row(host) else { return };
         let partition = self.partition_of(key);

@@ -3,6 +3,11 @@
 //! A [`Scenario`] warms the cluster up, injects its fault, removes it, and keeps the clients working
 //! during recovery. It then reads the sequential clients' keys twice: after repair, and after garbage
 //! collection. [`dynamo_checker::availability`] and [`dynamo_checker::sequential`] check the replies.
+//!
+//! The cluster has N = 3, 16 partitions, and the default timing and admission limits. The availability
+//! target applies at healthy nodes, and at a node whose only fault is its disk. Some sequential clients
+//! send their first request to the bad node. A degraded reply there counts as unknown, unless the fault
+//! is in the disk.
 
 mod injection;
 mod load;

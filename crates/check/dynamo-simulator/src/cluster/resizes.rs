@@ -1,4 +1,8 @@
 //! Operators change N, and the simulator checks the rules that make this safe (protocol rule 17).
+//!
+//! A write that a majority has acknowledged must be on the disks of a majority of each set, and of a
+//! majority of the next set at each decision. A read overlaps a write if both have asked for a
+//! majority, or if their numbers suffice for the key's largest set.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,7 @@
 //! Clients that talk to a node from the first moment of its process, whatever disk it has, and also
 //! after its removal.
+//!
+//! In the theme of rolling restarts, no new process may give a degraded answer.
 
 use core::time::Duration;
 

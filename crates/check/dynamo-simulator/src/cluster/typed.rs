@@ -1,4 +1,8 @@
 //! Clients that send commands for typed values, and the evidence by which the checker judges them.
+//!
+//! In the theme of typed values, every such key is deleted at the end, and must then be collected.
+//! Where collections get patches, equal versions must have equal bytes on all disks, and no replaced
+//! row may leave a tail.
 
 use core::time::Duration;
 

@@ -1,5 +1,7 @@
 //! A hint that counted towards w keeps counting while nodes leave and replica sets change
 //! (protocol rule 7).
+//!
+//! Random seeds can overlook a missing copy when a hint changes its holder.
 
 use core::time::Duration;
 

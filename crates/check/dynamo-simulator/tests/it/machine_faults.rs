@@ -1,4 +1,6 @@
 //! Machines that lose their disks, go back in time or have wrong clocks.
+//!
+//! The promises do not cover every moment of a revert with memory, so no random seed does it.
 
 use dynamo_messages::Options;
 use dynamo_simulator::script::Script;

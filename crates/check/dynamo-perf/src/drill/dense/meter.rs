@@ -1,4 +1,7 @@
 //! Measures what the nodes use during one phase of the drill `dense`.
+//!
+//! `read MB` is `rchar` of `/proc/PID/io`, which includes compaction and the scrub. `leaves` counts the
+//! Merkle tree leaves that anti-entropy scanned. The p99 includes retries.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
 //! Judges the followers' mirrors.
+//!
+//! A mirror may keep expired values, and a write that the cluster has lost. A complete page may miss an
+//! acknowledged write only if N is 1 and a disk was rolled back since. In a long life, no undisturbed
+//! episode may end a cursor, unless it changes settings, or loses a log while N is below 3.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

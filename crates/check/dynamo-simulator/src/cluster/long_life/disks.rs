@@ -1,4 +1,8 @@
 //! The episodes in which a disk is lost or set back.
+//!
+//! A member starts from an image of any age on which N is at least 3, but only after other members have
+//! met its later disk. If a lone replica starts empty, its disk returns or the operator forces. In
+//! seeds that change N, the operator first destroys all old disks.
 
 use core::time::Duration;
 
