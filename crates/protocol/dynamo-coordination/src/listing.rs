@@ -178,7 +178,7 @@ impl List {
     /// It stays at least one above the number of confirmed keys.
     pub fn answered_with_enough(&mut self, question: &Question, reply: BucketScanReply) {
         self.merge_answer(question, reply);
-        let unconfirmed = self.ahead.values().filter(|it| self.plan.has_value(&it.record)).count();
+        let unconfirmed = self.ahead.values().filter(|it| it.may_be_listed(&self.plan)).count();
         // A page reaches its limit only when it gains a key.
         let found = u32::try_from(self.keys.len() + unconfirmed.max(1)).unwrap_or(u32::MAX);
         self.plan.limit = self.plan.limit.min(found);

@@ -44,6 +44,11 @@ impl Candidate {
         self.record.merge(record);
     }
 
+    /// Whether the key has a value so far, or had one in the first read.
+    pub(super) fn may_be_listed(&self, plan: &ListPlan) -> bool {
+        self.is_read_again || plan.has_value(&self.record)
+    }
+
     /// Whether the key must be read again before it is listed. `needed` is its partition's r.
     pub(super) fn is_doubtful(&self, needed: u8, plan: &ListPlan) -> bool {
         !self.is_read_again && self.holders.len() < needed.into() && plan.has_value(&self.record)

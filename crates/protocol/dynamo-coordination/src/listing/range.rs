@@ -75,6 +75,7 @@ pub struct RangeList {
     /// All partitions, in ascending order. A source's progress means that `ahead` has all its records
     /// between the frontier and that place.
     scans: Vec<PartitionScan<Place>>,
+    /// All nodes that have become a source, except those that were lost.
     nodes: BTreeMap<NodeId, NodeWork>,
     /// Nodes that were overdue. Their answers still count, but the page does not rely on them.
     slow: BTreeSet<NodeId>,
@@ -309,7 +310,9 @@ impl RangeList {
     fn ask(&mut self) {
         let mut lagging: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for scan in &mut self.scans {
-            while scan.add_source(&self.slow).is_some() {}
+            while let Some(spare) = scan.add_source(&self.slow) {
+                self.nodes.entry(spare).or_default();
+            }
             if scan.frontier() <= self.frontier.as_ref() {
                 for (node, _) in scan.sources.iter().filter(|(_, at)| *at <= self.frontier) {
                     lagging.entry(*node).or_default().push(scan.partition);

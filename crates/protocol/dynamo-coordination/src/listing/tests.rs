@@ -94,9 +94,25 @@ fn a_page_with_enough_keys_counts_neither_tombstones_nor_later_empty_answers() {
     assert_eq!(questions(&mut list), []);
     list.answered_with_enough(&asked[1], reply(Vec::new(), END));
     for again in questions(&mut list) {
-        list.answered(&again, reply(names[2..].iter().map(|it| key(it, 1, false)).collect(), END));
+        list.answered_with_enough(
+            &again,
+            reply(names[2..].iter().map(|it| key(it, 1, false)).collect(), END),
+        );
     }
     assert_eq!(page(&mut list), (names[2..].to_vec(), Some(names[4].clone())));
+}
+
+#[test]
+fn a_page_with_enough_keys_counts_those_that_it_reads_again() {
+    let (mut list, names) = (List::new(plan(1, 100)), names(3));
+    let all = || reply(names.iter().map(|it| key(it, 1, false)).collect(), END);
+    let [holder, stale] = questions(&mut list).try_into().unwrap();
+    list.answered_with_enough(&holder, all());
+    list.answered_with_enough(&stale, reply(Vec::new(), END));
+    let [holder, stale] = questions(&mut list).try_into().unwrap();
+    list.answered_with_enough(&stale, reply(Vec::new(), END));
+    list.answered_with_enough(&holder, all());
+    assert_eq!(page(&mut list).0, names);
 }
 
 #[test]

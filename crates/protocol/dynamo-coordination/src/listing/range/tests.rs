@@ -147,6 +147,23 @@ fn history_170_a_second_read_drops_collected_keys_and_ignores_new_keys_and_earli
 }
 
 #[test]
+fn a_second_read_asks_a_spare_that_the_first_read_did_not_need() {
+    let mut plan = plan(2, 10);
+    let (count, ahead) = (plan.count, PartitionId(1));
+    plan.partitions[0].1 = [2, 4].map(NodeId).to_vec();
+    let mut names = (1..).map(name).filter(|it| count.partition_of(position(it)) == ahead);
+    let [doubtful, last] = [(); 2].map(|()| names.next().unwrap());
+    let mut list = RangeList::new(plan, KeyRange::new(Order::Ascending), |_| 2);
+    let [holder, stale, other] = [(); 3].map(|()| question(&mut list));
+    list.answered(&holder, reply(vec![key(&doubtful, 1, false)], Some(last)));
+    list.answered(&stale, reply(vec![], None));
+    list.hedge([holder.node]);
+    list.answered(&other, reply(vec![], None));
+    let asked = [(); 3].map(|()| question(&mut list).node);
+    assert_eq!(asked, [1, 2, 3].map(NodeId));
+}
+
+#[test]
 fn a_page_without_a_quorum_fails() {
     let failed = Some(ListEffect::Failed { reached: 1, needed: 2 });
     let mut silent = ascending(10);
