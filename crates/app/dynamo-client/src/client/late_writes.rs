@@ -35,7 +35,6 @@ impl Client {
         if Duration::from_millis(late_by_ms.into()) + margin <= elapsed {
             return Ok(answer);
         }
-        self.inner.connections.forget_clocks();
         // Under the same id, the nodes would only acknowledge the first version again.
         let id = RequestId(rand::random());
         let again = |attempt| {
@@ -45,10 +44,22 @@ impl Client {
             }
             request.with(extras)
         };
-        let options = CallOptions { timeout: Some(timeout.saturating_sub(elapsed)), ..options };
+        let rest = || Some(timeout.saturating_sub(clock::now() - began));
+        let write_again = async {
+            self.read_clocks_again(rest()).await?;
+            self.call(CallOptions { timeout: rest(), ..options }, again).await
+        };
         // The first version is stored whatever happens to the second. The box keeps this rare path
         // out of the future of every write.
-        let result = Box::pin(self.call(options, again)).await;
-        result.map_err(|failed| Failed { certain: false, ..failed })
+        Box::pin(write_again).await.map_err(|failed| Failed { certain: false, ..failed })
+    }
+
+    /// Replaces the readings from before a pause. A write without any reading would have no time limit.
+    async fn read_clocks_again(&self, timeout: Option<Duration>) -> Result<(), Failed> {
+        self.inner.connections.forget_clocks();
+        self.inner.connections.refresh_clocks();
+        // A node answers this request after the question that was just sent to it.
+        let options = CallOptions { timeout, ..CallOptions::default() };
+        self.call(options, |_| Request::Time).await.map(drop)
     }
 }

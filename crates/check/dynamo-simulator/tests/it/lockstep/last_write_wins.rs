@@ -146,6 +146,17 @@ fn history_169_the_reply_tells_a_paused_client_how_long_ago_its_limit_passed() {
 }
 
 #[test]
+fn a_recognised_retry_is_never_reported_as_late() {
+    let mut script = sessions(3);
+    let at = script.hosts()[0];
+    let limit = limit_in(&mut script, at, SECOND / 2);
+    let write = script.mutation("k", Some("v"), &[]);
+    stored(&script.request(at, first_attempt(&write, limit)));
+    script.wait(2 * SECOND);
+    assert!(matches!(script.request(at, second_attempt(&write, limit)), Reply::Stored { .. }));
+}
+
+#[test]
 fn a_write_that_becomes_a_sibling_is_never_reported_as_late() {
     let mut script = Script::lockstep(3, 3);
     let at = script.hosts()[0];

@@ -83,7 +83,8 @@ impl Requests<'_> {
             deadline: intent.deadline,
             options: intent.options,
             scope: intent.scope,
-            time_limit: intent.sending.time_limit,
+            // A recognised retry has minted nothing, so its own limit says nothing about the version.
+            time_limit: intent.sending.time_limit.filter(|_| !made_before),
             has_read_degraded: intent.has_read_degraded,
             needed: intent.needed,
             register,
