@@ -142,12 +142,7 @@ export class Cluster {
     this.#onAttempt = options.onAttempt;
     this.#transport = new Transport(options.fetch);
     const given = addresses.map(baseUrl);
-    this.#pool = new Pool(given, poolSize, async (node) => {
-      await pollSockets();
-      const until = performance.now() + this.#attemptMs;
-      const reply = await this.#transport.exchange(node, { target: "/healthz", until });
-      if (reply.isProxyError) throw new Error(`a proxy answered a probe with ${reply.status}`);
-    });
+    this.#pool = new Pool(given, poolSize, (node) => this.#transport.probe(node, this.#attemptMs));
     if (!options.discover) return;
     const scheme = given.some((it) => it.startsWith("https:")) ? "https" : "http";
     this.#discovery = new Discovery(this, (members) => {

@@ -1,6 +1,6 @@
 // One HTTP exchange with one node, and what it reveals about the node and the cluster time.
 
-import { setImmediate as nextIteration } from "node:timers/promises";
+import { scheduler } from "node:timers/promises";
 import { ClusterClock } from "./clock.js";
 import { text } from "./encoding.js";
 import type { Node } from "./pool.js";
@@ -50,6 +50,16 @@ export class Transport {
     this.#fetch = replacement;
   }
 
+  /** Any response passes, because a proxy may forward only the routes that the application uses. */
+  async probe(node: Node, timeoutMs: number): Promise<void> {
+    await pollSockets();
+    const until = performance.now() + timeoutMs;
+    const reply = await this.exchange(node, { target: "/healthz", until });
+    // The node's 404 for this path also reports the cluster time.
+    if (reply.isProxyError) await this.exchange(node, { target: "/v1/", until });
+    node.isSilent = false;
+  }
+
   async exchange(node: Node, exchange: Exchange): Promise<Reply> {
     const { target, method, body, until, signal } = exchange;
     signal?.throwIfAborted();
@@ -93,8 +103,9 @@ export class Transport {
  */
 export async function pollSockets(): Promise<void> {
   // The first wait may end in the current iteration, whose poll phase is already over.
-  await nextIteration();
-  await nextIteration();
+  // Unlike `setImmediate`, `yield` is not replaced by the fake timers of an application's tests.
+  await scheduler.yield();
+  await scheduler.yield();
 }
 
 /** Whether an error proves that nothing was sent: it comes from DNS, `connect` or a certificate. */

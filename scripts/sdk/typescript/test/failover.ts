@@ -1,9 +1,11 @@
 // Queues, unresponsive nodes, and cancellation.
 
 import { deepEqual, doesNotMatch, equal, fail, match, ok, rejects } from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 import { Client, OutcomeUnknownError, text, UnavailableError } from "dynamo-client";
 import { fastClock, gate, mockClient, problem, type Seen, success } from "./mock-nodes.js";
@@ -151,6 +153,32 @@ test("a write survives a connection that closed while the event loop was blocked
   server.postMessage("close");
   Atomics.wait(closed, 0, 0, 120_000);
   equal(await counter.increment(), 1);
+});
+
+test("a proxy may forward only some routes", async () => {
+  for (const prefix of ["/v1/", "/v1/kv/"]) {
+    let isDown = false;
+    const proxy = ({ url }: Seen) => {
+      if (isDown) throw new Error("the connection broke");
+      return url.pathname.startsWith(prefix) ? success() : new Response("", { status: 503 });
+    };
+    const bucket = mockClient("a", proxy, { retryForMs: 0 }).bucket("b", text);
+    await bucket.put("k", "v");
+    isDown = true;
+    await rejects(bucket.get("k"), UnavailableError);
+    isDown = false;
+    ok((await bucket.get("k")).value);
+  }
+});
+
+test("a get does not wait for fake timers that were installed before the import", async () => {
+  const source = `
+    (await import("node:test")).mock.timers.enable();
+    const { Client, text } = await import("dynamo-client");
+    const fetch = async () => new Response("v", { headers: { "Dynamo-Context": "c" } });
+    console.log((await new Client("a", { fetch }).bucket("b", text).get("k")).value);`;
+  const run = promisify(execFile)(process.execPath, ["--input-type=module", "--eval", source]);
+  match((await run).stdout, /^v$/m);
 });
 
 test("a wait for a lock can be cancelled, and leaves the lock free", async () => {
