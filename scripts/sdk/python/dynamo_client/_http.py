@@ -11,12 +11,15 @@ import ssl
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from ipaddress import ip_address
 from typing import Any
 
+import aiohappyeyeballs
 import h11
 import httpx
 
 CHUNK_BYTES = 65_536
+HEAD_BYTES_MAX = 102_400  # As in httpx.
 NEXT_ADDRESS_SECONDS = 0.25  # RFC 8305
 
 
@@ -57,7 +60,7 @@ class Connection:
         self._host, self._port = url.raw_host.decode(), url.port or (443 if self._tls else 80)
         self._authority, self._prefix = url.netloc.decode(), url.raw_path.decode().rstrip("/")
         self._socket: Any = None
-        self._parser = h11.Connection(h11.CLIENT)
+        self._parser = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
         self._head: h11.Response | None = None
         self._parts: list[bytes | bytearray] = []
 
@@ -77,7 +80,7 @@ class Connection:
             self._socket.close()
 
     def _encode(self, send: Send) -> list[bytes]:
-        headers = [("Host", self._authority), *send.headers.items()]
+        headers = [("Host", self._authority), ("Accept-Encoding", "identity"), *send.headers.items()]
         if send.method != "GET":
             headers.append(("Content-Length", str(len(send.body or b""))))
         events: list[h11.Event] = [h11.Request(method=send.method, target=self._prefix + send.target, headers=headers)]
@@ -101,6 +104,8 @@ class Connection:
         assert self._head, "a response begins with its head"
         headers = {name.decode().lower(): value.decode("latin-1") for name, value in self._head.headers.raw_items()}
         content, self._parts = b"".join(self._parts), []
+        if "content-encoding" in headers:  # A proxy may ignore `Accept-Encoding`.
+            content = httpx.Response(200, headers=self._head.headers.raw_items(), content=content).content
         if self._parser.our_state is self._parser.their_state is h11.DONE:
             self._parser.start_next_cycle()
         return Response(self._head.status_code, headers, content)
@@ -139,13 +144,15 @@ class AsyncConnection(Connection, asyncio.Protocol):
     _waiter: "asyncio.Future[bool] | None" = None
     _error: Exception | None = None
     _is_full = False
+    _is_lost = False
 
     @property
     def is_reusable(self) -> bool:
-        return not self._transport.is_closing() and super().is_reusable
+        # In Python 3.10, a TLS transport does not report that its socket has closed.
+        return not self._transport.is_closing() and self._socket.fileno() >= 0 and super().is_reusable
 
     def close(self) -> None:
-        if self._transport:
+        if self._transport and not self._is_lost:  # asyncio may fail to abort a transport that has ended.
             self._transport.abort()
 
     async def exchange(self, send: Send) -> Response:
@@ -154,25 +161,33 @@ class AsyncConnection(Connection, asyncio.Protocol):
         for chunk in self._encode(send):
             while self._is_full:
                 await self._progress(send.timeout)
-            if not self._transport.is_closing():
+            if not (self._is_lost or self._transport.is_closing()):
                 self._transport.write(chunk)
         while not (response := self._decode()):
             await self._progress(send.timeout)
         return response
 
     async def _connect(self, timeout: float) -> None:
-        loop = asyncio.get_running_loop()
-        # uvloop lacks this option.
-        race: Any = {"happy_eyeballs_delay": NEXT_ADDRESS_SECONDS} if isinstance(loop, asyncio.BaseEventLoop) else {}
-        task = loop.create_task(loop.create_connection(lambda: self, self._host, self._port, ssl=self._tls, **race))
+        task = asyncio.create_task(self._open())
         try:
             if not (await asyncio.wait([task], timeout=timeout))[0]:
                 raise httpx.ConnectTimeout("timed out")
-            self._socket = task.result()[0].get_extra_info("socket")
+            self._socket = task.result().get_extra_info("socket")
         except OSError as error:
             raise httpx.ConnectError(str(error)) from error
         finally:
             task.cancel()
+
+    async def _open(self) -> asyncio.BaseTransport:
+        loop = asyncio.get_running_loop()
+        peer: dict[str, Any] = {"host": self._host, "port": self._port}
+        if not _is_ip_address(self._host):
+            # asyncio's own `happy_eyeballs_delay` fails with eager tasks, and uvloop lacks it.
+            found = await loop.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
+            winner = await aiohappyeyeballs.start_connection(found, happy_eyeballs_delay=NEXT_ADDRESS_SECONDS)
+            peer = {"sock": winner, "server_hostname": self._host if self._tls else None}
+        transport: asyncio.BaseTransport = (await loop.create_connection(lambda: self, ssl=self._tls, **peer))[0]
+        return transport
 
     async def _progress(self, timeout: float) -> None:
         """The event loop reads sockets before it runs timers, so blocking it cannot cause a timeout."""
@@ -199,7 +214,7 @@ class AsyncConnection(Connection, asyncio.Protocol):
             self._wake()
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._error = error
+        self._error, self._is_lost = error, True
         if not error:
             self._parser.receive_data(b"")
         self.resume_writing()
@@ -210,3 +225,9 @@ class AsyncConnection(Connection, asyncio.Protocol):
     def resume_writing(self) -> None:
         self._is_full = False
         self._wake()
+
+
+def _is_ip_address(host: str) -> bool:
+    with suppress(ValueError):
+        return bool(ip_address(host))
+    return False

@@ -201,6 +201,8 @@ async def hold_async(driver: Async, lock: Lock, wait: Duration | None, stop: Sto
         # An anyio cancel scope, as in FastAPI, cancels every further `await`, but cannot reach a separate task.
         return await asyncio.shield(driver._spawn(lock._release(), must_finish=True))
 
+    if driver._http.pool().trio:
+        raise RuntimeError("a lock needs asyncio, and cannot be held on trio")
     try:
         await driver._run(lock._acquire(wait, stop))
     except (Exception, asyncio.CancelledError):

@@ -11,6 +11,7 @@ import threading
 from collections import OrderedDict, deque
 from collections.abc import Iterator
 from contextlib import contextmanager
+from importlib import import_module
 from time import monotonic
 from typing import Any, Literal
 from weakref import WeakKeyDictionary
@@ -19,10 +20,12 @@ import httpx
 
 from ._http import AsyncConnection, Connection, SyncConnection
 from ._node import Node
+from ._patches import is_httpx_patched
 
 WAITING_MAX = 10_000  # Bounds the memory, and the wait to some seconds.
 LONG_POLLS_MAX = 256  # A node's own limit.
 IDLE_SECONDS = 5.0  # As in httpx.
+HTTPX_LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=20)  # The queues bound the connections.
 
 Lane = Literal["ordinary", "lock", "long poll"]
 """Each has its own queue for each node, so that a lock renewal, for example, never waits behind other requests."""
@@ -72,7 +75,11 @@ class Pool:
     """The connections of one process and one event loop."""
 
     def __init__(self, size: int, is_async: bool) -> None:
-        self.ticket: type[Ticket] = asyncio.Event if is_async else threading.Event
+        self.trio: Any = import_module("trio") if is_async and running_loop() is None else None
+        """The module, if trio runs the client instead of asyncio."""
+        self.ticket: type[Ticket] = (self.trio or asyncio).Event if is_async else threading.Event
+        self.transport: Any = None
+        """Replaces the library's own connections on trio, and while httpx is patched."""
         self.background: dict[Any, bool] = {}
         """The running threads or tasks, and whether closing the client waits for each."""
         self._size = size
@@ -83,6 +90,11 @@ class Pool:
     def queue(self, node: Node, lane: Lane) -> Queue:
         queues = self._queues.setdefault(node, {})
         return queues.get(lane) or queues.setdefault(lane, Queue(LONG_POLLS_MAX if lane == "long poll" else self._size))
+
+    def open_transport(self, kind: Any, tls: ssl.SSLContext) -> Any:
+        with self._mutex:
+            self.transport = self.transport or kind(verify=tls, trust_env=False, limits=HTTPX_LIMITS)
+            return self.transport
 
     def take(self, base_url: str) -> Connection | None:
         """Returns the most recently used idle connection that is still open."""
@@ -143,7 +155,7 @@ class Connections:
 
     @contextmanager
     def open(self, base_url: str) -> Iterator[Any]:
-        """Lends a connection for one request, or else the application's transport."""
+        """Lends a connection for one request, or else an httpx transport."""
         if self.is_closed:
             raise RuntimeError("cannot send a request, because the client has been closed")
         if self.transport is not None:
@@ -152,6 +164,9 @@ class Connections:
             yield self.transport
             return
         pool = self.pool()
+        if pool.trio or is_httpx_patched(self._is_async):
+            yield pool.open_transport(httpx.AsyncHTTPTransport if self._is_async else httpx.HTTPTransport, self._tls)
+            return
         connection = pool.take(base_url) or (AsyncConnection if self._is_async else SyncConnection)(base_url, self._tls)
         try:
             yield connection
@@ -161,4 +176,11 @@ class Connections:
         connection.close() if self.is_closed else pool.keep(base_url, connection)
 
     def _user(self) -> tuple[int, asyncio.AbstractEventLoop | None]:
-        return os.getpid(), asyncio.get_running_loop() if self._is_async else None
+        return os.getpid(), running_loop() if self._is_async else None
+
+
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None

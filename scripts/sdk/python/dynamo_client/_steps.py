@@ -19,8 +19,9 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 
 import httpx
 
-from ._http import Response, Send
+from ._http import AsyncConnection, Response, Send, SyncConnection
 from ._node import log
+from ._patches import sender
 from ._pool import Connections
 
 P = ParamSpec("P")
@@ -92,10 +93,9 @@ class Sync:
     def _send(self, send: Send) -> Response | httpx.RequestError:
         try:
             with self._http.open(send.base_url) as connection:
-                if connection is not self._http.transport:
-                    return cast(Response, connection.exchange(send))
-                # `httpx.Client` would log the URL, and a key may be a secret such as a session token.
-                with closing(connection.handle_request(send.to_httpx())) as response:
+                if isinstance(connection, SyncConnection):
+                    return connection.exchange(send)
+                with closing(sender(connection, is_async=False)(send.to_httpx())) as response:
                     response.read()
                 return Response.from_httpx(response)
         except httpx.RequestError as error:
@@ -127,6 +127,8 @@ class Sync:
                 thread.join()
         self._http.is_closed = True
         pool.close_idle(0)
+        if pool.transport:
+            pool.transport.close()
         if self._http.transport is not None and not self._http.is_inherited:
             self._http.transport.close()
 
@@ -153,6 +155,8 @@ class Async:
         match step:
             case Send():
                 return await self._send(step)
+            case _ if trio := self._http.pool().trio:
+                await self._perform_on_trio(trio, step)
             case Sleep(seconds):
                 await asyncio.sleep(seconds)
             case Wait(ticket, seconds):
@@ -167,12 +171,28 @@ class Async:
                 self._spawn(steps, must_finish)
         return None
 
+    async def _perform_on_trio(self, trio: Any, step: Step) -> None:
+        async def run(steps: Steps[object]) -> None:
+            try:
+                await self._run(steps)
+            except Exception as error:  # noqa: BLE001
+                _report(self._http, error)
+
+        match step:
+            case Sleep(seconds):
+                await trio.sleep(max(seconds, 0))
+            case Wait(ticket, seconds):
+                with trio.move_on_after(seconds):
+                    await ticket.wait()
+            case Spawn(steps):  # Only locks have steps that must finish, and they need asyncio.
+                trio.lowlevel.spawn_system_task(run, steps)
+
     async def _send(self, send: Send) -> Response | httpx.RequestError:
         try:
             with self._http.open(send.base_url) as connection:
-                if connection is not self._http.transport:
-                    return cast(Response, await connection.exchange(send))
-                async with aclosing(await connection.handle_async_request(send.to_httpx())) as response:
+                if isinstance(connection, AsyncConnection):
+                    return await connection.exchange(send)
+                async with aclosing(await sender(connection, is_async=True)(send.to_httpx())) as response:
                     await response.aread()
                 return Response.from_httpx(response)
         except httpx.RequestError as error:
@@ -202,6 +222,8 @@ class Async:
             await asyncio.wait(pool.background)
         self._http.is_closed = True
         pool.close_idle(0)
+        if pool.transport:
+            await pool.transport.aclose()
         if self._http.transport is not None and not self._http.is_inherited:
             await self._http.transport.aclose()
 

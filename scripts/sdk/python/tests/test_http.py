@@ -1,16 +1,20 @@
 """The library's own HTTP connections, blocking and async, against a server on a real socket."""
 
 import asyncio
+import gzip
 import socket
+import ssl
 import threading
 import unittest
 from collections.abc import Callable
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 from dynamo_client import BYTES, AsyncClient, Attempt, Client, DynamoError, Unavailable
+from dynamo_client._http import AsyncConnection
+from mock_nodes import until
 
 HEAD = b"HTTP/1.1 200 OK\r\nDynamo-Context: c\r\nDynamo-Receipt: r\r\n"
 SUCCESS = HEAD + b"Content-Length: 2\r\n\r\nok"
@@ -27,9 +31,7 @@ def send(response: bytes, *, closes: bool = False) -> Respond:
     return respond
 
 
-class Blocking(unittest.TestCase):
-    early_refusal = "value-too-large"
-
+class Server(unittest.TestCase):
     def setUp(self) -> None:
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
@@ -52,6 +54,10 @@ class Blocking(unittest.TestCase):
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
         self.address = f"127.0.0.1:{server.server_port}"
+
+
+class Blocking(Server):
+    early_refusal = "value-too-large"
 
     def open(self, address: str, **options: Any) -> Any:
         db = Client(address, **options)
@@ -81,6 +87,21 @@ class Blocking(unittest.TestCase):
         self.assertEqual([self.finish(bucket.get("k")).value for _ in range(4)], [b"ok"] * 4)
         self.assertEqual({path for path, _ in self.requests}, {"/db/v1/kv/b/k?timeout_ms=60000"})
         self.assertEqual(len({port for _, port in self.requests}), 2)
+
+    def test_a_proxy_may_compress_its_responses(self) -> None:
+        for body, times in ((gzip.compress(b"ok"), 1), (gzip.compress(gzip.compress(b"ok")), 2), (b"damaged", 1)):
+            head = HEAD + times * b"Content-Encoding: gzip\r\n"
+            self.script.append(send(head + b"Content-Length: %d\r\n\r\n" % len(body) + body))
+        bucket = self.bucket()
+        self.assertEqual([self.finish(bucket.get("k")).value for _ in range(2)], [b"ok"] * 2)
+        self.assertEqual(self.error_of_get(bucket), "DecodingError")
+
+    def test_a_response_may_have_a_large_head(self) -> None:
+        def respond(handler: BaseHTTPRequestHandler) -> None:
+            handler.connection.sendall(HEAD + b"X: " + 90_000 * b"x" + SUCCESS.removeprefix(HEAD[:-2]))
+
+        self.script.append(respond)  # The blocking client needs several reads for this head.
+        self.assertEqual(self.finish(self.bucket().get("k")).value, b"ok")
 
     def test_a_connection_that_closed_or_received_data_while_idle_is_not_reused(self) -> None:
         def respond(handler: BaseHTTPRequestHandler) -> None:
@@ -147,3 +168,49 @@ class Asyncio(Blocking):
 
     def finish(self, result: Any) -> Any:
         return self.loop.run_until_complete(result)
+
+    def test_a_connection_that_ends_while_it_flushes_a_request_can_be_closed(self) -> None:
+        connection = AsyncConnection(f"http://{self.address}", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        ours, theirs = socket.socketpair()
+        with theirs:
+            transport, _ = self.finish(self.loop.create_connection(lambda: connection, sock=ours))
+            transport.write(LARGE)
+            theirs.shutdown(socket.SHUT_WR)  # As after an early response.
+            self.finish(until(transport.is_closing))
+            theirs.setblocking(False)
+            while self.finish(self.loop.sock_recv(theirs, len(LARGE))):
+                pass
+        connection.close()
+        self.assertFalse(connection.is_reusable)
+
+    def test_a_closed_socket_is_not_reused_even_if_its_transport_seems_open(self) -> None:
+        connection = AsyncConnection(f"https://{self.address}", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        connection.connection_made(Mock(is_closing=lambda: False))  # Like TLS in Python 3.10 after a reset.
+        with socket.socket() as connection._socket:
+            pass
+        self.assertFalse(connection.is_reusable)
+
+    def test_an_address_that_drops_packets_is_skipped_without_the_help_of_the_loop(self) -> None:
+        async def sock_connect(sock: socket.socket, address: Any) -> None:
+            await (self.loop.create_future() if address == dropping else connect(sock, address))
+
+        async def create_connection(*arguments: Any, **options: Any) -> Any:
+            self.assertNotIn("happy_eyeballs_delay", options)  # uvloop lacks it.
+            return await create(*arguments, **options)
+
+        port, connect, create = int(self.address.split(":")[1]), self.loop.sock_connect, self.loop.create_connection
+        dropping = ("127.0.0.2", port)
+        found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", address) for address in (dropping, ("127.0.0.1", port))]
+        self.script.append(send(SUCCESS))
+        with (
+            patch("socket.getaddrinfo", return_value=found),
+            patch.multiple(self.loop, sock_connect=sock_connect, create_connection=create_connection),
+        ):
+            self.assertEqual(self.finish(self.bucket(f"localhost:{port}").get("k")).value, b"ok")
+
+    @unittest.skipUnless(hasattr(asyncio, "eager_task_factory"), "needs Python 3.12")
+    def test_tasks_may_be_eager(self) -> None:
+        self.loop.set_task_factory(vars(asyncio)["eager_task_factory"])
+        for address in (self.address, self.address.replace("127.0.0.1", "localhost")):
+            self.script.append(send(SUCCESS))
+            self.assertEqual(self.finish(self.bucket(address).get("k")).value, b"ok")

@@ -27,7 +27,7 @@ CALLS: dict[str, Callable[[Client], object]] = {
 
 def load_tests(loader: unittest.TestLoader, tests: unittest.TestSuite, _: object) -> unittest.TestSuite:
     """Adds the other modules that need no real nodes."""
-    modules = ["batches", "connections", "deadlines", "http", "locks", "options"]
+    modules = ["batches", "connections", "deadlines", "http", "httpx", "locks", "options"]
     tests.addTests(loader.loadTestsFromNames([f"test_{name}" for name in modules]))
     return tests
 
