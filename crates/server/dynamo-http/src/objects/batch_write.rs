@@ -7,7 +7,7 @@
 mod results;
 mod window;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -126,7 +126,7 @@ impl Batch {
         if !(1..=OPERATIONS_MAX).contains(&operations.len()) {
             return Err(wrong_count());
         }
-        let mut positions = HashMap::with_capacity(operations.len());
+        let mut positions = BTreeMap::new();
         let check = |(index, operation)| {
             let write = self.check(state, operation).map_err(|problem| Problem {
                 detail: format!("operations[{index}]: {}", problem.detail),
