@@ -204,7 +204,8 @@ impl Theme {
                 (options.zones, options.expiry, options.programs) = (None, None, Programs::New);
                 let n = *random.pick(&[3, 3, 5]);
                 resize(options, n, n);
-                options.resizes = Some(1..=n);
+                // As in all seeds whose operators change the members, there is a spare node.
+                (options.nodes, options.resizes) = (n + 1, Some(1..=n));
                 options.faults = vec![Fault::OperatorsChangeMembers; 3];
                 options.faults.extend([Fault::CutLinks, Fault::Isolate]);
                 options.partitions =
