@@ -1,5 +1,6 @@
 """Splits many writes into batches, and retries each operation by the rules of a single write."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
@@ -11,7 +12,12 @@ from ._steps import Steps
 
 OPERATIONS_MAX = 1000  # A node's limit.
 BYTES_MAX = 2**20  # A batch then needs no more time on the network than the largest single value.
-KEY_BYTES_MAX = 1024  # A node would refuse the whole batch.
+UNRETRIED_BATCHES_MAX = 3  # One paused node fails one such batch. This many in a row indicate an outage.
+# A node refuses the whole batch if one operation breaks any of the following rules.
+KEY_BYTES_MAX = 1024
+CONTEXTS_MAX = 16
+CONTEXT_BYTES_MAX = 4096
+ETAG = re.compile(r'"[0-9]+-[0-9a-fA-F]+"')
 
 
 @dataclass
@@ -31,6 +37,8 @@ class Operation:
         given = {name: value for name, value in fields.items() if value is not None}
         if not is_linearizable and ("if_match" in given or "only_if" in given):
             raise ValueError("only_if needs a linearizable bucket")
+        if fault := _fault(given):
+            raise ValueError(f"the entry {key!r} is invalid: {fault}")
         name = to_json(key)
         return Operation(
             from_json(name), JSON.encode({**given, "key": name}), not is_linearizable or "if_match" in given
@@ -51,12 +59,26 @@ def write_all(
         if operation.key in keys:
             raise ValueError(f"the key {operation.key!r} is given twice")
         keys.add(operation.key)
+    failed = 0  # Consecutive batches.
     for batch in _split(operations):
         headers = {"Content-Type": JSON.content_type}
         request = Request("one-time write", "POST", path, quorum, "results", headers, idempotency_key=idempotency_key)
         yield from _write(cluster, request, batch)
-        if all(isinstance(operation.result, Unavailable | OutcomeUnknown) for operation in batch):
-            return  # Each further batch would take a whole retry period to fail.
+        failed = failed + 1 if all(isinstance(it.result, Unavailable | OutcomeUnknown) for it in batch) else 0
+        was_retried = all(it.is_repeatable for it in batch) or any(isinstance(it.result, Unavailable) for it in batch)
+        if failed >= (1 if was_retried else UNRETRIED_BATCHES_MAX):
+            return  # Each further batch would take a whole retry period to fail, or have an unknown outcome.
+
+
+def _fault(fields: dict[str, Any]) -> str | None:
+    if not 0 < fields.get("expiry_ms", 1) < 2**64:
+        return "its ttl must be above 0 and below 2**64 milliseconds"
+    if "if_match" in fields and not ETAG.fullmatch(fields["if_match"]):
+        return "its only_if must have an ETag from a read or write"
+    contexts = fields.get("context", "").split(",")
+    if len(contexts) > CONTEXTS_MAX or not all(it.isascii() and len(it) <= CONTEXT_BYTES_MAX for it in contexts):
+        return "its context must come from a read or write"
+    return None
 
 
 def _split(operations: list[Operation]) -> Iterator[list[Operation]]:

@@ -168,7 +168,7 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
             value, expiry = b64encode(self._encode(entry.value)).decode(), ttl if entry.ttl is None else entry.ttl
             fields = {"op": "put", "value": value, "content_type": self._codec.content_type, **_expiry(expiry)}
             operations.append(self._operation(entry, fields))
-        return self._write_many(operations, idempotency_key)
+        return write_many(self, operations, idempotency_key)
 
     @operation
     def delete_many(self, keys: Iterable[Key | Delete], *, idempotency_key: str | None = None) -> Steps[list[Version]]:
@@ -176,7 +176,7 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
         if isinstance(keys, str | bytes) or not isinstance(keys, Iterable):
             raise TypeError(f"keys must be a list, not {type(keys).__name__}")
         entries = (key if isinstance(key, Delete) else Delete(key) for key in keys)
-        return self._write_many([self._operation(entry, {"op": "delete"}) for entry in entries], idempotency_key)
+        return write_many(self, [self._operation(entry, {"op": "delete"}) for entry in entries], idempotency_key)
 
     @operation
     def renew(self, key: Key, ttl: Duration, *, only_if: Condition | None = None) -> Steps[Version]:
@@ -232,19 +232,6 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
         if "If-None-Match" in headers:
             condition = {"only_if": "absent"}
         return Operation.of(entry.key, {**fields, **condition, "context": entry.context}, self._is_linearizable)
-
-    def _write_many(self, operations: list[Operation], idempotency_key: str | None) -> Steps[list[Version]]:
-        yield from write_all(self._cluster, f"/v1/write/{self._segment}", self._quorum, operations, idempotency_key)
-        results: list[Any] = [
-            Version(it.result.get("context", ""), it.result.get("etag")) if isinstance(it.result, dict) else it.result
-            for it in operations
-        ]
-        if errors := {it.key: it.result for it in operations if isinstance(it.result, DynamoError)}:
-            key, first = next(iter(errors.items()))
-            error = BatchFailed(f"{len(errors)} of {len(results)} writes failed; the first is {key!r}: {first}")
-            error.errors, error.results = errors, results
-            raise error
-        return results
 
     def _encode(self, value: T) -> bytes:
         body = self._codec.encode(value)
@@ -321,6 +308,20 @@ class Bucket(BaseBucket[T], Sync):
 
 class AsyncBucket(BaseBucket[T], Async):
     """A bucket of objects. `AsyncClient.bucket` opens it."""
+
+
+def write_many(bucket: Keyspace[Any], operations: list[Operation], idempotency_key: str | None) -> Steps[list[Version]]:
+    yield from write_all(bucket._cluster, f"/v1/write/{bucket._segment}", bucket._quorum, operations, idempotency_key)
+    results: list[Any] = [
+        Version(it.result.get("context", ""), it.result.get("etag")) if isinstance(it.result, dict) else it.result
+        for it in operations
+    ]
+    if errors := {it.key: it.result for it in operations if isinstance(it.result, DynamoError)}:
+        key, first = next(iter(errors.items()))
+        error = BatchFailed(f"{len(errors)} of {len(results)} writes failed; the first is {key!r}: {first}")
+        error.errors, error.results = errors, results
+        raise error
+    return results
 
 
 def _condition_headers(condition: Condition | None) -> dict[str, str]:

@@ -44,7 +44,7 @@ class BaseClient:
 
         Args:
             nodes: Addresses such as `10.0.0.1:8100` or `https://db.example:8100`.
-            token: The bearer token, or a function that returns the current one before each request.
+            token: The bearer token, or a function that returns the current one before each attempt.
             ca: The CA certificate for `https://` addresses. By default, the system's CAs or `SSL_CERT_FILE`.
             timeout: How long a node may work on one attempt.
             retry_for: How long after the start of a request another attempt may begin.

@@ -186,6 +186,8 @@ class Cluster:
                     break
                 if number == 1 and not node.is_avoided:  # Waiting for a healthy node does not use up the retries.
                     backoff = Backoff(self.retry_for + request.long_poll)
+                if callable(self._token):
+                    headers["Authorization"] = _call_for_token(self._token, in_doubt)
                 result = yield from self._traced(self._attempt(node, request, headers, patience), node, request, number)
             if isinstance(result, Reply):
                 return result
@@ -213,16 +215,13 @@ class Cluster:
 
     def _headers(self, request: Request) -> dict[str, str]:
         headers = dict(request.headers)
-        if self._token:
-            token = self._token() if callable(self._token) else self._token
-            check("the token function's result", token, str, "a str")
-            headers["Authorization"] = f"Bearer {token.strip()}"
+        if self._token and isinstance(self._token, str):
+            headers["Authorization"] = f"Bearer {self._token.strip()}"
         if request.idempotency_key is not None:
             check("idempotency_key", request.idempotency_key, str, "a str")
             headers["Idempotency-Key"] = request.idempotency_key
         for name, value in headers.items():
-            if not (value and value == value.strip() and value.isascii() and value.isprintable()):
-                raise ValueError(f"the value for the {name} header is empty or has invalid characters")
+            _check_header(name, value)
         return headers
 
     def _discover(self, discovery: Discovery) -> Steps[None]:
@@ -234,6 +233,9 @@ class Cluster:
             self.nodes = discovery.merge(self.nodes, reply.json["members"])
         except NotApplied as error:
             log.warning("cannot discover the cluster's nodes: %s", error)
+        except GeneratorExit:  # Some frameworks end the event loop, and with it our tasks, after each request.
+            discovery.notice_cancellation()
+            raise
         finally:
             discovery.running_in = None
 
@@ -253,9 +255,9 @@ class Cluster:
         pool, since = self._connections.pool(), monotonic()
         while True:
             for node in nodes:
-                if node.is_silent and node.probe_at <= monotonic():
-                    node.probe_at = monotonic() + AVOID_SECONDS
-                    yield Spawn(self._probe(node, self.attempt_seconds))
+                if node.is_silent and (node.probe_at <= monotonic() or node.probed_in not in (None, os.getpid())):
+                    node.probe_at, node.probed_in = monotonic() + AVOID_SECONDS, os.getpid()
+                    yield Spawn(self._probe_in_background(node))
             node = min(nodes, key=rank)
             node.last_use = next(self._uses)
             queue, ticket = pool.queue(node, lane), pool.ticket()
@@ -325,6 +327,13 @@ class Cluster:
             result.may_run_until = sent + patience
         return result
 
+    def _probe_in_background(self, node: Node) -> Steps[None]:
+        try:
+            yield from self._probe(node, self.attempt_seconds)
+        except GeneratorExit:  # The event loop has ended, so the next request starts another probe.
+            node.probe_at = 0
+            raise
+
     def _probe(self, node: Node, timeout: float) -> Steps[Failure | None]:
         result = yield from self._exchange(
             node, Send("GET", node.url, "/healthz", timeout, {"Dynamo-Deadline": "none"})
@@ -357,6 +366,23 @@ def to_error(message: str, code: str | None, in_doubt: bool, is_temporary: bool)
     if in_doubt:
         return OutcomeUnknown(f"the write may have been applied; one attempt ended with {message}", code)
     return (Unavailable if is_temporary else REJECTIONS.get(code or "", NotApplied))(message, code)
+
+
+def _call_for_token(function: Callable[[], str], in_doubt: bool) -> str:
+    """Returns the `Authorization` header. The function's own error would hide the outcome of earlier attempts."""
+    try:
+        token = function()
+        check("its result", token, str, "a str")
+        _check_header("Authorization", header := f"Bearer {token.strip()}")
+        return header
+    except Exception as error:
+        message = f"the token function failed: {type(error).__name__}: {error}"
+        raise to_error(message, None, in_doubt, is_temporary=False) from error
+
+
+def _check_header(name: str, value: str) -> None:
+    if not (value and value == value.strip() and value.isascii() and value.isprintable()):
+        raise ValueError(f"the value for the {name} header is empty or has invalid characters")
 
 
 def _classify(request: Request, reply: Reply) -> Reply | Failure:

@@ -1,6 +1,7 @@
 """Follows the cluster's members, so that the client also uses nodes that have joined or moved."""
 
 import math
+import os
 from contextlib import suppress
 from time import monotonic
 from typing import Any
@@ -18,15 +19,19 @@ class Discovery:
         self._given = given
         self._scheme = "https" if any(node.url.startswith("https://") for node in given) else "http"
         self._started_at = -math.inf
+        self._started_in: int | None = None
         self._interval = REFRESH_SECONDS
 
     def notice_failure(self) -> None:
         self._interval = AFTER_FAILURE_SECONDS
 
+    def notice_cancellation(self) -> None:
+        self._started_at = -math.inf
+
     def start_if_due(self) -> bool:
-        if monotonic() - self._started_at < self._interval:
+        if monotonic() - self._started_at < self._interval and self._started_in == os.getpid():
             return False
-        self._started_at, self._interval = monotonic(), REFRESH_SECONDS
+        self._started_at, self._started_in, self._interval = monotonic(), os.getpid(), REFRESH_SECONDS
         return True
 
     def merge(self, current: list[Node], members: list[dict[str, Any]]) -> list[Node]:

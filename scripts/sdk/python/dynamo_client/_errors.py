@@ -54,7 +54,7 @@ class Undecodable(DynamoError, ValueError):
 
 
 class BatchFailed(DynamoError):
-    """Some writes of `put_many` or `delete_many` failed. The others were applied."""
+    """Some writes of `put_many` or `delete_many` failed. The others were applied, so it is not a `NotApplied`."""
 
     errors: dict[str, DynamoError]
     """The `NotApplied` or `OutcomeUnknown` of each key that failed."""

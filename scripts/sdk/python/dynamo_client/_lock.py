@@ -125,7 +125,7 @@ class Lock:
             yield from self._bucket._write("PATCH", self._key, only_if=entry, expiry=self._expiry, lane="lock")
             if self.held:
                 self._extend(sent)
-        except Exception as error:  # noqa: BLE001 - a token function can raise anything.
+        except Exception as error:  # noqa: BLE001 - a transport can raise anything.
             self._failure, self._renew_at = error, monotonic() + self._interval / 4
 
     def _release(self) -> Steps[bool]:
@@ -167,13 +167,23 @@ def hold(driver: Sync, lock: Lock, wait: Duration | None, stop: Stop | None) -> 
         while lock.held and not done.wait(lock._renew_at - monotonic()):
             driver._run(lock._renew())
 
+    def release() -> bool:
+        try:
+            done.set()
+            if keeper.is_alive():
+                keeper.join()
+            return driver._run(lock._release())
+        except BaseException:  # Such as `gevent.Timeout` or `KeyboardInterrupt`, whose caller does not want to wait.
+            driver._spawn(lock._release(), must_finish=True)
+            raise
+
     done = threading.Event()
     keeper = threading.Thread(target=keep, name="dynamo-lock", daemon=True)
     try:
         driver._run(lock._acquire(wait, stop))
         keeper.start()
     except BaseException:
-        driver._run(lock._release())
+        release()
         raise
     failure = None
     try:
@@ -183,9 +193,7 @@ def hold(driver: Sync, lock: Lock, wait: Duration | None, stop: Stop | None) -> 
         raise
     finally:
         was_held = lock.held
-        done.set()
-        keeper.join()
-        was_ours = driver._run(lock._release())
+        was_ours = release()
         if not (was_held and was_ours):
             lock._report_loss(failure)
 

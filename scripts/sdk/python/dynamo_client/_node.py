@@ -24,6 +24,8 @@ class Node:
     is_silent: bool = False
     """The node must answer a probe before it receives another request."""
     probe_at: float = 0
+    probed_in: int | None = None
+    """The process of the last background probe. A forked child never sees the result of its parent's probe."""
     heard_at: float = -math.inf
     logged_at: float = -math.inf
     last_use: int = -1

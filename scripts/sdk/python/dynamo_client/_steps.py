@@ -19,6 +19,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 
 import httpx
 
+from ._gevent import spawn_greenlet
 from ._http import AsyncConnection, Response, Send, SyncConnection
 from ._node import log
 from ._patches import sender
@@ -102,16 +103,22 @@ class Sync:
             return error
 
     def _spawn(self, steps: Steps[object], must_finish: bool) -> None:
-        def run() -> None:
-            background[thread] = must_finish
-            started.set()
+        def work() -> None:
             try:
                 self._run(steps)
             except Exception as error:  # noqa: BLE001
                 _report(self._http, error)
+
+        def run() -> None:
+            background[thread] = must_finish
+            started.set()
+            try:
+                work()
             finally:
                 del background[thread]
 
+        if not must_finish and spawn_greenlet(work):
+            return
         background, started = self._http.pool().background, threading.Event()
         thread = threading.Thread(target=run, name="dynamo-background", daemon=not must_finish)
         try:
@@ -122,9 +129,8 @@ class Sync:
 
     def _close(self) -> None:
         pool = self._http.pool()
-        for thread, must_finish in pool.background.copy().items():
-            if must_finish:
-                thread.join()
+        while threads := [thread for thread, must_finish in pool.background.copy().items() if must_finish]:
+            threads[0].join()  # It may start another.
         self._http.is_closed = True
         pool.close_idle(0)
         if pool.transport:

@@ -1,12 +1,14 @@
 """Counters, sets, hashes and sorted sets, whose concurrent changes the cluster merges."""
 
 import math
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
 from datetime import datetime
 from numbers import Real
 from typing import Any, Literal, Protocol, runtime_checkable
 
+from ._batch import Operation
+from ._bucket import write_many
 from ._cluster import Cluster, Kind, Query, Request
 from ._encoding import JSON, Duration, Key, check, from_json, milliseconds, to_datetime, to_json
 from ._keyspace import Keyspace
@@ -49,6 +51,14 @@ class BaseTypedBucket(Keyspace[TypedEntry]):
         for command in commands:
             check("each command", command, dict, "a dict")
         return self._commands(key, *commands, idempotency_key=idempotency_key)
+
+    @operation
+    def delete_many(self, keys: Iterable[Key], *, idempotency_key: str | None = None) -> Steps[None]:
+        """Deletes any number of different keys, not atomically. If any delete fails, it raises `BatchFailed`."""
+        if isinstance(keys, str | bytes) or not isinstance(keys, Iterable):
+            raise TypeError(f"keys must be a list, not {type(keys).__name__}")
+        deletes = (Operation.of(key, {"op": "delete"}, is_linearizable=False) for key in keys)
+        yield from write_many(self, [replace(it, is_repeatable=False) for it in deletes], idempotency_key)
 
     def _commands(self, key: Key, *commands: dict[str, Any], idempotency_key: str | None = None) -> Steps[list[Any]]:
         # An Idempotency-Key is not enough: if the replicas that know it are unreachable, a retry counts twice.

@@ -296,6 +296,8 @@ class TypedValues(unittest.TestCase):
         for keep_ttl in (True, False):
             shop.counter("a").increment(ttl=60, keep_ttl=keep_ttl)
             self.assertEqual(shop.get_many(["a"])[0].expires_at == found[0].expires_at, keep_ttl)
+        shop.delete_many(list("bcdefg"))
+        self.assertEqual(list(shop.keys()), ["a"])
 
     def test_set(self) -> None:
         tags = self.shop.set("tags")

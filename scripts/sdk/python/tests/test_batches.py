@@ -4,9 +4,10 @@ import json
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import httpx
-from dynamo_client import TEXT, BatchFailed, Client, Delete, Put, Unavailable, Version
+from dynamo_client import TEXT, BatchFailed, Client, Delete, NotApplied, OutcomeUnknown, Put, Unavailable, Version
 from mock_nodes import ok
 
 
@@ -65,6 +66,32 @@ class Batches(unittest.TestCase):
             self.bucket.delete_many(map(str, range(2001)))
         self.assertEqual([*map(type, caught.exception.results)], [Version] * 1000 + [Unavailable] * 1001)
         self.assertEqual(len(self.requests), 2)
+
+    def test_only_three_unretried_batches_in_a_row_are_an_outage(self) -> None:
+        self.script = ["drop", ["ok"] * 1000, "drop", "drop", "drop"]
+        with self.assertRaises(BatchFailed) as caught:
+            self.db.bucket(":b", TEXT).delete_many(map(str, range(5001)))
+        expected = [OutcomeUnknown, Version, *[OutcomeUnknown] * 3, Unavailable]
+        self.assertEqual([*map(type, caught.exception.results[::1000])], expected)
+
+    def test_a_failing_token_function_does_not_hide_the_results(self) -> None:
+        token = Mock(side_effect=["t", FileNotFoundError()])
+        db = Client("a", token=token, transport=httpx.MockTransport(self.respond))
+        with db, self.assertRaisesRegex(BatchFailed, "token function.*FileNotFoundError") as caught:
+            db.bucket("b", TEXT).delete_many(map(str, range(1001)))
+        self.assertEqual([*map(type, caught.exception.results)], [Version] * 1000 + [NotApplied])
+
+    def test_a_typed_delete_is_not_repeated(self) -> None:
+        self.script = ["drop"]
+        self.assertRaisesRegex(BatchFailed, "may have been applied", self.db.typed("@b").delete_many, ["a"])
+
+    def test_a_bad_option_is_rejected_with_its_key(self) -> None:
+        entries = [Put("k", "v", ttl=ttl) for ttl in (0, -1, 1e17)]
+        entries += [Put("k", "v", context=context) for context in ("é", "c" * 4097, "c," * 16 + "c")]
+        for entry in [*entries, Put("k", "v", only_if=Version("", "1-a"))]:
+            with self.assertRaisesRegex(ValueError, "entry 'k' is invalid"):
+                self.db.bucket(":b", TEXT).put_many([Put("a", "v"), entry])
+        self.assertEqual(self.requests, [])
 
     def test_a_node_without_the_route_is_explained(self) -> None:
         self.script = ["404 not-found"]

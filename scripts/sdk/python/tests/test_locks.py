@@ -75,6 +75,21 @@ class Locks(unittest.IsolatedAsyncioTestCase):
             self.assertRaises(KeyboardInterrupt, db.lock(":b", "k").__enter__)
         self.assertIsNone(self.value)
 
+    def test_an_interrupted_release_ends_in_the_background(self) -> None:
+        def respond(request: httpx.Request) -> httpx.Response:
+            if interrupts and request.method == "DELETE":
+                raise interrupts.pop()
+            return self.respond(request)
+
+        interrupts = [KeyboardInterrupt]
+        with (
+            Client("a", transport=httpx.MockTransport(respond)) as db,
+            self.assertRaises(KeyboardInterrupt),
+            db.lock(":b", "k"),
+        ):
+            pass
+        self.assertIsNone(self.value)
+
     def test_an_abandoned_acquisition_that_runs_after_the_release_is_undone(self) -> None:
         delayed: list[httpx.Request] = []
 

@@ -5,7 +5,7 @@ import unittest
 from unittest.mock import Mock, patch
 
 import httpx
-from dynamo_client import TEXT, AsyncClient, Attempt, Client
+from dynamo_client import TEXT, AsyncClient, Attempt, Client, NotApplied, OutcomeUnknown
 from mock_nodes import ok, problem, until
 
 
@@ -39,6 +39,23 @@ class Discovery(unittest.IsolatedAsyncioTestCase):
                 reader.cancel()
         self.assertEqual(set(reads), {"given", "old", "new"})
 
+    async def test_a_forked_child_does_not_wait_for_its_parents_probe(self) -> None:
+        async def respond(_: object, request: httpx.Request) -> httpx.Response:
+            if request.url.host == "found" and pid.return_value == 1:
+                await asyncio.Future()
+            if request.url.path == "/v1/cluster":
+                return httpx.Response(200, json={"members": [{"http_address": "found", "state": "member"}]})
+            return ok(request.url.host.encode())
+
+        with patch("os.getpid") as pid, patch("httpx.AsyncHTTPTransport.handle_async_request", respond):
+            async with AsyncClient("given", discover=True) as db:
+                for pid.return_value, expected in [(1, {"given"}), (2, {"given", "found"})]:
+                    used = set()
+                    for _ in range(10):
+                        used.add((await db.bucket("b", TEXT).get("k")).value)
+                        await asyncio.sleep(0)
+                    self.assertEqual(used, expected)
+
     async def test_its_failure_is_only_logged(self) -> None:
         transport = httpx.MockTransport(lambda it: problem(403, "forbidden") if "cluster" in it.url.path else ok(b"v"))
         async with AsyncClient("a", discover=True, transport=transport) as db:
@@ -48,7 +65,51 @@ class Discovery(unittest.IsolatedAsyncioTestCase):
         self.assertRegex(logs.output[0], "cannot discover.*forbidden")
 
 
+class ShortLoops(unittest.TestCase):
+    def test_a_cancelled_discovery_or_probe_starts_again(self) -> None:
+        async def respond(request: httpx.Request) -> httpx.Response:
+            if (target := request.url.host + request.url.path) in slow:
+                slow.remove(target)
+                await asyncio.Future()
+            if request.url.path == "/v1/cluster":
+                return httpx.Response(200, json={"members": [{"http_address": "found", "state": "member"}]})
+            return ok(request.url.host.encode())
+
+        async def view() -> str | None:
+            entry = await db.bucket("b", TEXT).get("k")
+            await asyncio.sleep(0)
+            return entry.value
+
+        slow = {"given/v1/cluster", "found/healthz"}
+        db = AsyncClient("given", discover=True, transport=httpx.MockTransport(respond))
+        self.assertEqual({asyncio.run(view()) for _ in range(10)}, {"given", "found"})
+
+
 class Hooks(unittest.TestCase):
+    def test_a_queued_request_and_a_retry_use_the_current_token(self) -> None:
+        async def respond(request: httpx.Request) -> httpx.Response:
+            seen.append(request.headers["Authorization"])
+            await asyncio.sleep(0)
+            return problem(503, "stopping") if len(seen) == 2 else ok()
+
+        async def read_twice() -> None:
+            transport = httpx.MockTransport(respond)
+            async with AsyncClient("a", token=lambda: str(len(seen)), pool_size=1, transport=transport) as db:
+                await asyncio.gather(*(db.bucket("b", TEXT).get("k") for _ in range(2)))
+
+        seen: list[str] = []
+        asyncio.run(read_twice())
+        self.assertEqual(seen, ["Bearer 0", "Bearer 1", "Bearer 2"])
+
+    def test_a_failing_token_function_does_not_hide_the_outcome(self) -> None:
+        token = Mock(side_effect=[None, "t", OSError()])
+        transport = httpx.MockTransport(lambda _: problem(504, "outcome-unknown"))
+        with Client("a", token=token, transport=transport) as db:
+            for kind, cause in [(NotApplied, TypeError), (OutcomeUnknown, OSError)]:
+                with self.assertRaisesRegex(kind, "token function") as caught:
+                    db.bucket("b", TEXT).put("k", "v")
+                self.assertIsInstance(caught.exception.__cause__, cause)
+
     def test_each_request_uses_the_current_token(self) -> None:
         transport = httpx.MockTransport(lambda request: ok(request.headers["Authorization"].encode()))
         with Client("a", token=Mock(side_effect=["old\n", "new"]), transport=transport) as db:

@@ -176,7 +176,6 @@ class Safeguards(unittest.TestCase):
             ("token", lambda: client("a", token=b"t")),
             ("on_attempt", lambda: client("a", on_attempt=[])),
             ("on_attempt", lambda: client("a", on_attempt=asyncio.sleep)),
-            ("token", lambda: client("a", token=lambda: None).bucket("b", TEXT).get("k")),
             ("idempotency_key", lambda: text.put("k", "v", idempotency_key=17)),
             ("duration", lambda: client("a", timeout="2")),
             ("transport", lambda: client("a", transport=httpx.AsyncHTTPTransport())),

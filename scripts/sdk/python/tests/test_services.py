@@ -152,6 +152,13 @@ class Services(unittest.TestCase):
         options = "--preload --workers=2 --threads=2 --graceful-timeout=1 --no-control-socket --log-level=warning"
         self.check("gunicorn", [sys.executable, "-m", "gunicorn", *options.split(), "-bfd://{fd}", "service:wsgi"], 2)
 
+    def test_a_discovery_under_gevent_does_not_survive_a_fork(self) -> None:
+        done = subprocess.run(
+            [sys.executable, "gevent_fork.py"], capture_output=True, text=True, check=True, timeout=60
+        )
+        expected = {f"started in the {role}, ended in the {role}" for role in ("child", "parent")}
+        self.assertEqual((set(done.stdout.splitlines()), done.stderr), (expected, ""))
+
     def test_uvicorn(self) -> None:
         options = "--lifespan=off --timeout-graceful-shutdown=1 --log-level=warning --fd={fd}"
         self.check("uvicorn", [sys.executable, "-m", "uvicorn", *options.split(), "service:asgi"], 1)
