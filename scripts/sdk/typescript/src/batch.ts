@@ -9,16 +9,21 @@ import { DynamoError, NotAppliedError, OutcomeUnknownError, UnavailableError } f
 const OPERATIONS_MAX = 1000;
 /** A batch then needs no more time on the network than the largest single value. */
 const BYTES_MAX = 2 ** 20;
-/** A node would refuse the whole batch. */
+/** One paused node fails one such batch. This many in a row indicate an outage. */
+const UNRETRIED_BATCHES_MAX = 3;
+// A node refuses the whole batch if one operation breaks any of the following rules.
 const KEY_BYTES_MAX = 1024;
+const CONTEXTS_MAX = 16;
+const CONTEXT = /^\p{ASCII}{0,4096}$/u;
+const ETAG = /^"\d+-[\da-f]+"$/i;
 
-type Target = Pick<Request, "path" | "query" | "idempotencyKey">;
+export type Target = Pick<Request, "path" | "query" | "idempotencyKey">;
 type Result = { status: number; context: string; etag?: string; problem: object };
 
 export class Operation {
   readonly key: string;
   readonly json: Buffer;
-  readonly isRepeatable: boolean;
+  isRepeatable: boolean;
   isInDoubt = false;
   /** Undefined until the operation is sent. */
   result: Result | DynamoError | undefined;
@@ -33,6 +38,8 @@ export class Operation {
     }
     const name = toJson(key);
     this.key = fromJson(name);
+    const fault = faultOf(fields);
+    if (fault) throw new RangeError(`the entry ${this.key} is invalid: ${fault}`);
     this.json = Buffer.from(JSON.stringify({ ...fields, key: name }));
     this.isRepeatable = !isLinearizable || Boolean(fields.if_match);
   }
@@ -54,15 +61,33 @@ export async function writeAll(
     if (keys.has(key)) throw new TypeError(`the key ${key} is given twice`);
     keys.add(key);
   }
-  const isOutage = ({ result }: Operation) =>
-    result instanceof UnavailableError || result instanceof OutcomeUnknownError;
+  const isUnavailable = (it: Operation) => it.result instanceof UnavailableError;
+  const hasFailed = (it: Operation) =>
+    isUnavailable(it) || it.result instanceof OutcomeUnknownError;
+  let failed = 0; // Consecutive batches.
   for (const batch of split(operations)) {
     await write(cluster, target, batch);
-    if (batch.every(isOutage)) break; // Each further batch would take a whole retry period to fail.
+    failed = batch.every(hasFailed) ? failed + 1 : 0;
+    const wasRetried = batch.every((it) => it.isRepeatable) || batch.some(isUnavailable);
+    // Each further batch would take a whole retry period to fail, or have an unknown outcome.
+    if (failed >= (wasRetried ? 1 : UNRETRIED_BATCHES_MAX)) break;
   }
   const reason = "not sent, because the cluster was unavailable for an earlier batch";
   const unsent = new UnavailableError(reason);
   return operations.map(({ key, result }) => [key, result ?? unsent]);
+}
+
+function faultOf(fields: Record<string, unknown>): string | undefined {
+  const { expiry_ms = 1, if_match, context } = fields;
+  if (!(Number(expiry_ms) > 0 && Number(expiry_ms) < 2 ** 64)) {
+    return "its ttlMs must be finite, above 0 and below 2 ** 64";
+  }
+  if (if_match && !ETAG.test(String(if_match))) {
+    return "its onlyIf must have an ETag from a read or write";
+  }
+  const contexts = String(context ?? "").split(",");
+  const isValid = contexts.length <= CONTEXTS_MAX && contexts.every((it) => CONTEXT.test(it));
+  return isValid ? undefined : "its context must come from a read or write";
 }
 
 function* split(operations: Operation[]): Iterable<Operation[]> {

@@ -1,7 +1,7 @@
 // Buckets of objects, both always-writable and linearizable.
 
 import { Buffer } from "node:buffer";
-import { Operation, writeAll } from "./batch.js";
+import { Operation, type Target, writeAll } from "./batch.js";
 import { Backoff, type Sender } from "./cluster.js";
 import { type Codec, fromJson, type JsonString, type Key, toJson } from "./encoding.js";
 import {
@@ -180,7 +180,7 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
         op: "put",
         value: Buffer.from(this.#codec.encode(value)).toString("base64"),
         content_type: this.#codec.contentType,
-        expiry_ms: ttlMs === undefined ? undefined : toMilliseconds(ttlMs),
+        expiry_ms: ttlMs === undefined ? undefined : Math.ceil(ttlMs),
       });
     });
     return this.#writeMany(operations, options.idempotencyKey);
@@ -283,14 +283,7 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
 
   async #writeMany(operations: Operation[], idempotencyKey?: string): Promise<Version[]> {
     const target = { path: `/v1/write/${this.segment}`, query: this.quorum, idempotencyKey };
-    const errors = new Map<string, DynamoError>();
-    const results = (await writeAll(this.cluster, target, operations)).map(([key, result]) => {
-      if (!(result instanceof DynamoError)) return new Version(result.context, result.etag);
-      errors.set(key, result);
-      return result;
-    });
-    if (errors.size) throw new BatchFailedError(errors, results);
-    return results as Version[];
+    return writeMany(this.cluster, target, operations);
   }
 
   async #write(
@@ -320,6 +313,21 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
   }
 }
 
+export async function writeMany(
+  cluster: Sender,
+  target: Target,
+  operations: Operation[],
+): Promise<Version[]> {
+  const errors = new Map<string, DynamoError>();
+  const results = (await writeAll(cluster, target, operations)).map(([key, result]) => {
+    if (!(result instanceof DynamoError)) return new Version(result.context, result.etag);
+    errors.set(key, result);
+    return result;
+  });
+  if (errors.size) throw new BatchFailedError(errors, results);
+  return results as Version[];
+}
+
 function merged<T>({ key, siblings }: Entry<T>, merge: Merge<T> | undefined): T | undefined {
   if (siblings.length <= 1) return siblings[0];
   if (!merge)
@@ -330,18 +338,12 @@ function merged<T>({ key, siblings }: Entry<T>, merge: Merge<T> | undefined): T 
   return value;
 }
 
-function toList(name: string, items: unknown): unknown[] {
+export function toList(name: string, items: unknown): unknown[] {
   const isOneKey = typeof items === "string" || items instanceof Uint8Array;
   if (isOneKey || !(Symbol.iterator in Object(items))) {
     throw new TypeError(`${name} must be an array or another iterable`);
   }
   return [...(items as Iterable<unknown>)];
-}
-
-/** JSON would turn `Infinity` into null, which means no expiry. */
-function toMilliseconds(ttlMs: number): number {
-  if (!Number.isFinite(+ttlMs)) throw new RangeError("ttlMs must be finite");
-  return Math.ceil(ttlMs);
 }
 
 function versionOf(headers: Headers): Version {

@@ -12,7 +12,7 @@ import { type Claim, type Node, Pool } from "./pool.js";
 import { type Fetch, failedToConnect, pollSockets, Reply, Transport } from "./transport.js";
 
 export interface ClientOptions {
-  /** The bearer token, or a function that is called for it before each request. */
+  /** The bearer token, or a function that is called for it before each attempt. */
   token?: string | (() => string | Promise<string>);
   /** How long a node may work on one attempt. The default is 2,000. */
   timeoutMs?: number;
@@ -162,7 +162,7 @@ export class Cluster {
 
   async send(request: Request): Promise<Reply> {
     const { kind, method, path, signal, idempotencyKey, retryForMs = this.retryForMs } = request;
-    const headers = await this.#headers(request);
+    const headers = this.#headers(request);
     const periodMs = retryForMs + (request.longPollMs ?? 0);
     let backoff = new Backoff(periodMs);
     const { history = { key: "", inDoubt: 0 } } = request;
@@ -181,9 +181,15 @@ export class Cluster {
       }
       // Waiting for a healthy node does not use up the retries.
       if (number === 1 && !node.isAvoided) backoff = new Backoff(periodMs);
-      const result = await this.#attempt(node, { ...request, headers }, number).finally(() =>
-        this.#pool.release(node, request),
-      );
+      let result: Reply | Failure;
+      try {
+        if (typeof this.#token === "function") {
+          headers.Authorization = await callForToken(this.#token, inDoubt);
+        }
+        result = await this.#attempt(node, { ...request, headers }, number);
+      } finally {
+        this.#pool.release(node, request);
+      }
       if (result instanceof Reply) return result;
       if (result.mayHaveApplied && kind !== "read") {
         inDoubt = true;
@@ -203,19 +209,13 @@ export class Cluster {
     }
   }
 
-  async #headers({ headers: own, idempotencyKey }: Request): Promise<Record<string, string>> {
+  #headers({ headers: own, idempotencyKey }: Request): Record<string, string> {
     const headers = { ...own };
-    if (this.#token) {
-      const token = typeof this.#token === "string" ? this.#token : await this.#token();
-      checkType("the token", token, "a string");
-      headers.Authorization = `Bearer ${token.trim()}`;
+    if (this.#token && typeof this.#token === "string") {
+      headers.Authorization = `Bearer ${this.#token.trim()}`;
     }
     if (typeof idempotencyKey === "string") headers["Idempotency-Key"] = idempotencyKey;
-    for (const [name, value] of Object.entries(headers)) {
-      if (!/^[!-~][ -~]*$/.test(value)) {
-        throw new TypeError(`the value for the ${name} header is empty or has invalid characters`);
-      }
-    }
+    for (const [name, value] of Object.entries(headers)) checkHeader(name, value);
     return headers;
   }
 
@@ -286,6 +286,25 @@ export class Cluster {
     // A code proves that the node has received the attempt, and has finished with it.
     if (result instanceof Reply || result.code || !result.mayHaveApplied) return result;
     return deadline && kind !== "versioned write" ? { ...result, pendingUntil: until } : result;
+  }
+}
+
+/** Returns the header. The function's own error would hide the outcome of earlier attempts. */
+async function callForToken(ask: () => string | Promise<string>, inDoubt: boolean) {
+  try {
+    const token = await ask();
+    checkType("the token", token, "a string");
+    const header = `Bearer ${token.trim()}`;
+    checkHeader("Authorization", header);
+    return header;
+  } catch (cause) {
+    throw toError({ message: `the token function failed: ${cause}`, cause }, inDoubt, false);
+  }
+}
+
+function checkHeader(name: string, value: string): void {
+  if (!/^[!-~][ -~]*$/.test(value)) {
+    throw new TypeError(`the value for the ${name} header is empty or has invalid characters`);
   }
 }
 

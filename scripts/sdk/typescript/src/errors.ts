@@ -47,7 +47,7 @@ export class UndecodableError extends DynamoError {
   }
 }
 
-/** Some writes of `putMany` or `deleteMany` failed. The others were applied. */
+/** Some writes of a batch failed. The others were applied, so it is not a `NotAppliedError`. */
 export class BatchFailedError extends DynamoError {
   constructor(
     /** The `NotAppliedError` or `OutcomeUnknownError` of each key that failed. */

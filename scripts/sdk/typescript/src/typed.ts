@@ -1,5 +1,7 @@
 // Counters, sets, hashes and sorted sets, whose concurrent changes the cluster merges.
 
+import { Operation } from "./batch.js";
+import { toList, writeMany } from "./bucket.js";
 import { fromJson, type JsonString, json, type Key, toJson } from "./encoding.js";
 import { Keyspace } from "./keyspace.js";
 import { checkEnd, checkOptions, checkType, isRecord } from "./options.js";
@@ -90,6 +92,18 @@ export class TypedBucket extends Keyspace<Found, TypedEntry> {
       idempotencyKey: options.idempotencyKey,
     });
     return reply.json<{ results: unknown[] }>().results;
+  }
+
+  /** Deletes any number of different keys, not atomically. Any failure is a `BatchFailedError`. */
+  async deleteMany(keys: Iterable<Key>, options: RunOptions = {}, ...extra: []): Promise<void> {
+    checkEnd(extra);
+    checkOptions(options, "idempotencyKey");
+    const deletes = toList("the keys", keys).map(
+      (key) => new Operation(key as Key, { op: "delete" }, false),
+    );
+    for (const it of deletes) it.isRepeatable = false;
+    const target = { ...options, path: `/v1/write/${this.segment}`, query: this.quorum };
+    await writeMany(this.cluster, target, deletes);
   }
 
   protected decode(objects: Found[]): TypedEntry[] {

@@ -269,6 +269,8 @@ test("typed changes set an expiry, and many typed keys are read together", async
     ],
   );
   deepEqual(await all(bucket.entries()), entries.slice(0, 4));
+  await bucket.deleteMany([..."bcde"]);
+  deepEqual(await all(bucket.keys()), ["a"]);
 });
 
 test("discovery finds the other nodes", async () => {

@@ -3,7 +3,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { text } from "dynamo-client";
+import { type ClientOptions, text } from "dynamo-client";
 import { mockClient, success } from "./mock-nodes.js";
 
 type Step = string | string[];
@@ -18,18 +18,22 @@ function resultFor(step: string) {
   return { status: Number(status), problem };
 }
 
-function scripted(script: Step[], name = "b") {
+function scripted(script: Step[], name = "b", options: ClientOptions = {}) {
   const requests: { keys: string[]; headers: Headers }[] = [];
-  const db = mockClient("a", ({ isProbe, body, headers }) => {
-    if (isProbe) return success();
-    const keys: string[] = JSON.parse(body).operations.map((it: { key: string }) => it.key);
-    const step = script[requests.push({ keys, headers }) - 1] ?? keys.map(() => "ok");
-    if (step === "drop") throw new Error("reset");
-    if (Array.isArray(step)) return success(200, { results: step.map(resultFor) });
-    const { status, problem } = resultFor(step);
-    return Response.json(problem, { status });
-  });
-  return { bucket: db.bucket(name, text), requests };
+  const db = mockClient(
+    "a",
+    ({ isProbe, body, headers }) => {
+      if (isProbe) return success();
+      const keys: string[] = JSON.parse(body).operations.map((it: { key: string }) => it.key);
+      const step = script[requests.push({ keys, headers }) - 1] ?? keys.map(() => "ok");
+      if (step === "drop") throw new Error("reset");
+      if (Array.isArray(step)) return success(200, { results: step.map(resultFor) });
+      const { status, problem } = resultFor(step);
+      return Response.json(problem, { status });
+    },
+    options,
+  );
+  return { db, bucket: db.bucket(name, text), requests };
 }
 
 test("the shared cases of batches", async (t) => {
@@ -88,4 +92,42 @@ test("a bad entry is rejected before anything is sent", async () => {
   }
   await rejects(bucket.putMany({ k: "v" }, { ttlMs: Infinity }), /finite/);
   equal(requests.length, 0);
+});
+
+test("a bad option is rejected with its key", async () => {
+  const { bucket, requests } = scripted([], ":b");
+  const ttls = [0, -1, 1e20].map((ttlMs) => ({ ttlMs }));
+  const contexts = ["é", "c".repeat(4097), `${"c,".repeat(16)}c`].map((context) => ({ context }));
+  for (const options of [...ttls, ...contexts, { onlyIf: { etag: "1-a" } }]) {
+    await rejects(
+      bucket.putMany([
+        ["a", "v"],
+        ["k", "v", options],
+      ]),
+      /entry k is invalid/,
+    );
+  }
+  equal(requests.length, 0);
+});
+
+test("only three unretried batches in a row are an outage", async () => {
+  const { bucket } = scripted(["drop", Array(1000).fill("ok"), "drop", "drop", "drop"], ":b");
+  const { results } = await bucket.deleteMany(numbers(5001)).catch((error) => error);
+  deepEqual(
+    numbers(6).map((batch) => outcomeOf(results[1000 * +batch])),
+    ["OutcomeUnknown", "ok", ...Array(3).fill("OutcomeUnknown"), "Unavailable"],
+  );
+});
+
+test("a failing token function does not hide the results", async () => {
+  const tokens = ["t"];
+  const token = () => tokens.pop() ?? Promise.reject(new Error("no file"));
+  const { bucket } = scripted([], "b", { token });
+  const error = await bucket.deleteMany(numbers(1001)).catch((error) => error);
+  match(error.message, /token function.*no file/);
+  deepEqual(error.results.map(outcomeOf), [...Array(1000).fill("ok"), "NotApplied"]);
+});
+
+test("a typed delete is not repeated", async () => {
+  await rejects(scripted(["drop"]).db.typed("@b").deleteMany(["a"]), /may have been applied/);
 });

@@ -17,6 +17,28 @@ test("a token function is asked before each request", async () => {
   deepEqual(seen, ["Bearer old", "Bearer new"]);
 });
 
+test("a queued request and a retry use the current token", async () => {
+  const seen: unknown[] = [];
+  function handle({ headers, isProbe }: Seen) {
+    return isProbe || (seen.push(headers.get("Authorization")) === 2 && problem(503, "stopping"));
+  }
+  const db = mockClient("a", handle, { token: () => `${seen.length}`, poolSize: 1 });
+  await Promise.all(["a", "b"].map((key) => db.bucket("b", text).get(key)));
+  deepEqual(seen, ["Bearer 0", "Bearer 1", "Bearer 2"]);
+});
+
+test("a failing token function does not hide the outcome", async () => {
+  const [tokens, cause] = [["t"], new Error("no file")];
+  const token = () => tokens.pop() ?? Promise.reject(cause);
+  const handle = ({ isProbe }: Seen) => isProbe || problem(504, "outcome-unknown");
+  const bucket = mockClient("a", handle, { token, poolSize: 1, retryForMs: 5000 }).bucket(
+    "b",
+    text,
+  );
+  await rejects(bucket.put("k", "v"), { name: "OutcomeUnknownError", cause });
+  await rejects(bucket.put("k", "v"), { name: "NotAppliedError", cause });
+});
+
 test("the hook sees each attempt, and cannot fail a write", async (t) => {
   const warned = t.mock.method(process, "emitWarning", () => {});
   const responses = [problem(503, "overloaded"), new Response("", { status: 502 })];
