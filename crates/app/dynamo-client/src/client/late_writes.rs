@@ -8,7 +8,7 @@ use std::time::Duration;
 use dynamo_messages::{Reply, Request};
 use dynamo_types::{NodeId, RequestId};
 
-use super::{Attempt, CallOptions, Client};
+use super::{Attempt, CallOptions, Client, unexpected};
 use crate::clock;
 use crate::outcome::Failed;
 
@@ -46,7 +46,7 @@ impl Client {
         };
         let rest = || Some(timeout.saturating_sub(clock::now() - began));
         let write_again = async {
-            self.read_clocks_again(rest()).await?;
+            self.read_clock(answer.0, rest()).await?;
             self.call(CallOptions { timeout: rest(), ..options }, again).await
         };
         // The first version is stored whatever happens to the second. The box keeps this rare path
@@ -54,12 +54,15 @@ impl Client {
         Box::pin(write_again).await.map_err(|failed| Failed { certain: false, ..failed })
     }
 
-    /// Replaces the readings from before a pause. A write without any reading would have no time limit.
-    async fn read_clocks_again(&self, timeout: Option<Duration>) -> Result<(), Failed> {
-        self.inner.connections.forget_clocks();
-        self.inner.connections.refresh_clocks();
-        // A node answers this request after the question that was just sent to it.
-        let options = CallOptions { timeout, ..CallOptions::default() };
-        self.call(options, |_| Request::Time).await.map(drop)
+    /// Replaces the readings from before a pause with the time of the node that noticed it. Another node
+    /// may run a release that does not know the question.
+    async fn read_clock(&self, node: NodeId, timeout: Option<Duration>) -> Result<(), Failed> {
+        let asked_at = clock::now();
+        let options = CallOptions { only: Some(node), timeout, ..CallOptions::default() };
+        let (_, Reply::Time(time)) = self.call(options, |_| Request::Time).await? else {
+            return Err(unexpected());
+        };
+        self.inner.connections.replace_clocks(asked_at, time);
+        Ok(())
     }
 }

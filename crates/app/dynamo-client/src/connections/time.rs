@@ -70,12 +70,15 @@ impl Connections {
         links.iter().for_each(|link| link.refresh_clock());
     }
 
-    /// Discards all readings, including those of unanswered questions, because they predate a pause.
-    pub(crate) fn forget_clocks(&self) {
+    /// Replaces all readings with a `time` that has just arrived, because they predate a pause. The replies
+    /// to open questions are discarded for the same reason.
+    pub(crate) fn replace_clocks(&self, asked_at: Instant, time: WallTime) {
+        let [asked, received] = [asked_at, clock::now()].map(|at| self.origin.until(at));
+        let reading = ClockReading::new(asked, time, received);
         let links: Vec<_> = self.nodes().values().cloned().collect();
         for link in links {
             let clock = &mut link.state().clock;
-            (clock.reading, clock.asked_at) = (None, None);
+            (clock.reading, clock.asked_at) = (Some(reading), None);
         }
     }
 

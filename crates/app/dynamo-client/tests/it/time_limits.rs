@@ -92,6 +92,20 @@ async fn history_169_a_write_whose_limit_passed_before_it_began_is_written_once_
 }
 
 #[tokio::test]
+async fn concurrent_writes_that_are_written_again_all_have_a_limit() {
+    let (cluster, client) = connected(1, |_, _| stored_late(60_000)).await;
+    let (bucket, key) = object(1);
+    let (a, b, c) = tokio::join!(
+        client.put(&bucket, &key, "a"),
+        client.put(&bucket, &key, "b"),
+        client.put(&bucket, &key, "c")
+    );
+    a.and(b).and(c).unwrap();
+    let limits = cluster.asked().into_iter().map(|(_, it)| it.into_parts().1.time_limit);
+    assert_eq!(Vec::from_iter(limits.map(|it| it.is_some())), [true; 6]);
+}
+
+#[tokio::test]
 async fn a_write_that_was_only_delayed_is_not_written_again() {
     let unknown = failed(Failure::OutcomeUnknown { reached: 0, needed: 2 });
     assert_eq!(attempts(Format::NEWEST, vec![unknown, stored_late(10)]).await.len(), 2);
