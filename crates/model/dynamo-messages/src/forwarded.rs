@@ -109,8 +109,10 @@ impl Forwarded {
             self;
         let is_ordinary = request.linearizable_bucket().is_none()
             && extras.attempt.is_none()
-            && extras.time_limit.is_none();
-        let answer = answer.filter(|it| extras.attempt == Some(Attempt::Cancellable(it.register)));
+            && !extras.has_times();
+        let answer = answer.filter(|it| {
+            extras.attempt == Some(Attempt::Cancellable(it.register)) && !extras.has_times()
+        });
         match (request, settings) {
             (Request::Update(update), settings) if let Some(answer) = answer => {
                 extras.attempt = None;

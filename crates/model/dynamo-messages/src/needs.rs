@@ -80,7 +80,7 @@ impl PeerMessage {
         if let Self::ForwardToHome { request, .. } = self
             && let Request::Extended { extras, .. } = &**request
         {
-            if extras.time_limit.is_some() {
+            if extras.has_times() {
                 return Needs::Cluster(TIME_LIMITS_FROM);
             }
             if matches!(extras.attempt, Some(Attempt::Resent { .. })) {

@@ -420,3 +420,10 @@ fn seed_304533_a_page_does_not_list_a_key_whose_tombstone_was_collected_meanwhil
     let report = run_seed(SeedOptions::of_seed(304_533, STORM), false);
     assert!(report.failure.is_none(), "{:?}", report.failure);
 }
+
+/// A forwarded put is delayed while the hybrid clocks are ahead of the cluster's time (history 171).
+#[test]
+fn seed_409138_a_delayed_attempt_is_late_although_a_clock_has_jumped_ahead() {
+    let report = run_seed(SeedOptions::of_seed(409_138, STORM), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}

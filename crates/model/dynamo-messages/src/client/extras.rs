@@ -49,9 +49,18 @@ pub struct RequestExtras {
     /// For a put or delete in a last-write-wins bucket: the [latest timestamp](crate::TimeLimit) that this
     /// attempt may get. Other buckets ignore it. Only links of format 7 or later carry it.
     pub time_limit: Option<WallTime>,
+    /// For a write that a node forwards while its hybrid clock is ahead of the cluster's time: the cluster's
+    /// time of forwarding, which the envelope's timestamp then does not show. Nodes ignore it in a client's
+    /// request. Only links of format 7 or later carry it.
+    pub forwarded_time: Option<WallTime>,
 }
 
 impl RequestExtras {
+    /// Whether the extras have one of the times that [`TIME_LIMITS_FROM`](crate::TIME_LIMITS_FROM) introduced.
+    pub(crate) fn has_times(&self) -> bool {
+        self.time_limit.is_some() || self.forwarded_time.is_some()
+    }
+
     /// Whether the extras ask only for what a cluster below [`EXTRAS_FROM`] does anyway.
     #[must_use]
     pub fn suit_older_formats(&self) -> bool {
@@ -64,6 +73,7 @@ impl RequestExtras {
             replication: _,
             feed,
             time_limit: _,
+            forwarded_time: _,
         } = *self;
         expiry.is_none()
             && feed.and_then(FeedSetting::retention).is_none()

@@ -29,7 +29,7 @@ structures! {
         expiry: Option<Expiry>,
         quorum: Option<QuorumScope>,
         policy: Option<BucketPolicy>,
-    } [condition] [attempt] [replication] [feed] [time_limit]
+    } [condition] [attempt] [replication] [feed] [time_limit] [forwarded_time]
     ReplyExtras {
         quorum: QuorumMet,
         policies: List<BucketPolicy, BUCKETS_MAX>,
@@ -206,6 +206,12 @@ macro_rules! wrapper {
 
 wrapper! {
     90 "extended request", Request.request, RequestExtras,
+    116 with forwarded_time and time_limit and feed and replication and condition and attempt,
+        ((condition, attempt), ((replication, feed), (time_limit, forwarded_time))):
+        (
+            (Option<Precondition>, Option<Attempt>),
+            ((Option<Replication>, Option<FeedSetting>), (Option<WallTime>, WallTime)),
+        );
     115 with time_limit and feed and replication and condition and attempt,
         ((condition, attempt), ((replication, feed), time_limit)):
         ((Option<Precondition>, Option<Attempt>), ((Option<Replication>, Option<FeedSetting>), WallTime));

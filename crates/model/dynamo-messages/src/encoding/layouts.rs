@@ -340,7 +340,7 @@ tuples! {
     Checkpoints(checkpoints: List<CheckpointName, { KnownBy::CHECKPOINTS_MAX }>)
 }
 
-// From a client. The wrappers for extras have the kinds 90, 97 to 100 and 115.
+// From a client. The wrappers for extras have the kinds 90, 97 to 100, 115 and 116.
 messages! {
     Request {
         64 "get" => Get { name: ObjectName, options: Options },

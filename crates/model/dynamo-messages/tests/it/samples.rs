@@ -267,6 +267,9 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     let mut limited = RequestExtras::default();
     limited.time_limit = Some(WallTime(1_800_000_000_500_000));
     requests.push(("request_mutate_with_time_limit", Request::Mutate(mutation()).with(limited)));
+    limited.forwarded_time = Some(WallTime(1_800_000_000_000_000));
+    requests
+        .push(("request_mutate_with_forwarded_time", Request::Mutate(mutation()).with(limited)));
     requests.extend(crate::revocation_messages::requests());
     requests.extend(change_messages::requests());
     requests.extend(renewal_messages::requests());

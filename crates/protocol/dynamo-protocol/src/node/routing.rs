@@ -218,7 +218,7 @@ impl Node {
         }
         let mut request = self.checks().check_key_request(request, extras)?;
         request.forwarded_at = (self.membership.format() >= ATTEMPTS_FROM).then_some(sent);
-        request.entry_answer = answer;
+        (request.forwarded_time, request.entry_answer) = (extras.forwarded_time, answer);
         if is_in_doubt {
             // Below format 5, no message says more about the first attempt.
             request.attempt.get_or_insert(Attempt::InDoubt { age_ms: 0 });

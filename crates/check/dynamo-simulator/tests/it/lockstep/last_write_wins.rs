@@ -345,3 +345,41 @@ fn a_full_disk_collects_a_delete_although_it_rejects_a_newer_put() {
     script.faults().refused_writes.clear();
     assert_eq!(final_values(&mut script, other), ["refused"]);
 }
+
+#[test]
+fn history_171_a_forwarded_attempt_is_late_although_the_hybrid_clocks_are_ahead() {
+    // With the smaller jump, the cluster's time catches up while the attempt travels.
+    for jump_seconds in [3600, 10] {
+        let mut script = sessions(4);
+        let [slow, other, ahead, entry] = script.preference_list("k")[..] else { panic!() };
+        let context = script.write(slow, "k", "old", &[]);
+        script.isolate(ahead, true);
+        script.shift_clock(ahead, jump_seconds);
+        script.restart(ahead);
+        script.await_start(ahead);
+        stored(&script.mutate(ahead, "other", Some("v"), &[], ALONE));
+        script.shift_clock(ahead, -jump_seconds);
+        script.isolate(ahead, false);
+        script.wait(5 * SECOND);
+
+        script.faults().held_messages.insert((entry, slow, Traffic::Forwards));
+        for from in [other, ahead, entry] {
+            let lost = [Traffic::Writes, Traffic::Exchanges];
+            script.faults().lost_messages.extend(lost.map(|traffic| (from, slow, traffic)));
+        }
+        let first = script.mutation("k", Some("first"), &[&context]);
+        let first = script.ask(entry, Request::Mutate(first));
+        script.wait(SECOND);
+        stored(script.answer(first).unwrap());
+        script.write(other, "k", "second", &[]);
+        // This put must come later by its timestamp too, which any message from `other` ensures.
+        script.wait(2 * SECOND);
+        stored(&script.mutate(slow, "k", Some("third"), &[], ALONE));
+        script.wait(2 * SECOND);
+
+        script.release_messages();
+        script.wait(SECOND);
+        script.faults().lost_messages.clear();
+        assert_eq!(final_values(&mut script, other), ["third"], "{jump_seconds} s");
+    }
+}

@@ -40,6 +40,8 @@ pub(crate) struct KeyRequest {
     pub(crate) attempt: Option<Attempt>,
     /// When another node has forwarded it, by that node's hybrid clock. Known from format 5.
     pub(crate) forwarded_at: Option<Hlc>,
+    /// The same moment by the cluster's time, if the hybrid clock was ahead of that time. Known from format 7.
+    pub(crate) forwarded_time: Option<WallTime>,
     /// The latest timestamp that the client allows this attempt, if the last write wins.
     pub(crate) time_limit: Option<WallTime>,
     /// What the forwarding node would answer to the get of an update.
@@ -87,6 +89,7 @@ impl KeyRequest {
             is_retry: false,
             attempt: None,
             forwarded_at: None,
+            forwarded_time: None,
             time_limit: None,
             entry_answer: None,
         }
@@ -182,7 +185,9 @@ impl KeyRequest {
         }
         (extras.quorum, extras.condition) = (self.scope, self.condition);
         extras.attempt = self.attempt.filter(|_| format >= ATTEMPTS_FROM);
-        extras.time_limit = self.time_limit.filter(|_| format >= TIME_LIMITS_FROM);
+        if format >= TIME_LIMITS_FROM {
+            (extras.time_limit, extras.forwarded_time) = (self.time_limit, self.forwarded_time);
+        }
         let mut forwarded = Forwarded::new(operation, remaining_ms, request, extras);
         forwarded.is_in_doubt =
             matches!(self.attempt, Some(Attempt::InDoubt { .. } | Attempt::TakesOver { .. }));

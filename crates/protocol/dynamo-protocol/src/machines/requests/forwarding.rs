@@ -15,6 +15,10 @@ use crate::effect::Lane;
 use crate::machines::base::replies::Origin;
 use crate::machines::checks::{Action, KeyRequest};
 
+/// How many microseconds a hybrid clock may be ahead before a forwarded write needs the cluster's time too.
+/// Healthy clocks stay within this, so their messages keep the short form.
+const LEAD_IGNORED_MICROS: u64 = 10_000;
+
 impl Requests<'_> {
     /// Hands a write to the first of these candidates, and to the next ones if that fails. With a
     /// configuration, the first attempt is cancellable.
@@ -102,7 +106,11 @@ impl Requests<'_> {
 
     /// Advances the hybrid clock, so that the envelope tells the coordinator when an attempt was sent.
     fn note_sending(&mut self, forward: &mut ForwardOperation) -> Hlc {
-        let now = self.base.replica.next_timestamp(self.base.now.wall, Hlc::ZERO);
+        let wall = self.base.now.wall;
+        let now = self.base.replica.next_timestamp(wall, Hlc::ZERO);
+        // A hybrid clock that is ahead stands almost still, and so hides every delay (history 171).
+        let is_ahead = now.wall().0.saturating_sub(wall.0) > LEAD_IGNORED_MICROS;
+        forward.request.forwarded_time = is_ahead.then_some(wall);
         if matches!(
             forward.request.attempt,
             None | Some(Attempt::Cancellable(_) | Attempt::Resent { takes_over: None, .. })

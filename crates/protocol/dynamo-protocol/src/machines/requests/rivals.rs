@@ -76,19 +76,20 @@ impl Requests<'_> {
         let now = || self.time.cluster_time().likely;
         let usual = self.base.config.timing.hop_timeout;
         let longest = || usual.max(self.wait_for_value(usual, request.value_bytes(), deadline));
-        let overdue_from = forwarded_at.map(|sent| later_by(sent, longest()));
+        let left_at = forwarded_at.map(|sent| request.forwarded_time.unwrap_or(sent.wall()));
+        let overdue_from = left_at.map(|left_at| later_by(left_at, longest()));
         let is_overdue = overdue_from.is_some_and(|from| now() >= from);
         // A sender waits longer for a large value only if it has a distant member. A cutoff must not be later
         // than the end of that wait, so it relies on the longer one only if the sender itself is distant.
-        let forwarded = forwarded_at.zip(overdue_from).map(|(sent, overdue_from)| match origin {
+        let times = left_at.zip(overdue_from).map(|(left_at, overdue_from)| match origin {
             Origin::Peer { node, .. }
-                if overdue_from > later_by(sent, usual) && self.base.is_far(node) =>
+                if overdue_from > later_by(left_at, usual) && self.base.is_far(node) =>
             {
-                (sent, overdue_from)
+                (left_at, overdue_from)
             }
-            _ => (sent, later_by(sent, usual)),
+            _ => (left_at, later_by(left_at, usual)),
         });
-        let cutoff = self.cutoff_of(attempt, forwarded, time_limit);
+        let cutoff = self.cutoff_of(attempt, forwarded_at.zip(times), time_limit);
         // The second attempt beats the first, because later commands build on the one that has answered.
         let (first, stamp) = match attempt {
             Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
@@ -115,23 +116,25 @@ impl Requests<'_> {
     }
 
     /// The earlier of the client's time limit and the moment from which the forwarding node may have an
-    /// answer to another attempt. `forwarded` has the time of forwarding, and when the attempt is overdue.
+    /// answer to another attempt. `forwarded` has the envelope's timestamp, and the cluster's times at which
+    /// the attempt was forwarded and becomes overdue.
     fn cutoff_of(
         &self,
         attempt: Option<Attempt>,
-        forwarded: Option<(Hlc, WallTime)>,
+        forwarded: Option<(Hlc, (WallTime, WallTime))>,
         time_limit: Option<WallTime>,
     ) -> Cutoff {
         let is_first = matches!(attempt, None | Some(Attempt::Resent { takes_over: None, .. }));
         // New timestamps follow the latest time that the cluster may have, so that time must decide here too.
         let moment_of = |time| self.moment_of(time, self.base.now.wall);
         let cutoff = |timestamp, at| Cutoff { at: moment_of(at), timestamp, ..Cutoff::NEVER };
-        let by_node = forwarded.map_or(Cutoff::NEVER, |(sent, overdue)| match is_first {
-            true => Cutoff { refused_from: moment_of(overdue), ..cutoff(sent, overdue) },
-            // The reply to an attempt in doubt may arrive at any moment, so each further attempt is late as
-            // soon as it is sent.
-            false => cutoff(sent, sent.wall()),
-        });
+        let by_node =
+            forwarded.map_or(Cutoff::NEVER, |(sent, (left_at, overdue))| match is_first {
+                true => Cutoff { refused_from: moment_of(overdue), ..cutoff(sent, overdue) },
+                // The reply to an attempt in doubt may arrive at any moment, so each further attempt is late as
+                // soon as it is sent.
+                false => cutoff(sent, left_at),
+            });
         // A client's attempt is never refused, because the client waits beyond its limit for a node that
         // answers, for example while it uploads large values. The reply tells it if its limit was wrong.
         let by_client = time_limit.map_or(Cutoff::NEVER, |limit| cutoff(Hlc::at(limit), limit));
@@ -190,8 +193,8 @@ impl Requests<'_> {
     }
 }
 
-fn later_by(sent: Hlc, wait: Duration) -> WallTime {
-    WallTime(sent.wall().0.saturating_add(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX)))
+fn later_by(time: WallTime, wait: Duration) -> WallTime {
+    WallTime(time.0.saturating_add(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX)))
 }
 
 /// The timestamp of the attempt that takes over from one with this timestamp.
