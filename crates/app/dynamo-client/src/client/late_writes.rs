@@ -3,6 +3,7 @@
 //! The client's clock stops while its machine is paused or suspended, so the time limits that it computes
 //! afterwards lie in the past. Only a node can notice that (history 169).
 
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use dynamo_messages::{Reply, Request};
@@ -46,7 +47,7 @@ impl Client {
         };
         let rest = || Some(timeout.saturating_sub(clock::now() - began));
         let write_again = async {
-            self.read_clock(answer.0, rest()).await?;
+            self.read_clock(rest()).await?;
             self.call(CallOptions { timeout: rest(), ..options }, again).await
         };
         // The first version is stored whatever happens to the second. The box keeps this rare path
@@ -54,14 +55,20 @@ impl Client {
         Box::pin(write_again).await.map_err(|failed| Failed { certain: false, ..failed })
     }
 
-    /// Replaces the readings from before a pause with the time of the node that noticed it. Another node
-    /// may run a release that does not know the question.
-    async fn read_clock(&self, node: NodeId, timeout: Option<Duration>) -> Result<(), Failed> {
-        let asked_at = clock::now();
-        let options = CallOptions { only: Some(node), timeout, ..CallOptions::default() };
-        let (_, Reply::Time(time)) = self.call(options, |_| Request::Time).await? else {
+    /// Replaces the readings from before a pause with the time of any node that knows the question.
+    async fn read_clock(&self, timeout: Option<Duration>) -> Result<(), Failed> {
+        let avoided = self.inner.connections.nodes_without_time_limits();
+        // Only the round trip of the attempt that is answered makes the reading inexact.
+        let asked_at = Mutex::new(clock::now());
+        let question = |_| {
+            *asked_at.lock().unwrap_or_else(PoisonError::into_inner) = clock::now();
+            Request::Time
+        };
+        let options = CallOptions { avoided, timeout, ..CallOptions::default() };
+        let (_, Reply::Time(time)) = self.call(options, question).await? else {
             return Err(unexpected());
         };
+        let asked_at = asked_at.into_inner().unwrap_or_else(PoisonError::into_inner);
         self.inner.connections.replace_clocks(asked_at, time);
         Ok(())
     }

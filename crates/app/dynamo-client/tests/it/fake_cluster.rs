@@ -35,6 +35,7 @@ struct State {
     time_questions: usize,
     ring_questions: usize,
     paused: Option<NodeId>,
+    pauses_next: bool,
     view: Option<(ClusterView, RingView)>,
     /// The outdated views of nodes that were removed or have lost their disks.
     last_views: BTreeMap<NodeId, (ClusterView, RingView)>,
@@ -64,6 +65,7 @@ impl FakeCluster {
             time_questions: 0,
             ring_questions: 0,
             paused: None,
+            pauses_next: false,
             view: None,
             last_views: BTreeMap::new(),
         };
@@ -112,6 +114,11 @@ impl FakeCluster {
     /// Makes a node ignore all requests, including probes. Its connections stay open.
     pub(crate) fn set_paused(&self, node: Option<NodeId>) {
         self.state.lock().unwrap().paused = node;
+    }
+
+    /// Pauses the node that gets the next scripted request, once it has answered.
+    pub(crate) fn pause_after_next_answer(&self) {
+        self.state.lock().unwrap().pauses_next = true;
     }
 
     /// Lists a member as joining.
@@ -246,7 +253,12 @@ impl State {
             }
             other => {
                 self.asked.push((node, other.clone()));
-                (self.script)(node, other)
+                let behaviour = (self.script)(node, other);
+                if std::mem::take(&mut self.pauses_next) {
+                    self.paused = Some(node);
+                    return behaviour;
+                }
+                behaviour
             }
         };
         if self.paused == Some(node) { Behaviour::Silence } else { behaviour }

@@ -106,6 +106,16 @@ async fn concurrent_writes_that_are_written_again_all_have_a_limit() {
 }
 
 #[tokio::test]
+async fn a_late_write_is_written_again_although_its_node_has_stopped_answering() {
+    let (cluster, client) = connected(3, in_turn(vec![stored_late(60_000)])).await;
+    let (bucket, key) = object(1);
+    cluster.pause_after_next_answer();
+    client.put(&bucket, &key, "v").await.unwrap();
+    let asked = cluster.asked_plain();
+    assert_ne!(asked[0].0, asked[asked.len() - 1].0, "{asked:?}");
+}
+
+#[tokio::test]
 async fn a_write_that_was_only_delayed_is_not_written_again() {
     let unknown = failed(Failure::OutcomeUnknown { reached: 0, needed: 2 });
     assert_eq!(attempts(Format::NEWEST, vec![unknown, stored_late(10)]).await.len(), 2);
