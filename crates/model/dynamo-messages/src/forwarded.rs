@@ -26,7 +26,8 @@ pub struct Forwarded {
     pub is_in_doubt: bool,
     /// The bucket's row at the forwarding node, if it has one. The receiver may have missed it.
     pub settings: Option<Bytes>,
-    /// The sender's answer to the get of an update. It travels only with a cancellable attempt.
+    /// The sender's answer to the get of an update. It travels only with a cancellable attempt, and not with
+    /// [`RequestExtras::forwarded_time`], for which its message has no room.
     pub answer: Option<EntryAnswer>,
 }
 

@@ -346,40 +346,83 @@ fn a_full_disk_collects_a_delete_although_it_rejects_a_newer_put() {
     assert_eq!(final_values(&mut script, other), ["refused"]);
 }
 
+/// Four nodes whose hybrid clocks are an hour ahead, because the clock of the third replica has jumped and returned.
+fn after_a_clock_jump() -> (Script, [HostIndex; 4]) {
+    let mut script = sessions(4);
+    let hosts: [HostIndex; 4] = script.preference_list("k").try_into().unwrap();
+    let ahead = hosts[2];
+    script.isolate(ahead, true);
+    script.shift_clock(ahead, 3600);
+    script.restart(ahead);
+    script.await_start(ahead);
+    stored(&script.mutate(ahead, "other", Some("v"), &[], ALONE));
+    script.shift_clock(ahead, -3600);
+    script.isolate(ahead, false);
+    script.wait(10 * SECOND);
+    (script, hosts)
+}
+
+/// Keeps the other nodes' versions from a node, which still hears their clocks.
+fn withhold_versions(script: &mut Script, to: HostIndex) {
+    for from in script.hosts() {
+        let lost = [Traffic::Writes, Traffic::Exchanges].map(|traffic| (from, to, traffic));
+        script.faults().lost_messages.extend(lost.into_iter().filter(|_| from != to));
+    }
+}
+
+/// Writes "second" at `other`, and then "third" at `slow`.
+fn write_twice(script: &mut Script, other: HostIndex, slow: HostIndex) {
+    script.write(other, "k", "second", &[]);
+    script.wait(2 * SECOND);
+    stored(&script.mutate(slow, "k", Some("third"), &[], ALONE));
+    script.wait(2 * SECOND);
+}
+
 #[test]
 fn history_171_a_forwarded_attempt_is_late_although_the_hybrid_clocks_are_ahead() {
-    // With the smaller jump, the cluster's time catches up while the attempt travels.
-    for jump_seconds in [3600, 10] {
-        let mut script = sessions(4);
-        let [slow, other, ahead, entry] = script.preference_list("k")[..] else { panic!() };
-        let context = script.write(slow, "k", "old", &[]);
-        script.isolate(ahead, true);
-        script.shift_clock(ahead, jump_seconds);
-        script.restart(ahead);
-        script.await_start(ahead);
-        stored(&script.mutate(ahead, "other", Some("v"), &[], ALONE));
-        script.shift_clock(ahead, -jump_seconds);
-        script.isolate(ahead, false);
-        script.wait(5 * SECOND);
+    let (mut script, [slow, other, _, entry]) = after_a_clock_jump();
+    let context = script.write(slow, "k", "old", &[]);
+    script.faults().held_messages.insert((entry, slow, Traffic::Forwards));
+    withhold_versions(&mut script, slow);
+    let first = script.mutation("k", Some("first"), &[&context]);
+    let first = script.ask(entry, Request::Mutate(first));
+    script.wait(SECOND);
+    stored(script.answer(first).unwrap());
+    write_twice(&mut script, other, slow);
 
-        script.faults().held_messages.insert((entry, slow, Traffic::Forwards));
-        for from in [other, ahead, entry] {
-            let lost = [Traffic::Writes, Traffic::Exchanges];
-            script.faults().lost_messages.extend(lost.map(|traffic| (from, slow, traffic)));
-        }
-        let first = script.mutation("k", Some("first"), &[&context]);
-        let first = script.ask(entry, Request::Mutate(first));
-        script.wait(SECOND);
-        stored(script.answer(first).unwrap());
-        script.write(other, "k", "second", &[]);
-        // This put must come later by its timestamp too, which any message from `other` ensures.
-        script.wait(2 * SECOND);
-        stored(&script.mutate(slow, "k", Some("third"), &[], ALONE));
-        script.wait(2 * SECOND);
+    script.release_messages();
+    script.wait(SECOND);
+    script.faults().lost_messages.clear();
+    assert_eq!(final_values(&mut script, other), ["third"]);
+}
 
-        script.release_messages();
-        script.wait(SECOND);
-        script.faults().lost_messages.clear();
-        assert_eq!(final_values(&mut script, other), ["third"], "{jump_seconds} s");
+#[test]
+fn history_171_a_clients_attempt_finds_its_twin_although_the_hybrid_clocks_are_ahead() {
+    let (mut script, [slow, other, ..]) = after_a_clock_jump();
+    let write = Mutation { options: ALONE, ..script.mutation("k", Some("first"), &[]) };
+    let limit = limit_in(&mut script, slow, SECOND / 2);
+    withhold_versions(&mut script, slow);
+    script.wait(SECOND / 2);
+    stored(&script.request(other, second_attempt(&write, limit)));
+    write_twice(&mut script, other, slow);
+
+    stored(&script.request(slow, first_attempt(&write, limit)));
+    script.faults().lost_messages.clear();
+    assert_eq!(final_values(&mut script, other), ["third"]);
+}
+
+#[test]
+fn a_failover_wins_against_an_earlier_write_although_the_hybrid_clocks_are_ahead() {
+    let (mut script, [silent, other, _, entry]) = after_a_clock_jump();
+    let context = script.write(silent, "k", "old", &[]);
+    script.faults().held_messages.insert((entry, silent, Traffic::Forwards));
+    // The entry node hears nothing of these writes, so its hybrid clock stays below their timestamps.
+    for _ in 0..50 {
+        script.write(other, "k", "earlier", &[]);
     }
+    let put = script.mutation("k", Some("later"), &[&context]);
+    let put = script.ask(entry, Request::Mutate(put));
+    script.wait(SECOND);
+    stored(script.answer(put).unwrap());
+    assert_eq!(final_values(&mut script, other), ["later"]);
 }

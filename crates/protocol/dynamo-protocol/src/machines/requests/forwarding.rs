@@ -10,14 +10,10 @@ use dynamo_versioning::Hlc;
 
 use super::Requests;
 use super::operations::{ForwardOperation, Operation};
-use super::rivals::just_after;
+use super::rivals::{is_ahead, just_after};
 use crate::effect::Lane;
 use crate::machines::base::replies::Origin;
 use crate::machines::checks::{Action, KeyRequest};
-
-/// How many microseconds a hybrid clock may be ahead before a forwarded write needs the cluster's time too.
-/// Healthy clocks stay within this, so their messages keep the short form.
-const LEAD_IGNORED_MICROS: u64 = 10_000;
 
 impl Requests<'_> {
     /// Hands a write to the first of these candidates, and to the next ones if that fails. With a
@@ -109,8 +105,7 @@ impl Requests<'_> {
         let wall = self.base.now.wall;
         let now = self.base.replica.next_timestamp(wall, Hlc::ZERO);
         // A hybrid clock that is ahead stands almost still, and so hides every delay (history 171).
-        let is_ahead = now.wall().0.saturating_sub(wall.0) > LEAD_IGNORED_MICROS;
-        forward.request.forwarded_time = is_ahead.then_some(wall);
+        forward.request.forwarded_time = is_ahead(now, wall).then_some(wall);
         if matches!(
             forward.request.attempt,
             None | Some(Attempt::Cancellable(_) | Attempt::Resent { takes_over: None, .. })

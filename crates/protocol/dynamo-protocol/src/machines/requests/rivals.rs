@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use dynamo_datatypes::Command;
+use dynamo_membership::ClockOffset;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
 use dynamo_replica::{Cutoff, salt_at};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -12,6 +13,10 @@ use dynamo_versioning::Hlc;
 use super::Requests;
 use crate::machines::base::replies::Origin;
 use crate::machines::checks::{Action, KeyRequest};
+
+/// How far a hybrid clock may lead the cluster's time and still count as that time. Healthy clocks stay
+/// within this, so forwarded writes keep their short form.
+const LEAD_IGNORED: Duration = Duration::from_millis(10);
 
 /// The other attempts that a node or a native client makes on its own (protocol rule 15).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,20 +81,24 @@ impl Requests<'_> {
         let now = || self.time.cluster_time().likely;
         let usual = self.base.config.timing.hop_timeout;
         let longest = || usual.max(self.wait_for_value(usual, request.value_bytes(), deadline));
-        let left_at = forwarded_at.map(|sent| request.forwarded_time.unwrap_or(sent.wall()));
+        // If the timestamp is not ahead here, it may be the sender's time that is wrong, as after a pause.
+        let left_at = forwarded_at.map(|sent| {
+            let time = request.forwarded_time.filter(|_| is_ahead(sent, self.base.now.wall));
+            time.unwrap_or(sent.wall())
+        });
         let overdue_from = left_at.map(|left_at| later_by(left_at, longest()));
         let is_overdue = overdue_from.is_some_and(|from| now() >= from);
         // A sender waits longer for a large value only if it has a distant member. A cutoff must not be later
         // than the end of that wait, so it relies on the longer one only if the sender itself is distant.
-        let times = left_at.zip(overdue_from).map(|(left_at, overdue_from)| match origin {
+        let overdue = left_at.zip(overdue_from).map(|(left_at, overdue_from)| match origin {
             Origin::Peer { node, .. }
                 if overdue_from > later_by(left_at, usual) && self.base.is_far(node) =>
             {
-                (left_at, overdue_from)
+                overdue_from
             }
-            _ => (left_at, later_by(left_at, usual)),
+            _ => later_by(left_at, usual),
         });
-        let cutoff = self.cutoff_of(attempt, forwarded_at.zip(times), time_limit);
+        let cutoff = self.cutoff_of(attempt, forwarded_at.zip(overdue), time_limit);
         // The second attempt beats the first, because later commands build on the one that has answered.
         let (first, stamp) = match attempt {
             Some(Attempt::TakesOver { sent, .. }) => (sent, Some(just_after(sent))),
@@ -116,29 +125,40 @@ impl Requests<'_> {
     }
 
     /// The earlier of the client's time limit and the moment from which the forwarding node may have an
-    /// answer to another attempt. `forwarded` has the envelope's timestamp, and the cluster's times at which
-    /// the attempt was forwarded and becomes overdue.
+    /// answer to another attempt. `forwarded` has the envelope's timestamp, and when the attempt is overdue.
     fn cutoff_of(
         &self,
         attempt: Option<Attempt>,
-        forwarded: Option<(Hlc, (WallTime, WallTime))>,
+        forwarded: Option<(Hlc, WallTime)>,
         time_limit: Option<WallTime>,
     ) -> Cutoff {
         let is_first = matches!(attempt, None | Some(Attempt::Resent { takes_over: None, .. }));
         // New timestamps follow the latest time that the cluster may have, so that time must decide here too.
         let moment_of = |time| self.moment_of(time, self.base.now.wall);
         let cutoff = |timestamp, at| Cutoff { at: moment_of(at), timestamp, ..Cutoff::NEVER };
-        let by_node =
-            forwarded.map_or(Cutoff::NEVER, |(sent, (left_at, overdue))| match is_first {
-                true => Cutoff { refused_from: moment_of(overdue), ..cutoff(sent, overdue) },
-                // The reply to an attempt in doubt may arrive at any moment, so each further attempt is late as
-                // soon as it is sent.
-                false => cutoff(sent, left_at),
-            });
+        let by_node = forwarded.map_or(Cutoff::NEVER, |(sent, overdue)| match is_first {
+            true => Cutoff { refused_from: moment_of(overdue), ..cutoff(sent, overdue) },
+            // The reply to an attempt in doubt may arrive at any moment, so each further attempt is late as
+            // soon as it is sent. While hybrid clocks are ahead, `sent` may be below the timestamps of earlier
+            // writes, so only an overdue attempt has to take it.
+            false => cutoff(sent, sent.wall().min(overdue)),
+        });
         // A client's attempt is never refused, because the client waits beyond its limit for a node that
         // answers, for example while it uploads large values. The reply tells it if its limit was wrong.
         let by_client = time_limit.map_or(Cutoff::NEVER, |limit| cutoff(Hlc::at(limit), limit));
         by_node.earlier(by_client)
+    }
+
+    /// Whether a client's attempt may be late although its cutoff has not come, so that only the replicas can tell.
+    pub(super) fn may_be_late_unnoticed(&self, sending: Sending) -> bool {
+        if sending.time_limit.is_some() {
+            // The limit comes from a hybrid clock, so it is too late by that clock's lead (history 171).
+            let tolerated = later_by(self.base.now.wall, ClockOffset::TOLERATED);
+            return self.base.replica.last_timestamp().wall() > tolerated;
+        }
+        // A client of an older release sends no time limit, so only this node's own pause suggests that its
+        // first attempt is late (history 162).
+        sending.forwarded_at.is_none() && self.base.now.monotonic < self.base.backlog_until
     }
 
     /// The value for [`ReplyExtras::late_by_ms`](dynamo_messages::ReplyExtras::late_by_ms). The client may
@@ -191,6 +211,11 @@ impl Requests<'_> {
             && quorums.r(n) + quorums.w(n) > n.get()
             && self.relaxed_quorum(name, options, *scope).fewest_nodes().is_none()
     }
+}
+
+/// Whether a hybrid clock has run so far ahead that its timestamp does not show the present time.
+pub(super) fn is_ahead(timestamp: Hlc, now: WallTime) -> bool {
+    timestamp.wall() > later_by(now, LEAD_IGNORED)
 }
 
 fn later_by(time: WallTime, wait: Duration) -> WallTime {

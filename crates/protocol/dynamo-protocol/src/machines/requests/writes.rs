@@ -214,12 +214,7 @@ impl Requests<'_> {
                 Write::Update(commands)
             }
         };
-        // A client of an older release sends no time limit, so only this node's own pause suggests that its
-        // first attempt is late (history 162).
-        let may_be_late = sending.forwarded_at.is_none()
-            && sending.time_limit.is_none()
-            && self.base.now.monotonic < self.base.backlog_until
-            && self.is_last_write_wins(&name);
+        let may_be_late = self.may_be_late_unnoticed(sending) && self.is_last_write_wins(&name);
         let mut looks_back =
             (is_retry || sending.is_overdue || may_be_late) && write.must_run_once();
         if planted(PlantedBug::RetryMintsAgain) {
