@@ -15,7 +15,7 @@ use anyhow::ensure;
 use bytes::Bytes;
 use dynamo_checker::evidence::KnownOfCluster;
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, Read, WriteId, WriteKind};
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_types::Instant;
 
 use crate::bridge;

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use dynamo_checker::history::HostIndex;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use futures_util::future::try_join_all;
 
 use crate::clock::{self, RunClock};

@@ -24,7 +24,7 @@ mod quiet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};

@@ -8,8 +8,8 @@ use dynamo_checker::history::{
     Attempt, History, HostIndex, KeyIndex, Outcome, Read, Seen, Write, WriteId, WriteKind,
 };
 use dynamo_checker::value::{self, Provenance};
+use dynamo_checker::workload::Known;
 use dynamo_messages::Receipt;
-use dynamo_simulator::workload::Known;
 use dynamo_types::{Instant, ObjectName, RequestId, WallTime};
 use dynamo_versioning::{ClientContext, Dot, DotSet, Hlc};
 

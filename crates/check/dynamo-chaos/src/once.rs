@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_types::{BucketSettings, Profile, Replication};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

@@ -29,8 +29,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_client::PutError;
-use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, Key, ObjectName};
 use serde_json::json;
 

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_checker::history::{HostIndex, KeyIndex, Read, WriteId, WriteKind};
+use dynamo_checker::random::Stream;
+use dynamo_checker::workload::{Intent, KeyMemory, Known, Then, draw_intent};
 use dynamo_client::Client;
 use dynamo_messages::Receipt;
-use dynamo_simulator::random::Stream;
-use dynamo_simulator::workload::{Intent, KeyMemory, Known, Then, draw_intent};
 use dynamo_types::NodeId;
 use tokio::sync::watch;
 

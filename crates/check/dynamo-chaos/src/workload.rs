@@ -1,8 +1,8 @@
 //! The buckets and keys of the clients: the simulator's buckets, each with a few keys.
 
 use dynamo_checker::history::{HostIndex, KeyFacts, KeyIndex};
-use dynamo_simulator::random::Stream;
-use dynamo_simulator::workload::{WorkloadBucket, buckets};
+use dynamo_checker::random::Stream;
+use dynamo_checker::workload::{WorkloadBucket, buckets};
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Durability, Key, ObjectName, Profile, Reconciliation,
     Replication,

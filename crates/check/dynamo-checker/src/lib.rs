@@ -9,6 +9,7 @@
 //! in [`invariants::ALL`].
 //!
 //! # Map, in reading order
+//! - [`random`]: what a seed decides. [`workload`]: the buckets and operations of clients.
 //! - [`value`]: what clients write. [`history`]: what clients asked and were told.
 //! - [`causality`]: the true order of the writes. [`evidence`]: all that the checks may look at.
 //! - [`typed`]: the history of a typed value.
@@ -30,7 +31,9 @@ pub mod history;
 pub mod invariants;
 pub mod linearizability;
 pub mod pages;
+pub mod random;
 pub mod sequential;
 pub mod single_client;
 pub mod typed;
 pub mod value;
+pub mod workload;

@@ -17,10 +17,10 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use dynamo_checker::random::Stream;
 use dynamo_protocol::{Column, LoadedRow, ScannedRow, StoreId, StoreResult, StoreWrite};
 use dynamo_types::{Durability, Format};
 
-use crate::random::Stream;
 use rows::apply;
 
 /// The column and key of a row.

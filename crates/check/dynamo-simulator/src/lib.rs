@@ -33,7 +33,6 @@ pub mod network;
 pub mod observer;
 pub mod options;
 pub mod queue;
-pub mod random;
 pub mod reverts;
 pub mod run;
 pub mod script;

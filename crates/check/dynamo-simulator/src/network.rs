@@ -15,6 +15,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::{Stream, nanoseconds};
 use dynamo_membership::Formats;
 use dynamo_messages::Envelope;
 use dynamo_messages::encoding::encode_peer;
@@ -24,7 +25,6 @@ use dynamo_types::{Format, Instant, NodeId};
 use crate::cluster::Happening;
 use crate::markers::{Marker, Markers};
 use crate::queue::EventQueue;
-use crate::random::{Stream, nanoseconds};
 
 /// How long a connection may be silent before a side gives it up, as in `dynamo-transport`.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -8,13 +8,13 @@ use core::fmt;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
+use dynamo_checker::random::Stream;
 use dynamo_protocol::{BudgetConfig, Timing};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use dynamo_types::{Format, Limits, PartitionCount, Replication};
 
 use crate::disk::DiskKnobs;
 use crate::network::NetworkKnobs;
-use crate::random::Stream;
 use crate::theme::Theme;
 
 /// A class of faults that the simulator causes.

@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_messages::feed::{FeedRefusal, FeedRequest, FeedSetting};
 use dynamo_messages::{Options, Reply, Request, RequestExtras};
 use dynamo_types::{BucketSettings, Durability, Profile, Replication, Retention};
 
 use crate::disk::Crash;
 use crate::options::SeedOptions;
-use crate::random::Stream;
 use crate::run::Failure;
 use crate::script::{self, Script};
 

@@ -3,13 +3,13 @@
 use core::ops::Range;
 use core::time::Duration;
 
+use dynamo_checker::random::Stream;
 use dynamo_protocol::BudgetConfig;
 use dynamo_types::{Limits, PartitionCount, Replication};
 
 use crate::cluster::{GENERATIONS_MAX, MEMBERS_MAX};
 use crate::network::Sites;
 use crate::options::{ExpiryKnobs, FaultClass, Programs, SeedOptions};
-use crate::random::Stream;
 
 /// A situation that a seed concentrates on, beside the faults that it has drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

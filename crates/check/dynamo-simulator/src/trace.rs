@@ -4,12 +4,11 @@
 //! the node give equal hashes, they sent, stored and answered the same bytes at the same times.
 
 use dynamo_checker::history::{HostIndex, seconds};
+use dynamo_checker::random::nanoseconds;
 use dynamo_messages::ClientFrame;
 use dynamo_messages::encoding::{encode_client, encode_peer};
 use dynamo_protocol::{Effect, Event, Lane, StoreWrite};
 use dynamo_types::Instant;
-
-use crate::random::nanoseconds;
 
 /// How many bytes to gather before hashing them. BLAKE3 hashes the parts of a large block in
 /// parallel, at a tenth of the cost of hashing each step by itself.

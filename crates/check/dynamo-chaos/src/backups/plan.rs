@@ -1,6 +1,6 @@
 //! The episodes of a run. The seed decides their order.
 
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 
 /// How many backups must exit with 0. Killed runs are additional.
 pub(super) const BACKUPS: u64 = 50;

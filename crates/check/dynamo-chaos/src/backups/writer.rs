@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use dynamo_checker::history::HostIndex;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use serde_json::{Value, json};
 
 use super::contents::{self, BUCKETS, CARTS, KEYS, NOTES, SESSIONS, retry};

@@ -1,8 +1,8 @@
 //! Hand-made histories: sound ones, and broken ones that the checks must find.
 
 use dynamo_checker::history::{Outcome, Read, Seen};
+use dynamo_checker::workload::Known;
 use dynamo_messages::Receipt;
-use dynamo_simulator::workload::Known;
 use dynamo_types::{
     ActorId, Bucket, ClusterId, Durability, Key, ObjectName, PartitionId, RequestId, WallTime,
 };

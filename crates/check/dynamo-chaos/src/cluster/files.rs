@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use dynamo_checker::history::HostIndex;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_testbed::Cluster;
 use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;

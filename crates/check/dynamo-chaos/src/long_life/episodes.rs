@@ -1,6 +1,6 @@
 //! What happens to the cluster, and in which order.
 
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 
 /// One event. The cluster heals after each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

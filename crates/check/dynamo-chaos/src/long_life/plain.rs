@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::linearizability::{Action, Call, Condition, End, Life, Shown};
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_types::{Bucket, ObjectName};
 
 use crate::calls::Failure;

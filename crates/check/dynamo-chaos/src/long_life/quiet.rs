@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::timeout_at;
 

@@ -25,7 +25,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_types::{Bucket, Format, Key, ObjectName};
 
 use super::{Journal, draw_nodes};

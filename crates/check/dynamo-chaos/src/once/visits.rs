@@ -10,9 +10,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_client::operation::Context;
 use dynamo_client::{Client, DeleteError, PutError};
-use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, Key, ObjectName};
 use serde_json::json;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use dynamo_checker::availability::{Sample, Status};
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_checker::sequential::{Call, Operation, Output, UNKNOWN_WRITES_MAX};
-use dynamo_simulator::random::Stream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 

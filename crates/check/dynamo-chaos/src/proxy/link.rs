@@ -4,7 +4,7 @@ use core::iter::Sum;
 use core::ops::Add;
 use core::time::Duration;
 
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use tokio::time::Instant;
 
 /// The rule that decides what happens to the packets of a link.

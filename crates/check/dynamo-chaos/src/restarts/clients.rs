@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_types::ObjectName;
 
 use super::history::{Command, Element, Exchange, KeyHistory, Kind, Reply};

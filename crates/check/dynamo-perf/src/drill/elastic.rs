@@ -19,7 +19,7 @@ use dynamo_chaos::clock::{self, seconds_since};
 use dynamo_chaos::cluster::name;
 use dynamo_chaos::http::Plan;
 use dynamo_checker::history::HostIndex;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use tokio::time::Instant;
 
 use super::numbers::{Pace, number, positive};

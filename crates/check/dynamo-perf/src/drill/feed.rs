@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynamo_chaos::clock::{self, seconds_since};
 use dynamo_checker::history::HostIndex;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_testbed::usage::sum_over_files;
 use dynamo_types::{Bucket, ObjectName};
 use hyper::StatusCode;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use dynamo_chaos::clock;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use futures_util::future::try_join_all;
 
 use super::command::BenchReport;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynamo_bench::workload::{Class, Operation, Workload, key_of};
 use dynamo_bench::{Load, Turn};
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_types::{Bucket, NodeId};
 use hdrhistogram::Histogram;
 

@@ -10,8 +10,8 @@ use dynamo_bench::{Load, Turn};
 use dynamo_chaos::clock;
 use dynamo_chaos::cluster::{Cluster, NodeProgram, REPLICATION};
 use dynamo_chaos::http::HttpClient;
+use dynamo_checker::random::Stream;
 use dynamo_client::Client;
-use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, BucketSettings, Durability, Profile, Replication};
 
 use super::PaperOptions;

@@ -11,10 +11,10 @@ use anyhow::Result;
 use dynamo_bench::workload::key_of;
 use dynamo_chaos::clock;
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_client::GetError;
 use dynamo_experiments::chart::{Axis, Chart, Line, Scale};
 use dynamo_experiments::table::Table;
-use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, Durability, Profile};
 
 use super::load::Arrivals;

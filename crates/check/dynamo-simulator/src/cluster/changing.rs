@@ -10,6 +10,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::invariants::settings_are_current::{
     AcknowledgedPut, LIFETIME_ERROR_MAX, Settings,
 };
+use dynamo_checker::random::Stream;
 use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{Failure, Mutation, PeerMessage, Reply, Request, RequestExtras};
 use dynamo_protocol::Node;
@@ -22,7 +23,6 @@ use dynamo_versioning::{Content, Dot, Record};
 use super::resizes::least_of;
 use super::{Answer, Cluster, Happening};
 use crate::markers::Marker;
-use crate::random::Stream;
 use crate::theme::Theme;
 use crate::wall_clock::WallClock;
 

@@ -6,8 +6,10 @@ use dynamo_checker::evidence::RefusedRetry;
 use dynamo_checker::history::{
     HostIndex, KeyIndex, Outcome, Read, Seen, Write, WriteId, WriteKind, seconds,
 };
+use dynamo_checker::random::nanoseconds;
 use dynamo_checker::typed::End;
 use dynamo_checker::value::{self, Provenance};
+use dynamo_checker::workload::{Intent, Known, Then, draw_intent};
 use dynamo_messages::{
     ATTEMPTS_FROM, Attempt as NamedAttempt, Failure, Invalid, Mutation, ObjectReply, Options,
     Reply, Request, RequestExtras, TIME_LIMITS_FROM, TimeLimit,
@@ -18,9 +20,8 @@ use dynamo_versioning::{ClientContext, Content};
 
 use super::{Answer, Attempt, Cluster, Happening};
 use crate::markers::Marker;
-use crate::random::nanoseconds;
 use crate::theme::Theme;
-use crate::workload::{Goal, Intent, Known, Operation, Standing, Then, draw_intent};
+use crate::workload::{Goal, Operation, Standing};
 
 /// Keys with this index modulo 4 also see deletes without context. The checks cannot judge those
 /// keys as strictly.
@@ -134,7 +135,7 @@ impl Cluster {
     pub(super) fn draw_options(&mut self, client: usize, any_quorum: bool) -> Options {
         let n = u64::from(self.shown_replication().get());
         let random = &mut self.clients[client].random;
-        let quorum = |random: &mut crate::random::Stream| {
+        let quorum = |random: &mut dynamo_checker::random::Stream| {
             (any_quorum && random.chance(250))
                 .then(|| u8::try_from(random.between(1, n)).expect("at most n"))
         };

@@ -10,6 +10,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_datatypes::{Command, Outcome, Snapshot};
 use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
 use dynamo_messages::{Failure as Refusal, Options, Reply, Request, RequestExtras, Update};
@@ -19,7 +20,6 @@ use dynamo_versioning::{ClientContext, Dot, DotSet, StoredRecord};
 
 use super::{Answer, Cluster, Happening};
 use crate::options::Programs;
-use crate::random::Stream;
 use crate::run::Failure;
 
 /// How long a follower waits for an answer: longer than any of its waits for a change.

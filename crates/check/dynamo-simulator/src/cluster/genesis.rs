@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::history::{History, HostIndex, KeyFacts, KeyIndex};
+use dynamo_checker::random::{Stream, nanoseconds};
+use dynamo_checker::workload::{WorkloadBucket, buckets};
 use dynamo_membership::{Formats, Genesis, GenesisMember};
 use dynamo_messages::{Reply, Request, RequestExtras};
 use dynamo_protocol::rows::object_key;
@@ -22,13 +24,10 @@ use crate::network::Network;
 use crate::observer::Observer;
 use crate::options::SeedOptions;
 use crate::queue::EventQueue;
-use crate::random::{Stream, nanoseconds};
 use crate::theme::Theme;
 use crate::trace::Trace;
 use crate::wall_clock::WallClock;
-use crate::workload::{
-    Client, WorkloadBucket, buckets, expire, keep_last_write_wins, spread_over_sites, state_slas,
-};
+use crate::workload::{Client, expire, keep_last_write_wins, spread_over_sites, state_slas};
 
 impl Cluster {
     /// Builds the cluster that a seed decides. `readable` keeps the trace as text.

@@ -26,13 +26,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::linearizability::Call;
+use dynamo_checker::random::Stream;
 use dynamo_messages::LINEARIZABLE_FROM;
 use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionId, Position};
 use dynamo_versioning::{Dot, Sibling};
 
 use super::{Cluster, Happening};
 use crate::markers::Marker;
-use crate::random::Stream;
 use crate::theme::Theme;
 use requests::{Ask, Known, Sort};
 

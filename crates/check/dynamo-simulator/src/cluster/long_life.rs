@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::invariants::healed_cluster_serves;
+use dynamo_checker::random::Stream;
 use dynamo_protocol::{MemberInfo, Node};
 use dynamo_types::{Bucket, BucketSettings, Replication};
 
@@ -30,7 +31,6 @@ use super::Cluster;
 use super::shells::Shell;
 use crate::disk::Crash;
 use crate::markers::Marker;
-use crate::random::Stream;
 use crate::run::Failure;
 
 /// The most members at rest. Any two replica sets of a node then share another node, so one busy

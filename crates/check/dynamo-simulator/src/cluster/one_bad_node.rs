@@ -21,6 +21,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use dynamo_checker::availability::FaultWindow;
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_checker::sequential::Operation;
 use dynamo_messages::feed::{FeedRequest, FeedSetting};
 use dynamo_messages::{Reply, Request, RequestExtras};
@@ -30,7 +31,6 @@ use dynamo_versioning::{Sibling, StoredRecord};
 
 use super::Cluster;
 use crate::queue::EventQueue;
-use crate::random::Stream;
 use injection::DiskWatch;
 use load::{Pending, Session};
 use requests::{Action, Target, fixed_keys};

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::pages::{Page, Query};
+use dynamo_checker::random::Stream;
 use dynamo_messages::range::{KeyRange, Order, RANGES_FROM, RangeRequest};
 use dynamo_messages::{Failure, Invalid, Options, Reply, Request};
 use dynamo_protocol::{Column, rows};
@@ -14,7 +15,6 @@ use dynamo_types::{Key, ObjectName};
 
 use super::{Answer, Cluster};
 use crate::markers::Marker;
-use crate::random::Stream;
 
 /// The client number of all listings.
 const CLIENT: u16 = 998;

@@ -112,7 +112,7 @@ impl Cluster {
             })
         };
         let has_copy = self.hosts.iter().any(|host| host.disk.has_old());
-        let is_early = self.now.0 < crate::random::nanoseconds(self.options.duration) / 2;
+        let is_early = self.now.0 < dynamo_checker::random::nanoseconds(self.options.duration) / 2;
         !self.hosts.iter().all(is_whole) || class == FaultClass::OldDisk && has_copy && is_early
     }
 

@@ -8,6 +8,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_checker::typed::{ClientUpdate, End, Run, Step, TypedKey};
 use dynamo_datatypes::{Command, Kind, Presence};
 use dynamo_messages::patches::takes_patches;
@@ -22,7 +23,6 @@ use dynamo_versioning::{Dot, Record, Sibling, StoredRecord};
 
 use super::Cluster;
 use crate::markers::Marker;
-use crate::random::Stream;
 use crate::wall_clock::WallClock;
 use crate::workload::Goal;
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use dynamo_bench::{Load, Turn};
 use dynamo_chaos::clock;
 use dynamo_chaos::http::{Change, HttpClient, Query};
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_types::{Bucket, Key, ObjectName};
 use tokio::time::Instant;
 

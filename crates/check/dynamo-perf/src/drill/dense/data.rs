@@ -10,7 +10,7 @@ use dynamo_bench::{Load, Turn};
 use dynamo_chaos::clock;
 use dynamo_chaos::http::{Change, Query};
 use dynamo_checker::history::HostIndex;
-use dynamo_simulator::random::Stream;
+use dynamo_checker::random::Stream;
 use dynamo_types::ObjectName;
 use hdrhistogram::Histogram;
 use tokio::time::Instant;

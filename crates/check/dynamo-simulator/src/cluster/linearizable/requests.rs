@@ -4,12 +4,12 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_checker::linearizability::{Action, Call, Condition, Life};
+use dynamo_checker::random::Stream;
 use dynamo_datatypes::{Command, Comparison, Presence};
 use dynamo_messages::{Mutation, Options, Precondition, Request, RequestExtras, Update};
 use dynamo_types::{Expiry, Instant, ObjectName, RequestId};
 use dynamo_versioning::{Content, Dot};
 
-use crate::random::Stream;
 use crate::toy_scripts;
 
 /// Tells these request ids from all others. The rest of an id is the number of the attempt.

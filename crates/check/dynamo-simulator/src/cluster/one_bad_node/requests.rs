@@ -1,6 +1,7 @@
 //! Builds requests as the HTTP and Redis listeners do, and interprets their replies.
 
 use bytes::Bytes;
+use dynamo_checker::random::Stream;
 use dynamo_checker::sequential::{Operation, Output};
 use dynamo_datatypes::{Command, CommandError, Outcome, Presence};
 use dynamo_messages::feed::FeedRequest;
@@ -10,8 +11,6 @@ use dynamo_messages::{
 };
 use dynamo_types::{Bucket, Expiry, Key, ObjectName, RequestId};
 use dynamo_versioning::Content;
-
-use crate::random::Stream;
 
 /// The number of keys in the bucket that is listed.
 const FIXED_KEYS: usize = 8;

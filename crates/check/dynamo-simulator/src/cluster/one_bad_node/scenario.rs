@@ -4,12 +4,12 @@ use core::fmt;
 use core::time::Duration;
 
 use dynamo_checker::history::{HostIndex, seconds};
+use dynamo_checker::random::Stream;
 use dynamo_protocol::Timing;
 use dynamo_types::{Format, PartitionCount};
 
 use super::LOAD_BEGINS;
 use crate::options::{Programs, SeedOptions};
-use crate::random::Stream;
 
 /// What goes wrong with the bad node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
 use dynamo_messages::range::Order::{self, Ascending, Descending};
 use dynamo_messages::range::{KeyRange, RangePage, RangeRefusal, RangeRequest};
 use dynamo_messages::{Failure, Invalid, Options, Reply, Request};
 use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::options::Programs;
-use dynamo_simulator::random::Stream;
 use dynamo_simulator::script::{Script, name};
 use dynamo_types::{Bucket, Format, Key, Position};
 
