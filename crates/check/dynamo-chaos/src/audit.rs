@@ -269,12 +269,7 @@ impl<'a> Auditor<'a> {
     /// Reads a key from all its replicas. `counts` marks reads after convergence, whose failures
     /// are evidence.
     async fn read(&mut self, key: KeyIndex, host: HostIndex, counts: bool) -> Result<(), Failure> {
-        let query = Query {
-            r: Some(REPLICATION),
-            strict: true,
-            timeout_ms: Some(5_000),
-            ..Query::default()
-        };
+        let query = Query { timeout_ms: Some(5_000), ..Query::ALL_REPLICAS };
         let address = self.cluster.address(host).map_err(|it| Failure::Refused(it.to_string()))?;
         let name = self.workload.name(key);
         let begun = self.recorder.begin_read(key, AUDITOR, REPLICATION);

@@ -26,8 +26,8 @@ impl Clients {
     }
 
     /// Waits for the requests in progress.
-    pub(crate) async fn stop(mut self) -> Result<()> {
-        drop(self.running);
+    pub(crate) async fn stop(&mut self) -> Result<()> {
+        self.running = watch::Sender::default();
         while let Some(ended) = self.tasks.join_next().await {
             ended.context("a client broke off")?;
         }
@@ -39,5 +39,9 @@ impl Stop {
     /// Pauses. Returns false as soon as the client must end.
     pub(crate) async fn goes_on_after(&mut self, pause: Duration) -> bool {
         timeout(pause, self.0.changed()).await.is_err()
+    }
+
+    pub(crate) fn is_requested(&self) -> bool {
+        self.0.has_changed().is_err()
     }
 }

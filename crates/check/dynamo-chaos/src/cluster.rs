@@ -262,6 +262,10 @@ impl Cluster {
         self.proxy.clone().expect("only drills run without a proxy")
     }
 
+    pub(crate) fn proxy_if_any(&self) -> Option<&Proxy> {
+        self.proxy.as_deref()
+    }
+
     /// The address where other nodes and native clients reach a node.
     pub(crate) fn advertised(&self, node: HostIndex) -> SocketAddr {
         self.advertised[node.index()]

@@ -1,8 +1,8 @@
 //! A client of the nodes' HTTP interface, written like any other client.
 
-mod conditions;
 mod explain;
 mod members;
+mod operations;
 mod operator;
 
 use std::fmt::Display;
@@ -24,9 +24,10 @@ use serde::{Deserialize, Deserializer};
 use tokio::time::timeout;
 
 use crate::calls::Failure;
-pub use conditions::{Precondition, Versioned};
+use crate::cluster::REPLICATION;
 pub use explain::{Explained, ExplainedReplica, ExplainedSibling};
 pub use members::SeenMember;
+pub use operations::Options;
 pub use operator::{Metrics, Plan, PlannedLink};
 
 /// How long a client waits for one answer, unless it is told otherwise.
@@ -69,6 +70,13 @@ pub enum Answer {
     Odd(String),
 }
 
+impl Answer {
+    /// Classifies an answer that is not the one that its request hoped for.
+    pub(crate) fn into_failure(self) -> Failure {
+        if let Self::Problem(kind) = self { Failure::of_problem(kind) } else { Failure::odd(self) }
+    }
+}
+
 /// Options of a request that override the bucket's settings.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Query {
@@ -83,6 +91,10 @@ pub struct Query {
 }
 
 impl Query {
+    /// A read of all replicas.
+    pub(crate) const ALL_REPLICAS: Self =
+        Self { r: Some(REPLICATION), w: None, strict: true, timeout_ms: None };
+
     fn text(&self) -> String {
         let mut parts = Vec::new();
         parts.extend(self.r.map(|r| format!("r={r}")));
@@ -144,7 +156,7 @@ impl HttpClient {
         let request = head.body(body.unwrap_or_default()).expect("a run makes sound requests");
         match timeout(self.patience, self.sender.send(request)).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) if !error.may_be_sent() => Err(Failure::Refused("no connection".into())),
+            Ok(Err(error)) if !error.may_be_sent() => Err(Failure::no_connection()),
             Ok(Err(_)) | Err(_) => Err(Failure::Lost("no answer".into())),
         }
     }
@@ -304,7 +316,7 @@ fn page_answer(answer: &RawAnswer) -> Answer {
     }
 }
 
-pub(crate) fn problem(answer: &RawAnswer) -> Answer {
+fn problem(answer: &RawAnswer) -> Answer {
     #[derive(Deserialize)]
     struct Body {
         r#type: String,

@@ -7,16 +7,13 @@
 //! how to run it and how to read a failure.
 //!
 //! # Map, in reading order
-//! - [`scenario`]: the faults. [`run`]: one scenario from beginning to end.
-//! - [`cluster`]: nodes of `dynamo-testbed`. [`proxy`]: the network. [`nemesis`]: causes faults in both, or
-//!   upgrades the nodes.
-//! - [`workload`], [`session`]: the clients. [`http`]: how they speak. [`observations`]: what they
-//!   saw.
+//! - [`scenarios`]: the table of scenarios, and their scripts. [`scenario`]: what a row of it holds.
+//! - [`run`]: the runner, and the steps that scripts share. `clients`: runs a script's clients.
+//! - [`cluster`]: nodes of `dynamo-testbed`. [`proxy`]: the network. [`nemesis`]: causes faults in both.
+//! - [`calls`]: operations and their outcomes. `caller`: sends one over [`http`], `redis` or `native`.
+//!   `history`: records the calls.
+//! - [`workload`], `session`: the standard clients. [`observations`]: what they saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
-//! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
-//! - `restarts`, `linearizable`, `long_life`, `once`, `backups`, [`one_bad_node`]: the scenarios of these names, likewise.
-//! - [`calls`]: how a request has ended. `clients`: runs the clients of these scenarios.
-//!   `redis`: connects them.
 //! - `starts`: tells clients when a node listens.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
@@ -34,30 +31,27 @@
 //! system; the simulator covers power losses.
 
 pub mod audit;
-mod backups;
 pub mod bridge;
+mod caller;
 pub mod calls;
 mod clients;
 pub mod clock;
 pub mod cluster;
 pub mod collection;
 pub mod health;
+mod history;
 pub mod http;
-mod linearizable;
-mod long_life;
+mod native;
 pub mod nemesis;
 pub mod network;
 pub mod observations;
-mod once;
-pub mod one_bad_node;
 pub mod program;
 pub mod proxy;
 mod redis;
-mod restarts;
 pub mod run;
 pub mod scenario;
-pub mod session;
+pub mod scenarios;
+mod session;
 mod starts;
-pub mod typed;
 pub mod verdict;
 pub mod workload;

@@ -4,7 +4,6 @@ mod lost_disks;
 mod network;
 mod processes;
 mod resize;
-mod upgrade;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,10 +18,9 @@ use crate::clock::{self, RunClock};
 use crate::cluster::Cluster;
 
 pub use lost_disks::lose_disks;
-pub use network::NetworkNemesis;
-pub use processes::ProcessNemesis;
+pub use network::{NetworkFault, NetworkNemesis};
+pub use processes::{ProcessFault, ProcessNemesis};
 pub use resize::ResizeNemesis;
-pub use upgrade::{Releases, UpgradeNemesis};
 
 /// The shortest and the longest pause between two faults.
 const CALM: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
@@ -39,7 +37,6 @@ struct Entries {
     lines: Vec<String>,
     counts: BTreeMap<&'static str, u64>,
     kills: Vec<(Instant, HostIndex)>,
-    upgraded_at: Option<Instant>,
 }
 
 impl Journal {
@@ -66,7 +63,7 @@ impl Journal {
 
     /// Kills nodes. The kill is recorded both before and after, since it may destroy writes that
     /// were sent meanwhile.
-    fn kill(&self, cluster: &mut Cluster, nodes: &[HostIndex]) -> anyhow::Result<()> {
+    pub(crate) fn kill(&self, cluster: &mut Cluster, nodes: &[HostIndex]) -> anyhow::Result<()> {
         self.killed(nodes);
         cluster.kill(nodes)?;
         self.killed(nodes);
@@ -95,12 +92,6 @@ impl Journal {
     pub fn kills(&self) -> Vec<(Instant, HostIndex)> {
         self.lock().kills.clone()
     }
-
-    /// When all nodes had begun the new format.
-    #[must_use]
-    pub fn upgraded_at(&self) -> Option<Instant> {
-        self.lock().upgraded_at
-    }
 }
 
 /// Waits between two faults. Returns false if the time is up.
@@ -116,7 +107,7 @@ async fn last(time: Duration, until: Deadline) {
 }
 
 /// Draws this many different nodes.
-fn draw_nodes(random: &mut Stream, count: usize) -> Vec<HostIndex> {
+pub(crate) fn draw_nodes(random: &mut Stream, count: usize) -> Vec<HostIndex> {
     let mut all: Vec<HostIndex> = crate::cluster::nodes().collect();
     let mut drawn = Vec::new();
     while drawn.len() < count && !all.is_empty() {

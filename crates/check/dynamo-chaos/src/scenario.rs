@@ -1,271 +1,115 @@
-//! The scenarios, and the faults of each.
+//! What describes a scenario, and the options of one run of it.
 
-/// What may happen to processes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ProcessFault {
-    /// SIGKILL to one node, which starts again later.
-    Kill,
-    /// SIGKILL to two nodes, which start again later.
-    KillTwo,
-    /// SIGSTOP to one node, for 1 to 20 seconds.
-    Pause,
-    /// SIGSTOP to two nodes at once.
-    PauseTwo,
-    /// SIGKILL to all nodes at once, which start again together. Unlike a power loss, this keeps
-    /// what the system still has to write.
-    KillAll,
-    /// SIGKILL to one node after the other. Each starts again before the next one is killed.
-    Roll,
-    /// SIGKILL to one node, which starts again with an empty disk.
-    Wipe,
-}
+use std::path::PathBuf;
+use std::time::Duration;
 
-/// What may happen to the network.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NetworkFault {
-    /// Packets from one node to another are lost. The other direction works.
-    CutOneWay,
-    /// All packets from one node are lost.
-    Mute,
-    /// All packets to one node are lost.
-    Deafen,
-    /// Two nodes cannot reach each other. Both reach all others.
-    CutPair,
-    /// The network splits the nodes into a majority and a minority.
-    Split,
-    /// 5 to 30 % of all packets are lost, on all links or around one node.
-    Lose,
-    /// Packets take up to 500 ms, overtake each other and arrive twice.
-    Delay,
-    /// Loss and delay together.
-    Muddle,
-}
+use anyhow::Result;
+use dynamo_checker::random::Stream;
+use futures_util::future::LocalBoxFuture;
 
-/// A named set of faults for a run.
+use crate::audit::Convergence;
+use crate::cluster::{Cluster, NodeKnobs, NodeProgram, SERVE_REDIS, nodes};
+use crate::nemesis::{NetworkFault, ProcessFault};
+use crate::run::Run;
+
+/// A row of [the table of scenarios](crate::scenarios::ALL).
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     /// Its name.
     pub name: &'static str,
     /// A description for the user.
     pub about: &'static str,
-    /// Faults of processes. They happen one at a time.
-    pub process: &'static [ProcessFault],
-    /// Faults of the network. They happen one at a time, in parallel to those of processes.
-    pub network: &'static [NetworkFault],
-    /// The course of the run, unless it only causes these faults.
-    pub procedure: Option<Procedure>,
+    /// Whether and when `--scenario all` runs it.
+    pub schedule: Schedule,
+    /// The nodes' settings, as `KEY=VALUE`.
+    pub(crate) settings: &'static [&'static str],
+    /// Creates the cluster's files. The runner starts the nodes.
+    pub(crate) cluster: for<'a> fn(&'a RunOptions) -> LocalBoxFuture<'a, Result<Cluster>>,
+    /// The faults of processes that [`Run::cause_faults`] draws from. They happen one at a time.
+    pub(crate) process: &'static [ProcessFault],
+    /// Likewise for the network, in parallel to the faults of processes.
+    pub(crate) network: &'static [NetworkFault],
+    /// Starts clients, causes faults, and adds what it finds to the run's judgement.
+    pub(crate) script: for<'a> fn(&'a mut Run) -> LocalBoxFuture<'a, Result<()>>,
+    /// If there are variants, the script plays once for each, on a new cluster. `--faults` selects them.
+    pub variants: &'static [&'static str],
+    /// Checks, facts and faults, each with the count that a run must reach. Violations are reported
+    /// in this order, and before those of checks that are not listed.
+    pub(crate) checks: &'static [(&'static str, u64)],
+    /// The check that is broken if the script fails, or if a node exits or panics.
+    pub(crate) progress: &'static str,
+    /// The timeout of each wait. A healthy cluster needs seconds, so a wait that ends this way has
+    /// found something.
+    pub(crate) patience: Duration,
 }
 
-/// Steps in a fixed order, such as the work of an operator.
+/// How `--scenario all` treats a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Procedure {
-    /// The nodes change between the last release and this tree's program.
-    Upgrade,
-    /// One node joins and another leaves. Nodes are killed during the transfers.
-    Resize,
-    /// Two replicas of a key return with empty disks. That loses writes, so only the overviews are
-    /// judged.
-    LoseDisks,
-    /// Redis clients change typed values. Times of faults alternate with calm times, in which the
-    /// settled point advances.
-    Redis,
-    /// Nodes restart in turn on intact, old and empty disks, and clients meet each of them at once.
-    Restarts,
-    /// Clients use linearizable buckets during a join, the faults, single deaths and a leave.
-    Linearizable,
-    /// An operator replaces all nodes, and disks are lost and set back, one after the other.
-    LongLife,
-    /// Clients that never retry write, read and delete new keys, under one fault after the other.
-    Once,
-    /// One node has one fault at a time, and no request may fail or be slow.
-    OneBadNode,
-    /// Scheduled incremental backups run under faults, and each one is restored.
-    Backups,
+pub enum Schedule {
+    /// It runs after the previous one.
+    InTurn,
+    /// It also runs in turn, but only if there are programs of the last release.
+    WithRelease,
+    /// It runs concurrently with the others.
+    Concurrent,
+    /// It is omitted, because it needs an idle machine or takes several minutes.
+    OnlyByName,
 }
 
-const MIXED_PROCESS: [ProcessFault; 4] =
-    [ProcessFault::Kill, ProcessFault::KillTwo, ProcessFault::Pause, ProcessFault::KillAll];
-const CUTS_AND_SPLIT: [NetworkFault; 5] = [
-    NetworkFault::CutOneWay,
-    NetworkFault::Mute,
-    NetworkFault::Deafen,
-    NetworkFault::CutPair,
-    NetworkFault::Split,
-];
-const MIXED_NETWORK: [NetworkFault; 8] = [
-    NetworkFault::CutOneWay,
-    NetworkFault::Mute,
-    NetworkFault::Deafen,
-    NetworkFault::CutPair,
-    NetworkFault::Split,
-    NetworkFault::Lose,
-    NetworkFault::Delay,
-    NetworkFault::Muddle,
-];
+/// What to run.
+#[derive(Debug, Clone)]
+pub struct RunOptions {
+    /// The scenario.
+    pub scenario: Scenario,
+    /// The seed of all random choices.
+    pub seed: u64,
+    /// How long clients work under faults.
+    pub time: Duration,
+    /// The `dynamo-node` program. `long-life` and `backups` also run the `dynamo` in its directory.
+    pub program: PathBuf,
+    /// The directory with the programs of the last release. Only scenarios that upgrade need it.
+    pub old_programs: Option<PathBuf>,
+    /// The directory for the cluster's files. It must not exist yet.
+    pub directory: PathBuf,
+    /// Whether the run also empties the disks of killed nodes.
+    pub wipes: bool,
+    /// Whether reads or only the nodes themselves make replicas agree after healing.
+    pub convergence: Convergence,
+    /// How many restarts each rolling restart of the scenario `restarts` has.
+    pub restarts: u8,
+    /// The database of the Redis clients in the scenario `linearizable`.
+    pub redis_database: u32,
+    /// Whether the scenarios `long-life` and `once` have their full sizes.
+    pub full: bool,
+    /// The number of nodes in the scenario `one-bad-node`.
+    pub nodes: u8,
+    /// The variants to run: the faults of `one-bad-node`. An empty list selects all of them.
+    pub faults: Vec<String>,
+}
 
-/// All scenarios.
-pub const ALL: [Scenario; 17] = [
-    Scenario {
-        name: "kill",
-        about: "nodes are killed and start again",
-        process: &[ProcessFault::Kill, ProcessFault::Kill, ProcessFault::KillTwo],
-        network: &[],
-        procedure: None,
-    },
-    Scenario {
-        name: "pause",
-        about: "nodes are paused for seconds and then resume",
-        process: &[ProcessFault::Pause, ProcessFault::Pause, ProcessFault::PauseTwo],
-        network: &[],
-        procedure: None,
-    },
-    Scenario {
-        name: "cut",
-        about: "links are cut, in one direction or in both",
-        process: &[],
-        network: &[
-            NetworkFault::CutOneWay,
-            NetworkFault::Mute,
-            NetworkFault::Deafen,
-            NetworkFault::CutPair,
-        ],
-        procedure: None,
-    },
-    Scenario {
-        name: "isolate",
-        about: "the network splits into a majority and a minority",
-        process: &[],
-        network: &[NetworkFault::Split],
-        procedure: None,
-    },
-    Scenario {
-        name: "lossy",
-        about: "packets are lost, late, doubled and out of order",
-        process: &[],
-        network: &[NetworkFault::Lose, NetworkFault::Delay, NetworkFault::Muddle],
-        procedure: None,
-    },
-    Scenario {
-        name: "storm",
-        about: "all nodes are killed, at once or one after the other",
-        process: &[ProcessFault::KillAll, ProcessFault::KillAll, ProcessFault::Roll],
-        network: &[],
-        procedure: None,
-    },
-    Scenario {
-        name: "mixed",
-        about: "everything, processes and network at the same time",
-        process: &MIXED_PROCESS,
-        network: &MIXED_NETWORK,
-        procedure: None,
-    },
-    Scenario {
-        name: "redis",
-        about: "Redis clients change values of all types under mixed faults",
-        process: &MIXED_PROCESS,
-        network: &MIXED_NETWORK,
-        procedure: Some(Procedure::Redis),
-    },
-    Scenario {
-        name: "once",
-        about: "clients that never retry write and delete new keys under cuts, pauses and kills",
-        process: &[],
-        network: &CUTS_AND_SPLIT,
-        procedure: Some(Procedure::Once),
-    },
-    Scenario {
-        name: "one-bad-node",
-        about: "no request may fail or be slow while one node is down, slow or partitioned",
-        process: &[],
-        network: &[],
-        procedure: Some(Procedure::OneBadNode),
-    },
-    Scenario {
-        name: "linearizable",
-        about: "conditional writes and locks under mixed faults, with a join and a leave",
-        process: &MIXED_PROCESS,
-        network: &MIXED_NETWORK,
-        procedure: Some(Procedure::Linearizable),
-    },
-    Scenario {
-        name: "restarts",
-        about: "nodes restart in turn on intact, old and empty disks, and a removed one returns",
-        process: &[],
-        network: &[],
-        procedure: Some(Procedure::Restarts),
-    },
-    Scenario {
-        name: "resize",
-        about: "a node joins and one leaves, while senders and receivers are killed",
-        process: &[],
-        network: &[],
-        procedure: Some(Procedure::Resize),
-    },
-    Scenario {
-        name: "lost-disks",
-        about: "two of three disks are lost, and every node's overview must say so",
-        process: &[],
-        network: &[],
-        procedure: Some(Procedure::LoseDisks),
-    },
-    Scenario {
-        name: "long-life",
-        about: "all nodes are replaced as the manual says, and disks are lost and set back",
-        process: &[],
-        network: &[],
-        procedure: Some(Procedure::LongLife),
-    },
-    Scenario {
-        name: "backups",
-        about: "50 scheduled backups are restored, after reverted volumes, partitions and kills",
-        process: &[],
-        network: &[],
-        procedure: Some(Procedure::Backups),
-    },
-    Scenario {
-        name: "upgrade",
-        about: "nodes change one by one from the last release to this program, back, and again",
-        process: &[],
-        network: &[],
-        procedure: Some(Procedure::Upgrade),
-    },
-];
-
-impl Scenario {
-    /// Whether the scenario needs the programs of the last release.
-    #[must_use]
-    pub fn upgrades(&self) -> bool {
-        self.procedure == Some(Procedure::Upgrade)
+impl RunOptions {
+    /// The node program with the scenario's settings.
+    pub(crate) fn node_program(&self) -> NodeProgram {
+        NodeProgram::new(self.program.clone()).with_settings(self.scenario.settings)
     }
 
-    /// Whether this is the scenario `long-life`.
-    #[must_use]
-    pub fn is_long_life(&self) -> bool {
-        self.procedure == Some(Procedure::LongLife)
+    /// The `dynamo` command.
+    pub(crate) fn dynamo(&self) -> PathBuf {
+        self.program.with_file_name("dynamo")
     }
 
-    /// Whether `all` omits the scenario. `one-bad-node` needs an idle machine, and `backups` takes
-    /// several minutes.
-    #[must_use]
-    pub fn runs_only_by_name(&self) -> bool {
-        matches!(self.procedure, Some(Procedure::OneBadNode | Procedure::Backups))
+    /// Creates five nodes behind the proxy. They serve Redis clients, and the seed decides their knobs.
+    pub(crate) async fn five_nodes(&self) -> Result<Cluster> {
+        let mut random = Stream::new(self.seed, "nodes");
+        let knobs: Vec<NodeKnobs> = nodes().map(|_| NodeKnobs::draw(&mut random)).collect();
+        let program = self.node_program().with_settings([SERVE_REDIS]);
+        Cluster::create(&program, &self.directory, &knobs, self.seed).await
     }
 
-    /// Whether the members change.
-    #[must_use]
-    pub fn resizes(&self) -> bool {
-        self.procedure == Some(Procedure::Resize)
-    }
-
-    /// Whether the faults destroy acknowledged writes.
-    #[must_use]
-    pub fn loses_writes(&self) -> bool {
-        self.procedure == Some(Procedure::LoseDisks)
-    }
-
-    /// The scenario with this name.
-    #[must_use]
-    pub fn of_name(name: &str) -> Option<Self> {
-        ALL.into_iter().find(|scenario| scenario.name == name)
+    /// Like [`Self::five_nodes`], but the last node has yet to join.
+    pub(crate) async fn four_nodes_and_spare(&self) -> Result<Cluster> {
+        let mut cluster = self.five_nodes().await?;
+        cluster.keep_spare()?;
+        Ok(cluster)
     }
 }

@@ -17,13 +17,13 @@ use dynamo_checker::workload::{Intent, KeyMemory, Known, Then, draw_intent};
 use dynamo_client::Client;
 use dynamo_messages::Receipt;
 use dynamo_types::NodeId;
-use tokio::sync::watch;
 
+use crate::clients::Stop;
 use crate::clock;
 use crate::cluster::{Addresses, NativeTarget, REPLICATION};
 use crate::http::{HttpClient, Query};
 use crate::observations::{BegunWrite, Recorder, Shown};
-use crate::starts::{CHECK_EVERY, EARLY_OPERATIONS, Follower};
+use crate::starts::{EARLY_OPERATIONS, Follower};
 use crate::workload::{Workload, sees_unseen_deletes, uses_any_quorum};
 
 /// The longest pause between two operations of a client.
@@ -36,7 +36,7 @@ const ATTEMPTS_MAX: u64 = 3;
 
 /// How a session sends its requests.
 #[derive(Debug)]
-pub enum Way {
+pub(crate) enum Way {
     /// Over HTTP, directly to a node.
     Http(HttpClient, Addresses),
     /// With the client library, which chooses the node itself.
@@ -45,7 +45,7 @@ pub enum Way {
 
 /// A client.
 #[derive(Debug)]
-pub struct Session {
+pub(crate) struct Session {
     number: u16,
     random: Stream,
     memory: BTreeMap<KeyIndex, KeyMemory>,
@@ -84,7 +84,7 @@ struct Writing {
 impl Session {
     /// A client without history.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         number: u16,
         seed: u64,
         mut way: Way,
@@ -111,8 +111,8 @@ impl Session {
     }
 
     /// Works until told to stop, and then finishes the current operation.
-    pub async fn run(mut self, stopped: watch::Receiver<bool>) {
-        while !*stopped.borrow() {
+    pub(crate) async fn run(mut self, stop: Stop) {
+        while !stop.is_requested() {
             let key = self.workload.draw_key(&mut self.random);
             let intent = draw_intent(&mut self.random);
             self.perform(key, intent).await;
@@ -128,14 +128,10 @@ impl Session {
         mut self,
         mut follower: Follower,
         native: Option<NativeTarget>,
-        stopped: watch::Receiver<bool>,
+        mut stop: Stop,
     ) {
         (self.favourite, self.only) = (follower.node, Some(follower.node));
-        while !*stopped.borrow() {
-            if !follower.has_restarted() {
-                clock::pass(CHECK_EVERY).await;
-                continue;
-            }
+        while follower.next_start(&mut stop).await {
             if let Some(target) = &native {
                 // Connecting asks the node for its members. It fails if the node is killed again.
                 follower.count_request();
@@ -150,7 +146,7 @@ impl Session {
                 let intent = draw_intent(&mut self.random);
                 // The library sends listings to any node.
                 let is_native_list = native.is_some() && matches!(intent, Intent::List);
-                if !*stopped.borrow() && !is_native_list {
+                if !stop.is_requested() && !is_native_list {
                     follower.count_request();
                     self.perform(key, intent).await;
                 }

@@ -14,6 +14,8 @@ use std::time::Duration;
 use dynamo_checker::history::HostIndex;
 use tokio::time::Instant;
 
+use crate::calls::Protocol;
+use crate::clients::Stop;
 use crate::clock;
 
 /// A request counts as early if it is sent within this time after its node began to listen.
@@ -23,17 +25,9 @@ pub(crate) const CHECK_EVERY: Duration = Duration::from_millis(2);
 /// How many operations an early client performs after each start.
 pub(crate) const EARLY_OPERATIONS: usize = 4;
 
-/// How a client reaches a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Protocol {
-    Http,
-    Native,
-    Redis,
-}
-
 impl Protocol {
     /// The name under which a report counts the early requests.
-    pub(crate) fn fact(self) -> &'static str {
+    pub(crate) const fn fact(self) -> &'static str {
         match self {
             Self::Http => "early_http_requests",
             Self::Native => "early_native_requests",
@@ -88,8 +82,18 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
+    /// Waits for the node's next start. Returns false as soon as the client must end.
+    pub(crate) async fn next_start(&mut self, stop: &mut Stop) -> bool {
+        while stop.goes_on_after(CHECK_EVERY).await {
+            if self.has_restarted() {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Returns true once for each start.
-    pub(crate) fn has_restarted(&mut self) -> bool {
+    fn has_restarted(&mut self) -> bool {
         let latest = self.starts.latest(self.node);
         std::mem::replace(&mut self.seen, latest) != latest
     }

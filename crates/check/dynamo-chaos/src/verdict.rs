@@ -1,4 +1,4 @@
-//! Judges the evidence of a run.
+//! The outcome of a run, and the checker's judgement of the audit's evidence.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,24 +38,95 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// A verdict, and how many facts each check looked at.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// How many violations a verdict quotes.
+const QUOTED_MAX: usize = 10;
+
+/// What the checks of a run have found.
+#[derive(Debug, Clone, Default)]
 pub struct Judgement {
-    /// The verdict.
-    pub verdict: Verdict,
     /// How many facts each check looked at.
     pub checked: BTreeMap<&'static str, u64>,
+    /// The check, the finding, and the history that shows it. There is at most one for each fact.
+    violations: Vec<(&'static str, String, String)>,
+    /// The first reason why the run proves too little.
+    gap: Option<String>,
 }
 
 impl Judgement {
-    /// The facts of both, and the first verdict that is not [`Verdict::Held`].
-    #[must_use]
-    pub fn and(mut self, other: Self) -> Self {
-        self.checked.extend(other.checked);
-        if self.verdict == Verdict::Held {
-            self.verdict = other.verdict;
+    pub(crate) fn count(&mut self, check: &'static str, facts: u64) {
+        *self.checked.entry(check).or_default() += facts;
+    }
+
+    /// Counts a fact, which is a violation unless it `holds`.
+    pub(crate) fn demand(&mut self, check: &'static str, holds: bool, otherwise: impl ToString) {
+        self.count(check, 1);
+        if !holds {
+            self.violation(check, otherwise, "");
         }
-        self
+    }
+
+    pub(crate) fn violation(
+        &mut self,
+        check: &'static str,
+        detail: impl ToString,
+        history: impl ToString,
+    ) {
+        self.violations.push((check, detail.to_string(), history.to_string()));
+    }
+
+    /// Notes that the run proves too little, which counts only if it has no violation.
+    pub(crate) fn gap(&mut self, why: impl ToString) {
+        self.gap.get_or_insert_with(|| why.to_string());
+    }
+
+    /// Adds the findings of other checks.
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.checked.extend(other.checked);
+        self.violations.extend(other.violations);
+        self.gap = self.gap.take().or(other.gap);
+    }
+
+    pub(crate) fn has_violation(&self) -> bool {
+        !self.violations.is_empty()
+    }
+
+    /// Applies a scenario's [`checks`](crate::scenario::Scenario::checks): orders the violations, and
+    /// demands the minimum count of each fact or fault.
+    pub(crate) fn require(&mut self, checks: &[(&str, u64)], faults: &BTreeMap<&str, u64>) {
+        let rank = |check| checks.iter().position(|(name, _)| *name == check);
+        self.violations.sort_by_key(|(check, ..)| rank(*check).unwrap_or(usize::MAX));
+        for (name, minimum) in checks {
+            let count = self.checked.get(name).or(faults.get(name)).copied().unwrap_or(0);
+            if count < *minimum {
+                self.gap(format!(
+                    "the count of `{name}` is {count}, but must be at least {minimum}"
+                ));
+            }
+        }
+    }
+
+    /// The first violation with its history, followed by a summary of the others.
+    #[must_use]
+    pub fn verdict(&self) -> Verdict {
+        let Some((invariant, detail, mut history)) = self.violations.first().cloned() else {
+            return self.gap.clone().map_or(Verdict::Held, Verdict::Unknown);
+        };
+        let mut totals = BTreeMap::<&str, usize>::new();
+        for (place, (check, detail, _)) in self.violations.iter().enumerate() {
+            let total = totals.entry(check).or_default();
+            *total += 1;
+            if place > 0 && *total <= QUOTED_MAX {
+                history.push_str(&format!("also {check}: {detail}\n"));
+            }
+        }
+        history.push_str(&format!("violations by check: {totals:?}"));
+        Verdict::Broken { invariant, detail, history }
+    }
+
+    /// The check of the first violation.
+    #[cfg(test)]
+    pub(crate) fn broken(&self) -> Option<&'static str> {
+        self.violations.first().map(|(check, ..)| *check)
     }
 }
 
@@ -86,7 +157,7 @@ const UNOBSERVABLE: &[&str] = &[
 /// Checks every promise against the evidence.
 #[must_use]
 pub fn judge(mut evidence: Evidence) -> Judgement {
-    let mut checked = BTreeMap::new();
+    let mut judgement = Judgement::default();
     let blurred = bridge::blurred_keys(&evidence);
     let needs_causality = |invariant: &Invariant| OF_CAUSALITY.contains(&invariant.name);
     for of_causality in [false, true] {
@@ -97,22 +168,19 @@ pub fn judge(mut evidence: Evidence) -> Judgement {
         let checks = observable.filter(|i| needs_causality(i) == of_causality);
         for invariant in checks {
             match (invariant.check)(&evidence) {
-                Ok(facts) => {
-                    checked.insert(invariant.name, facts);
-                }
+                Ok(facts) => judgement.count(invariant.name, facts),
                 Err(violation) => {
                     let history = violation.describe(&evidence.history);
                     let Violation { invariant, detail, .. } = violation;
-                    let verdict = Verdict::Broken { invariant, detail, history };
-                    return Judgement { verdict, checked };
+                    judgement.violation(invariant, detail, history);
+                    return judgement;
                 }
             }
         }
     }
-    let idle = checked
-        .iter()
-        .find(|(name, facts)| **facts == 0 && !MAY_FIND_NOTHING.contains(name))
-        .map(|(name, _)| Verdict::Unknown(format!("{name} found nothing to look at")));
-    checked.extend(evidence.excuses.counts());
-    Judgement { verdict: idle.unwrap_or(Verdict::Held), checked }
+    let mut checked = judgement.checked.iter();
+    let idle = checked.find(|(name, facts)| **facts == 0 && !MAY_FIND_NOTHING.contains(name));
+    judgement.gap = idle.map(|(name, _)| format!("{name} found nothing to look at"));
+    judgement.checked.extend(evidence.excuses.counts());
+    judgement
 }

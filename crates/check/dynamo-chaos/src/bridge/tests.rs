@@ -166,10 +166,7 @@ impl Story {
 
     /// The promise that the checks find broken; none if all hold.
     fn broken(self, audit: Audit) -> Option<&'static str> {
-        match judge(self.evidence(audit)).verdict {
-            Verdict::Broken { invariant, .. } => Some(invariant),
-            Verdict::Held | Verdict::Unknown(_) => None,
-        }
+        judge(self.evidence(audit)).broken()
     }
 }
 
@@ -185,14 +182,14 @@ fn a_sound_history_is_held_when_every_check_had_something_to_look_at() {
     story.recorder.attempt(c_id, HostIndex(1));
     let audit = story.look(&[(c_id, c)], &[a, b, c, d]);
     let judgement = judge(story.evidence(audit));
-    assert_eq!(judgement.verdict, Verdict::Held, "{:?}", judgement.checked);
+    assert_eq!(judgement.verdict(), Verdict::Held, "{:?}", judgement.checked);
 }
 
 #[test]
 fn a_history_that_shows_nothing_is_no_proof() {
     let story = Story::new();
     let audit = story.look(&[], &[]);
-    assert!(matches!(judge(story.evidence(audit)).verdict, Verdict::Unknown(_)));
+    assert!(matches!(judge(story.evidence(audit)).verdict(), Verdict::Unknown(_)));
 }
 
 #[test]

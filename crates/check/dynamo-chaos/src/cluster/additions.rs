@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use dynamo_checker::history::HostIndex;
 
-use super::{Cluster, number};
+use super::{Cluster, NodeProgram, number};
 
 impl Cluster {
     /// Makes the files of a node with a new identity. `node` is the next index, or that of a stopped
@@ -31,6 +31,13 @@ impl Cluster {
             self.paused.push(false);
         }
         Ok(())
+    }
+
+    /// Lets a node serve Redis clients at the TCP port with the number of its UDP port, so that they
+    /// find it again after a restart.
+    pub(crate) fn serve_redis_at_own_port(&mut self, node: HostIndex, program: &NodeProgram) {
+        let setting = format!("redis.address={}", self.advertised(node));
+        self.set_program(node, &program.clone().with_settings([setting]));
     }
 
     /// The file by which an operator revokes a node.

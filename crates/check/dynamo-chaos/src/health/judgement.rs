@@ -14,7 +14,7 @@ use std::time::Duration;
 use dynamo_checker::history::HostIndex;
 use dynamo_types::{Instant, PartitionId};
 
-use crate::verdict::{Judgement, Verdict};
+use crate::verdict::Judgement;
 
 /// The name of the promise.
 pub const NAME: &str = "health_tells_the_truth";
@@ -116,24 +116,19 @@ impl Sample {
 }
 
 /// Judges the samples of all nodes, and counts the overviews that it has compared.
-#[must_use]
-pub fn judge(samples: &Samples) -> Judgement {
+pub fn judge(samples: &Samples, judgement: &mut Judgement) {
     let compared = || samples.values().flatten().filter(|sample| sample.said.is_some());
-    let checked = BTreeMap::from([
-        (NAME, compared().count() as u64),
-        (OF_FAILURES, compared().filter(|sample| sample.has_failure()).count() as u64),
-    ]);
-    let broken = samples.iter().find_map(|(node, samples)| {
-        let (disagreement, streak) = first_lasting(samples, Sample::disagreements)?;
-        let detail = format!("{node} {}", disagreement.describe());
-        let history = streak.iter().map(describe).collect();
-        Some(Verdict::Broken { invariant: NAME, detail, history })
-    });
-    let verdict = broken.unwrap_or_else(|| match compared().next() {
-        Some(_) => Verdict::Held,
-        None => Verdict::Unknown(format!("{NAME} found nothing to look at")),
-    });
-    Judgement { verdict, checked }
+    judgement.count(NAME, compared().count() as u64);
+    judgement.count(OF_FAILURES, compared().filter(|sample| sample.has_failure()).count() as u64);
+    for (node, samples) in samples {
+        if let Some((disagreement, streak)) = first_lasting(samples, Sample::disagreements) {
+            let history: String = streak.iter().map(describe).collect();
+            judgement.violation(NAME, format!("{node} {}", disagreement.describe()), history);
+        }
+    }
+    if compared().next().is_none() {
+        judgement.gap(format!("{NAME} found nothing to look at"));
+    }
 }
 
 /// Whether a node gave overviews during failures of gets that lasted so long that [`judge`] would
@@ -179,6 +174,7 @@ fn describe(sample: &Sample) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::verdict::Verdict;
 
     /// A sample of two partitions. `probes` are both gets and the put: `+` served, `-` failed,
     /// `?` unclear. `said` is whether the verdict is ok, and the number of unreadable partitions.
@@ -206,8 +202,14 @@ mod tests {
         (0..seconds).map(|second| sample(second, probes, Some(said))).collect()
     }
 
+    fn judgement(samples: Vec<Sample>) -> Judgement {
+        let mut judgement = Judgement::default();
+        judge(&[(HostIndex(0), samples)].into(), &mut judgement);
+        judgement
+    }
+
     fn verdict(samples: Vec<Sample>) -> Verdict {
-        judge(&[(HostIndex(0), samples)].into()).verdict
+        judgement(samples).verdict()
     }
 
     #[test]
@@ -262,7 +264,7 @@ mod tests {
         let mut samples = steady(8, "+-+", (false, 1));
         assert!(has_lasting_failure(&samples));
         samples.extend([sample(8, "+++", Some((true, 0))), sample(9, "---", None)]);
-        let checked = judge(&[(HostIndex(0), samples)].into()).checked;
+        let checked = judgement(samples).checked;
         assert_eq!(checked, [(NAME, 9), (OF_FAILURES, 8)].into());
     }
 }

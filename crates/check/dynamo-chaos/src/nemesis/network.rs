@@ -11,11 +11,31 @@ use super::{Journal, calm, draw_nodes, last};
 use crate::clock;
 use crate::cluster::nodes;
 use crate::proxy::{Proxy, Rule};
-use crate::scenario::NetworkFault;
 
 /// How long a fault of the network lasts. The range is on both sides of a connection's idle
 /// timeout, which is three seconds.
 const LASTS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
+
+/// What may happen to the network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NetworkFault {
+    /// Packets from one node to another are lost. The other direction works.
+    CutOneWay,
+    /// All packets from one node are lost.
+    Mute,
+    /// All packets to one node are lost.
+    Deafen,
+    /// Two nodes cannot reach each other. Both reach all others.
+    CutPair,
+    /// The network splits the nodes into a majority and a minority.
+    Split,
+    /// 5 to 30 % of all packets are lost, on all links or around one node.
+    Lose,
+    /// Packets take up to 500 ms, overtake each other and arrive twice.
+    Delay,
+    /// Loss and delay together.
+    Muddle,
+}
 
 /// Causes faults in the network.
 #[derive(Debug)]

@@ -10,7 +10,6 @@ use tokio::time::Instant as Deadline;
 use super::{Journal, calm, draw_nodes, last};
 use crate::clock;
 use crate::cluster::{Cluster, nodes};
-use crate::scenario::ProcessFault;
 
 /// How long a killed node stays down.
 const DOWN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
@@ -18,6 +17,26 @@ const DOWN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_se
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(20));
 /// How long a node stays down if all nodes are killed, at once or one after the other.
 const DOWN_IN_STORM: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
+/// What may happen to processes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProcessFault {
+    /// SIGKILL to one node, which starts again later.
+    Kill,
+    /// SIGKILL to two nodes, which start again later.
+    KillTwo,
+    /// SIGSTOP to one node, for 1 to 20 seconds.
+    Pause,
+    /// SIGSTOP to two nodes at once.
+    PauseTwo,
+    /// SIGKILL to all nodes at once, which start again together. Unlike a power loss, this keeps
+    /// what the system still has to write.
+    KillAll,
+    /// SIGKILL to one node after the other. Each starts again before the next one is killed.
+    Roll,
+    /// SIGKILL to one node, which starts again with an empty disk.
+    Wipe,
+}
 
 /// Causes faults of processes.
 #[derive(Debug)]

@@ -2,11 +2,12 @@
 
 use dynamo_checker::history::KeyIndex;
 use dynamo_client::operation::{Context, Stored};
-use dynamo_client::{Bucket, Client, DeleteError, GetError, Invalid, ListError, PutError};
+use dynamo_client::{Bucket, Client, GetError, ListError};
 
 use super::{Sent, Session, Shown, Writing};
 use crate::calls::Failure;
 use crate::http::{Query, ShownValue};
+use crate::native::{of_delete, of_put};
 use crate::observations::NATIVE;
 
 impl Session {
@@ -105,26 +106,5 @@ impl Session {
                 Sent::Failed
             }
         }
-    }
-}
-
-fn of_put(error: &PutError) -> Failure {
-    match error {
-        PutError::OutcomeUnknown { .. } => Failure::Unknown(error.to_string()),
-        PutError::Invalid { reason: Invalid::TooManySiblings, .. } => {
-            Failure::Refused(error.to_string())
-        }
-        PutError::Invalid { .. } => Failure::Odd(error.to_string()),
-        _ => Failure::Refused(error.to_string()),
-    }
-}
-
-fn of_delete(error: &DeleteError) -> Failure {
-    match error {
-        DeleteError::Read(error @ (GetError::Invalid { .. } | GetError::Unexpected)) => {
-            Failure::Odd(error.to_string())
-        }
-        DeleteError::Read(_) => Failure::Refused(error.to_string()),
-        DeleteError::Write(error) => of_put(error),
     }
 }

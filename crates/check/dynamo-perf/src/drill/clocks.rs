@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use dynamo_chaos::clock;
 use dynamo_chaos::cluster::{REPLICATION, name};
 use dynamo_chaos::http::{Change, Query};
-use dynamo_chaos::{clock, run};
+use dynamo_chaos::scenarios::standard::declare_bucket;
 use dynamo_checker::history::HostIndex;
 use dynamo_types::{Bucket, BucketSettings, ObjectName, Profile, Replication};
 use tokio::time::Instant;
@@ -64,7 +65,7 @@ impl Clocks<'_, '_> {
             BucketSettings::of_profile(Profile::Timestamp, Replication::new(REPLICATION)?);
         for (bucket, lifetime) in self.lifetimes() {
             let settings = BucketSettings { expiry: Some(lifetime), ..settings };
-            run::declare_bucket(&self.drill.cluster, &Bucket::new(bucket)?, &settings).await?;
+            declare_bucket(&self.drill.cluster, &Bucket::new(bucket)?, &settings).await?;
         }
         self.write().await?;
         // Once a later delete is collected, the fast clock has had its chance to remove living values.

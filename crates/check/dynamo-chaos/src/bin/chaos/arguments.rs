@@ -7,8 +7,8 @@ use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use dynamo_chaos::audit::Convergence;
 use dynamo_chaos::network::NetworkOptions;
-use dynamo_chaos::one_bad_node::fault_names;
-use dynamo_chaos::scenario::{self, Scenario};
+use dynamo_chaos::scenario::{Scenario, Schedule};
+use dynamo_chaos::scenarios::ALL;
 use dynamo_types::Bucket;
 use dynamo_types::limits::LINEARIZABLE_REDIS_DATABASES_FROM as REDIS_DATABASE;
 
@@ -92,7 +92,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = NODES, value_parser = clap::value_parser!(u8).range(3..=9))]
     pub(crate) nodes: u8,
     /// Run only these faults of the scenario `one-bad-node`, separated by commas.
-    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(fault_names()))]
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(variants()))]
     pub(crate) faults: Vec<String>,
     /// Print everything that was done.
     #[arg(long)]
@@ -105,14 +105,18 @@ pub(crate) struct Scenarios(pub(crate) Vec<Scenario>);
 
 fn scenarios(name: &str) -> Result<Scenarios, String> {
     if name == "all" {
-        let all = scenario::ALL.into_iter().filter(|scenario| !scenario.runs_only_by_name());
+        let all = ALL.iter().copied().filter(|scenario| scenario.schedule != Schedule::OnlyByName);
         return Ok(Scenarios(all.collect()));
     }
     let known = || {
-        let lines = scenario::ALL.map(|scenario| format!("{}: {}", scenario.name, scenario.about));
+        let lines = Vec::from_iter(ALL.iter().map(|it| format!("{}: {}", it.name, it.about)));
         format!("choose `all` or one of\n{}", lines.join("\n"))
     };
-    Scenario::of_name(name).map(|scenario| Scenarios(vec![scenario])).ok_or_else(known)
+    ALL.iter().find(|it| it.name == name).map(|it| Scenarios(vec![*it])).ok_or_else(known)
+}
+
+fn variants() -> impl Iterator<Item = &'static str> {
+    ALL.iter().flat_map(|scenario| scenario.variants).copied()
 }
 
 fn database(text: &str) -> Result<u32, &'static str> {
@@ -128,7 +132,8 @@ impl Arguments {
     }
 
     pub(crate) fn time(&self, scenario: &Scenario) -> Duration {
-        let default = if self.full && scenario.is_long_life() { FULL_SECONDS } else { SECONDS };
+        let default =
+            if self.full && scenario.name == "long-life" { FULL_SECONDS } else { SECONDS };
         Duration::from_secs(self.seconds.unwrap_or(default))
     }
 

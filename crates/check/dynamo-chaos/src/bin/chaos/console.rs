@@ -15,12 +15,16 @@ pub(crate) fn report(arguments: &Arguments, scenario: &Scenario, report: &RunRep
     if arguments.verbose {
         report.journal.iter().for_each(|line| println!("  {line}"));
     }
-    report.tables.iter().for_each(|line| println!("  {line}"));
+    for (heading, rows) in &report.tables {
+        println!("  {heading}");
+        rows.iter().for_each(|row| println!("  {row}"));
+        println!();
+    }
     let faults: Vec<String> =
         report.faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
-    let seconds = report.worked.as_secs_f64();
+    let seconds = report.took.as_secs_f64();
     let (name, seed) = (scenario.name, arguments.seed);
-    println!("  {name}, seed {seed}, {seconds:.0} s of faults: {}", faults.join(", "));
+    println!("  {name}, seed {seed}, {seconds:.0} s, faults: {}", faults.join(", "));
     let network = &report.network;
     // A scenario without the proxy has no such figures.
     if network.bytes > 0 {
@@ -46,8 +50,8 @@ pub(crate) fn report(arguments: &Arguments, scenario: &Scenario, report: &RunRep
         report.judgement.checked.iter().map(|(name, facts)| format!("{name} {facts}")).collect();
     println!("  facts: {}", checked.join(", "));
     println!("  {} keys without checks of causality", report.blurred_keys);
-    if report.judgement.verdict == Verdict::Held {
-        println!("  {}", report.judgement.verdict);
+    if report.judgement.verdict() == Verdict::Held {
+        println!("  {}", Verdict::Held);
     }
 }
 
@@ -58,8 +62,8 @@ pub(crate) fn failure(
     report: &RunReport,
     directory: &Path,
 ) {
-    let verdict = &report.judgement.verdict;
-    if *verdict != Verdict::Held {
+    let verdict = report.judgement.verdict();
+    if verdict != Verdict::Held {
         complain(verdict.to_string().trim_end());
     }
     if !arguments.verbose {

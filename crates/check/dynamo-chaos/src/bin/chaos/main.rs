@@ -18,8 +18,8 @@ use anyhow::{Context as _, Result};
 use clap::Parser as _;
 use dynamo_chaos::network;
 use dynamo_chaos::program::{RunDirectory, complain, run_on};
-use dynamo_chaos::run::{self, RunOptions};
-use dynamo_chaos::scenario::Scenario;
+use dynamo_chaos::run;
+use dynamo_chaos::scenario::{RunOptions, Scenario, Schedule};
 use dynamo_chaos::verdict::Verdict;
 use tokio::runtime::Builder;
 
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
 /// others. It gets its own thread, because its blocking steps would hold up their proxy.
 fn run_scenarios(arguments: &Arguments) -> ExitCode {
     let (beside, in_turn): (Vec<Scenario>, Vec<Scenario>) =
-        arguments.scenario.0.iter().copied().partition(Scenario::is_long_life);
+        arguments.scenario.0.iter().copied().partition(|it| it.schedule == Schedule::Concurrent);
     let run = |scenarios| run_on(Builder::new_current_thread(), run_in_turn(arguments, scenarios));
     std::thread::scope(|scope| {
         let beside = scope.spawn(|| run(&beside));
@@ -60,7 +60,7 @@ async fn run_in_turn(arguments: &Arguments, scenarios: &[Scenario]) -> Result<Ex
     let mut checked: BTreeMap<&'static str, u64> = BTreeMap::new();
     for scenario in scenarios {
         let is_one_of_all = arguments.scenario.0.len() > 1;
-        if scenario.upgrades() && arguments.old.is_none() && is_one_of_all {
+        if scenario.schedule == Schedule::WithRelease && arguments.old.is_none() && is_one_of_all {
             println!("{}: left out, because --old is not set", scenario.name);
             continue;
         }
@@ -84,7 +84,7 @@ async fn run_in_turn(arguments: &Arguments, scenarios: &[Scenario]) -> Result<Ex
         println!("{}: {}", scenario.name, scenario.about);
         let report = run::run(&options).await;
         // Keep the files of a failed run, because the logs may explain the failure.
-        let held = matches!(&report, Ok(report) if report.judgement.verdict == Verdict::Held);
+        let held = matches!(&report, Ok(report) if report.judgement.verdict() == Verdict::Held);
         directory.keep |= !held;
         let report = report.with_context(|| {
             format!("{}; files in {}", arguments.again(scenario), directory.path.display())

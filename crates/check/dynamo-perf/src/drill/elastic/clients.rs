@@ -17,7 +17,7 @@ use dynamo_chaos::clock::{self, RunClock};
 use dynamo_chaos::cluster::{Addresses, name};
 use dynamo_chaos::http::{Answer, Change, HttpClient, Query};
 use dynamo_chaos::observations::{BegunWrite, Recorder};
-use dynamo_chaos::run;
+use dynamo_chaos::scenarios::standard::prepare;
 use dynamo_chaos::workload::Workload;
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteKind};
 use dynamo_checker::random::Stream;
@@ -89,7 +89,7 @@ impl Clients {
         for first in 0..stride {
             let workload = Workload::of_profiles((first..options.keys()).step_by(stride));
             let recorder = Recorder::new(RunClock::start(), cluster.secrets());
-            run::prepare(cluster, &workload, &recorder).await?;
+            prepare(cluster, &workload, &recorder).await?;
             let group = Arc::new(Group { workload, recorder });
             keys.extend(group.workload.key_indices().map(|key| (group.clone(), key)));
             groups.push(group);

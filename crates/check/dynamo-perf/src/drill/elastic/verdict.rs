@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 use dynamo_chaos::audit::{Auditor, Convergence};
-use dynamo_chaos::verdict::Verdict;
-use dynamo_chaos::{run, verdict};
+use dynamo_chaos::scenarios::standard::gather;
+use dynamo_chaos::verdict::{self, Verdict};
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::history::{KeyIndex, WriteKind};
 
@@ -48,14 +48,14 @@ pub(super) async fn judge(
             bail!("the audit fails: {error:?}");
         }
         let audit = auditor.into_audit();
-        let evidence = run::gather(&drill.cluster, recorder, audit, true)?;
+        let evidence = gather(&drill.cluster, recorder, audit, true)?;
         let stale =
             workload.key_indices().filter_map(|key| count(&evidence, key, with_kills, &mut counts));
         if let [first, ..] = &stale.collect::<Vec<_>>()[..] {
             drill.demand(false, first);
         }
         let judgement = verdict::judge(evidence);
-        drill.demand(judgement.verdict == Verdict::Held, &judgement.verdict.to_string());
+        drill.demand(judgement.verdict() == Verdict::Held, &judgement.verdict().to_string());
         for (invariant, facts) in judgement.checked {
             counts.add(&format!("facts checked by {invariant}"), facts as usize);
         }

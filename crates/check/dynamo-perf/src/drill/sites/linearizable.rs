@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use anyhow::{Result, bail};
-use bytes::Bytes;
+use dynamo_chaos::calls::{Operation, Precondition, Reply};
 use dynamo_chaos::clock;
-use dynamo_chaos::http::{HttpClient, Precondition, Versioned};
+use dynamo_chaos::http::{HttpClient, Options};
 use dynamo_types::ObjectName;
 
 use super::Layout;
@@ -32,9 +32,11 @@ struct Writer<'a> {
 impl Writer<'_> {
     /// Replaces the last version, and returns the milliseconds that this took.
     async fn write(&mut self) -> Result<f64> {
-        let (began, value) = (clock::now(), Some(Bytes::from_static(b"holder")));
-        match self.http.change_if(self.home, &self.name, value, Some(self.condition)).await {
-            Ok(Versioned::Stored(version)) => self.condition = Precondition::Version(version),
+        let (began, put) = (clock::now(), Operation::PutIf(1, self.condition));
+        match self.http.perform(self.home, &self.name, put, &Options::default()).await {
+            Ok(Reply { is_applied: true, version: Some(version), .. }) => {
+                self.condition = Precondition::Version(version);
+            }
             other => bail!("the home of {} answers its only writer with {other:?}", self.name),
         }
         Ok(1000.0 * clock::seconds_since(began))

@@ -1,0 +1,136 @@
+//! The steps that scripts share: clients, faults, healing and waits.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use dynamo_checker::history::HostIndex;
+use dynamo_checker::random::Stream;
+
+use super::Run;
+use crate::caller::Caller;
+use crate::calls::Key;
+use crate::clock;
+use crate::http::Explained;
+use crate::nemesis::{NetworkFault, NetworkNemesis, ProcessFault, ProcessNemesis};
+
+/// Longer than a node's timeout of two seconds, so that callers see the nodes' errors.
+const HTTP_PATIENCE: Duration = Duration::from_secs(3);
+/// Metrics and explanations are costly, so a wait asks for them only this often.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+
+impl Run {
+    /// A new caller, which records its calls in the run's history.
+    pub(crate) fn caller(&self) -> Caller {
+        Caller::new(&self.cluster, &self.history, HTTP_PATIENCE)
+    }
+
+    /// The random numbers with this name under the run's seed.
+    pub(crate) fn stream(&self, name: impl ToString) -> Stream {
+        Stream::new(self.options.seed, &name.to_string())
+    }
+
+    /// Draws the scenario's faults from a seed, for this long. The last ones stay until [`Self::heal`].
+    pub(crate) async fn cause_faults(&mut self, seed: u64, time: Duration) -> Result<()> {
+        let (scenario, until) = (self.options.scenario, clock::now() + time);
+        let mut process_faults = scenario.process.to_vec();
+        if self.options.wipes && !process_faults.is_empty() {
+            process_faults.push(ProcessFault::Wipe);
+        }
+        let network = NetworkNemesis::new(self.cluster.proxy(), seed, self.journal.clone());
+        let processes = ProcessNemesis::new(&mut self.cluster, seed, self.journal.clone());
+        let network = network.run(scenario.network, until);
+        tokio::join!(network, processes.run(&process_faults, until)).1
+    }
+
+    /// Disturbs the network at random nodes, until [`Self::heal`].
+    pub(crate) fn disturb(&mut self, fault: NetworkFault) {
+        let seed = self.random.bits();
+        NetworkNemesis::new(self.cluster.proxy(), seed, self.journal.clone()).cause(fault);
+    }
+
+    pub(crate) fn kill(&mut self, node: HostIndex) -> Result<()> {
+        self.journal.fault("kill", &format!("{node} is killed"));
+        self.journal.kill(&mut self.cluster, &[node])
+    }
+
+    pub(crate) fn pause(&mut self, node: HostIndex) -> Result<()> {
+        self.journal.fault("pause", &format!("{node} is paused"));
+        self.cluster.set_paused(node, true)
+    }
+
+    /// Heals all links, resumes all nodes, and restarts the dead members. Returns when they listen.
+    pub(crate) async fn heal(&mut self) -> Result<()> {
+        self.cluster.proxy().heal();
+        for node in self.cluster.running() {
+            self.cluster.set_paused(node, false)?;
+        }
+        let mut dead = self.cluster.members();
+        dead.retain(|node| !self.cluster.is_up(*node));
+        self.cluster.start(&dead).await?;
+        self.journal.note("healed");
+        Ok(())
+    }
+
+    /// Stops the clients and kills the nodes, which leaves the processors to a costly check.
+    pub(crate) async fn shut_down(&mut self) -> Result<()> {
+        self.clients.stop().await?;
+        self.cluster.check_running()?;
+        self.cluster.kill(&self.cluster.running())
+    }
+
+    /// Repeats an attempt until it succeeds, or the scenario's patience ends.
+    pub(crate) async fn wait<T>(&self, attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+        self.cluster.retry(clock::now() + self.options.scenario.patience, ASK_EVERY, attempt).await
+    }
+
+    /// Waits until each member passes a check, which gets the member's HTTP address.
+    pub(crate) async fn wait_for_members(
+        &self,
+        check: impl AsyncFn(SocketAddr) -> Result<()>,
+    ) -> Result<()> {
+        let (members, patience) = (self.cluster.members(), self.options.scenario.patience);
+        self.cluster.wait_for_each(&members, patience, check).await
+    }
+
+    /// Waits until each member is ready, reaches all others, and considers them up.
+    pub(crate) async fn wait_until_all_up(&self) -> Result<()> {
+        self.wait_for_members(async |address| self.http.check_all_up(address).await).await
+    }
+
+    /// Waits until a gauge is zero on all members.
+    pub(crate) async fn wait_until_zero(&self, gauge: &str) -> Result<()> {
+        self.wait(async || {
+            for node in self.cluster.members() {
+                let value = self.metric(node, gauge).await?;
+                ensure!(value == 0.0, "{gauge} stays {value} at {node}");
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until what the replicas hold of each key meets a condition. The members share the keys.
+    pub(crate) async fn wait_explained(
+        &self,
+        keys: impl IntoIterator<Item = &Key>,
+        holds: fn(&Explained) -> bool,
+    ) -> Result<()> {
+        let deadline = clock::now() + self.options.scenario.patience;
+        let members = self.cluster.members().into_iter().cycle();
+        for (Key { name, .. }, node) in keys.into_iter().zip(members) {
+            let attempt = async || {
+                let explained = self.http.explain(self.cluster.address(node)?, name).await?;
+                ensure!(holds(&explained), "{name} stays {explained:?}");
+                Ok(())
+            };
+            self.cluster.retry(deadline, ASK_EVERY, attempt).await?;
+        }
+        Ok(())
+    }
+
+    /// The sum of a metric's samples at one node.
+    pub(crate) async fn metric(&self, node: HostIndex, name: &str) -> Result<f64> {
+        self.http.metrics(self.cluster.address(node)?).await?.total(name)
+    }
+}

@@ -1,0 +1,254 @@
+//! The standard clients and checks, and the scripts that need nothing else.
+//!
+//! Six clients use HTTP and two the native library, and they work as those of the simulator do. Probes
+//! compare each node's overview with its replies. After healing, the audit gathers the evidence for
+//! the checker. With `--wipe`, the disk of one killed node is emptied repeatedly, so every write asks
+//! for two synced copies.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use dynamo_checker::evidence::Evidence;
+use dynamo_checker::history::HostIndex;
+use dynamo_client::Client;
+use dynamo_types::{Bucket, BucketSettings, Instant};
+use dynamo_versioning::Dot;
+use serde_json::Value;
+
+use crate::audit::{AuditError, Auditor};
+use crate::bridge::{self, Audit};
+use crate::calls::Protocol;
+use crate::cluster::{Cluster, nodes};
+use crate::health::watch::Watch;
+use crate::http::{Explained, HttpClient};
+use crate::nemesis::{self, ResizeNemesis};
+use crate::observations::Recorder;
+use crate::run::Run;
+use crate::session::{Session, Way};
+use crate::workload::Workload;
+use crate::{clock, health, verdict};
+
+const HTTP_CLIENTS: u16 = 6;
+const NATIVE_CLIENTS: u16 = 2;
+/// How long nodes may take to learn of new settings.
+const SETTINGS_WITHIN: Duration = Duration::from_secs(30);
+
+/// Causes the scenario's faults for the time of the run.
+pub(super) async fn play(run: &mut Run) -> Result<()> {
+    let load = Load::start(run, nodes()).await?;
+    let faults = run.cause_faults(run.options.seed, run.options.time).await;
+    load.stop_and_heal(run, faults).await?.audit(run, Change::None).await
+}
+
+/// One node joins and another leaves. Nodes are killed during the transfers.
+pub(super) async fn resize(run: &mut Run) -> Result<()> {
+    let load = Load::start(run, nodes()).await?;
+    let nemesis = ResizeNemesis::new(&mut run.cluster, run.options.seed, run.journal.clone());
+    let faults = nemesis.run(run.options.time).await;
+    load.stop_and_heal(run, faults).await?.audit(run, Change::Members).await
+}
+
+/// Two replicas of a key return with empty disks. That loses writes, so only the overviews are judged.
+pub(super) async fn lose_disks(run: &mut Run) -> Result<()> {
+    let load = Load::start(run, nodes()).await?;
+    let replicas = load.seen.recorder.lock().history.keys[0].replicas.clone();
+    let (cluster, seed) = (&mut run.cluster, run.options.seed);
+    let faults = nemesis::lose_disks(cluster, &replicas, seed, &load.health, &run.journal).await;
+    load.stop_and_heal(run, faults).await.map(drop)
+}
+
+/// The running clients and probes.
+pub(super) struct Load {
+    pub(super) seen: Seen,
+    health: Watch,
+}
+
+/// The clients' keys, and what the clients have seen of them.
+pub(super) struct Seen {
+    workload: Arc<Workload>,
+    pub(super) recorder: Recorder,
+}
+
+/// What a script has changed, as far as the checker must know it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    None,
+    Members,
+    /// Nodes have run the last release, and all had begun the new format at this time.
+    Upgrade(Option<Instant>),
+}
+
+impl Load {
+    /// Starts the clients, and also [early clients](crate::starts) for the `followed` nodes.
+    pub(super) async fn start(
+        run: &mut Run,
+        followed: impl IntoIterator<Item = HostIndex>,
+    ) -> Result<Self> {
+        let (cluster, seed) = (&mut run.cluster, run.options.seed);
+        let workload = Arc::new(Workload::draw(seed, run.options.wipes));
+        let recorder = Recorder::new(run.clock, cluster.secrets());
+        if let Err(error) = Auditor::new(cluster, &workload, &recorder, seed).wait_ready().await {
+            bail!("the cluster does not start: {error:?}");
+        }
+        prepare(cluster, &workload, &recorder).await?;
+
+        let mut ways = Vec::new();
+        let http = || Way::Http(HttpClient::default(), cluster.http());
+        ways.extend((0..HTTP_CLIENTS).map(|_| http()));
+        for _ in 0..NATIVE_CLIENTS {
+            let client = Client::connect(cluster.client_config()?).await;
+            ways.push(Way::Native(client.context("a native client does not connect")?));
+        }
+        let mut numbers = 0..;
+        let session =
+            |number, way| Session::new(number, seed, way, workload.clone(), recorder.clone());
+        for (way, number) in ways.into_iter().zip(&mut numbers) {
+            run.clients.spawn(|stop| session(number, way).run(stop));
+        }
+        for node in followed {
+            let native = cluster.native_target(node);
+            let kinds = [(Protocol::Http, None), (Protocol::Native, Some(native))];
+            for ((protocol, native), number) in kinds.into_iter().zip(&mut numbers) {
+                let follower = cluster.starts().follow(node, protocol);
+                run.clients.spawn(|stop| session(number, http()).run_early(follower, native, stop));
+            }
+        }
+        let health = Watch::start(&Vec::from_iter(nodes()), &cluster.http(), run.clock);
+        Ok(Self { seen: Seen { workload, recorder }, health })
+    }
+
+    /// Stops the clients while the last faults are still active. Otherwise their reads would repair
+    /// replicas that the nodes have to repair. Then heals the cluster, unless `faults` is an error.
+    pub(super) async fn stop_and_heal(self, run: &mut Run, faults: Result<()>) -> Result<Seen> {
+        let (samples, ()) = tokio::try_join!(self.health.stop(), run.clients.stop())?;
+        health::judgement::judge(&samples, &mut run.judgement);
+        run.judgement.checked.extend(run.cluster.starts().early_requests());
+        let counts = self.seen.recorder.lock().counts;
+        run.history.requests().iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+        run.journal.note("clients ended");
+        faults?;
+        run.heal().await?;
+        Ok(self.seen)
+    }
+}
+
+impl Seen {
+    /// Audits the healed cluster, kills its nodes, and judges the evidence.
+    pub(super) async fn audit(&self, run: &mut Run, change: Change) -> Result<()> {
+        let (healed, seed) = (clock::now(), run.options.seed);
+        let mut auditor = Auditor::new(&mut run.cluster, &self.workload, &self.recorder, seed);
+        let mut audited = auditor.wait_ready().await;
+        if audited.is_ok() {
+            audited = auditor.look(run.options.convergence).await;
+        }
+        run.report.settled_after = auditor.settled().map(|settled| settled - healed);
+        let mut audit = auditor.into_audit();
+        match audited {
+            Ok(()) => run.journal.note("looked at everything"),
+            Err(AuditError::NodeGone(what)) => bail!(what),
+            Err(AuditError::Unknown(what)) => {
+                run.judgement.gap(what);
+                return Ok(());
+            }
+            // Judge anyway: the evidence shows how the replicas differ.
+            Err(AuditError::NotSettled(keys)) => {
+                run.journal.note(&format!("{} keys do not settle", keys.len()));
+            }
+        }
+        audit.kills = run.journal.kills();
+        if let Change::Upgrade(at) = change {
+            (audit.had_old_programs, audit.upgraded_at) = (true, at);
+        }
+        run.shut_down().await?;
+        let evidence = gather(&run.cluster, &self.recorder, audit, change == Change::Members)?;
+        run.report.blurred_keys = bridge::blurred_keys(&evidence).len();
+        run.histories.push_str(&describe(&evidence));
+        run.judgement.merge(verdict::judge(evidence));
+        Ok(())
+    }
+}
+
+/// Learns the replicas of each key, puts the buckets' settings and waits until all nodes have them.
+pub async fn prepare(cluster: &Cluster, workload: &Workload, recorder: &Recorder) -> Result<()> {
+    let http = HttpClient::default();
+    let first = cluster.address(HostIndex(0))?;
+    for key in workload.key_indices() {
+        let explained = http.explain(first, workload.name(key)).await?;
+        let facts = workload.facts(key, replicas_of(cluster, &explained)?);
+        recorder.lock().history.keys.push(facts);
+    }
+    for of in workload.buckets.iter().filter(|of| of.declared) {
+        declare_bucket(cluster, &of.bucket, &of.settings).await?;
+    }
+    Ok(())
+}
+
+/// Puts a bucket's settings, and waits until all running nodes have them.
+pub async fn declare_bucket(
+    cluster: &Cluster,
+    bucket: &Bucket,
+    settings: &BucketSettings,
+) -> Result<()> {
+    let http = HttpClient::default();
+    http.put_settings(cluster.address(HostIndex(0))?, bucket, settings).await?;
+    let has_them = async |address| {
+        let known: Value = http.get_json(address, &format!("/v1/buckets/{bucket}")).await?;
+        let are_equal = known["profile"] == settings.profile.name()
+            && known["r"] == settings.r
+            && known["w"] == settings.w;
+        ensure!(are_equal, "its settings of {bucket} are {known}");
+        Ok(())
+    };
+    cluster.wait_for_each(&cluster.running(), SETTINGS_WITHIN, has_them).await
+}
+
+fn replicas_of(cluster: &Cluster, explained: &Explained) -> Result<Vec<HostIndex>> {
+    let ids = cluster.secrets().nodes;
+    let host = |id| cluster.members().into_iter().find(|host| ids[host.index()] == id);
+    explained
+        .replicas
+        .iter()
+        .map(|replica| host(replica.node).context("a replica is a member"))
+        .collect()
+}
+
+/// Empties the recorder, and joins its observations with the audit's.
+pub fn gather(
+    cluster: &Cluster,
+    recorder: &Recorder,
+    audit: Audit,
+    resized: bool,
+) -> Result<Evidence> {
+    let mut observations = core::mem::take(&mut *recorder.lock());
+    let history = &mut observations.history;
+    let mut moved_keys = BTreeSet::new();
+    if resized {
+        // Any key may have been transferred, even if it has ended where it began.
+        moved_keys.extend(history.key_indices());
+        for (key, facts) in history.key_indices().zip(&mut history.keys) {
+            let explained = audit.explained.get(&key).context("the audit explains every key")?;
+            facts.replicas = replicas_of(cluster, explained)?;
+        }
+    }
+    Ok(Evidence { moved_keys, ..bridge::gather(observations, audit, &cluster.secrets().nodes) })
+}
+
+/// The history of every key. A verdict shows only the relevant lines of one key.
+fn describe(evidence: &Evidence) -> String {
+    let mut text = String::new();
+    for key in evidence.history.key_indices() {
+        text.push_str(&evidence.history.describe_key(key));
+        let held = evidence.disks.iter().filter(|((of, _), _)| *of == key);
+        for ((_, host), record) in held {
+            text.push_str(&format!("  {host} holds {record:?}\n"));
+        }
+        for (id, _) in evidence.history.writes_to(key) {
+            let dots: Vec<Dot> =
+                evidence.minted.get(&id).into_iter().flatten().map(|minted| minted.dot).collect();
+            text.push_str(&format!("  {id} is {dots:?}\n"));
+        }
+    }
+    text
+}
