@@ -47,15 +47,20 @@ pub(crate) struct Key {
 
 impl Key {
     pub(crate) fn object(bucket: &str, key: impl ToString) -> Self {
-        let bucket = Bucket::parse(bucket.to_owned()).expect("scenarios use valid bucket names");
-        let key = dynamo_types::Key::new(key.to_string()).expect("scenarios use short keys");
-        Self { name: ObjectName { bucket, key }, kind: Kind::Object, database: 0 }
+        Self { name: object(bucket, key), kind: Kind::Object, database: 0 }
     }
 
     pub(crate) fn typed(database: u32, kind: Kind, key: impl ToString) -> Self {
         let bucket = Bucket::of_redis_database(database).expect("scenarios use valid databases");
         Self { kind, database, ..Self::object(bucket.as_str(), key) }
     }
+}
+
+/// The name of an object. Panics unless the bucket's name is valid, and the key is short.
+pub fn object(bucket: &str, key: impl ToString) -> ObjectName {
+    let bucket = Bucket::parse(bucket.to_owned()).expect("runs use valid bucket names");
+    let key = dynamo_types::Key::new(key.to_string()).expect("runs use short keys");
+    ObjectName { bucket, key }
 }
 
 /// A request for one key. Objects take only gets, puts and deletes.

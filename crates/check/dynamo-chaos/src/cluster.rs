@@ -3,6 +3,7 @@
 //! Nodes have the indexes of the checker's histories here, which count from 0.
 
 mod additions;
+mod buckets;
 mod files;
 mod releases;
 mod snapshots;
@@ -27,6 +28,7 @@ use crate::http::{Explained, HttpClient};
 use crate::proxy::Proxy;
 use crate::starts::{self, Starts};
 
+pub use buckets::SETTINGS_WITHIN;
 pub use files::NodeKnobs;
 pub use testbed::NodeProgram;
 

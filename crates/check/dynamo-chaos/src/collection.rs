@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
-use dynamo_types::{Bucket, Key, ObjectName};
+use dynamo_types::ObjectName;
 use serde_json::json;
 
+use crate::calls::object;
 use crate::http::HttpClient;
 
 /// Enough for a value of about 26 kB, which the nodes change by patches.
@@ -22,8 +23,7 @@ pub struct RollingSet {
 impl RollingSet {
     /// Stores a full set under this key of the bucket `@rolling`.
     pub async fn create(http: &HttpClient, node: SocketAddr, key: &str) -> Result<Self> {
-        let name =
-            ObjectName { bucket: Bucket::parse("@rolling")?, key: Key::new(key.to_owned())? };
+        let name = object("@rolling", key);
         let add = json!([{ "op": "add-members", "members": members(0..MEMBERS) }]);
         http.update(node, &name, add).await?;
         Ok(Self { name, oldest: 0 })

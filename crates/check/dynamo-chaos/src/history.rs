@@ -1,13 +1,13 @@
 //! The calls of a run by their keys, and their translation for the checker's sequential model.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::sequential::{self, Output};
 
 use crate::calls::{Call, Failure, Key, Operation, Outcome, Precondition, Protocol};
 use crate::clock::RunClock;
+use crate::shared::Shared;
 
 /// The calls of each key, in the order in which they began. The length of a run bounds their number.
 pub(crate) type Calls = BTreeMap<Key, Vec<Call>>;
@@ -16,13 +16,14 @@ pub(crate) type Calls = BTreeMap<Key, Vec<Call>>;
 #[derive(Clone)]
 pub(crate) struct History {
     pub(crate) clock: RunClock,
-    calls: Arc<Mutex<Calls>>,
-    requests: Arc<Mutex<[u64; 3]>>,
+    pub(crate) calls: Shared<Calls>,
+    /// How many requests were answered, were refused, and have an unknown outcome.
+    pub(crate) requests: Shared<[u64; 3]>,
 }
 
 impl History {
     pub(crate) fn new(clock: RunClock) -> Self {
-        Self { clock, calls: Arc::default(), requests: Arc::default() }
+        Self { clock, calls: Shared::default(), requests: Shared::default() }
     }
 
     /// Records a call. Until `send` returns, and for good if it is dropped, the call counts as lost.
@@ -36,7 +37,7 @@ impl History {
         let place = self.add(key, Call { operation, protocol, node, began, ended: began, outcome });
         let outcome = send.await;
         self.count(&outcome);
-        let mut calls = self.lock();
+        let mut calls = self.calls.lock();
         let call = &mut calls.get_mut(key).expect("calls stay while clients run")[place];
         (call.ended, call.outcome) = (self.clock.elapsed(), outcome.clone());
         outcome
@@ -44,38 +45,29 @@ impl History {
 
     /// Appends a call, and returns its place among the key's calls.
     pub(crate) fn add(&self, key: &Key, call: Call) -> usize {
-        let mut all = self.lock();
+        let mut all = self.calls.lock();
         let calls = all.entry(key.clone()).or_default();
         calls.push(call);
         calls.len() - 1
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Calls> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A copy of one key's calls.
     pub(crate) fn of(&self, key: &Key) -> Vec<Call> {
-        self.lock().get(key).cloned().unwrap_or_default()
+        self.calls.lock().get(key).cloned().unwrap_or_default()
     }
 
     /// Removes all calls. No client may be running.
     pub(crate) fn take(&self) -> Calls {
-        std::mem::take(&mut self.lock())
+        std::mem::take(&mut self.calls.lock())
     }
 
     /// Adds an outcome to [`Self::requests`].
     pub(crate) fn count<Answer>(&self, outcome: &Result<Answer, Failure>) {
-        self.requests()[match outcome {
+        self.requests.lock()[match outcome {
             Ok(_) => 0,
             Err(Failure::Refused(_)) => 1,
             Err(Failure::Unknown(_) | Failure::Lost(_) | Failure::Odd(_)) => 2,
         }] += 1;
-    }
-
-    /// How many requests were answered, were refused, and have an unknown outcome.
-    pub(crate) fn requests(&self) -> MutexGuard<'_, [u64; 3]> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -28,6 +28,7 @@ use crate::cluster::REPLICATION;
 pub use explain::{Explained, ExplainedReplica, ExplainedSibling};
 pub use members::SeenMember;
 pub use operations::Options;
+pub(crate) use operator::settings_body;
 pub use operator::{Metrics, Plan, PlannedLink};
 
 /// How long a client waits for one answer, unless it is told otherwise.

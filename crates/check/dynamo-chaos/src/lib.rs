@@ -16,7 +16,7 @@
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - `starts`: tells clients when a node listens.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
-//! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
+//! - [`verdict`]: the outcome of a run. [`clock`]: the only clock. [`shared`]: state behind a lock.
 //! - [`collection`]: a large set that changes at each step.
 //! - [`network`]: the proxy alone, for a local cluster in several sites.
 //! - [`program`]: the signal handling and run directories of `chaos` and `perf-runner`.
@@ -52,6 +52,7 @@ pub mod run;
 pub mod scenario;
 pub mod scenarios;
 mod session;
+pub mod shared;
 mod starts;
 pub mod verdict;
 pub mod workload;

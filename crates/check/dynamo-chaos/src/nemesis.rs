@@ -6,7 +6,6 @@ mod processes;
 mod resize;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
@@ -16,6 +15,7 @@ use tokio::time::Instant as Deadline;
 
 use crate::clock::{self, RunClock};
 use crate::cluster::Cluster;
+use crate::shared::Shared;
 
 pub use lost_disks::lose_disks;
 pub use network::{NetworkFault, NetworkNemesis};
@@ -28,7 +28,7 @@ const CALM: (Duration, Duration) = (Duration::from_millis(200), Duration::from_s
 /// Which faults happened when, for the report and for the checks.
 #[derive(Debug, Clone)]
 pub struct Journal {
-    entries: Arc<Mutex<Entries>>,
+    entries: Shared<Entries>,
     clock: RunClock,
 }
 
@@ -43,22 +43,18 @@ impl Journal {
     /// An empty journal.
     #[must_use]
     pub fn new(clock: RunClock) -> Self {
-        Self { entries: Arc::default(), clock }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        Self { entries: Shared::default(), clock }
     }
 
     /// Adds a line with the current time.
     pub fn note(&self, what: &str) {
         let line = format!("{:>8.3} s: {what}", self.clock.elapsed().as_secs_f64());
-        self.lock().lines.push(line);
+        self.entries.lock().lines.push(line);
     }
 
     pub(crate) fn fault(&self, name: &'static str, what: &str) {
         self.note(what);
-        *self.lock().counts.entry(name).or_default() += 1;
+        *self.entries.lock().counts.entry(name).or_default() += 1;
     }
 
     /// Kills nodes. The kill is recorded both before and after, since it may destroy writes that
@@ -72,25 +68,25 @@ impl Journal {
 
     fn killed(&self, nodes: &[HostIndex]) {
         let at = self.clock.moment();
-        self.lock().kills.extend(nodes.iter().map(|node| (at, *node)));
+        self.entries.lock().kills.extend(nodes.iter().map(|node| (at, *node)));
     }
 
     /// All lines so far.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
-        self.lock().lines.clone()
+        self.entries.lock().lines.clone()
     }
 
     /// How often each fault happened.
     #[must_use]
     pub fn counts(&self) -> BTreeMap<&'static str, u64> {
-        self.lock().counts.clone()
+        self.entries.lock().counts.clone()
     }
 
     /// When which processes were killed.
     #[must_use]
     pub fn kills(&self) -> Vec<(Instant, HostIndex)> {
-        self.lock().kills.clone()
+        self.entries.lock().kills.clone()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Records what clients ask and what they are told.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use dynamo_checker::history::{
@@ -16,6 +16,7 @@ use dynamo_versioning::{ClientContext, Dot, DotSet, Hlc};
 use crate::clock::RunClock;
 use crate::cluster::Secrets;
 use crate::http::ShownValue;
+use crate::shared::Shared;
 
 /// Stands in histories for the node that a native client asks: the client chooses the node by
 /// itself and does not report it.
@@ -99,7 +100,7 @@ pub struct SentWrite {
 /// Records what clients see. All clients share one recorder.
 #[derive(Debug, Clone)]
 pub struct Recorder {
-    observations: Arc<Mutex<Observations>>,
+    observations: Shared<Observations>,
     clock: RunClock,
     secrets: Arc<Secrets>,
 }
@@ -125,12 +126,12 @@ impl Recorder {
     /// An empty recorder.
     #[must_use]
     pub fn new(clock: RunClock, secrets: Secrets) -> Self {
-        Self { observations: Arc::default(), clock, secrets: Arc::new(secrets) }
+        Self { observations: Shared::default(), clock, secrets: Arc::new(secrets) }
     }
 
     /// Locks and returns everything recorded so far.
     pub fn lock(&self) -> MutexGuard<'_, Observations> {
-        self.observations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.observations.lock()
     }
 
     /// The time since the beginning of the run.

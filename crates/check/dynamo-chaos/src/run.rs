@@ -143,7 +143,7 @@ impl Run {
         if judgement.verdict() != Verdict::Held {
             fs_err::write(options.directory.join(VERDICT), judgement.verdict().to_string())?;
         }
-        let (requests, took) = (*history.requests(), self.clock.elapsed());
+        let (requests, took) = (*history.requests.lock(), self.clock.elapsed());
         Ok(RunReport { judgement, journal: journal.lines(), faults, requests, took, ..report })
     }
 }

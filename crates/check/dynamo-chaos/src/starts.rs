@@ -8,7 +8,6 @@
 //! early clients.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
@@ -17,6 +16,7 @@ use tokio::time::Instant;
 use crate::calls::Protocol;
 use crate::clients::Stop;
 use crate::clock;
+use crate::shared::Shared;
 
 /// A request counts as early if it is sent within this time after its node began to listen.
 pub(crate) const EARLY: Duration = Duration::from_millis(100);
@@ -38,7 +38,7 @@ impl Protocol {
 
 /// The latest start of each node, and the counts of early requests. Clones share both.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Starts(Arc<Mutex<State>>);
+pub(crate) struct Starts(Shared<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -47,28 +47,24 @@ struct State {
 }
 
 impl Starts {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn announce(&self, node: HostIndex, listened: Instant) {
-        self.lock().listened.insert(node, listened);
+        self.0.lock().listened.insert(node, listened);
     }
 
     /// When a node last began to listen.
     pub(crate) fn latest(&self, node: HostIndex) -> Option<Instant> {
-        self.lock().listened.get(&node).copied()
+        self.0.lock().listened.get(&node).copied()
     }
 
     /// Follows the starts of a node from now on.
     pub(crate) fn follow(&self, node: HostIndex, protocol: Protocol) -> Follower {
-        self.lock().early.entry(protocol.fact()).or_default();
+        self.0.lock().early.entry(protocol.fact()).or_default();
         Follower { starts: self.clone(), node, protocol, seen: self.latest(node) }
     }
 
     /// How many early requests the followers have sent in each of their protocols.
     pub(crate) fn early_requests(&self) -> BTreeMap<&'static str, u64> {
-        self.lock().early.clone()
+        self.0.lock().early.clone()
     }
 }
 
@@ -101,7 +97,7 @@ impl Follower {
     /// Counts a request that is about to be sent, if it is early.
     pub(crate) fn count_request(&self) {
         if self.seen.is_some_and(|listened| clock::now() - listened <= EARLY) {
-            *self.starts.lock().early.entry(self.protocol.fact()).or_default() += 1;
+            *self.starts.0.lock().early.entry(self.protocol.fact()).or_default() += 1;
         }
     }
 }

@@ -4,10 +4,11 @@ use dynamo_checker::history::{HostIndex, KeyFacts, KeyIndex};
 use dynamo_checker::random::Stream;
 use dynamo_checker::workload::{WorkloadBucket, buckets};
 use dynamo_types::{
-    Bucket, BucketPolicy, BucketSettings, Durability, Key, ObjectName, Profile, Reconciliation,
+    Bucket, BucketPolicy, BucketSettings, Durability, ObjectName, Profile, Reconciliation,
     Replication,
 };
 
+use crate::calls::object;
 use crate::cluster::REPLICATION;
 
 /// How many keys each bucket has: few, so that clients write to the same ones.
@@ -48,10 +49,7 @@ impl Workload {
                 of.settings.durability = Durability::Synced;
             }
         }
-        let key = |of: &WorkloadBucket, within: u16| ObjectName {
-            bucket: of.bucket.clone(),
-            key: Key::new(format!("key-{within}")).expect("a short key"),
-        };
+        let key = |of: &WorkloadBucket, within| object(of.bucket.as_str(), format!("key-{within}"));
         let keys = buckets.iter().flat_map(|of| (0..KEYS_PER_BUCKET).map(move |i| key(of, i)));
         Self { keys: keys.collect(), keys_per_bucket: KEYS_PER_BUCKET.into(), w_min, buckets }
     }
@@ -68,10 +66,8 @@ impl Workload {
             share: 33,
         });
         let keys_per_bucket = numbers.len().div_ceil(buckets.len());
-        let keys = numbers.enumerate().map(|(index, number)| ObjectName {
-            bucket: buckets[index / keys_per_bucket].bucket.clone(),
-            key: Key::new(number.to_string()).expect("a short key"),
-        });
+        let bucket_of = |index: usize| buckets[index / keys_per_bucket].bucket.as_str();
+        let keys = numbers.enumerate().map(|(index, number)| object(bucket_of(index), number));
         Self { keys: keys.collect(), keys_per_bucket, w_min: n.majority(), buckets: buckets.into() }
     }
 

@@ -23,11 +23,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use dynamo_chaos::calls::object;
 use dynamo_chaos::clock;
 use dynamo_chaos::cluster::{Cluster, NodeProgram, name};
 use dynamo_chaos::http::{Change, Explained, HttpClient, Plan, Query};
 use dynamo_checker::history::HostIndex;
-use dynamo_types::{Bucket, Key, ObjectName};
+use dynamo_types::ObjectName;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
@@ -314,11 +315,6 @@ impl<'a> Drill<'a> {
         }
         Ok(())
     }
-}
-
-fn object(bucket: &'static str, key: impl ToString) -> ObjectName {
-    let bucket = Bucket::parse(bucket).expect("the drills use valid names");
-    ObjectName { bucket, key: Key::new(key.to_string()).expect("a short key") }
 }
 
 /// A put without a context, or a delete if there is no value.

@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
-use dynamo_types::{Bucket, Key, ObjectName, PartitionCount, PartitionId, Position};
+use dynamo_types::{ObjectName, PartitionCount, PartitionId, Position};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
 use super::judgement::{Probed, Said, Sample, Samples};
-use crate::calls::Failure;
+use crate::calls::{Failure, object};
 use crate::clock::{self, RunClock};
 use crate::cluster::{Addresses, PARTITIONS};
 use crate::http::{Answer, Change, HttpClient, Query};
+use crate::shared::Shared;
 
 /// The time from one round of probes to the next, unless a round takes longer.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const BUCKET: &str = "probes";
 /// Samples nodes until it is stopped or dropped.
 #[derive(Debug)]
 pub struct Watch {
-    samples: Arc<Mutex<Samples>>,
+    samples: Shared<Samples>,
     tasks: JoinSet<Result<()>>,
 }
 
@@ -36,11 +36,11 @@ impl Watch {
     /// Begins to sample these nodes, also those that start later.
     #[must_use]
     pub fn start(nodes: &[HostIndex], addresses: &Addresses, clock: RunClock) -> Self {
-        let samples = Arc::<Mutex<Samples>>::default();
+        let samples = Shared::default();
         let mut tasks = JoinSet::new();
         for node in nodes {
             let prober = Prober::new(*node, clock);
-            tasks.spawn(prober.run(addresses.clone(), Arc::clone(&samples)));
+            tasks.spawn(prober.run(addresses.clone(), samples.clone()));
         }
         Self { samples, tasks }
     }
@@ -48,7 +48,7 @@ impl Watch {
     /// The samples so far.
     #[must_use]
     pub fn samples(&self) -> Samples {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.samples.lock().clone()
     }
 
     /// Ends the probes, and returns all samples.
@@ -82,23 +82,22 @@ impl Prober {
     fn new(node: HostIndex, clock: RunClock) -> Self {
         let count = PartitionCount::new(PARTITIONS).expect("a power of two");
         let key_in = |partition| {
-            let mut names = (0..u32::MAX).map(|number| name(format!("read-{number}")));
+            let mut names = (0..u32::MAX).map(|number| object(BUCKET, format!("read-{number}")));
             let found =
                 names.find(|name| count.partition_of(Position::of_object(name)) == partition);
             (partition, found.expect("every partition has keys"))
         };
         let read = count.partitions().map(key_in).collect();
-        let written = name(format!("written-{}", node.0));
+        let written = object(BUCKET, format!("written-{}", node.0));
         Self { node, clock, http: HttpClient::default(), read, written, contexts: Vec::new() }
     }
 
-    async fn run(mut self, addresses: Addresses, samples: Arc<Mutex<Samples>>) -> Result<()> {
+    async fn run(mut self, addresses: Addresses, samples: Shared<Samples>) -> Result<()> {
         loop {
             let next = clock::now() + INTERVAL;
             if let Some(address) = addresses.get(self.node) {
                 let sample = self.sample(address).await?;
-                let mut samples = samples.lock().unwrap_or_else(PoisonError::into_inner);
-                samples.entry(self.node).or_default().push(sample);
+                samples.lock().entry(self.node).or_default().push(sample);
             }
             clock::pass(next.saturating_duration_since(clock::now())).await;
         }
@@ -121,11 +120,6 @@ impl Prober {
         let said = said.with_context(|| format!("cannot read the overview of {}", self.node))?;
         Ok(Sample { began, ended: self.clock.moment(), gets, put, said })
     }
-}
-
-fn name(key: String) -> ObjectName {
-    let bucket = Bucket::new(BUCKET).expect("a valid name");
-    ObjectName { bucket, key: Key::new(key).expect("a short key") }
 }
 
 /// A put that times out is unclear, because a busy machine may just sync slowly.

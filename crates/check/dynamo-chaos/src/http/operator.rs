@@ -92,6 +92,18 @@ impl Metrics {
     }
 }
 
+/// A bucket's profile, reconciliation, quorums, durability and expiry, as the body of a PUT.
+pub(crate) fn settings_body(settings: &BucketSettings) -> Value {
+    json!({
+        "profile": settings.profile.name(),
+        "reconciliation": settings.reconciliation.name(),
+        "r": settings.r,
+        "w": settings.w,
+        "durability": settings.durability.name(),
+        "expiry_ms": settings.expiry.map(|expiry| expiry.as_millis()),
+    })
+}
+
 fn successful(answer: &RawAnswer) -> Result<&[u8]> {
     ensure!(answer.status() == StatusCode::OK, "{}: {:?}", answer.status(), answer.body());
     Ok(answer.body())
@@ -172,15 +184,7 @@ impl HttpClient {
         bucket: &Bucket,
         settings: &BucketSettings,
     ) -> Result<()> {
-        let body = json!({
-            "profile": settings.profile.name(),
-            "reconciliation": settings.reconciliation.name(),
-            "r": settings.r,
-            "w": settings.w,
-            "durability": settings.durability.name(),
-            "expiry_ms": settings.expiry.map(|expiry| expiry.as_millis()),
-        });
-        self.put_bucket(address, bucket, body).await
+        self.put_bucket(address, bucket, settings_body(settings)).await
     }
 
     /// Sets a bucket's settings from their JSON.
@@ -209,6 +213,14 @@ impl HttpClient {
         let answer = self.call(address, Method::POST, &path, Some(body)).await?;
         let answer: Value = parse(&answer).with_context(|| path.clone())?;
         Vec::deserialize(&answer["results"]).with_context(|| format!("the results of {path}"))
+    }
+
+    /// A cursor at the present end of a bucket's change feed. Fails while a member is missing from the
+    /// page, because that member would count as lost in the cursor.
+    pub async fn feed_cursor(&self, address: SocketAddr, bucket: &str) -> Result<String> {
+        let page: Value = self.get_json(address, &format!("/v1/changes/{bucket}")).await?;
+        ensure!(page["missing"] == 0, "{} members are missing", page["missing"]);
+        Ok(page["cursor"].as_str().context("the page has no cursor")?.to_owned())
     }
 
     /// What each replica of an object holds.

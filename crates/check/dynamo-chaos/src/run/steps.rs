@@ -6,11 +6,13 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
+use serde_json::Value;
 
 use super::Run;
 use crate::caller::Caller;
 use crate::calls::Key;
 use crate::clock;
+use crate::cluster::SETTINGS_WITHIN;
 use crate::http::Explained;
 use crate::nemesis::{NetworkFault, NetworkNemesis, ProcessFault, ProcessNemesis};
 
@@ -28,6 +30,11 @@ impl Run {
     /// The random numbers with this name under the run's seed.
     pub(crate) fn stream(&self, name: impl ToString) -> Stream {
         Stream::new(self.options.seed, &name.to_string())
+    }
+
+    /// Puts a bucket's settings, and waits until all running nodes have them.
+    pub(crate) async fn configure(&self, bucket: &str, settings: Value) -> Result<()> {
+        self.cluster.configure(bucket, settings, SETTINGS_WITHIN).await
     }
 
     /// Draws the scenario's faults from a seed, for this long. The last ones stay until [`Self::heal`].

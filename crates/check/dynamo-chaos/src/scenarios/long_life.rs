@@ -171,7 +171,7 @@ impl Life<'_> {
         self.keys.judge_quiet(&run.history, &mut of_quiet);
         ensure!(of_quiet.verdict() == Verdict::Held, "a quiet key is wrong");
         let are_served = async || {
-            let all = run.history.lock();
+            let all = run.history.calls.lock();
             let is_served = |keys: &[Key]| {
                 let mut calls =
                     keys.iter().filter_map(|key| all.get(key)).flat_map(|it| it.iter().rev());

@@ -16,15 +16,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
 use dynamo_client::Client;
-use dynamo_types::{Bucket, BucketSettings, Profile, Replication};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 
-use super::standard::declare_bucket;
 use crate::caller::Route;
 use crate::calls::{Key, Kind};
 use crate::clock;
-use crate::cluster::{REPLICATION, nodes};
+use crate::cluster::nodes;
 use crate::http::{Explained, Query};
 use crate::nemesis::NetworkFault;
 use crate::run::Run;
@@ -54,8 +52,7 @@ const COUNTERS: [&str; 4] = [
 ];
 
 pub(super) async fn play(run: &mut Run) -> Result<()> {
-    let sessions = BucketSettings::of_profile(Profile::Timestamp, Replication::new(REPLICATION)?);
-    declare_bucket(&run.cluster, &Bucket::new(visits::SESSIONS)?, &sessions).await?;
+    run.configure(visits::SESSIONS, json!({ "profile": "timestamp" })).await?;
     for number in 0..CLIENTS {
         let library = Route::Library(Client::connect(run.cluster.client_config()?).await?);
         let (direct, native) = (run.caller(), run.caller().through(library));
@@ -101,7 +98,7 @@ async fn cause_faults(run: &mut Run) -> Result<()> {
 
 /// Judges every visit by its replies, and by what the replicas hold once they agree.
 async fn audit(run: &mut Run) -> Result<()> {
-    let calls = run.history.lock().clone();
+    let calls = run.history.calls.lock().clone();
     let visits = Vec::from_iter(calls.iter().map(|(key, calls)| Visit { key, calls }));
     visits.iter().for_each(|visit| visit.judge_replies(&mut run.judgement));
     let deadline = clock::now() + run.options.scenario.patience;

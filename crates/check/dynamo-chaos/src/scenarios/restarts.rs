@@ -76,7 +76,7 @@ pub(super) async fn play(run: &mut Run) -> Result<()> {
     // A wrong reply says more than a step that did not end.
     let Script { run, starts, .. } = script;
     run.clients.stop().await?;
-    judgement::judge(&run.history.lock(), &starts, &mut run.judgement);
+    judgement::judge(&run.history.calls.lock(), &starts, &mut run.judgement);
     played
 }
 
@@ -89,7 +89,11 @@ struct Script<'a> {
 impl Script<'_> {
     async fn play(&mut self) -> Result<()> {
         let restarts = usize::from(self.run.options.restarts);
-        self.declare_buckets(3 * restarts + 1).await?;
+        // Every disk knows the first settings of each start's bucket, the old disk too.
+        for start in 0..=3 * restarts {
+            let settings = json!({ "w": 1, "expiry_ms": 1000 });
+            self.run.configure(bucket_of(start)?.as_str(), settings).await?;
+        }
         let sets =
             Vec::from_iter((0..2 * SETS).map(|it| Key::typed(0, Kind::Set, format!("set-{it}"))));
         self.command_all(&sets, Operation::Put(0)).await?;
@@ -107,21 +111,6 @@ impl Script<'_> {
         self.run.clients.stop().await?;
         self.start_alone(order).await?;
         self.read_all().await
-    }
-
-    /// Makes a bucket for each start. Every disk knows its first settings, the old disk too.
-    async fn declare_buckets(&self, count: usize) -> Result<()> {
-        let (http, first) = (&self.run.http, self.run.cluster.address(MEMBERS[0])?);
-        for start in 0..count {
-            http.put_bucket(first, &bucket_of(start)?, json!({ "w": 1, "expiry_ms": 1000 }))
-                .await?;
-        }
-        let declared = http.buckets(first).await?;
-        let has_them = async |address| {
-            ensure!(http.buckets(address).await? == declared, "it lacks bucket settings");
-            Ok(())
-        };
-        self.run.wait_for_members(has_them).await
     }
 
     async fn remove(&mut self) -> Result<()> {
@@ -183,11 +172,11 @@ impl Script<'_> {
         self.wait_pipelines(&running, PIPELINES_MISSED).await?;
         // The node's client must have noticed its broken connection.
         let has_noticed = async || {
-            ensure!(!self.work.lock().connected.contains(&node), "{node} has a client");
+            ensure!(!self.work.state.lock().connected.contains(&node), "{node} has a client");
             Ok(())
         };
         self.run.wait(has_noticed).await?;
-        self.work.lock().first_additions.insert(node, sets.to_vec());
+        self.work.state.lock().first_additions.insert(node, sets.to_vec());
 
         let run = &mut *self.run;
         let (fault, launched) = (disk.names().0, run.clock.elapsed());
@@ -197,7 +186,7 @@ impl Script<'_> {
         run.journal.fault(fault, &format!("{node} listens: {fault}"));
         // The early Redis commands go first, so that the work below cannot delay them on this thread.
         let has_sent = async || {
-            let is_waiting = self.work.lock().first_additions.contains_key(&node);
+            let is_waiting = self.work.state.lock().first_additions.contains_key(&node);
             ensure!(!is_waiting, "the Redis client of {node} has not connected");
             Ok(())
         };
@@ -208,7 +197,7 @@ impl Script<'_> {
         let put = async |route| {
             let mut caller = self.run.caller().through(route);
             let attempt = async || {
-                let value = self.work.lock().new_element();
+                let value = self.work.state.lock().new_element();
                 let key = Key::object(bucket.as_str(), value);
                 let outcome = caller.call(node, &key, Operation::Put(value)).await;
                 // A removed node need not take any put.
@@ -247,7 +236,7 @@ impl Script<'_> {
 
     async fn read_all(&self) -> Result<()> {
         let (objects, others): (Vec<Key>, Vec<Key>) =
-            self.run.history.lock().keys().cloned().partition(|key| key.kind == Kind::Object);
+            self.run.history.calls.lock().keys().cloned().partition(|key| key.kind == Kind::Object);
         let mut caller = self.run.caller();
         caller.options.query = Query::ALL_REPLICAS;
         for key in objects {
@@ -274,7 +263,7 @@ impl Script<'_> {
     /// Waits until the clients of these nodes have together ended this many more pipelines.
     async fn wait_pipelines(&self, nodes: &[HostIndex], more: usize) -> Result<()> {
         let ended = || -> usize {
-            let state = self.work.lock();
+            let state = self.work.state.lock();
             nodes.iter().filter_map(|node| state.pipelines.get(node)).sum()
         };
         let wanted = ended() + more;

@@ -7,22 +7,20 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::history::HostIndex;
 use dynamo_client::Client;
-use dynamo_types::{Bucket, BucketSettings, Instant};
+use dynamo_types::Instant;
 use dynamo_versioning::Dot;
-use serde_json::Value;
 
 use crate::audit::{AuditError, Auditor};
 use crate::bridge::{self, Audit};
 use crate::calls::Protocol;
-use crate::cluster::{Cluster, nodes};
+use crate::cluster::{Cluster, SETTINGS_WITHIN, nodes};
 use crate::health::watch::Watch;
-use crate::http::{Explained, HttpClient};
+use crate::http::{Explained, HttpClient, settings_body};
 use crate::nemesis::{self, ResizeNemesis};
 use crate::observations::Recorder;
 use crate::run::Run;
@@ -32,8 +30,6 @@ use crate::{clock, health, verdict};
 
 const HTTP_CLIENTS: u16 = 6;
 const NATIVE_CLIENTS: u16 = 2;
-/// How long nodes may take to learn of new settings.
-const SETTINGS_WITHIN: Duration = Duration::from_secs(30);
 
 /// Causes the scenario's faults for the time of the run.
 pub(super) async fn play(run: &mut Run) -> Result<()> {
@@ -126,7 +122,7 @@ impl Load {
         health::judgement::judge(&samples, &mut run.judgement);
         run.judgement.checked.extend(run.cluster.starts().early_requests());
         let counts = self.seen.recorder.lock().counts;
-        run.history.requests().iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+        run.history.requests.lock().iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         run.journal.note("clients ended");
         faults?;
         run.heal().await?;
@@ -180,28 +176,9 @@ pub async fn prepare(cluster: &Cluster, workload: &Workload, recorder: &Recorder
         recorder.lock().history.keys.push(facts);
     }
     for of in workload.buckets.iter().filter(|of| of.declared) {
-        declare_bucket(cluster, &of.bucket, &of.settings).await?;
+        cluster.configure(of.bucket.as_str(), settings_body(&of.settings), SETTINGS_WITHIN).await?;
     }
     Ok(())
-}
-
-/// Puts a bucket's settings, and waits until all running nodes have them.
-pub async fn declare_bucket(
-    cluster: &Cluster,
-    bucket: &Bucket,
-    settings: &BucketSettings,
-) -> Result<()> {
-    let http = HttpClient::default();
-    http.put_settings(cluster.address(HostIndex(0))?, bucket, settings).await?;
-    let has_them = async |address| {
-        let known: Value = http.get_json(address, &format!("/v1/buckets/{bucket}")).await?;
-        let are_equal = known["profile"] == settings.profile.name()
-            && known["r"] == settings.r
-            && known["w"] == settings.w;
-        ensure!(are_equal, "its settings of {bucket} are {known}");
-        Ok(())
-    };
-    cluster.wait_for_each(&cluster.running(), SETTINGS_WITHIN, has_them).await
 }
 
 fn replicas_of(cluster: &Cluster, explained: &Explained) -> Result<Vec<HostIndex>> {

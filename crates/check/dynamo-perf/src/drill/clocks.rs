@@ -13,11 +13,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use dynamo_chaos::clock;
-use dynamo_chaos::cluster::{REPLICATION, name};
+use dynamo_chaos::cluster::{SETTINGS_WITHIN, name};
 use dynamo_chaos::http::{Change, Query};
-use dynamo_chaos::scenarios::standard::declare_bucket;
 use dynamo_checker::history::HostIndex;
-use dynamo_types::{Bucket, BucketSettings, ObjectName, Profile, Replication};
+use dynamo_types::ObjectName;
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::{Drill, FIRST, HINTS, INCOMPLETE, blind, object, say};
@@ -61,11 +61,9 @@ struct Written {
 impl Clocks<'_, '_> {
     async fn play(&mut self) -> Result<()> {
         self.restart_all().await?;
-        let settings =
-            BucketSettings::of_profile(Profile::Timestamp, Replication::new(REPLICATION)?);
         for (bucket, lifetime) in self.lifetimes() {
-            let settings = BucketSettings { expiry: Some(lifetime), ..settings };
-            declare_bucket(&self.drill.cluster, &Bucket::new(bucket)?, &settings).await?;
+            let settings = json!({ "profile": "timestamp", "expiry_ms": lifetime.as_millis() });
+            self.drill.cluster.configure(bucket, settings, SETTINGS_WITHIN).await?;
         }
         self.write().await?;
         // Once a later delete is collected, the fast clock has had its chance to remove living values.

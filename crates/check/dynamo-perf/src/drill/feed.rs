@@ -14,7 +14,7 @@ use dynamo_chaos::clock::{self, seconds_since};
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use dynamo_testbed::usage::sum_over_files;
-use dynamo_types::{Bucket, ObjectName};
+use dynamo_types::ObjectName;
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
@@ -214,19 +214,10 @@ async fn backups(drill: &mut Drill<'_>) -> Result<()> {
 async fn keep_changes(drill: &Drill<'_>, bucket: &str, retention: Option<Duration>) -> Result<()> {
     let changes_ms = retention.map(|retention| retention.as_millis());
     let settings = json!({ "profile": "timestamp", "changes_ms": changes_ms });
-    let name = Bucket::new(bucket.to_owned())?;
-    drill.http.put_bucket(drill.cluster.address(FIRST)?, &name, settings).await?;
-    let path = format!("/v1/buckets/{bucket}");
-    for node in drill.cluster.running() {
-        let knows = async || {
-            let address = drill.cluster.address(node)?;
-            let shown: Option<u128> = drill.http.get_field(address, &path, "changes_ms").await?;
-            ensure!(shown == changes_ms, "{node} shows changes_ms = {shown:?}");
-            Ok(())
-        };
-        drill.wait(10, knows).await?;
-    }
-    Ok(())
+    drill
+        .cluster
+        .configure(bucket, settings, Duration::from_secs(drill.options.sized(10, 120)))
+        .await
 }
 
 async fn page(drill: &Drill<'_>, node: HostIndex, bucket: &str, query: &str) -> Result<Page> {

@@ -19,12 +19,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use dynamo_chaos::calls::object;
 use dynamo_chaos::clock;
 use dynamo_chaos::cluster::{Cluster, NodeProgram};
 use dynamo_chaos::http::{Answer, Change, HttpClient, Query};
 use dynamo_checker::history::HostIndex;
 use dynamo_testbed::process::{Process, confined};
-use dynamo_types::{Bucket, Key, ObjectName};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -287,7 +287,7 @@ impl Clients {
 
     async fn put(&self) -> Result<Put> {
         let key = self.next_key.replace(self.next_key.get() + 1);
-        let name = name(key);
+        let name = object(NAME, key);
         match self.http.change(self.node, &Change::new(&name, Some(self.value(key)))).await {
             Ok(Answer::Stored(context, _)) => Ok(Put::Stored(Stored { key, context })),
             Ok(Answer::Problem(kind)) if kind == "storage-full" => Ok(Put::Full),
@@ -299,14 +299,15 @@ impl Clients {
     }
 
     async fn delete(&self, put: &Stored) -> Result<()> {
-        let name = name(put.key);
+        let name = object(NAME, put.key);
         let contexts = std::slice::from_ref(&put.context);
         let change = Change { contexts, ..Change::new(&name, None) };
         self.http.must_store(self.node, &change).await.map(drop).context("a delete failed")
     }
 
     async fn verify(&self, key: u64, is_deleted: bool) -> Result<()> {
-        let (values, _) = self.http.must_get(self.node, &name(key), Query::default()).await?;
+        let (values, _) =
+            self.http.must_get(self.node, &object(NAME, key), Query::default()).await?;
         let expected = (!is_deleted).then(|| self.value(key));
         ensure!(values.iter().eq(&expected), "a get of key {key} misses the last write");
         Ok(())
@@ -315,9 +316,4 @@ impl Clients {
     fn value(&self, key: u64) -> Bytes {
         self.values[(key % VALUES) as usize].clone()
     }
-}
-
-fn name(key: u64) -> ObjectName {
-    let bucket = Bucket::new(NAME).expect("the name of a life is a valid bucket");
-    ObjectName { bucket, key: Key::new(key.to_string()).expect("a short key") }
 }

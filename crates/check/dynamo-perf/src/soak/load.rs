@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use dynamo_chaos::calls::object;
 use dynamo_chaos::cluster::REPLICATION;
 use dynamo_chaos::collection::RollingSet;
 use dynamo_chaos::http::{Change, HttpClient, Query};
-use dynamo_types::{Bucket, BucketSettings, Key, ObjectName, Profile, Replication};
+use dynamo_types::{Bucket, BucketSettings, Profile, Replication};
 
 use super::life::Life;
 
@@ -150,7 +151,7 @@ impl Load {
     }
 
     async fn read(&mut self, node: SocketAddr, key: u64) -> Result<String> {
-        let name = self.name(key);
+        let name = object(self.life.name(), key);
         let (values, context) = self.http.must_get(node, &name, Query::default()).await?;
         let is_last = values.iter().eq(self.written.get(&key));
         ensure!(is_last, "{node} returns {} values of {name}, not the last", values.len());
@@ -164,17 +165,10 @@ impl Load {
         value: Option<Bytes>,
         contexts: &[String],
     ) -> Result<String> {
-        let name = self.name(key);
+        let name = object(self.life.name(), key);
         let change = Change { contexts, ..Change::new(&name, value) };
         let context = self.http.must_store(node, &change).await?;
         Ok(self.note(context))
-    }
-
-    fn name(&self, key: u64) -> ObjectName {
-        ObjectName {
-            bucket: self.bucket.clone(),
-            key: Key::new(key.to_string()).expect("a short key"),
-        }
     }
 
     /// Counts an answered request.

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use dynamo_chaos::calls::object;
 use dynamo_chaos::clock::pass;
 use dynamo_chaos::http::{HttpClient, object_path};
 use dynamo_messages::{Options, Reply, Request};
 use dynamo_testbed::redis::{Connection, line};
-use dynamo_types::{Bucket, Key, ObjectName};
+use dynamo_types::ObjectName;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Mutex, oneshot, watch};
 
@@ -20,10 +21,7 @@ use super::stage::{PATIENCE, Stage};
 const PAUSE: Duration = Duration::from_millis(5);
 
 pub(super) fn name() -> ObjectName {
-    ObjectName {
-        bucket: Bucket::new("probe").expect("a good name"),
-        key: Key::new("k").expect("a good key"),
-    }
+    object("probe", "k")
 }
 
 /// Sends small gets from a thread of its own, so that the work of a trial's clients does not count as a wait.

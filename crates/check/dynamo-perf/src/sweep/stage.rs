@@ -256,11 +256,11 @@ impl Stage {
     async fn fill_feed(&self, target: &Target) -> Result<String> {
         let (address, bucket) = (self.http_address(), &target.name.bucket);
         self.http.put_bucket(address, bucket, json!({ "changes_ms": 86_400_000 })).await?;
-        let (path, until) = (format!("/v1/changes/{bucket}"), now() + PATIENCE);
-        let page = loop {
-            match self.http.get_json::<serde_json::Value>(address, &path).await {
-                Ok(page) if page["missing"] == 0 => break page,
-                other => ensure!(now() < until, "cannot get a cursor for {bucket}: {other:?}"),
+        let until = now() + PATIENCE;
+        let cursor = loop {
+            match self.http.feed_cursor(address, bucket.as_str()).await {
+                Ok(cursor) => break cursor,
+                Err(error) => ensure!(now() < until, "cannot get a cursor for {bucket}: {error:#}"),
             }
             pause().await;
         };
@@ -270,7 +270,7 @@ impl Stage {
         while let Err(error) = redis.call(command(("MSET", &entries))).await?.extract_error() {
             ensure!(now() < until, "cannot change the keys of {bucket}: {error}");
         }
-        Ok(page["cursor"].as_str().context("the page has no cursor")?.to_owned())
+        Ok(cursor)
     }
 
     /// Makes a typed value as large as it may be. A node that is still busy may refuse some commands.

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::STEP_WITHIN;
 use super::history::{Contents, Item};
-use crate::calls::Key;
+use crate::calls::object;
 use crate::clock;
 use crate::cluster::{Cluster, REPLICATION};
 use crate::http::{HttpClient, Query};
@@ -43,10 +43,6 @@ pub(super) struct Object {
 
 pub(super) fn bucket(name: &str) -> Bucket {
     Bucket::new(name.to_owned()).expect("the scenario's bucket names are valid")
-}
-
-pub(super) fn object_name(name: &str, key: usize) -> ObjectName {
-    Key::object(name, key).name
 }
 
 /// The options of a write that must reach this many replicas.
@@ -133,7 +129,7 @@ pub(super) async fn read_all(http: &HttpClient, cluster: &Cluster) -> Result<Con
         let settings = agreed_settings(http, cluster, &nodes, bucket).await?;
         contents.insert(Item::Settings(bucket), settings);
         let reads = (0..KEYS).map(async |key| {
-            let name = object_name(bucket, key);
+            let name = object(bucket, key);
             let object = retry(cluster, async || get(http, address, &name, REPLICATION).await);
             anyhow::Ok((Item::Object(bucket, key), Value::from(object.await?.siblings)))
         });

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::STEP_WITHIN;
 use super::contents::{self, BUCKETS, retry};
 use super::history::{Contents, Item};
+use crate::calls::object;
 use crate::cluster::{Cluster, PARTITIONS, REPLICATION};
 use crate::http::{Change, HttpClient};
 use crate::scenario::RunOptions;
@@ -53,7 +54,7 @@ impl Target {
             Item::Object(..) | Item::Settings(_) => None,
         });
         let deletes = present.map(async |(bucket, key)| {
-            let name = contents::object_name(bucket, key);
+            let name = object(bucket, key);
             retry(cluster, async || {
                 let contexts = [contents::get(http, address, &name, REPLICATION).await?.context];
                 let query = contents::write_query(REPLICATION);

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::contents::{self, BUCKETS, CARTS, KEYS, NOTES, SESSIONS, retry};
 use super::history::{History, Item, Span};
+use crate::calls::object;
 use crate::cluster::{Cluster, REPLICATION};
 use crate::http::{Answer, Change, HttpClient};
 
@@ -129,7 +130,7 @@ impl Writer {
         key: usize,
         siblings: Siblings,
     ) -> Result<()> {
-        let (item, name) = (Item::Object(bucket, key), contents::object_name(bucket, key));
+        let (item, name) = (Item::Object(bucket, key), object(bucket, key));
         let (http, address) = (self.http.clone(), self.draw_address(cluster)?);
         let read = async || {
             retry(cluster, async || contents::get(&http, address, &name, MAJORITY).await).await

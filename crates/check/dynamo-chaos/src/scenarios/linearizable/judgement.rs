@@ -93,7 +93,7 @@ fn translate(call: &Call) -> linearizability::Call {
 
 /// How often the calls for these keys have had each outcome.
 pub(super) fn facts(history: &History, keys: &[Key]) -> BTreeMap<&'static str, u64> {
-    let (all, mut facts) = (history.lock(), BTreeMap::new());
+    let (all, mut facts) = (history.calls.lock(), BTreeMap::new());
     for fact in keys.iter().filter_map(|key| all.get(key)).flatten().filter_map(fact) {
         *facts.entry(fact).or_default() += 1;
     }
@@ -154,7 +154,7 @@ mod tests {
         let (history, keys) =
             (History::new(RunClock::start()), [Key::typed(100, Kind::String, "k")]);
         let claim = |value| Operation::Claim(value, Some(Duration::from_secs(60)));
-        history.lock().insert(
+        history.calls.lock().insert(
             keys[0].clone(),
             calls(Protocol::Redis, &[(claim(1), first), (claim(2), second)]),
         );

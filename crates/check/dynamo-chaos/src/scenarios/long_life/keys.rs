@@ -73,7 +73,7 @@ mod tests {
     fn broken(check: usize, steps: &[Step]) -> Option<&'static str> {
         let (keys, history) = (Keys::new(1).unwrap(), History::new(RunClock::start()));
         let key = &[&keys.held_locks, &keys.quiet_plain, &keys.busy_plain, &keys.busy][check][0];
-        history.lock().insert(key.clone(), calls(Protocol::Http, steps));
+        history.calls.lock().insert(key.clone(), calls(Protocol::Http, steps));
         let mut judgement = Judgement::default();
         keys.judge(&history, &mut judgement);
         judgement.broken()

@@ -22,9 +22,8 @@ const LISTED_KEYS: usize = 20;
 pub(super) async fn prepare_buckets(run: &Run, native: &Client) -> Result<()> {
     let (feed, linearizable) =
         (Subject::Feed.key("k").name.bucket, Subject::Linearizable.key("k").name);
-    let settings = json!({ "profile": "timestamp", "changes_ms": 3_600_000 });
-    let first = run.cluster.address(HostIndex(0))?;
-    run.wait(async || run.http.put_bucket(first, &feed, settings.clone()).await).await?;
+    run.configure(feed.as_str(), json!({ "profile": "timestamp", "changes_ms": 3_600_000 }))
+        .await?;
     let serves = async |address| {
         run.http.get_json::<Page>(address, &format!("/v1/changes/{feed}")).await?;
         let got =

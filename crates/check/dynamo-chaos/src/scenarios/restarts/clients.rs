@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
@@ -15,6 +14,7 @@ use crate::calls::{Call, Failure, Key, Kind, Operation, Outcome, Protocol};
 use crate::clients::Stop;
 use crate::history::History;
 use crate::redis::{self, Connection};
+use crate::shared::Shared;
 use crate::starts::CHECK_EVERY;
 
 /// How many strings a client sends commands for in one pipeline.
@@ -25,7 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(600);
 /// The work that waits for the clients. Clones share it.
 #[derive(Clone)]
 pub(super) struct Work {
-    state: Arc<Mutex<State>>,
+    pub(super) state: Shared<State>,
     history: History,
 }
 
@@ -77,11 +77,7 @@ impl State {
 
 impl Work {
     pub(super) fn new(history: &History) -> Self {
-        Self { state: Arc::default(), history: history.clone() }
-    }
-
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        Self { state: Shared::default(), history: history.clone() }
     }
 
     /// Sends commands in one pipeline, and records them. Returns their outcomes.
@@ -109,25 +105,25 @@ impl Work {
     ) {
         while stop.goes_on_after(CHECK_EVERY).await {
             let Ok(mut connection) = redis::connect(address).await else { continue };
-            self.lock().connected.insert(node);
-            let mut sets = self.lock().first_additions.remove(&node).unwrap_or_default();
+            self.state.lock().connected.insert(node);
+            let mut sets = self.state.lock().first_additions.remove(&node).unwrap_or_default();
             loop {
-                let add = |set| (set, Operation::Put(self.lock().new_element()));
+                let add = |set| (set, Operation::Put(self.state.lock().new_element()));
                 let mut commands: Vec<_> = sets.drain(..).map(add).collect();
-                commands.extend((0..PIPELINE).map(|_| self.lock().next_command(&mut random)));
+                commands.extend((0..PIPELINE).map(|_| self.state.lock().next_command(&mut random)));
                 let outcomes = self.send((node, &mut connection), &commands).await;
                 for (key, _) in commands {
                     let calls = self.history.of(&key);
-                    self.lock().release(key, &calls);
+                    self.state.lock().release(key, &calls);
                 }
-                *self.lock().pipelines.entry(node).or_default() += 1;
+                *self.state.lock().pipelines.entry(node).or_default() += 1;
                 if outcomes.iter().any(|outcome| matches!(outcome, Err(Failure::Lost(_))))
                     || !stop.goes_on_after(random.duration(Duration::ZERO, PAUSE_MAX)).await
                 {
                     break;
                 }
             }
-            self.lock().connected.remove(&node);
+            self.state.lock().connected.remove(&node);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The Redis clients of a round. Each sends one command at a time to a random node,
 //! and never sends a command again. Each node also has an [early client](crate::starts).
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
@@ -15,6 +15,7 @@ use crate::clients::Stop;
 use crate::cluster::{Addresses, nodes};
 use crate::redis;
 use crate::run::Run;
+use crate::shared::Shared;
 use crate::starts::{EARLY_OPERATIONS, Follower};
 
 /// A fault holds up the clients that meet it, so there are enough for others to go on.
@@ -37,17 +38,17 @@ const RENEW: Operation = Operation::Expire(Duration::from_secs(86_400));
 struct Client {
     keys: Arc<[Held]>,
     /// For each key, the elements that were added, and that no client has tried to remove.
-    removable: Arc<Mutex<Vec<Vec<i64>>>>,
+    removable: Shared<Vec<Vec<i64>>>,
     caller: Caller,
     random: Stream,
 }
 
 pub(super) fn start(run: &mut Run, keys: &[Held], seed: u64) {
-    let removable = keys.iter().map(|held| Vec::from_iter(held.contents.iter().copied()));
-    let (removable, keys) = (Arc::new(Mutex::new(removable.collect())), Arc::from(keys));
+    let (removable, keys) = (Shared::<Vec<_>>::default(), Arc::<[Held]>::from(keys));
+    removable.lock().extend(keys.iter().map(|held| Vec::from_iter(held.contents.iter().copied())));
     let followed = std::iter::repeat_n(None, CLIENTS).chain(nodes().map(Some));
     for (number, followed) in followed.enumerate() {
-        let (keys, removable) = (Arc::clone(&keys), Arc::clone(&removable));
+        let (keys, removable) = (Arc::clone(&keys), removable.clone());
         let random = Stream::new(seed, &format!("Redis client {number}"));
         let client = Client { keys, removable, caller: run.caller(), random };
         match followed.map(|node| run.cluster.starts().follow(node, Protocol::Redis)) {
@@ -99,7 +100,7 @@ impl Client {
         if let (Operation::Put(element), false) | (Operation::Remove(element), true) =
             (operation, matches!(outcome, Err(Failure::Refused(_))))
         {
-            lock(&self.removable)[index].push(element);
+            self.removable.lock()[index].push(element);
         }
     }
 
@@ -116,7 +117,7 @@ impl Client {
             let amount = random.between(1, AMOUNT_MAX.into()).cast_signed();
             return Operation::Increment(if random.chance(500) { amount } else { -amount });
         }
-        let (is_string, removable) = (key.kind == Kind::String, &mut lock(&self.removable)[index]);
+        let (is_string, removable) = (key.kind == Kind::String, &mut self.removable.lock()[index]);
         if *may_be_deleted && random.chance(if is_string { DELETES_OF_STRINGS } else { DELETES }) {
             removable.clear();
             return Operation::Take;
@@ -128,8 +129,4 @@ impl Client {
         // With 52 bits, elements do not repeat, and each is exact as a score.
         Operation::Put(random.below(1 << 52).cast_signed())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

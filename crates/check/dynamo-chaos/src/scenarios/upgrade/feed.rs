@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
-use dynamo_types::Bucket;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -45,17 +44,9 @@ impl Upgrade<'_> {
     /// Enables the feed and takes the first cursor. All nodes must still run the last release.
     pub(super) async fn start_feed(&mut self) -> Result<()> {
         let address = self.run.cluster.address(HostIndex(0))?;
-        let settings = json!({ "changes_ms": 86_400_000 });
-        self.run.http.put_bucket(address, &Bucket::parse(BUCKET)?, settings).await?;
-        let path = format!("/v1/changes/{BUCKET}");
-        // A member that is missing from the first page would count as lost in the cursor.
-        let first_cursor = async || {
-            let page: Page = self.run.http.get_json(address, &path).await?;
-            ensure!(page.missing == 0, "{} members are missing", page.missing);
-            Ok(page.cursor)
-        };
-        let cursor =
-            self.run.wait(first_cursor).await.context("cannot get the first feed cursor")?;
+        self.run.configure(BUCKET, json!({ "changes_ms": 86_400_000 })).await?;
+        let cursor = self.run.wait(async || self.run.http.feed_cursor(address, BUCKET).await).await;
+        let cursor = cursor.context("cannot get the first feed cursor")?;
         self.feed.first_cursor.clone_from(&cursor);
         self.feed.latest_cursor = cursor;
         self.write_feed_key(HostIndex(0)).await

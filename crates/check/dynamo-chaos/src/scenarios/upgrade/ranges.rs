@@ -9,17 +9,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
-use dynamo_types::{Bucket, BucketSettings, Profile, Replication};
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::{ALL_REPLICAS, Upgrade};
-use crate::calls::Key;
+use crate::calls::object;
 use crate::clock;
 use crate::cluster::{NODES, REPLICATION, nodes};
 use crate::http::{Change, Query};
-use crate::scenarios::standard::declare_bucket;
 
 /// No other client writes to this bucket. The value of each key is its name.
 const BUCKET: &str = "upgrade-ranges";
@@ -54,9 +52,7 @@ struct Sibling {
 impl Upgrade<'_> {
     /// Makes the bucket last-write-wins, because format 6 marks possible retries in such buckets.
     pub(super) async fn start_ranges(&mut self) -> Result<()> {
-        let settings =
-            BucketSettings::of_profile(Profile::Timestamp, Replication::new(REPLICATION)?);
-        declare_bucket(&self.run.cluster, &Bucket::parse(BUCKET)?, &settings).await?;
+        self.run.configure(BUCKET, json!({ "profile": "timestamp" })).await?;
         self.check_ranges(HostIndex(0)).await
     }
 
@@ -105,7 +101,7 @@ impl Upgrade<'_> {
 
     /// Sends one write to a node and to the next one. Neither attempt claims to be the first.
     async fn write_twice(&self, node: HostIndex, key: &str, value: Option<Bytes>) -> Result<()> {
-        let name = Key::object(BUCKET, key).name;
+        let name = object(BUCKET, key);
         let id = format!("round-{}-{}", self.sorted.rounds, value.is_some());
         let query = Query { r: None, ..ALL_REPLICAS };
         let write = Change { idempotency_key: Some(&id), query, ..Change::new(&name, value) };

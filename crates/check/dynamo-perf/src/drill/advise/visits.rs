@@ -13,11 +13,11 @@ use dynamo_bench::{Load, Turn};
 use dynamo_chaos::clock;
 use dynamo_chaos::http::{Change, HttpClient, Query};
 use dynamo_checker::random::Stream;
-use dynamo_types::{Bucket, Key, ObjectName};
+use dynamo_types::{Bucket, ObjectName};
 use tokio::time::Instant;
 
 use crate::drill::machine::{Span, Stalls, milliseconds};
-use crate::drill::{Drill, percentile};
+use crate::drill::{Drill, object, percentile};
 
 /// The longest pause before the second get, in milliseconds. Most puts reach all sites sooner.
 const PAUSE_MS_MAX: u64 = 50;
@@ -84,11 +84,10 @@ pub(super) async fn run(
         let bucket = random.index(buckets.len());
         // Keys take turns, so that no two visits meet.
         begun[bucket] += 1;
-        let key =
-            Key::new((begun[bucket] % drill.options.keys()).to_string()).expect("a short key");
+        let name = object(buckets[bucket].as_str(), begun[bucket] % drill.options.keys());
         let pause = if random.chance(500) { 0 } else { 1 + random.below(PAUSE_MS_MAX) };
         let visit = Visit {
-            name: ObjectName { bucket: buckets[bucket].clone(), key },
+            name,
             value: format!("{:VALUE_BYTES$}", turn.number).into(),
             nodes: [(); 2].map(|()| *random.pick(&nodes)),
             due: turn.due.into(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -18,6 +18,7 @@ use dynamo_chaos::cluster::{Addresses, name};
 use dynamo_chaos::http::{Answer, Change, HttpClient, Query};
 use dynamo_chaos::observations::{BegunWrite, Recorder};
 use dynamo_chaos::scenarios::standard::prepare;
+use dynamo_chaos::shared::Shared;
 use dynamo_chaos::workload::Workload;
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteKind};
 use dynamo_checker::random::Stream;
@@ -50,7 +51,7 @@ pub(super) struct Group {
 
 /// What the drill tells its clients, and what they measure.
 #[derive(Default)]
-pub(super) struct Shared {
+pub(super) struct Board {
     /// The nodes that clients may ask.
     pub(super) serving: BTreeSet<HostIndex>,
     /// The operations per second of all clients; none at full speed.
@@ -73,7 +74,7 @@ struct Timing {
 /// The running clients. Dropping this ends them.
 pub(super) struct Clients {
     pub(super) groups: Vec<Arc<Group>>,
-    shared: Arc<Mutex<Shared>>,
+    shared: Shared<Board>,
     task: JoinSet<()>,
     began: Instant,
 }
@@ -94,8 +95,8 @@ impl Clients {
             keys.extend(group.workload.key_indices().map(|key| (group.clone(), key)));
             groups.push(group);
         }
-        let serving = cluster.members().into_iter().collect();
-        let shared = Arc::new(Mutex::new(Shared { serving, ..Shared::default() }));
+        let shared = Shared::<Board>::default();
+        shared.lock().serving.extend(cluster.members());
         let keys_of = |client: usize| keys.iter().skip(client % count).step_by(count).cloned();
         let prepare = async |number: u16| {
             let mut client = Client {
@@ -119,8 +120,8 @@ impl Clients {
         Ok(Self { groups, shared, task, began: clock::now() })
     }
 
-    pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
-        lock(&self.shared)
+    pub(super) fn shared(&self) -> MutexGuard<'_, Board> {
+        self.shared.lock()
     }
 
     /// The operations per second so far.
@@ -136,7 +137,7 @@ impl Clients {
 
     /// Prints the latencies of each window, and demands that no request has failed.
     pub(super) fn report(&self, drill: &mut Drill<'_>, windows: &[(String, Range<Instant>)]) {
-        let Shared { timings, failed, resent, .. } = &*self.shared();
+        let Board { timings, failed, resent, .. } = &*self.shared();
         let row = |(what, window): &(String, Range<Instant>)| {
             let inside = || timings.iter().filter(|timing| window.contains(&timing.sent));
             let [gets, writes] = [true, false].map(|is_get| {
@@ -160,19 +161,16 @@ impl Clients {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Runs the clients at full speed until the drill sets a rate, and then at that rate.
-async fn play(clients: Vec<Client>, shared: Arc<Mutex<Shared>>, seed: u64) {
+async fn play(clients: Vec<Client>, shared: Shared<Board>, seed: u64) {
     // No more visits than clients are under way, so each new visit finds an idle client.
-    let (count, idle) = (clients.len(), &Mutex::new(VecDeque::from(clients)));
+    let (count, idle) = (clients.len(), &Shared::<VecDeque<_>>::default());
+    idle.lock().extend(clients);
     let visit = |turn: Turn| async move {
         if turn.latency() > BACKLOG_MAX {
             return Ok(());
         }
-        let mut client = lock(idle).pop_front().expect("a client is idle");
+        let mut client = idle.lock().pop_front().expect("a client is idle");
         // Making and recording values takes processor time, so each visit gets a task of its own.
         let mut task = JoinSet::new();
         task.spawn(async move {
@@ -180,12 +178,12 @@ async fn play(clients: Vec<Client>, shared: Arc<Mutex<Shared>>, seed: u64) {
             client
         });
         let client = task.join_all().await;
-        lock(idle).extend(client);
+        idle.lock().extend(client);
         Ok::<_, Infallible>(())
     };
-    let Ok(()) = Load::closed(count).play(|_| lock(&shared).rate.is_none(), visit).await;
-    let rate = lock(&shared).rate.expect("the closed loop has ended");
-    let Ok(()) = Load::poisson(rate, seed, count).play(|_| !lock(&shared).is_stopped, visit).await;
+    let Ok(()) = Load::closed(count).play(|_| shared.lock().rate.is_none(), visit).await;
+    let rate = shared.lock().rate.expect("the closed loop has ended");
+    let Ok(()) = Load::poisson(rate, seed, count).play(|_| !shared.lock().is_stopped, visit).await;
 }
 
 struct Client {
@@ -195,14 +193,14 @@ struct Client {
     random: Stream,
     http: HttpClient,
     addresses: Addresses,
-    shared: Arc<Mutex<Shared>>,
+    shared: Shared<Board>,
 }
 
 impl Client {
     async fn visit(&mut self, due: Instant) {
         let (group, key) = self.random.pick(&self.keys).clone();
         self.operate(&group, key, due).await;
-        lock(&self.shared).operations += 1;
+        self.shared.lock().operations += 1;
     }
 
     /// Of ten operations, five are gets, four are puts and one is a delete. Most writes read first.
@@ -285,7 +283,7 @@ impl Client {
     ) -> Option<(HostIndex, Answer)> {
         let (sent, mut broken) = (clock::now(), None);
         let (host, answer) = loop {
-            let mut hosts = Vec::from_iter(lock(&self.shared).serving.iter().copied());
+            let mut hosts = Vec::from_iter(self.shared.lock().serving.iter().copied());
             hosts.retain(|host| Some(*host) != broken);
             let host = *self.random.pick(&hosts);
             let answer =
@@ -296,7 +294,7 @@ impl Client {
             broken = Some(host);
             clock::pass(Duration::from_millis(5)).await;
         };
-        let (ended, mut shared) = (clock::now(), lock(&self.shared));
+        let (ended, mut shared) = (clock::now(), self.shared.lock());
         if let Ok(answer @ (Answer::Object(..) | Answer::Stored(..))) = answer {
             let is_get = matches!(answer, Answer::Object(..));
             shared.timings.push(Timing { is_get, due, sent, ended });
