@@ -2,8 +2,8 @@
 //!
 //! [`table`] assigns each check to a tier, and this file runs the selected checks in [`Part`]s.
 //! [`builds`] compiles their programs first, [`checks`] collects their outcomes, [`records`] remembers
-//! which have passed with which [`inputs`], [`watchdog`] fails a check that hangs, and [`report`] ends
-//! the run. Nothing writes in the tree.
+//! which have passed with this tree, [`watchdog`] fails a check that hangs, and [`report`] ends the
+//! run. Nothing writes in the tree.
 //!
 //! A check times out after 30 minutes in the gate, and after 75 in the full tier. All running programs
 //! are then killed, so a concurrent check fails too. Installations and builds have no timeout. The
@@ -13,7 +13,6 @@
 mod builds;
 mod checks;
 mod files;
-mod inputs;
 mod records;
 mod report;
 mod table;
@@ -28,10 +27,10 @@ use crate::console::{progress, say};
 use crate::workspace::Workspace;
 use crate::{setup, test, watchdog};
 pub(crate) use checks::Checks;
-pub(crate) use inputs::{Input, named_paths};
 pub(crate) use records::forget_passed;
 pub(crate) use report::journal;
-use table::{Check, Group, Tier, Work};
+pub(crate) use table::Tier;
+use table::{Check, Group, Work};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -108,14 +107,14 @@ impl Options {
 
 const SETUP: &str = "setup";
 
-/// Whether the gate skips checks that have passed with the same inputs. The full tier always does.
+/// Whether the gate skips checks that have passed with the same tree. The full tier always does.
 pub(crate) fn gate_resumes() -> bool {
     env::var_os("CI").is_none_or(|value| value != "true")
 }
 
 /// Runs the checks.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let table = table::all(workspace)?;
+    let table = table::all();
     let outcome = if options.report {
         print_journal()
     } else {
@@ -128,11 +127,10 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 }
 
 fn run_checks(workspace: &Workspace, options: &Options, selected: &[&Check]) -> Result<()> {
-    let mut checks = Checks::begin(workspace, gate_resumes())?;
-    checks.always_resume(selected.iter().filter(|it| it.tier != Tier::Gate).map(|it| &it.name));
+    let checks = Checks::begin(workspace, gate_resumes())?;
     let mut pending = Vec::new();
     for check in selected {
-        if !checks.will_skip(&check.name, &check.inputs)? {
+        if !checks.will_skip(check.tier, &check.name)? {
             pending.push(*check);
         }
     }
@@ -166,16 +164,16 @@ fn provide_prerequisites(workspace: &Workspace, checks: &Checks, pending: &[&Che
     let mut is_ready = true;
     for check in pending {
         let name = format!("the prerequisites of {}", check.name);
-        is_ready &= checks.prepare(SETUP, &name, || (check.prerequisites)(workspace)).is_some();
+        is_ready &= checks.prepare(SETUP, &name, || (check.prerequisites)(workspace));
     }
     // This comes last, because it may compile RocksDB for minutes.
-    is_ready && checks.prepare(SETUP, SETUP, || setup::run(workspace)).is_some()
+    is_ready && checks.prepare(SETUP, SETUP, || setup::run(workspace))
 }
 
 fn run_check(workspace: &Workspace, checks: &Checks, check: &Check) {
     match &check.work {
         Work::Tests => test::all(workspace, checks),
-        Work::Task(task) => checks.run(check.step, &check.name, &check.inputs, || {
+        Work::Task(task) => checks.run(check.tier, check.step, &check.name, || {
             watchdog::watch(&check.name, check.tier.timeout(), || task(workspace))
         }),
     }
@@ -195,7 +193,7 @@ fn say_pending_groups(workspace: &Workspace, table: &[Check]) -> Result<()> {
     for check in table {
         if let Tier::Full(group) = check.tier
             && !groups.contains(&group.name())
-            && !checks.will_skip(&check.name, &check.inputs)?
+            && !checks.will_skip(check.tier, &check.name)?
         {
             groups.push(group.name());
         }

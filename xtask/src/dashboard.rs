@@ -12,8 +12,8 @@ use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-pub(crate) const SCRIPT: &str = "scripts/dashboard.py";
-pub(crate) const DEFINITION: &str = "docs/monitoring/dashboard.json";
+const SCRIPT: &str = "scripts/dashboard.py";
+const DEFINITION: &str = "docs/monitoring/dashboard.json";
 
 const TOOLS: [Need; 2] = [
     Need {

@@ -25,9 +25,7 @@ use crate::scratch_cluster::Cluster;
 use crate::sdk;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, output_of, written};
-pub(crate) use libraries::{PYTHON_PAGE, TYPESCRIPT_PAGE};
-pub(crate) use pages::{CHANGES_PAGE, CONDITIONS_PAGE, KEYS_PAGE, TUTORIAL_PAGE};
-pub(crate) use tuning::PAGE as TUNING_PAGE;
+use pages::{CHANGES_PAGE, CONDITIONS_PAGE, KEYS_PAGE, TUTORIAL_PAGE};
 
 const NODES: [u16; 3] = [1, 2, 3];
 

@@ -19,7 +19,7 @@ use crate::scratch_cluster::Cluster;
 use crate::workspace::{Workspace, create_empty, must_succeed};
 use crate::{npm, scripts};
 
-pub(crate) const SOURCES: &str = "scripts/sdk";
+const SOURCES: &str = "scripts/sdk";
 pub(crate) const PYTHON: &str = "scripts/sdk/python";
 const PYTHON_TESTS: &str = "scripts/sdk/python/tests";
 const TYPESCRIPT: &str = "scripts/sdk/typescript";

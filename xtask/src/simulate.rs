@@ -15,7 +15,7 @@ use crate::programs::FEATURES;
 use crate::test::runner::add_timeout;
 use crate::workspace::{Workspace, must_succeed, output_of};
 
-pub(crate) const SIMULATOR: &str = "dynamo-simulator";
+const SIMULATOR: &str = "dynamo-simulator";
 /// The crates whose tests switch planted bugs on.
 pub(crate) const TESTED: [&str; 4] =
     ["dynamo-datatypes", "dynamo-repair", "dynamo-register", SIMULATOR];

@@ -1,7 +1,7 @@
 //! `cargo xtask test`: every test of the workspace, doc tests included.
 //!
 //! [`arguments`] decides which crates to test, and [`runner`] runs their tests with a timeout. As a
-//! command of `.ci/run`, this task skips the crates that have passed with the same inputs.
+//! command of `.ci/run`, this task skips the tests if they have passed with the same tree.
 
 mod arguments;
 pub(crate) mod runner;
@@ -10,9 +10,8 @@ use std::thread;
 
 use anyhow::Result;
 
-use crate::ci::{self, Checks, Input};
+use crate::ci::{self, Checks, Tier};
 use crate::console::progress;
-use crate::programs::FEATURES;
 use crate::setup;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::tidy::packages::{self, Package};
@@ -20,7 +19,7 @@ use crate::workspace::{Workspace, must_succeed};
 use arguments::Arguments;
 
 const STEP: &str = "test";
-pub(crate) const STORAGE: &str = "dynamo-storage";
+const STORAGE: &str = "dynamo-storage";
 
 const BTRFS: Need = Need {
     name: "mkfs.btrfs",
@@ -58,21 +57,19 @@ pub(crate) fn build(workspace: &Workspace) -> Result<()> {
 
 /// Runs the doc tests and the tests of every crate.
 pub(crate) fn all(workspace: &Workspace, checks: &Checks) {
-    let prepare = || build(workspace).and_then(|()| inputs_by_crate(workspace, checks));
-    let Some(crates) = checks.prepare(STEP, "the build of the tests", prepare) else { return };
+    if !checks.prepare(STEP, "the build of the tests", || build(workspace)) {
+        return;
+    }
     if let Err(error) = provide_tools() {
         progress(&format!("one test of dynamo-storage will check nothing: {error:#}"));
     }
+    let all = Arguments::default().for_cargo();
+    let run = |name, runner: fn(&Workspace, &[String]) -> Result<()>| {
+        checks.run(Tier::Gate, STEP, name, || runner(workspace, &all));
+    };
     thread::scope(|scope| {
-        scope.spawn(|| {
-            let inputs: Vec<Input> = crates.iter().map(|(name, _)| Input::tests(name)).collect();
-            checks.run(STEP, "doc tests", &inputs, || {
-                runner::run_doc_tests(workspace, &Arguments::default().for_cargo())
-            });
-        });
-        checks.run_batch(STEP, "unit and integration tests", &crates, |pending| {
-            runner::run(workspace, &Arguments::of_packages(pending).for_cargo())
-        });
+        scope.spawn(|| run("doc tests", runner::run_doc_tests));
+        run("unit and integration tests", runner::run);
     });
 }
 
@@ -101,25 +98,4 @@ fn selected(workspace: &Workspace, arguments: &Arguments) -> Result<()> {
         return Ok(());
     }
     runner::run_doc_tests(workspace, &words)
-}
-
-/// The inputs of each crate's tests, including the pages of the manual that they read.
-fn inputs_by_crate<'a>(
-    workspace: &Workspace,
-    checks: &'a Checks,
-) -> Result<Vec<(&'a str, Vec<Input>)>> {
-    let mut crates = Vec::new();
-    for package in checks.packages().iter().filter(|package| package.name != FEATURES) {
-        let mut inputs = vec![Input::tests(&package.name), Input::path(runner::CONFIGURATION)];
-        if package.name == env!("CARGO_PKG_NAME") {
-            // One of xtask's tests applies `tidy` to every file.
-            inputs.push(Input::path(""));
-        }
-        for file in checks.files_in(&package.folder).filter(|file| file.ends_with(".rs")) {
-            let source = fs_err::read_to_string(workspace.root().join(file))?;
-            inputs.extend(source.lines().flat_map(ci::named_paths).map(Input::Path));
-        }
-        crates.push((package.name.as_str(), inputs));
-    }
-    Ok(crates)
 }

@@ -21,7 +21,7 @@ pub(super) enum Outcome {
     /// Work that is no check by itself has succeeded.
     Prepared,
     Passed,
-    /// Skipped, because it has passed with the same inputs.
+    /// Skipped, because it has passed with the same tree.
     Unchanged,
     Failed(String),
 }

@@ -1,4 +1,4 @@
-//! Every check, with its tier, its inputs and its prerequisites.
+//! Every check, with its tier, its prerequisites and its builds.
 //!
 //! A new check belongs in the full tier, unless it saves as much time in the gate as it takes.
 
@@ -8,10 +8,8 @@ use anyhow::{Context, Result};
 
 use super::Part::{self, Exclusive, Lints, Programs, Simulations};
 use super::builds::Build;
-use super::inputs::Input;
 use crate::passed::Passed;
-use crate::programs::{CHAOS, COMMAND, DEV, NODE, PERF, Program};
-use crate::simulate::SIMULATOR;
+use crate::programs::DEV;
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clients, crates, dashboard, drill, examples, image, model, openapi,
@@ -25,7 +23,7 @@ const FIRST_FEED_SEED: u64 = 1_000_001;
 const PLANTED_WITHIN: u64 = 200;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Tier {
+pub(crate) enum Tier {
     Gate,
     Full(Group),
 }
@@ -38,7 +36,7 @@ impl Tier {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, clap::ValueEnum)]
-pub(super) enum Group {
+pub(crate) enum Group {
     /// Run after changing the model, the protocol, the checker or the simulator.
     Protocol,
     /// Run after changing the runtime, transport, storage or membership.
@@ -70,81 +68,53 @@ pub(super) struct Check {
     pub(super) step: &'static str,
     /// Identifies the check's record, so it must be unique.
     pub(super) name: String,
-    pub(super) inputs: Vec<Input>,
     /// Installs the tools of the check, or fails with the remedy.
     pub(super) prerequisites: fn(&Workspace) -> Result<()>,
     pub(super) builds: &'static [Build],
     pub(super) work: Work,
 }
 
-pub(super) fn all(workspace: &Workspace) -> Result<Vec<Check>> {
+pub(super) fn all() -> Vec<Check> {
     let mut table = gate();
     for (group, checks) in [
         (Group::Protocol, protocol_group()),
         (Group::Faults, faults_group()),
         (Group::Limits, limits_group()),
-        (Group::Release, release_group(workspace)?),
+        (Group::Release, release_group()),
     ] {
         table.extend(checks.into_iter().map(|check| Check { tier: Tier::Full(group), ..check }));
     }
-    Ok(table)
+    table
 }
 
 fn gate() -> Vec<Check> {
-    let pages = [
-        examples::TUTORIAL_PAGE,
-        examples::TUNING_PAGE,
-        examples::CONDITIONS_PAGE,
-        examples::CHANGES_PAGE,
-        examples::KEYS_PAGE,
-        examples::PYTHON_PAGE,
-        examples::TYPESCRIPT_PAGE,
-    ];
     vec![
-        check(Lints, "format", format).reads(&["crates", "xtask", "rustfmt.toml"]),
-        check(Lints, "tidy", tidy::run).reads(&[""]),
+        check(Lints, "format", format),
+        check(Lints, "tidy", tidy::run),
         check(Lints, "scripts", |it| scripts::run(it, &scripts::Options::default()))
-            .reads(&["scripts", "docs/clients"])
             .needs(scripts::provide_tools),
-        check(Lints, "alerts", alerts::run)
-            .reads(&["docs/monitoring"])
-            .needs(|_| alerts::provide_tools()),
-        check(Lints, "clippy", clippy).reads(&["crates", "xtask", "clippy.toml"]),
+        check(Lints, "alerts", alerts::run).needs(|_| alerts::provide_tools()),
+        check(Lints, "clippy", clippy),
         Check::new(Part::Tests, "test", Work::Tests)
             .needs(|_| test::provide_tools())
             .after(&[Build::Tests]),
         check(Programs, "examples", |it| examples::run(it, &examples::Options::FOR_CI))
-            .runs(&[NODE, COMMAND, CHAOS])
-            .reads(&["docs/clients", sdk::SOURCES])
-            .reads(&pages)
             .needs(examples::provide_tools)
             .after(&[Build::Programs, Build::Examples]),
         check(Programs, "sdk", |it| sdk::run(it, &sdk::Options::default()))
-            .runs(&[NODE])
-            .reads(&["scripts", "docs/clients"])
             .needs(sdk::provide_tools),
         check(Programs, "openapi", |it| openapi::run(it, &openapi::Options::FOR_CI))
-            .runs(&[NODE])
-            .reads(&[openapi::CONFIGURATION, openapi::HOOKS])
             .needs(|_| openapi::provide_tools()),
         check(Programs, "clients", |it| clients::run(it, &clients::Options::default()))
-            .runs(&[NODE])
-            .reads(&["scripts"])
             .needs(clients::libraries::provide_tools),
         check(Programs, "shop", |it| shop::run(it, &shop::Options::default()))
-            .runs(&[NODE, CHAOS])
-            .reads(&["scripts/shop", "scripts/clients"])
             .needs(|it| clients::libraries::python(it).map(drop)),
         check(Programs, "browser", |it| browser::run(it, &browser::Options::default()))
-            .runs(&[NODE, COMMAND])
-            .reads(&["scripts/browser"])
             .needs(|it| browser::provide_tools(it).map(drop)),
         scenario("chaos", "mixed"),
         scenario("chaos", "redis"),
         scenario("chaos", "linearizable"),
-        check(Simulations, "regressions", simulate::regressions)
-            .with_inputs([Input::tests(SIMULATOR)])
-            .after(&[Build::Simulator]),
+        check(Simulations, "regressions", simulate::regressions).after(&[Build::Simulator]),
         seeds(1, 300),
         seeds(FIRST_FEED_SEED, 100),
     ]
@@ -152,11 +122,8 @@ fn gate() -> Vec<Check> {
 
 fn protocol_group() -> Vec<Check> {
     vec![
-        check(Simulations, "planted bugs", planted_bugs)
-            .with_inputs(simulate::TESTED.map(Input::tests))
-            .after(&[Build::PlantedBugs]),
+        check(Simulations, "planted bugs", planted_bugs).after(&[Build::PlantedBugs]),
         check(Simulations, "model", |it| model::run(it, &model::Options::default()))
-            .with_inputs([Input::tests(model::PACKAGE)])
             .after(&[Build::Model]),
         // These batches overlap the gate's seeds, because the minimum counts of the rarest events apply
         // only to batches of this size.
@@ -167,7 +134,6 @@ fn protocol_group() -> Vec<Check> {
             simulate::run(it, &Passed::of("--one-bad-node --runs 1100"))
         })
         .named("seeds with one bad node".to_owned())
-        .with_inputs([Input::code(SIMULATOR)])
         .after(&[Build::Simulator]),
     ]
 }
@@ -177,21 +143,16 @@ fn faults_group() -> Vec<Check> {
     let mut checks = vec![
         // This includes the gate's scenarios, because only a run of all scenarios checks that every
         // invariant had something to judge.
-        check(Programs, "chaos", chaos::run_without_upgrade).runs(&[NODE, COMMAND, CHAOS]),
-        check(Programs, "paper", paper::run_briefly)
-            .runs(&[NODE, PERF])
-            .after(&[Build::Programs, Build::PerfRunner]),
+        check(Programs, "chaos", chaos::run_without_upgrade),
+        check(Programs, "paper", paper::run_briefly).after(&[Build::Programs, Build::PerfRunner]),
         Check { part: Exclusive, ..scenario("chaos", "one-bad-node") },
         check(Exclusive, "sdk", move |it| sdk::run(it, &sdk_services))
             .named("sdk services".to_owned())
-            .runs(&[NODE])
-            .reads(&[sdk::SOURCES])
             .needs(|it| sdk::services::provide_tools(it).map(drop)),
     ];
     checks.extend(drill::DRILLS.map(|name| {
         check(Exclusive, "drill", move |it| drill::run_small(it, name))
             .named(format!("drill {name}"))
-            .runs(&[NODE, COMMAND, PERF])
             .needs(|_| drill::provide_tools())
             .after(&[Build::Programs, Build::PerfRunner])
     }));
@@ -200,10 +161,8 @@ fn faults_group() -> Vec<Check> {
 
 fn limits_group() -> Vec<Check> {
     vec![
-        check(Exclusive, "soak", soak::run_briefly)
-            .runs(&[NODE, PERF])
-            .after(&[Build::Programs, Build::PerfRunner]),
-        check(Exclusive, "sweep", sweep::run_briefly).runs(&[NODE, PERF]).after(&[
+        check(Exclusive, "soak", soak::run_briefly).after(&[Build::Programs, Build::PerfRunner]),
+        check(Exclusive, "sweep", sweep::run_briefly).after(&[
             Build::Programs,
             Build::PerfRunner,
             Build::CountedNode,
@@ -211,62 +170,40 @@ fn limits_group() -> Vec<Check> {
     ]
 }
 
-fn release_group(workspace: &Workspace) -> Result<Vec<Check>> {
-    let libraries = crates::libraries(workspace.root())?;
-    let api = || libraries.iter().map(|library| Input::code(&library.name));
-    let root = workspace.root().canonicalize().context("cannot find the top of the tree")?;
-    let readmes = libraries.iter().filter_map(|library| {
-        let readme = library.readme()?.canonicalize().ok()?;
-        Some(Input::path(readme.strip_prefix(&root).ok()?.to_str()?))
-    });
+fn release_group() -> Vec<Check> {
     // Optimised programs would take many minutes to build, and test the packaging no better.
     let packaging = package::Options { check: true, profile: DEV.to_owned() };
     let sdk_packages = sdk::Options { packages: true, ..sdk::Options::default() };
     let sdk_generated = sdk::Options { generated: true, ..sdk::Options::default() };
-    Ok(vec![
+    vec![
         scenario("upgrade", "upgrade")
             .needs(release::require_commit)
             .after(&[Build::Programs, Build::LastRelease]),
         scenario("backups", "backups"),
         check(Programs, "s3", |it| s3::run(it, &s3::Options::FOR_CI))
-            .runs(&[NODE, COMMAND])
-            .reads(&[s3::TRIAL, s3::SERVERS])
             .needs(|_| s3::minio().map(drop)),
         check(Programs, "dashboard", |it| dashboard::run(it, &dashboard::Options::default()))
-            .runs(&[NODE])
-            .reads(&[dashboard::SCRIPT, dashboard::DEFINITION])
             .needs(|_| dashboard::provide_tools()),
-        // The carts are not inputs, because the gate runs them after each change.
         check(Programs, "sdk", move |it| sdk::run(it, &sdk_packages))
             .named("sdk packages".to_owned())
-            .runs(&[NODE])
-            .reads(&[sdk::SOURCES])
             .needs(sdk::provide_tools),
         check(Programs, "sdk", move |it| sdk::run(it, &sdk_generated))
             .named("generated clients".to_owned())
-            .runs(&[NODE])
-            .reads(&[sdk::SOURCES])
             .needs(|it| sdk::generated::provide_tools(it).map(drop)),
         check(Programs, "storage", |it| test::storage_on_archive(it, &[]))
-            .with_inputs([Input::tests(test::STORAGE)])
             .needs(|_| test::provide_tools())
             .after(&[Build::WithArchive]),
         check(Programs, "package", move |it| package::run(it, &packaging))
-            .runs(&[NODE, COMMAND])
-            .reads(&["LICENSE"])
             .after(&[Build::WithArchive, Build::CargoDeb]),
         check(Programs, "image", |it| image::run(it, &image::Options::for_ci()))
-            .runs(&[NODE, COMMAND])
-            .reads(&["LICENSE", image::DEPLOY])
             .needs(|_| image::provide_tools())
             .after(&[Build::WithArchive]),
-        check(Programs, "crates", crates::run).with_inputs(api().chain(readmes)),
+        check(Programs, "crates", crates::run).after(&[]),
         // This reuses the dependencies that `crates` has compiled.
         check(Programs, "semver", semver::run)
-            .with_inputs(api())
             .needs(release::require_commit)
             .after(&[Build::CargoSemverChecks]),
-    ])
+    ]
 }
 
 fn check(
@@ -284,9 +221,8 @@ impl Check {
             part,
             step,
             name: step.to_owned(),
-            inputs: Vec::new(),
             prerequisites: |_| Ok(()),
-            builds: &[],
+            builds: if matches!(part, Programs | Exclusive) { &[Build::Programs] } else { &[] },
             work,
         }
     }
@@ -295,25 +231,11 @@ impl Check {
         Self { name, ..self }
     }
 
-    fn with_inputs(mut self, inputs: impl IntoIterator<Item = Input>) -> Self {
-        self.inputs.extend(inputs);
-        self
-    }
-
-    fn reads(self, paths: &[&str]) -> Self {
-        self.with_inputs(paths.iter().copied().map(Input::path))
-    }
-
-    fn runs(self, programs: &[Program]) -> Self {
-        let code = programs.iter().map(|(package, _)| Input::code(package));
-        self.with_inputs(code).after(&[Build::Programs])
-    }
-
     fn needs(self, prerequisites: fn(&Workspace) -> Result<()>) -> Self {
         Self { prerequisites, ..self }
     }
 
-    /// Replaces the builds that precede the check.
+    /// Sets the builds that precede the check. By default, a check of real nodes needs [`Build::Programs`].
     fn after(self, builds: &'static [Build]) -> Self {
         Self { builds, ..self }
     }
@@ -322,14 +244,12 @@ impl Check {
 fn scenario(step: &'static str, name: &'static str) -> Check {
     check(Programs, step, move |it| chaos::run(it, Passed::of(&format!("--scenario {name}"))))
         .named(format!("chaos {name}"))
-        .runs(&[NODE, COMMAND, CHAOS])
 }
 
 fn seeds(first: u64, runs: u64) -> Check {
     let options = Passed::of(&format!("--first-seed {first} --runs {runs}"));
     check(Simulations, "simulate", move |it| simulate::run(it, &options))
         .named(format!("seeds {first} to {}", first + runs - 1))
-        .with_inputs([Input::code(SIMULATOR)])
         .after(&[Build::Simulator])
 }
 

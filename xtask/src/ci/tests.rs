@@ -4,14 +4,8 @@ use std::collections::BTreeSet;
 
 use clap::{CommandFactory, Parser};
 
-use super::records::Records;
-use super::table::{self, Check, Group, Tier};
-use crate::workspace::Workspace;
-use crate::{Arguments, Task, dashboard};
-
-fn table() -> Vec<Check> {
-    table::all(&Workspace::find().unwrap()).unwrap()
-}
+use super::table::all as table;
+use crate::{Arguments, Task};
 
 fn selected(line: &str) -> anyhow::Result<Vec<String>> {
     let words = ["xtask", "ci"].into_iter().chain(line.split_whitespace());
@@ -54,19 +48,4 @@ fn an_unknown_group_or_step_is_refused() {
     assert!(selected("--full fault").unwrap_err().to_string().contains("faults"));
     assert!(selected("--skip tests").unwrap_err().to_string().contains("no step named"));
     assert_eq!(selected("--full limits --skip soak").unwrap(), ["sweep"]);
-}
-
-#[test]
-fn the_manual_is_no_input_of_a_group_and_the_command_line_is_none_of_the_simulations() {
-    let records = Records::of(&Workspace::find().unwrap()).unwrap();
-    let manual = records.files_in("docs").filter(|file| *file != dashboard::DEFINITION);
-    let pages = manual.chain(["README.md", "CHANGELOG.md"]).collect::<Vec<_>>();
-    for check in table().iter().filter(|check| check.tier != Tier::Gate) {
-        let selection = records.selection(&check.inputs).unwrap();
-        assert_eq!(pages.iter().find(|page| selection.has(page)), None, "{}", check.name);
-        assert!(selection.has("crates/model/dynamo-types/src/lib.rs"), "{}", check.name);
-        if check.tier == Tier::Full(Group::Protocol) {
-            assert!(!selection.has("crates/app/dynamo-cli/src/lib.rs"), "{}", check.name);
-        }
-    }
 }

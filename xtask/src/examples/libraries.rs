@@ -10,8 +10,8 @@ use crate::scratch_cluster::Cluster;
 use crate::sdk;
 use crate::workspace::Workspace;
 
-pub(crate) const PYTHON_PAGE: &str = "docs/use/python.md";
-pub(crate) const TYPESCRIPT_PAGE: &str = "docs/use/typescript.md";
+const PYTHON_PAGE: &str = "docs/use/python.md";
+const TYPESCRIPT_PAGE: &str = "docs/use/typescript.md";
 
 pub(super) fn run_python(workspace: &Workspace, cluster: &Cluster) -> Result<()> {
     let code = code_of(workspace, cluster, PYTHON_PAGE, "python\n")?;

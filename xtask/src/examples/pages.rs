@@ -7,10 +7,10 @@ use anyhow::{Result, ensure};
 use crate::scratch_cluster::Cluster;
 use crate::workspace::{Workspace, output_of};
 
-pub(crate) const TUTORIAL_PAGE: &str = "docs/getting-started.md";
-pub(crate) const CONDITIONS_PAGE: &str = "docs/use/conditions.md";
-pub(crate) const CHANGES_PAGE: &str = "docs/use/changes.md";
-pub(crate) const KEYS_PAGE: &str = "docs/use/keys.md";
+pub(super) const TUTORIAL_PAGE: &str = "docs/getting-started.md";
+pub(super) const CONDITIONS_PAGE: &str = "docs/use/conditions.md";
+pub(super) const CHANGES_PAGE: &str = "docs/use/changes.md";
+pub(super) const KEYS_PAGE: &str = "docs/use/keys.md";
 /// The node of a local cluster that the pages ask.
 const ADDRESS: &str = "127.0.0.1:8101";
 /// A page waits for its lock without an end. This ends the script after 300 of its pauses.

@@ -9,7 +9,7 @@ use crate::console::say;
 use crate::scratch_cluster::Cluster;
 use crate::workspace::{Workspace, output_of};
 
-pub(crate) const PAGE: &str = "docs/use/tune.md";
+const PAGE: &str = "docs/use/tune.md";
 const EXAMPLES: &str = "## Three examples";
 const START: &str = "cargo xtask cluster up ";
 

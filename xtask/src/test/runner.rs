@@ -18,7 +18,7 @@ use crate::workspace::{Workspace, must_succeed, must_succeed_or_quote, output_of
 use crate::{conda, watchdog};
 
 const NEXTEST: &str = "cargo-nextest=0.9.132";
-pub(crate) const CONFIGURATION: &str = "xtask/nextest.toml";
+const CONFIGURATION: &str = "xtask/nextest.toml";
 /// The slowest test program takes about a quarter of this limit on two cores.
 const TIMEOUT: Duration = Duration::from_mins(30);
 

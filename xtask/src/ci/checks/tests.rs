@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use anyhow::{Result, bail};
 use tempfile::TempDir;
 
-use super::{Checks, Input, Records, report};
-use crate::tidy::packages::Package;
+use super::{Checks, Records, Tier, report};
+use crate::ci::Group;
 
 const SOURCE: &str = "crates/model/ring/src/lib.rs";
 
@@ -31,8 +31,8 @@ impl Tree {
     }
 
     fn checks(&self, setting: &str, resumes: bool) -> Checks {
-        let (root, packages) = (self.0.path(), vec![Package::of("crates/model/ring", &[])]);
-        let records = Records::new(root, &root.join("target/passed"), setting.into(), packages);
+        let root = self.0.path();
+        let records = Records::new(root, root.join("target/passed"), setting.into());
         Checks::new(records.unwrap(), resumes, Some(root.join("journal")))
     }
 
@@ -43,8 +43,12 @@ impl Tree {
 }
 
 fn runs(checks: &Checks, work: impl FnOnce() -> Result<()>) -> bool {
+    runs_in(Tier::Gate, checks, work)
+}
+
+fn runs_in(tier: Tier, checks: &Checks, work: impl FnOnce() -> Result<()>) -> bool {
     let mut ran = false;
-    checks.run("step", "check", &[Input::code("ring")], || {
+    checks.run(tier, "step", "check", || {
         ran = true;
         work()
     });
@@ -56,17 +60,17 @@ fn pass() -> Result<()> {
 }
 
 #[test]
-fn a_passed_check_runs_again_only_after_a_change_of_its_inputs() {
+fn a_passed_check_runs_again_only_after_a_change_of_the_tree() {
     let tree = Tree::new();
     assert!(tree.runs(pass));
-    tree.write("docs/page.md", "second");
     tree.write("crates/model/ring/__pycache__/a.pyc", "");
     tree.write(SOURCE, "first");
     assert!(!tree.runs(pass));
 
     let (added, moved) = ("crates/model/ring/src/new.rs", "crates/model/ring/src/moved.rs");
     let path = |path: &str| tree.0.path().join(path);
-    let changes: [&dyn Fn(); 6] = [
+    let changes: [&dyn Fn(); 7] = [
+        &|| tree.write("docs/page.md", "other"),
         &|| tree.write(SOURCE, "other"),
         &|| tree.write("Cargo.lock", "other"),
         &|| tree.write(added, ""),
@@ -79,15 +83,6 @@ fn a_passed_check_runs_again_only_after_a_change_of_its_inputs() {
         assert!(tree.runs(pass) && !tree.runs(pass), "change {number}");
     }
     assert!(runs(&tree.checks("rustc 2", true), pass));
-}
-
-#[test]
-fn a_page_that_a_crate_embeds_is_one_of_its_inputs() {
-    let tree = Tree::new();
-    tree.write(SOURCE, &format!("include_str!(\"{}docs/page.md\")", "../".repeat(4)));
-    assert!(tree.runs(pass));
-    tree.write("docs/page.md", "second");
-    assert!(tree.runs(pass));
 }
 
 #[test]
@@ -106,29 +101,15 @@ fn a_run_that_does_not_resume_ignores_a_record_and_removes_it_on_a_failure() {
 }
 
 #[test]
-fn a_check_of_the_full_tier_resumes_even_if_the_gate_does_not() {
+fn the_full_tier_resumes_even_if_the_gate_does_not_and_ignores_only_the_manual() {
     let tree = Tree::new();
-    assert!(tree.runs(pass));
-    let mut checks = tree.checks("rustc 1", false);
-    checks.always_resume(["check".to_owned()].iter());
-    assert!(!runs(&checks, pass));
-}
-
-#[test]
-fn a_batch_repeats_only_the_items_that_failed_or_changed() {
-    let tree = Tree::new();
-    let items = [("code", vec![Input::code("ring")]), ("docs", vec![Input::path("docs")])];
-    let pending = |work: fn() -> Result<()>| {
-        let mut ran = String::new();
-        tree.checks("", true).run_batch("step", "batch", &items, |pending| {
-            ran = pending.join(" ");
-            work()
-        });
-        ran
+    let runs_after_a_write = |path| {
+        tree.write(path, "second");
+        runs_in(Tier::Full(Group::Release), &tree.checks("rustc 1", false), pass)
     };
-    assert_eq!(pending(pass), "code docs");
-    tree.write("docs/page.md", "second");
-    assert_eq!([pending(|| bail!("broken")), pending(pass), pending(pass)], ["docs", "docs", ""]);
+    let inputs = [SOURCE, "crates/README.md", "docs/monitoring/dashboard.json"];
+    assert_eq!(inputs.map(runs_after_a_write), [true; 3]);
+    assert_eq!(["docs/page.md", "CHANGELOG.md"].map(runs_after_a_write), [false; 2]);
 }
 
 #[test]
@@ -170,10 +151,10 @@ fn a_change_after_the_start_of_a_run_keeps_a_check_from_being_skipped() {
 fn a_run_goes_on_after_a_failure_and_the_journal_has_the_failures_of_all_runs() {
     let tree = Tree::new();
     let (first, second) = (tree.checks("", true), tree.checks("", true));
-    first.run("format", "format", &[], || bail!("a space"));
+    first.run(Tier::Gate, "format", "format", || bail!("a space"));
     assert!(runs(&first, pass));
     assert_eq!(first.end().unwrap_err().to_string(), "failed: format");
-    assert_eq!(second.prepare("test", "build", || -> Result<()> { bail!("a type") }), None);
+    assert!(!second.prepare("test", "build", || bail!("a type")));
     assert!(second.end().is_err());
     let entries = report::read(&tree.0.path().join("journal")).unwrap();
     assert_eq!(report::verdict(&entries).unwrap_err().to_string(), "failed: format, build");
