@@ -164,16 +164,16 @@ fn provide_prerequisites(workspace: &Workspace, checks: &Checks, pending: &[&Che
     let mut is_ready = true;
     for check in pending {
         let name = format!("the prerequisites of {}", check.name);
-        is_ready &= checks.prepare(SETUP, &name, || (check.prerequisites)(workspace));
+        is_ready &= checks.prepare(&name, || (check.prerequisites)(workspace));
     }
     // This comes last, because it may compile RocksDB for minutes.
-    is_ready && checks.prepare(SETUP, SETUP, || setup::run(workspace))
+    is_ready && checks.prepare(SETUP, || setup::run(workspace))
 }
 
 fn run_check(workspace: &Workspace, checks: &Checks, check: &Check) {
     match &check.work {
         Work::Tests => test::all(workspace, checks),
-        Work::Task(task) => checks.run(check.tier, check.step, &check.name, || {
+        Work::Task(task) => checks.run(check.tier, &check.name, || {
             watchdog::watch(&check.name, check.tier.timeout(), || task(workspace))
         }),
     }

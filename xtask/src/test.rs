@@ -18,7 +18,6 @@ use crate::tidy::packages::{self, Package};
 use crate::workspace::{Workspace, must_succeed};
 use arguments::Arguments;
 
-const STEP: &str = "test";
 const STORAGE: &str = "dynamo-storage";
 
 const BTRFS: Need = Need {
@@ -57,7 +56,7 @@ pub(crate) fn build(workspace: &Workspace) -> Result<()> {
 
 /// Runs the doc tests and the tests of every crate.
 pub(crate) fn all(workspace: &Workspace, checks: &Checks) {
-    if !checks.prepare(STEP, "the build of the tests", || build(workspace)) {
+    if !checks.prepare("the build of the tests", || build(workspace)) {
         return;
     }
     if let Err(error) = provide_tools() {
@@ -65,7 +64,7 @@ pub(crate) fn all(workspace: &Workspace, checks: &Checks) {
     }
     let all = Arguments::default().for_cargo();
     let run = |name, runner: fn(&Workspace, &[String]) -> Result<()>| {
-        checks.run(Tier::Gate, STEP, name, || runner(workspace, &all));
+        checks.run(Tier::Gate, name, || runner(workspace, &all));
     };
     thread::scope(|scope| {
         scope.spawn(|| run("doc tests", runner::run_doc_tests));

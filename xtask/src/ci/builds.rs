@@ -38,7 +38,7 @@ pub(super) fn run(workspace: &Workspace, checks: &Checks, builds: &BTreeSet<&Bui
     let run_all = |simulations: bool| {
         builds.iter().filter(|build| build.is_simulation() == simulations).all(|build| {
             let name = format!("the build {build:?}");
-            checks.prepare("build", &name, || build.run(workspace))
+            checks.prepare(&name, || build.run(workspace))
         })
     };
     thread::scope(|scope| {

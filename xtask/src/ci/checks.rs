@@ -3,7 +3,6 @@
 
 use std::path::PathBuf;
 use std::sync::Mutex;
-use std::time::Instant;
 
 use anyhow::Result;
 
@@ -22,7 +21,6 @@ pub(crate) struct Checks {
     resumes: bool,
     /// The file in which `.ci/run` collects the outcomes of its commands.
     journal: Option<PathBuf>,
-    began: Instant,
     entries: Mutex<Vec<Entry>>,
 }
 
@@ -32,7 +30,7 @@ impl Checks {
     }
 
     fn new(records: Records, resumes: bool, journal: Option<PathBuf>) -> Self {
-        Self { records, resumes, journal, began: clock::now(), entries: Mutex::default() }
+        Self { records, resumes, journal, entries: Mutex::default() }
     }
 
     /// Whether [`Self::run`] would skip the check, because it has passed with this tree.
@@ -40,15 +38,9 @@ impl Checks {
         Ok((self.resumes || tier != Tier::Gate) && self.records.has_passed(tier, check)?)
     }
 
-    /// Runs a check of a step, unless it has passed with this tree.
-    pub(crate) fn run(
-        &self,
-        tier: Tier,
-        step: &str,
-        check: &str,
-        work: impl FnOnce() -> Result<()>,
-    ) {
-        self.note(step, check, || {
+    /// Runs a check, unless it has passed with this tree.
+    pub(crate) fn run(&self, tier: Tier, check: &str, work: impl FnOnce() -> Result<()>) {
+        self.note(check, || {
             if self.will_skip(tier, check)? {
                 progress(&format!("skipping {check}: it has passed with the same tree"));
                 return Ok(Outcome::Unchanged);
@@ -65,25 +57,19 @@ impl Checks {
 
     /// Does work that later checks need, so it is never skipped. Returns whether it has succeeded.
     /// Only a failure counts as a check.
-    pub(crate) fn prepare(
-        &self,
-        step: &str,
-        name: &str,
-        work: impl FnOnce() -> Result<()>,
-    ) -> bool {
-        self.note(step, name, || work().map(|()| Outcome::Prepared))
+    pub(crate) fn prepare(&self, name: &str, work: impl FnOnce() -> Result<()>) -> bool {
+        self.note(name, || work().map(|()| Outcome::Prepared))
     }
 
     /// Runs the work and keeps its outcome for the report. Returns `false` if it has failed.
-    fn note(&self, step: &str, check: &str, work: impl FnOnce() -> Result<Outcome>) -> bool {
-        let began = self.began.elapsed();
+    fn note(&self, check: &str, work: impl FnOnce() -> Result<Outcome>) -> bool {
+        let began = clock::now();
         let outcome = work().unwrap_or_else(|error| {
             progress(&format!("{check} FAILED: {error:#}"));
             Outcome::Failed(format!("{error:#}"))
         });
         let has_failed = matches!(outcome, Outcome::Failed(_));
-        let (step, check) = (step.to_owned(), check.to_owned());
-        let entry = Entry { step, check, outcome, began, ended: self.began.elapsed() };
+        let entry = Entry { check: check.to_owned(), outcome, took: clock::now() - began };
         self.entries.lock().expect("no thread panics while it adds an entry").push(entry);
         !has_failed
     }

@@ -64,9 +64,9 @@ pub(super) enum Work {
 pub(super) struct Check {
     pub(super) tier: Tier,
     pub(super) part: Part,
-    /// The name for `--skip` and in the report, which several checks may share.
+    /// The name for `--skip`, which several checks may share.
     pub(super) step: &'static str,
-    /// Identifies the check's record, so it must be unique.
+    /// Identifies the check in the report and in its record, so it must be unique.
     pub(super) name: String,
     /// Installs the tools of the check, or fails with the remedy.
     pub(super) prerequisites: fn(&Workspace) -> Result<()>,

@@ -48,7 +48,7 @@ fn runs(checks: &Checks, work: impl FnOnce() -> Result<()>) -> bool {
 
 fn runs_in(tier: Tier, checks: &Checks, work: impl FnOnce() -> Result<()>) -> bool {
     let mut ran = false;
-    checks.run(tier, "step", "check", || {
+    checks.run(tier, "check", || {
         ran = true;
         work()
     });
@@ -151,10 +151,10 @@ fn a_change_after_the_start_of_a_run_keeps_a_check_from_being_skipped() {
 fn a_run_goes_on_after_a_failure_and_the_journal_has_the_failures_of_all_runs() {
     let tree = Tree::new();
     let (first, second) = (tree.checks("", true), tree.checks("", true));
-    first.run(Tier::Gate, "format", "format", || bail!("a space"));
+    first.run(Tier::Gate, "format", || bail!("a space"));
     assert!(runs(&first, pass));
     assert_eq!(first.end().unwrap_err().to_string(), "failed: format");
-    assert!(!second.prepare("test", "build", || bail!("a type")));
+    assert!(!second.prepare("build", || bail!("a type")));
     assert!(second.end().is_err());
     let entries = report::read(&tree.0.path().join("journal")).unwrap();
     assert_eq!(report::verdict(&entries).unwrap_err().to_string(), "failed: format, build");
