@@ -23,7 +23,6 @@ pub(crate) mod packages;
 mod planted_bugs;
 mod purity;
 mod source;
-mod thin_node;
 mod tree;
 
 use std::fmt;
@@ -93,10 +92,9 @@ fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
 }
 
 fn check_all(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
-    let rules: [Rule; 14] = [
+    let rules: [Rule; 13] = [
         layers::check,
         purity::check,
-        thin_node::check,
         machines::check,
         planted_bugs::check,
         modules::check,

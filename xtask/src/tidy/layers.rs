@@ -1,169 +1,47 @@
-//! The table of layers: each crate uses only the crates that its row allows.
-//!
-//! docs/internals/architecture.md draws the same table and says why; this is the copy that is checked.
+//! A crate's folder is its layer, and the crate uses only its own layer and those below it. Some crates
+//! may use less. docs/internals/architecture.md draws the layers, and says why.
 
 use super::Finding;
-use super::packages::Package;
+use super::packages::{Dependency, Package};
 use super::tree::Tree;
 
-/// One crate, where it belongs, and which of ours it may use.
-struct Row {
-    layer: &'static str,
-    name: &'static str,
-    uses: &'static [&'static [&'static str]],
-}
+/// From the bottom up.
+const LAYERS: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 
-const fn row(
-    layer: &'static str,
-    name: &'static str,
-    uses: &'static [&'static [&'static str]],
-) -> Row {
-    Row { layer, name, uses }
-}
-
-const TYPES: &[&str] = &["dynamo-types"];
-const MODEL: &[&str] = &[
-    "dynamo-types",
-    "dynamo-ring",
-    "dynamo-versioning",
-    "dynamo-merkle",
-    "dynamo-datatypes",
-    "dynamo-messages",
-];
-const MACHINES: &[&str] = &[
-    "dynamo-membership",
-    "dynamo-coordination",
-    "dynamo-repair",
-    "dynamo-register",
-    "dynamo-ledger",
-];
-const REPLICA: &[&str] = &["dynamo-replica"];
-const PROTOCOL: &[&str] = &["dynamo-protocol"];
-const ADMISSION: &[&str] = &["dynamo-admission"];
-const STORAGE: &[&str] = &["dynamo-storage"];
-const TEXT: &[&str] = &["dynamo-text"];
-const TRANSPORT: &[&str] = &["dynamo-transport"];
-const TLS: &[&str] = &["dynamo-tls"];
-const CLIENT: &[&str] = &["dynamo-client"];
-const JSON: &[&str] = &["dynamo-json"];
-const ACTIVITY: &[&str] = &["dynamo-activity"];
-const LUA: &[&str] = &["dynamo-lua"];
-const CONFIG: &[&str] = &["dynamo-config"];
-const OVERVIEW: &[&str] = &["dynamo-overview"];
-/// The crates that `dynamo-node` brings together.
-const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http", "dynamo-redis"];
-/// What the runtime and the listeners share.
-const SEAM: &[&str] =
-    &["dynamo-membership", "dynamo-activity", "dynamo-config", "dynamo-overview", "dynamo-service"];
-const BENCH: &[&str] = &["dynamo-bench"];
-/// The libraries behind the bulk commands of `dynamo-cli`.
-const BULK: &[&str] = &["dynamo-bulk", "dynamo-backup", "dynamo-import"];
-/// Checks may use everything.
-const ALL: &[&[&str]] = &[
-    MODEL,
-    MACHINES,
-    REPLICA,
-    PROTOCOL,
-    ADMISSION,
-    STORAGE,
-    TEXT,
-    TRANSPORT,
-    TLS,
-    CLIENT,
-    JSON,
-    LUA,
-    SEAM,
-    WIRED,
-    BENCH,
-    BULK,
-    &["dynamo-advice", "dynamo-page", "dynamo-node", "dynamo-cli"],
-    &["dynamo-test-node", "dynamo-testbed"],
-    &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments", "dynamo-perf"],
-];
-
-const TABLE: [Row; 45] = [
-    row("model", "dynamo-types", &[]),
-    row("model", "dynamo-ring", &[TYPES]),
-    row("model", "dynamo-versioning", &[TYPES]),
-    row("model", "dynamo-merkle", &[TYPES]),
-    row("model", "dynamo-datatypes", &[TYPES, &["dynamo-versioning"]]),
-    row(
-        "model",
-        "dynamo-messages",
-        &[TYPES, &["dynamo-versioning", "dynamo-merkle", "dynamo-datatypes"]],
-    ),
-    row("model", "dynamo-advice", &[TYPES, &["dynamo-messages"]]),
-    row("protocol", "dynamo-membership", &[MODEL]),
-    row("protocol", "dynamo-coordination", &[MODEL]),
-    row("protocol", "dynamo-repair", &[MODEL]),
-    row("protocol", "dynamo-register", &[MODEL]),
-    row("protocol", "dynamo-ledger", &[MODEL]),
-    row("protocol", "dynamo-replica", &[MODEL, MACHINES]),
-    row("protocol", "dynamo-protocol", &[MODEL, MACHINES, REPLICA]),
-    row("protocol", "dynamo-admission", &[MODEL, PROTOCOL]),
-    row("io", "dynamo-storage", &[]),
-    row("io", "dynamo-text", &[]),
-    row("io", "dynamo-transport", &[]),
-    row("io", "dynamo-tls", &[]),
-    row("server", "dynamo-json", &[MODEL]),
-    row("server", "dynamo-activity", &[MODEL, JSON]),
-    row("server", "dynamo-lua", &[]),
-    row("server", "dynamo-config", &[MODEL, MACHINES, PROTOCOL, TEXT, TRANSPORT, TLS]),
-    row("server", "dynamo-overview", &[MODEL, MACHINES, TEXT, JSON]),
-    row("server", "dynamo-init", &[MODEL, MACHINES, TEXT, TRANSPORT, CONFIG]),
-    row("server", "dynamo-page", &[MODEL, MACHINES, ACTIVITY, OVERVIEW]),
-    row(
-        "server",
-        "dynamo-service",
-        &[MODEL, MACHINES, PROTOCOL, STORAGE, TRANSPORT, JSON, ACTIVITY, CONFIG, OVERVIEW],
-    ),
-    row("server", "dynamo-runtime", &[MODEL, PROTOCOL, ADMISSION, STORAGE, TRANSPORT, JSON, SEAM]),
-    // A listener names neither the state machine, nor storage, nor another listener.
-    row("server", "dynamo-http", &[MODEL, TEXT, TLS, JSON, SEAM, &["dynamo-page"]]),
-    row("server", "dynamo-redis", &[MODEL, TLS, LUA, SEAM]),
-    row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
-    row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, TLS, CLIENT]),
+/// Crates, and the only layers and crates of ours that they may use outside their tests. The names lack
+/// the prefix `dynamo-`.
+const RESTRICTED: [(&str, &str); 10] = [
+    ("ring versioning merkle", "types"),
+    // These meet only in dynamo-replica and dynamo-protocol.
+    ("coordination repair membership register ledger", "model"),
+    // These know nothing of Dynamo.
+    ("storage transport tls text lua", ""),
+    // A listener names neither the state machine nor storage.
+    ("http redis", "model membership text tls server"),
+    // Clients contain no part of a node.
+    ("client", "model text transport"),
+    ("bench bulk backup import", "model text transport tls json client bulk"),
+    ("cli", "model text transport json activity client bench bulk backup import"),
     // The testbed starts nodes as processes, so it can also run those of another release.
-    row("app", "dynamo-testbed", &[MODEL, CLIENT, BENCH]),
-    row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
-    row(
-        "app",
-        "dynamo-test-node",
-        &[TYPES, CLIENT, CONFIG, &["dynamo-init", "dynamo-runtime", "dynamo-node"]],
-    ),
-    row("app", "dynamo-bulk", &[TYPES, CLIENT, JSON]),
-    row("app", "dynamo-backup", &[TYPES, TEXT, TLS, CLIENT, JSON, &["dynamo-bulk"]]),
-    row("app", "dynamo-import", &[TYPES, TEXT, TLS, CLIENT, &["dynamo-bulk"]]),
-    row(
-        "app",
-        "dynamo-cli",
-        &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, ACTIVITY, BENCH, BULK, &["dynamo-advice"]],
-    ),
+    ("testbed", "model client bench"),
     // The checker is independent of the crates that run a cluster.
-    row("check", "dynamo-checker", &[MODEL]),
-    row("check", "dynamo-simulator", ALL),
-    row("check", "dynamo-chaos", ALL),
-    row("check", "dynamo-perf", ALL),
+    ("checker", "model"),
     // Experiments on placement and gossip run no cluster.
-    row("check", "dynamo-experiments", &[MODEL, MACHINES]),
-    row("check", "dynamo-features", ALL),
+    ("experiments", "model membership"),
 ];
-
-/// Layers from the bottom up: the tests of a crate may use its own layer and what is below it.
-const ORDER: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 
 /// The runtime and the listeners meet only in `dynamo-service`, even in their tests.
 const APART: [&str; 3] = ["dynamo-runtime", "dynamo-http", "dynamo-redis"];
 
 /// External crates, each with the only crates of ours that may use it.
 const CONFINED: [(&str, &[&str]); 7] = [
-    ("rocksdb", STORAGE),
-    ("quinn", TRANSPORT),
+    ("rocksdb", &["dynamo-storage"]),
+    ("quinn", &["dynamo-transport"]),
     ("rustls", &["dynamo-transport", "dynamo-tls"]),
-    ("tokio-rustls", TLS),
+    ("tokio-rustls", &["dynamo-tls"]),
     ("rkyv", &["dynamo-messages"]),
     ("axum", &["dynamo-http"]),
-    ("mlua", LUA),
+    ("mlua", &["dynamo-lua"]),
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.
@@ -185,7 +63,7 @@ const PURE: [&str; 15] = [
     "thiserror",
 ];
 
-const REMEDY: &str = "move what both need into a crate below them, or change the table in \
+const REMEDY: &str = "move what both need into a crate below them, or change the rules in \
                       xtask/src/tidy/layers.rs together with docs/internals/architecture.md";
 
 /// Whether crates of this layer are pure: no IO, no async, no clock, no randomness of the system.
@@ -194,78 +72,74 @@ pub(super) fn is_pure(layer: &str) -> bool {
 }
 
 pub(super) fn check(_: &Tree, packages: &[Package]) -> Vec<Finding> {
-    packages.iter().flat_map(check_package).collect()
+    packages.iter().flat_map(|package| check_package(package, packages)).collect()
 }
 
-fn check_package(package: &Package) -> Vec<Finding> {
-    let finding = |message: String| Finding::new(package.manifest(), message);
-    if package.name == "xtask" {
-        let ours = package.dependencies.iter().filter(|d| d.name.starts_with("dynamo-"));
-        return ours
-            .map(|d| finding(format!("xtask must build while {} does not: run it instead", d.name)))
-            .collect();
+fn check_package(user: &Package, packages: &[Package]) -> Vec<Finding> {
+    let name = &user.name;
+    if name != "xtask" && height(user).is_none() {
+        let message = format!("{name} is in no layer; move it to crates/LAYER, one of {LAYERS:?}");
+        return vec![Finding::new(user.manifest(), message)];
     }
-    let Some(row) = TABLE.iter().find(|row| row.name == package.name) else {
-        return vec![finding(format!(
-            "{} is in no layer; give it a row in xtask/src/tidy/layers.rs",
-            package.name
-        ))];
-    };
-    let mut findings = Vec::new();
-    let expected = format!("crates/{}/{}", row.layer, row.name);
-    if package.folder != expected {
-        findings.push(finding(format!("{} belongs in {expected}; move it there", row.name)));
-    }
-    for dependency in &package.dependencies {
-        let allowed = match TABLE.iter().find(|other| other.name == dependency.name) {
-            Some(other) if APART.contains(&row.name) && APART.contains(&other.name) => false,
-            Some(other) if dependency.only_for_tests => height(other) <= height(row),
-            Some(other) => row.uses.iter().any(|group| group.contains(&other.name)),
-            None if dependency.only_for_tests => true,
-            None => {
-                findings.extend(check_foreign(row, &dependency.name).map(&finding));
-                true
-            }
-        };
-        if !allowed {
-            let purpose = if dependency.only_for_tests { " in its tests" } else { "" };
-            findings.push(finding(format!(
-                "{} must not use {}{purpose}: {REMEDY}",
-                row.name, dependency.name
-            )));
+    let problems = user.dependencies.iter().filter_map(|dependency| {
+        match packages.iter().find(|used| used.name == dependency.name) {
+            Some(used) => check_own(user, used, dependency),
+            None if dependency.only_for_tests => None,
+            None => check_foreign(user, &dependency.name),
         }
-    }
-    findings
+    });
+    problems.map(|message| Finding::new(user.manifest(), message)).collect()
 }
 
-fn check_foreign(row: &Row, dependency: &str) -> Option<String> {
-    if row.layer == "check" {
-        return None;
+fn check_own(user: &Package, used: &Package, dependency: &Dependency) -> Option<String> {
+    if user.name == "xtask" {
+        return Some(format!("xtask must build while {} does not: run it instead", used.name));
     }
-    if is_pure(row.layer) && !PURE.contains(&dependency) {
+    let lists = |names: &str, name: &str| names.split(' ').any(|it| it == name);
+    let is_restricted = RESTRICTED.iter().any(|(users, allowed)| {
+        lists(users, short_name(user))
+            && !lists(allowed, used.layer())
+            && !lists(allowed, short_name(used))
+    });
+    let are_apart = [user, used].iter().all(|it| APART.contains(&it.name.as_str()));
+    let is_refused =
+        height(used) > height(user) || are_apart || is_restricted && !dependency.only_for_tests;
+    let purpose = if dependency.only_for_tests { " in its tests" } else { "" };
+    is_refused.then(|| format!("{} must not use {}{purpose}: {REMEDY}", user.name, used.name))
+}
+
+fn check_foreign(user: &Package, dependency: &str) -> Option<String> {
+    let name = user.name.as_str();
+    if user.is_pure() && !PURE.contains(&dependency) {
         return Some(format!(
-            "{} is pure and must not use {dependency}: turn what it does into an effect that the \
-             node carries out, or list it in xtask/src/tidy/layers.rs if it is pure as well",
-            row.name
+            "{name} is pure and must not use {dependency}: turn what it does into an effect that the \
+             node carries out, or list it in xtask/src/tidy/layers.rs if it is pure as well"
         ));
     }
-    let (_, owners) = CONFINED.iter().find(|(name, _)| *name == dependency)?;
+    let (_, owners) = CONFINED.iter().find(|(confined, _)| *confined == dependency)?;
     let owner = owners.join(" or ");
-    (!owners.contains(&row.name))
-        .then(|| format!("only {owner} knows {dependency}: let {} ask {owner} for it", row.name))
+    (user.layer() != "check" && !owners.contains(&name))
+        .then(|| format!("only {owner} knows {dependency}: let {name} ask {owner} for it"))
 }
 
-fn height(row: &Row) -> usize {
-    ORDER.iter().position(|layer| *layer == row.layer).expect("ORDER names every layer of TABLE")
+fn height(package: &Package) -> Option<usize> {
+    LAYERS.iter().position(|layer| *layer == package.layer())
+}
+
+fn short_name(package: &Package) -> &str {
+    package.name.trim_start_matches("dynamo-")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ORDER, TABLE, check_package};
-    use crate::tidy::packages::Package;
+    use super::check_package;
+    use crate::tidy::packages::{self, Package};
+    use crate::workspace::Workspace;
 
+    /// The findings of a crate with these dependencies, among the real crates.
     fn messages(folder: &str, dependencies: &[&str]) -> Vec<String> {
-        let findings = check_package(&Package::of(folder, dependencies));
+        let packages = packages::read(&Workspace::find().unwrap()).unwrap();
+        let findings = check_package(&Package::of(folder, dependencies), &packages);
         findings.into_iter().map(|finding| finding.message).collect()
     }
 
@@ -313,10 +187,8 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_without_a_row_or_in_the_wrong_folder_is_found() {
-        assert!(messages("crates/model/dynamo-util", &[])[0].contains("is in no layer"));
-        let found = messages("crates/io/dynamo-ring", &[]);
-        assert_eq!(found, ["dynamo-ring belongs in crates/model/dynamo-ring; move it there"]);
+    fn a_crate_outside_the_layers_is_found() {
+        assert!(messages("crates/misc/dynamo-util", &[])[0].contains("is in no layer"));
     }
 
     #[test]
@@ -325,14 +197,17 @@ mod tests {
     }
 
     #[test]
-    fn no_crate_uses_a_higher_layer() {
-        for row in &TABLE {
-            for used in row.uses.iter().copied().flatten() {
-                let used = TABLE.iter().find(|other| other.name == *used).unwrap();
-                let downwards = super::height(used) <= super::height(row);
-                assert!(downwards, "{} uses {}", row.name, used.name);
-            }
-            assert!(ORDER.contains(&row.layer));
+    fn the_other_edges_that_the_architecture_forbids_are_found() {
+        for (user, used) in [
+            ("server/dynamo-config", "dynamo-client"),
+            ("protocol/dynamo-coordination", "dynamo-replica"),
+            ("protocol/dynamo-ledger", "dynamo-register"),
+            ("server/dynamo-redis", "dynamo-http"),
+            ("io/dynamo-transport", "dynamo-types"),
+            ("check/dynamo-checker", "dynamo-protocol"),
+            ("check/dynamo-checker", "dynamo-testbed"),
+        ] {
+            assert_eq!(messages(&format!("crates/{user}"), &[used]).len(), 1, "{user}: {used}");
         }
     }
 }
