@@ -4,15 +4,10 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-const PROMTOOL: Need = Need {
-    name: "promtool",
-    why: "to check the alert rules",
-    debian_package: "prometheus",
-    is_there: || find_program("promtool").is_some(),
-};
+const PROMTOOL: Need = program!("promtool", "prometheus", "to check the alert rules");
 
 pub(crate) fn provide_tools() -> Result<()> {
     provide(&[PROMTOOL])

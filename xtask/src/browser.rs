@@ -11,19 +11,18 @@ use fs_err as fs;
 
 use crate::npm;
 use crate::programs::{self, COMMAND, NODE};
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, find_program, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
 const TEST: &str = "scripts/browser";
 const PAGE: &str = "crates/server/dynamo-page/src";
 
 const NEEDS: [Need; 2] = [
-    Need {
-        name: "certutil",
-        why: "to let Chromium trust the authority of the test's cluster",
-        debian_package: "libnss3-tools",
-        is_there: || find_program("certutil").is_some(),
-    },
+    program!(
+        "certutil",
+        "libnss3-tools",
+        "to let Chromium trust the authority of the test's cluster"
+    ),
     Need {
         name: "Chromium",
         why: "to test the page",

@@ -9,25 +9,15 @@ use anyhow::Result;
 
 use crate::programs::{self, NODE};
 use crate::scratch_cluster::Cluster;
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
 const SCRIPT: &str = "scripts/dashboard.py";
 const DEFINITION: &str = "docs/monitoring/dashboard.json";
 
 const TOOLS: [Need; 2] = [
-    Need {
-        name: "prometheus",
-        why: "to evaluate the dashboard's queries",
-        debian_package: "prometheus",
-        is_there: || find_program("prometheus").is_some(),
-    },
-    Need {
-        name: "python3",
-        why: "to run the dashboard check",
-        debian_package: "python3",
-        is_there: || find_program("python3").is_some(),
-    },
+    program!("prometheus", "prometheus", "to evaluate the dashboard's queries"),
+    program!("python3", "python3", "to run the dashboard check"),
 ];
 
 #[derive(Debug, Default, clap::Args)]

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::console::progress;
 use crate::image::{self, DEPLOY, Source};
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{conda, s3};
@@ -46,12 +46,8 @@ const LAB: System = (
 /// With this machine's Rust, it stands in for the Dockerfile's base image, which no check may download.
 const BUILDER: System = ("bookworm", "ca-certificates,g++,libclang-dev,make");
 
-const MMDEBSTRAP: Need = Need {
-    name: "mmdebstrap",
-    why: "to install Docker beside this machine's own system",
-    debian_package: "mmdebstrap",
-    is_there: || find_program("mmdebstrap").is_some(),
-};
+const MMDEBSTRAP: Need =
+    program!("mmdebstrap", "mmdebstrap", "to install Docker beside this machine's own system");
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::passed::Passed;
 use crate::perf;
 use crate::programs::{COMMAND, DEV, NODE};
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::Workspace;
 
 /// All drills. The full tier runs each of them with `--small`.
@@ -14,12 +14,7 @@ pub(crate) const DRILLS: [&str; 11] = [
     "feed", "dense",
 ];
 
-const FAKETIME: Need = Need {
-    name: "faketime",
-    why: "to give nodes wrong clocks",
-    debian_package: "faketime",
-    is_there: || find_program("faketime").is_some(),
-};
+const FAKETIME: Need = program!("faketime", "faketime", "to give nodes wrong clocks");
 
 pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
     if passed.words().any(|word| word == "clocks") {

@@ -23,7 +23,7 @@ use crate::npm::NPM;
 use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
 use crate::sdk;
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, find_program, program, provide};
 use crate::workspace::{Workspace, output_of, written};
 use pages::{CHANGES_PAGE, CONDITIONS_PAGE, KEYS_PAGE, TUTORIAL_PAGE};
 
@@ -40,12 +40,7 @@ impl Options {
     pub(crate) const FOR_CI: Self = Self { require_all: true };
 }
 
-const JAVA: Need = Need {
-    name: "a Java development kit",
-    why: "to run the Java example",
-    debian_package: "default-jdk-headless",
-    is_there: || find_program("javac").is_some(),
-};
+const JAVA: Need = program!("javac", "default-jdk-headless", "to run the Java example");
 
 pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {
     provide(&[GO, JAVA, NPM])?;

@@ -23,7 +23,7 @@ use fs_err as fs;
 use crate::console::{progress, say};
 use crate::optimise::programs_for_users;
 use crate::setup::prebuilt;
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, create_empty, must_succeed, output_of};
 use crate::{licences, programs};
 
@@ -33,12 +33,7 @@ pub(crate) const DEPLOY: &str = "scripts/deploy";
 const NAME: &str = "localhost/dynamo:latest";
 
 const TO_BUILD: [Need; 2] = [
-    Need {
-        name: "buildah",
-        why: "to make the image",
-        debian_package: "buildah",
-        is_there: || find_program("buildah").is_some(),
-    },
+    program!("buildah", "buildah", "to make the image"),
     Need {
         name: "Mozilla's authorities",
         why: "for backups from the image to S3",
@@ -48,24 +43,9 @@ const TO_BUILD: [Need; 2] = [
 ];
 
 const TO_RUN: [Need; 3] = [
-    Need {
-        name: "umoci",
-        why: "to unpack the image",
-        debian_package: "umoci",
-        is_there: || find_program("umoci").is_some(),
-    },
-    Need {
-        name: "runc",
-        why: "to run containers without a daemon",
-        debian_package: "runc",
-        is_there: || find_program("runc").is_some(),
-    },
-    Need {
-        name: "ip",
-        why: "to give the containers a network of their own",
-        debian_package: "iproute2",
-        is_there: || find_program("ip").is_some(),
-    },
+    program!("umoci", "umoci", "to unpack the image"),
+    program!("runc", "runc", "to run containers without a daemon"),
+    program!("ip", "iproute2", "to give the containers a network of their own"),
 ];
 
 #[derive(Debug, clap::Args)]

@@ -7,15 +7,10 @@ use std::process::Command;
 use anyhow::Result;
 use fs_err as fs;
 
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-pub(crate) const NPM: Need = Need {
-    name: "Node.js with npm",
-    why: "to check and run JavaScript",
-    debian_package: "npm",
-    is_there: || find_program("npm").is_some(),
-};
+pub(crate) const NPM: Need = program!("npm", "npm", "to check and run JavaScript");
 
 /// Copies the files of a folder, and installs the packages of its lock file beside the copies.
 pub(crate) fn install(sources: &Path, copy: &Path) -> Result<()> {

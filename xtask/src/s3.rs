@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use crate::conda;
 use crate::programs::{self, COMMAND, NODE};
 use crate::scratch_cluster::Cluster;
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
 const TRIAL: &str = "scripts/s3.py";
@@ -19,24 +19,9 @@ const MINIO: &str = "minio-server=2025.01.20.14.49.07";
 const NO_SERVER: &str = "the S3 server needs `minio` or `micromamba` on the path";
 
 const CEPH: [Need; 3] = [
-    Need {
-        name: "radosgw",
-        why: "as the S3 server",
-        debian_package: "radosgw",
-        is_there: || find_program("radosgw").is_some(),
-    },
-    Need {
-        name: "ceph-mon",
-        why: "to run a cluster for radosgw",
-        debian_package: "ceph-mon",
-        is_there: || find_program("ceph-mon").is_some(),
-    },
-    Need {
-        name: "ceph-osd",
-        why: "to hold the objects of radosgw",
-        debian_package: "ceph-osd",
-        is_there: || find_program("ceph-osd").is_some(),
-    },
+    program!("radosgw", "radosgw", "as the S3 server"),
+    program!("ceph-mon", "ceph-mon", "to run a cluster for radosgw"),
+    program!("ceph-osd", "ceph-osd", "to hold the objects of radosgw"),
 ];
 
 #[derive(Debug, clap::Args)]

@@ -13,19 +13,14 @@ use anyhow::Result;
 use crate::ci::{self, Checks, Tier};
 use crate::console::progress;
 use crate::setup;
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::tidy::packages::{self, Package};
 use crate::workspace::{Workspace, must_succeed};
 use arguments::Arguments;
 
 const STORAGE: &str = "dynamo-storage";
 
-const BTRFS: Need = Need {
-    name: "mkfs.btrfs",
-    why: "to test the database under a quota",
-    debian_package: "btrfs-progs",
-    is_there: || find_program("mkfs.btrfs").is_some(),
-};
+const BTRFS: Need = program!("mkfs.btrfs", "btrfs-progs", "to test the database under a quota");
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

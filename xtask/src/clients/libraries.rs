@@ -10,7 +10,7 @@ use std::thread;
 use anyhow::{Context, Result, ensure};
 
 use super::php;
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, must_succeed, output_of};
 use crate::{npm, python, sdk};
 
@@ -23,12 +23,8 @@ pub(super) const PHPREDIS_SESSION: &str = "phpredis-session";
 const PHP: [&str; 3] = [PHPREDIS_SESSION, "laravel", "symfony"];
 pub(super) const WITH_LOCKS: [&str; 4] = ["redis-py", PHPREDIS_SESSION, "laravel", "symfony"];
 
-pub(crate) const GO: Need = Need {
-    name: "Go",
-    why: "to run go-redis; scripts/clients/go.mod names the release",
-    debian_package: "golang-go",
-    is_there: || find_program("go").is_some(),
-};
+pub(crate) const GO: Need =
+    program!("go", "golang-go", "to run go-redis; scripts/clients/go.mod names the release");
 
 pub(super) fn names() -> Vec<&'static str> {
     [&PYTHON[..], &JAVASCRIPT, &[GO_REDIS], &PHP].concat()

@@ -11,14 +11,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::setup::toolchain::{Need, find_program};
+use crate::setup::toolchain::{Need, program};
 
-pub(super) const CURL: Need = Need {
-    name: "curl",
-    why: "to ask nodes that serve HTTPS",
-    debian_package: "curl",
-    is_there: || find_program("curl").is_some(),
-};
+pub(super) const CURL: Need = program!("curl", "curl", "to ask nodes that serve HTTPS");
 
 /// A node on this machine that takes longer to answer is not ready.
 const PATIENCE: Duration = Duration::from_secs(1);

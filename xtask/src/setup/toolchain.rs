@@ -22,6 +22,19 @@ pub(crate) struct Need {
     pub(crate) is_there: fn() -> bool,
 }
 
+/// The [`Need`] of a program on the path: its name, its Debian package, and why a task needs it.
+macro_rules! program {
+    ($name:literal, $debian_package:literal, $why:literal) => {
+        $crate::setup::toolchain::Need {
+            name: $name,
+            why: $why,
+            debian_package: $debian_package,
+            is_there: || $crate::setup::toolchain::find_program($name).is_some(),
+        }
+    };
+}
+pub(crate) use program;
+
 const NEEDS: [Need; 4] = [
     Need {
         name: "a C++ compiler",
@@ -35,18 +48,16 @@ const NEEDS: [Need; 4] = [
         debian_package: "libclang-dev",
         is_there: libclang_is_there,
     },
-    Need {
-        name: "setsid",
-        why: "to start the nodes of a local cluster in sessions of their own",
-        debian_package: "util-linux",
-        is_there: || find_program("setsid").is_some(),
-    },
-    Need {
-        name: "setpriv",
-        why: "to start nodes that cannot outlive the check that started them",
-        debian_package: "util-linux",
-        is_there: || find_program("setpriv").is_some(),
-    },
+    program!(
+        "setsid",
+        "util-linux",
+        "to start the nodes of a local cluster in sessions of their own"
+    ),
+    program!(
+        "setpriv",
+        "util-linux",
+        "to start nodes that cannot outlive the check that started them"
+    ),
 ];
 
 /// Checks Rust, and provides everything else that the build needs.
