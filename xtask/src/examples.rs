@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::clients::libraries::GO;
 use crate::console::{progress, say};
 use crate::npm::NPM;
-use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
+use crate::programs::{self, COMMAND, DEV, EXAMPLES, NODE, PROXY};
 use crate::scratch_cluster::Cluster;
 use crate::sdk;
 use crate::setup::toolchain::{Need, find_program, program, provide};
@@ -147,7 +147,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     if options.require_all && !missing.is_empty() {
         bail!("not installed: {missing}; install them, or omit --require-all");
     }
-    let programs = programs::build(workspace, &[NODE, COMMAND, CHAOS], DEV)?;
+    let programs = programs::build(workspace, &[NODE, COMMAND, PROXY], DEV)?;
     let examples = programs::build_examples(workspace, &EXAMPLES)?;
 
     Cluster::with(workspace, &programs, &["--nodes=3"], |cluster| {

@@ -14,6 +14,7 @@ pub(crate) type Program = (&'static str, &'static str);
 pub(crate) const NODE: Program = ("dynamo-node", "dynamo-node");
 pub(crate) const COMMAND: Program = ("dynamo-cli", "dynamo");
 pub(crate) const CHAOS: Program = ("dynamo-chaos", "chaos");
+pub(crate) const PROXY: Program = ("dynamo-testbed", "dynamo-proxy");
 pub(crate) const PERF: Program = ("dynamo-perf", "perf-runner");
 
 /// The package that gives a development build the features of the whole workspace. `--workspace`

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::Checks;
 use crate::optimise::programs_for_users;
-use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE, PERF};
+use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE, PERF, PROXY};
 use crate::workspace::Workspace;
 use crate::{model, package, release, semver, simulate, sweep, test};
 
@@ -56,7 +56,9 @@ impl Build {
     fn run(&self, workspace: &Workspace) -> Result<()> {
         match self {
             Self::Tests => test::build(workspace),
-            Self::Programs => programs::build(workspace, &[NODE, COMMAND, CHAOS], DEV).map(drop),
+            Self::Programs => {
+                programs::build(workspace, &[NODE, COMMAND, CHAOS, PROXY], DEV).map(drop)
+            }
             Self::PerfRunner => programs::build(workspace, &[PERF], DEV).map(drop),
             Self::Examples => programs::build_examples(workspace, &EXAMPLES).map(drop),
             Self::CountedNode => sweep::build_counted_node(workspace).map(drop),

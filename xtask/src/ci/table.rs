@@ -107,7 +107,7 @@ fn gate() -> Vec<Check> {
             .needs(|_| openapi::provide_tools()),
         check(Programs, "clients", |it| clients::run(it, &clients::Options::default()))
             .needs(clients::libraries::provide_tools),
-        check(Programs, "shop", |it| shop::run(it, &shop::Options::default()))
+        check(Programs, "shop", shop::run_for_ci)
             .needs(|it| clients::libraries::python(it).map(drop)),
         check(Programs, "browser", |it| browser::run(it, &browser::Options::default()))
             .needs(|it| browser::provide_tools(it).map(drop)),

@@ -46,13 +46,12 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts a subcommand of a program detached: its own session, no input, output appended to a log.
+    /// Starts a program detached: its own session, no input, output appended to a log.
     ///
     /// The child is returned too, so that its end can be seen while this program is its parent.
     pub(super) fn start(
         program: &Path,
-        subcommand: &str,
-        config: &Path,
+        arguments: &[&Path],
         variables: Vec<(&str, String)>,
         log: &Path,
     ) -> Result<(Self, Child)> {
@@ -62,8 +61,7 @@ impl Process {
         // fresh child never leads a process group.
         let child = Command::new("setsid")
             .arg(program)
-            .args([subcommand, "--config"])
-            .arg(config)
+            .args(arguments)
             .envs(variables)
             .stdin(Stdio::null())
             .stdout(log_file)

@@ -1,6 +1,6 @@
 //! A local cluster in several sites: `up --sites`, `cut` and `heal`.
 //!
-//! The proxy of the chaos runs holds the nodes' QUIC ports, and delays or drops their packets. Each
+//! The proxy of `dynamo-testbed` holds the nodes' QUIC ports, and delays or drops their packets. Each
 //! node listens behind it on a loopback address of its own, by which the proxy recognises it. HTTP
 //! and native clients see no delay and no cut.
 
@@ -19,7 +19,7 @@ use super::directory::{Locked, replace_file};
 use super::process::{Process, State};
 use crate::clock::wait_for;
 use crate::console::say;
-use crate::programs::{self, CHAOS, RELEASE};
+use crate::programs::{self, COMMAND, NODE, PROXY, RELEASE};
 use crate::workspace::Workspace;
 
 /// The proxy takes the ports of this many nodes at its start, so that `add` need not restart it.
@@ -113,7 +113,7 @@ pub(super) fn connect(workspace: &Workspace, cluster: &Locked) -> Result<()> {
             let program = program(workspace, description)?;
             // An earlier process may have confirmed the same text.
             fs::write(&applied, "")?;
-            let (process, _) = Process::start(&program, "network", &config, Vec::new(), &log)?;
+            let (process, _) = Process::start(&program, &[&config], Vec::new(), &log)?;
             process.save(&config.with_extension("pid"))?;
             process
         }
@@ -121,22 +121,23 @@ pub(super) fn connect(workspace: &Workspace, cluster: &Locked) -> Result<()> {
     let is_applied = || fs::read_to_string(&applied).is_ok_and(|found| found == text);
     wait_for(PATIENCE, || (is_applied() || process.state() == State::Dead).then_some(()));
     if !is_applied() {
-        let words = fs::read(&log).map(|bytes| super::logs::last_lines(&bytes, 1))?;
+        let words = fs::read(&log).map(|bytes| super::logs::last_lines(&bytes, 5))?;
         bail!("the proxy between the sites does not work; the end of {}:\n{words}", log.display());
     }
     Ok(())
 }
 
-/// The `chaos` program beside the cluster's programs, or else one that is built now.
+/// The proxy beside the cluster's programs, or else one that is built now.
 fn program(workspace: &Workspace, cluster: &Description) -> Result<PathBuf> {
-    let profile = match &cluster.programs {
-        Some(Programs::Binaries(path)) if path.join(CHAOS.1).is_file() => {
-            return Ok(path.join(CHAOS.1));
+    let directory = match &cluster.programs {
+        Some(Programs::Binaries(path)) if path.join(PROXY.1).is_file() => path.clone(),
+        // With the nodes' packages selected too, Cargo reuses the libraries that it has built for them.
+        Some(Programs::Profile(profile)) => {
+            programs::build(workspace, &[NODE, COMMAND, PROXY], profile)?
         }
-        Some(Programs::Profile(profile)) => profile,
-        Some(Programs::Binaries(_)) | None => RELEASE,
+        Some(Programs::Binaries(_)) | None => programs::build(workspace, &[PROXY], RELEASE)?,
     };
-    Ok(programs::build(workspace, &[CHAOS], profile)?.join(CHAOS.1))
+    Ok(directory.join(PROXY.1))
 }
 
 /// The proxy's process, if it runs.

@@ -306,9 +306,13 @@ fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
     }
     let program = programs.join("dynamo-node");
     let variables = variables(&cluster.description, node, &config, &program)?;
-    let (process, child) =
-        Process::start(&program, "run", &config, variables, &directory.join("log"))
-            .with_context(|| format!("cannot start node {node}"))?;
+    let (process, child) = Process::start(
+        &program,
+        &["run".as_ref(), "--config".as_ref(), &config],
+        variables,
+        &directory.join("log"),
+    )
+    .with_context(|| format!("cannot start node {node}"))?;
     process.save(&directory.join("pid"))?;
     Ok(child)
 }

@@ -19,8 +19,10 @@ static NEXT_BASE: AtomicUsize = AtomicUsize::new(BASE_MIN);
 /// Consecutive ports for one protocol. Server `i`, counted from 1, has the port `base + i`.
 #[derive(Debug, Clone, Copy)]
 pub struct Ports {
-    pub(crate) host: Ipv4Addr,
-    pub(crate) base: u16,
+    /// The loopback address of all these ports.
+    pub host: Ipv4Addr,
+    /// The port below the first.
+    pub base: u16,
     count: usize,
 }
 

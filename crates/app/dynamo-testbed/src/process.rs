@@ -5,17 +5,14 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+#[cfg(feature = "harness")]
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 pub use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
-use crate::usage::Usage;
-
 const LOG_LINES_SHOWN: usize = 15;
-/// The pause between two checks whether a process has ended.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process that was started and may still run. Dropping it kills the process.
 #[derive(Debug)]
@@ -61,13 +58,6 @@ impl Process {
         }
     }
 
-    /// What the process has used so far. Fails with the end of the log if it has ended.
-    pub fn usage(&self) -> Result<Usage> {
-        self.check_running()?;
-        let id = self.child().id();
-        Usage::of(id).map_err(|error| anyhow!("{error:#}; {}", self.log_end()))
-    }
-
     /// The last lines of the log, for an error message.
     #[must_use]
     pub fn log_end(&self) -> String {
@@ -75,7 +65,11 @@ impl Process {
     }
 
     /// Waits until the process ends by itself. Fails with the end of the log after this time.
+    #[cfg(feature = "harness")]
     pub async fn end_within(&self, time: Duration) -> Result<ExitStatus> {
+        /// The pause between two checks whether the process has ended.
+        const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
         let deadline = crate::clock::now() + time;
         loop {
             if let Some(status) = self.ended()? {

@@ -8,10 +8,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use dynamo_bench::process_cpu;
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
+
+use crate::process::Process;
 
 /// What one or more processes hold now, and have used since they started.
 #[derive(Debug, Clone, Copy, Default)]
@@ -65,6 +67,15 @@ impl Usage {
     #[must_use]
     pub fn peak_unmapped_bytes(&self) -> u64 {
         self.peak_memory_bytes.saturating_sub(self.mapped_bytes)
+    }
+}
+
+impl Process {
+    /// What the process has used so far. Fails with the end of the log if it has ended.
+    pub fn usage(&self) -> Result<Usage> {
+        self.check_running()?;
+        let id = self.child().id();
+        Usage::of(id).map_err(|error| anyhow!("{error:#}; {}", self.log_end()))
     }
 }
 

@@ -18,7 +18,6 @@
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock. [`shared`]: state behind a lock.
 //! - [`collection`]: a large set that changes at each step.
-//! - [`network`]: the proxy alone, for a local cluster in several sites.
 //! - [`program`]: the signal handling and run directories of `chaos` and `perf-runner`.
 //!
 //! # What it does not do
@@ -43,10 +42,8 @@ mod history;
 pub mod http;
 mod native;
 pub mod nemesis;
-pub mod network;
 pub mod observations;
 pub mod program;
-pub mod proxy;
 mod redis;
 pub mod run;
 pub mod scenario;
@@ -56,3 +53,5 @@ pub mod shared;
 mod starts;
 pub mod verdict;
 pub mod workload;
+
+pub use dynamo_testbed::proxy;

@@ -62,6 +62,12 @@ impl HostIndex {
     }
 }
 
+impl From<HostIndex> for u8 {
+    fn from(host: HostIndex) -> Self {
+        host.0
+    }
+}
+
 impl fmt::Debug for HostIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "n{}", self.0)

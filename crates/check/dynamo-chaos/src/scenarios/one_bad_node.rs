@@ -113,7 +113,7 @@ async fn inject(run: &mut Run, fault: &str) -> Result<()> {
     let (proxy, mut others) = (run.cluster.proxy(), run.cluster.members());
     others.retain(|node| *node != BAD_NODE);
     // Faults of all links include the packets of native clients.
-    others.push(Proxy::CLIENTS);
+    others.push(HostIndex(Proxy::CLIENTS));
     let disturb = |peers: &[HostIndex], outgoing, incoming| {
         for peer in peers {
             proxy.set_rule(BAD_NODE, *peer, outgoing);

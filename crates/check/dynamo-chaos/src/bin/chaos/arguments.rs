@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use dynamo_chaos::audit::Convergence;
-use dynamo_chaos::network::NetworkOptions;
 use dynamo_chaos::scenario::{Scenario, Schedule};
 use dynamo_chaos::scenarios::ALL;
 use dynamo_types::Bucket;
@@ -26,23 +25,9 @@ const NODES: u8 = 3;
 
 /// Runs real nodes under faults, and checks every promise.
 #[derive(Debug, Parser)]
-#[command(name = "chaos", args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(name = "chaos")]
 #[command(override_usage = "cargo xtask chaos [--profile PROFILE] [OPTIONS]")]
 #[command(after_help = "--profile is the Cargo profile of all programs [default: dev].")]
-pub(crate) struct CommandLine {
-    #[command(subcommand)]
-    pub(crate) command: Option<Command>,
-    #[command(flatten)]
-    pub(crate) scenarios: Option<Arguments>,
-}
-
-#[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {
-    /// Be the network between the sites of a local cluster. `cargo xtask cluster up` starts this.
-    Network(NetworkOptions),
-}
-
-#[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The `dynamo-node` program, with `dynamo` beside it. `cargo xtask` builds both, and also the last release.
     #[arg(long, value_name = "PROGRAM", required_unless_present = "binaries")]

@@ -16,25 +16,18 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
 use clap::Parser as _;
-use dynamo_chaos::network;
 use dynamo_chaos::program::{RunDirectory, complain, run_on};
 use dynamo_chaos::run;
 use dynamo_chaos::scenario::{RunOptions, Scenario, Schedule};
 use dynamo_chaos::verdict::Verdict;
 use tokio::runtime::Builder;
 
-use arguments::{Arguments, Command, CommandLine};
+use arguments::Arguments;
 
 fn main() -> ExitCode {
     // The kernel kills each node when the thread that started it ends. Nodes are therefore started
     // only on a thread that lasts for the whole run, never in spawned tasks.
-    let CommandLine { command, scenarios } = CommandLine::parse();
-    if let Some(Command::Network(options)) = &command {
-        let relay = async { network::run(options).await.map(|()| ExitCode::SUCCESS) };
-        return run_on(Builder::new_current_thread(), relay);
-    }
-    let arguments = scenarios.expect("clap demands --node or --binaries without a subcommand");
-    run_scenarios(&arguments)
+    run_scenarios(&Arguments::parse())
 }
 
 /// Runs the requested scenarios.

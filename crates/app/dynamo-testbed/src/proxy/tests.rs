@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::*;
 
-const A: HostIndex = HostIndex(0);
-const B: HostIndex = HostIndex(1);
+const A: u8 = 0;
+const B: u8 = 1;
 
 /// Two sockets in place of nodes, and the proxy between them.
 struct Pair {
@@ -38,10 +38,10 @@ async fn receive(socket: &UdpSocket) -> (u8, SocketAddr) {
 }
 
 /// Waits until a link has received this many packets.
-async fn arrived(proxy: &Proxy, from: HostIndex, to: HostIndex, count: u64) {
+async fn arrived(proxy: &Proxy, from: u8, to: u8, count: u64) {
     let arrive = async {
         while proxy.counters_of(from, to).arrived() < count {
-            crate::clock::pause().await;
+            tokio::task::yield_now().await;
         }
     };
     tokio::time::timeout(DEADLINE, arrive).await.expect("the packets reach the proxy");

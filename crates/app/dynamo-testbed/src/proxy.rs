@@ -10,6 +10,8 @@
 //! stands for this pair. If B answers to that socket, the answer reaches A from B's front. Each
 //! direction obeys the rule of its own link, whichever of the two nodes dialled.
 //!
+//! Methods identify a node by its index, counted from 0, in any type that converts to `u8`.
+//!
 //! Packets of native clients pass undisturbed and uncounted, unless [`Proxy::CLIENTS`] has a rule.
 //!
 //! The seed decides what happens to the first packet of each link, to its second, and so on. When
@@ -27,8 +29,8 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use dynamo_checker::history::HostIndex;
-use dynamo_checker::random::Stream;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::Xoshiro256PlusPlus;
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -53,7 +55,7 @@ pub struct Proxy {
 
 /// The state that all tasks share.
 #[derive(Debug)]
-pub(crate) struct Shared {
+struct Shared {
     /// The loopback address of each node.
     hosts: Vec<IpAddr>,
     /// The front of each node.
@@ -66,7 +68,7 @@ pub(crate) struct Shared {
 #[derive(Debug)]
 struct State {
     /// The links by sender and receiver.
-    links: BTreeMap<(HostIndex, HostIndex), Link>,
+    links: BTreeMap<(u8, u8), Link>,
     /// The address where each node really listens since its last start.
     addresses: Vec<Option<SocketAddr>>,
     delayed: DelayLine,
@@ -77,7 +79,7 @@ struct State {
 
 impl Proxy {
     /// Stands for all native clients at one end of a link.
-    pub const CLIENTS: HostIndex = HostIndex(u8::MAX);
+    pub const CLIENTS: u8 = u8::MAX;
 
     /// Starts a proxy for nodes that send from these addresses. All links are clear.
     ///
@@ -98,11 +100,10 @@ impl Proxy {
         for (_, front) in nodes {
             fronts.push(bind(*front).await?);
         }
-        let nodes = || (0u8..).map(HostIndex).take(hosts.len()).chain([Self::CLIENTS]);
+        let nodes = || (0u8..).take(hosts.len()).chain([Self::CLIENTS]);
         let pairs = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
-        let link = |(from, to): (HostIndex, HostIndex)| {
-            ((from, to), Link::new(Stream::new(seed, &format!("link {from} {to}"))))
-        };
+        let mut seeds = Xoshiro256PlusPlus::seed_from_u64(seed);
+        let link = |pair| (pair, Link::new(seeds.random()));
         let state = State {
             links: pairs.filter(|(from, to)| from != to).map(link).collect(),
             addresses: vec![None; hosts.len()],
@@ -115,7 +116,7 @@ impl Proxy {
         let shared =
             Arc::new(Shared { hosts, fronts, state: Mutex::new(state), waiting: Notify::new() });
         let mut tasks = vec![tokio::spawn(delay_line::run(shared.clone())).abort_handle()];
-        for node in (0u8..).map(HostIndex).take(front_addresses.len()) {
+        for node in (0u8..).take(front_addresses.len()) {
             tasks.push(tokio::spawn(relay::serve_front(shared.clone(), node)).abort_handle());
         }
         Ok(Self { shared, fronts: front_addresses, tasks })
@@ -123,26 +124,30 @@ impl Proxy {
 
     /// The address where the other nodes reach this one.
     #[must_use]
-    pub fn front(&self, node: HostIndex) -> SocketAddr {
-        self.fronts[node.index()]
+    pub fn front(&self, node: impl Into<u8>) -> SocketAddr {
+        self.fronts[usize::from(node.into())]
     }
 
     /// Sets the address where a node listens from now on.
-    pub fn set_address(&self, node: HostIndex, address: SocketAddr) {
-        self.shared.lock().addresses[node.index()] = Some(address);
+    pub fn set_address(&self, node: impl Into<u8>, address: SocketAddr) {
+        self.shared.lock().addresses[usize::from(node.into())] = Some(address);
     }
 
     /// Sets the rule for packets from one node to another.
-    pub fn set_rule(&self, from: HostIndex, to: HostIndex, rule: Rule) {
-        if let Some(link) = self.shared.lock().links.get_mut(&(from, to)) {
+    pub fn set_rule(&self, from: impl Into<u8>, to: impl Into<u8>, rule: Rule) {
+        if let Some(link) = self.shared.lock().links.get_mut(&(from.into(), to.into())) {
             link.rule = rule;
         }
     }
 
     /// The current rule of a link.
     #[must_use]
-    pub fn rule(&self, from: HostIndex, to: HostIndex) -> Rule {
-        self.shared.lock().links.get(&(from, to)).map_or(Rule::CLEAR, |link| link.rule)
+    pub fn rule(&self, from: impl Into<u8>, to: impl Into<u8>) -> Rule {
+        self.shared
+            .lock()
+            .links
+            .get(&(from.into(), to.into()))
+            .map_or(Rule::CLEAR, |link| link.rule)
     }
 
     /// Clears the rules of all links. Packets that are already delayed still arrive late.
@@ -154,8 +159,12 @@ impl Proxy {
 
     /// The counters of one link so far.
     #[must_use]
-    pub fn counters_of(&self, from: HostIndex, to: HostIndex) -> LinkCounters {
-        self.shared.lock().links.get(&(from, to)).map_or_else(LinkCounters::default, |l| l.counters)
+    pub fn counters_of(&self, from: impl Into<u8>, to: impl Into<u8>) -> LinkCounters {
+        self.shared
+            .lock()
+            .links
+            .get(&(from.into(), to.into()))
+            .map_or_else(LinkCounters::default, |l| l.counters)
     }
 
     /// The sums of all links' counters.
@@ -187,9 +196,9 @@ impl Shared {
     }
 
     /// The node that sends from this address; none if it is no node's address.
-    fn node_at(&self, source: SocketAddr) -> Option<HostIndex> {
+    fn node_at(&self, source: SocketAddr) -> Option<u8> {
         let place = self.hosts.iter().position(|host| *host == source.ip())?;
-        u8::try_from(place).ok().map(HostIndex)
+        u8::try_from(place).ok()
     }
 
     /// Sends a packet. If the socket is full, this waits, which is rare and short on one machine.

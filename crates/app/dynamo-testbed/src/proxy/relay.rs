@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
-use dynamo_checker::history::HostIndex;
 use tokio::net::UdpSocket;
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
 
 use super::delay_line::Held;
 use super::{ANY_PORT, Proxy, Rule, Shared, bind};
@@ -24,7 +23,7 @@ const CLIENTS_MAX: usize = 32;
 /// The sender of a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Sender {
-    Node(HostIndex),
+    Node(u8),
     Foreign(SocketAddr),
 }
 
@@ -42,7 +41,7 @@ struct Relay {
 
 /// The relays of all senders behind all fronts.
 #[derive(Debug, Default)]
-pub(super) struct Relays(BTreeMap<(Sender, HostIndex), Relay>);
+pub(super) struct Relays(BTreeMap<(Sender, u8), Relay>);
 
 impl Relays {
     pub(super) fn close(&mut self) {
@@ -53,7 +52,7 @@ impl Relays {
     }
 
     /// Closes a client's relay if a front has no room for another one.
-    fn make_room(&mut self, receiver: HostIndex) {
+    fn make_room(&mut self, receiver: u8) {
         let clients = || {
             let relays = self.0.iter();
             relays
@@ -69,8 +68,8 @@ impl Relays {
 }
 
 /// Forwards packets from a node's front to the node, until the task is aborted.
-pub(super) async fn serve_front(shared: Arc<Shared>, receiver: HostIndex) {
-    let front = shared.fronts[receiver.index()].clone();
+pub(super) async fn serve_front(shared: Arc<Shared>, receiver: u8) {
+    let front = shared.fronts[usize::from(receiver)].clone();
     let mut buffer = vec![0; PACKET_BYTES_MAX];
     loop {
         let (length, source) = match front.recv_from(&mut buffer).await {
@@ -82,7 +81,7 @@ pub(super) async fn serve_front(shared: Arc<Shared>, receiver: HostIndex) {
             Ok(relay) => relay,
             Err(error) => return shared.fail("a relay cannot be opened", &error),
         };
-        let to = shared.lock().addresses[receiver.index()];
+        let to = shared.lock().addresses[usize::from(receiver)];
         let packet = &buffer[..length];
         match sender {
             Sender::Node(sender) => pass(&shared, (sender, receiver), packet, &relay, to).await,
@@ -97,7 +96,7 @@ pub(super) async fn serve_front(shared: Arc<Shared>, receiver: HostIndex) {
 async fn relay_of(
     shared: &Arc<Shared>,
     sender: Sender,
-    receiver: HostIndex,
+    receiver: u8,
     source: SocketAddr,
 ) -> io::Result<Arc<UdpSocket>> {
     {
@@ -117,13 +116,8 @@ async fn relay_of(
 }
 
 /// Forwards a receiver's answers to the sender, until the task is aborted.
-async fn serve_relay(
-    shared: Arc<Shared>,
-    sender: Sender,
-    receiver: HostIndex,
-    socket: Arc<UdpSocket>,
-) {
-    let front = shared.fronts[receiver.index()].clone();
+async fn serve_relay(shared: Arc<Shared>, sender: Sender, receiver: u8, socket: Arc<UdpSocket>) {
+    let front = shared.fronts[usize::from(receiver)].clone();
     let mut buffer = vec![0; PACKET_BYTES_MAX];
     loop {
         let (length, source) = match socket.recv_from(&mut buffer).await {
@@ -148,7 +142,7 @@ async fn serve_relay(
 /// Forwards a packet according to the link's rule.
 async fn pass(
     shared: &Shared,
-    link: (HostIndex, HostIndex),
+    link: (u8, u8),
     packet: &[u8],
     from: &Arc<UdpSocket>,
     to: Option<SocketAddr>,
@@ -185,7 +179,7 @@ async fn pass(
 
 async fn pass_foreign(
     shared: &Shared,
-    link: (HostIndex, HostIndex),
+    link: (u8, u8),
     packet: &[u8],
     from: &Arc<UdpSocket>,
     to: Option<SocketAddr>,

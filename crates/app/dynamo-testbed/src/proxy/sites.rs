@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dynamo_checker::history::HostIndex;
-
 use super::{Proxy, Rule};
 
 /// Where the nodes stand, and what lies between the sites. Links within a site are clear.
@@ -34,8 +32,8 @@ impl Sites {
     }
 
     /// All pairs of nodes, with the rule of those in different sites.
-    fn links(&self) -> impl Iterator<Item = (HostIndex, HostIndex, Option<Rule>)> {
-        let nodes = || (0..=u8::MAX).map(HostIndex).zip(&self.of_nodes);
+    fn links(&self) -> impl Iterator<Item = (u8, u8, Option<Rule>)> {
+        let nodes = || (0..=u8::MAX).zip(&self.of_nodes);
         let delay = self.round_trip / 2;
         nodes().flat_map(move |(from, here)| {
             nodes().map(move |(to, there)| {
@@ -59,7 +57,7 @@ mod tests {
         let proxy = Proxy::start(hosts.collect(), 0).await.unwrap();
         let round_trip = Duration::from_millis(40);
         Sites { of_nodes: vec![1, 2, 3, 3], round_trip, cut: [3].into() }.apply(&proxy);
-        let rule = |from, to| proxy.rule(HostIndex(from), HostIndex(to));
+        let rule = |from: u8, to: u8| proxy.rule(from, to);
         assert_eq!(rule(0, 1), Rule { delay: (round_trip / 2, round_trip / 2), ..Rule::CLEAR });
         assert!(rule(0, 2).cut && rule(3, 1).cut);
         assert_eq!(rule(2, 3), Rule::CLEAR);

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::net::UdpSocket;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::sleep_until;
 
 use super::Shared;
 use crate::clock;
@@ -61,7 +62,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         match next {
             None => shared.waiting.notified().await,
             Some(due) => tokio::select! {
-                () = sleep_until(due) => {}
+                () = sleep_until(due.into()) => {}
                 () = shared.waiting.notified() => {}
             },
         }

@@ -2,10 +2,10 @@
 
 use core::iter::Sum;
 use core::ops::Add;
-use core::time::Duration;
+use std::time::{Duration, Instant};
 
-use dynamo_checker::random::Stream;
-use tokio::time::Instant;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::Xoshiro256PlusPlus;
 
 /// The rule that decides what happens to the packets of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,13 +104,14 @@ pub(super) struct Passage {
 pub(super) struct Link {
     pub(super) rule: Rule,
     pub(super) counters: LinkCounters,
-    random: Stream,
+    random: Xoshiro256PlusPlus,
     /// When the latest packet without extra delay is due.
     last_due: Option<Instant>,
 }
 
 impl Link {
-    pub(super) fn new(random: Stream) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
+        let random = Xoshiro256PlusPlus::seed_from_u64(seed);
         Self { rule: Rule::CLEAR, counters: LinkCounters::default(), random, last_due: None }
     }
 
@@ -122,15 +123,15 @@ impl Link {
             self.counters.cut += 1;
             return STOPPED;
         }
-        if self.random.chance(rule.loss_per_mille) {
+        if self.chance(rule.loss_per_mille) {
             self.counters.lost += 1;
             return STOPPED;
         }
         let (least, most) = rule.delay;
-        let mut due = now + self.random.duration(least, most);
-        if self.random.chance(rule.reorder_per_mille) {
+        let mut due = now + self.duration(least, most);
+        if self.chance(rule.reorder_per_mille) {
             // Long enough for packets that arrive now, without an extra delay, to overtake it.
-            due += most + self.random.duration(Duration::from_millis(1), most.max(EXTRA_DELAY));
+            due += most + self.duration(Duration::from_millis(1), most.max(EXTRA_DELAY));
             self.counters.reordered += 1;
         } else {
             due = self.last_due.map_or(due, |last| last.max(due));
@@ -139,13 +140,21 @@ impl Link {
         if due > now {
             self.counters.delayed += 1;
         }
-        let doubled = self.random.chance(rule.duplicate_per_mille);
-        let second = doubled.then(|| due + self.random.duration(least, most.max(EXTRA_DELAY)));
+        let doubled = self.chance(rule.duplicate_per_mille);
+        let second = doubled.then(|| due + self.duration(least, most.max(EXTRA_DELAY)));
         if doubled {
             self.counters.duplicated += 1;
         }
         self.counters.passed += 1;
         Passage { first: Some(due), second }
+    }
+
+    fn chance(&mut self, per_mille: u32) -> bool {
+        self.random.random_range(0..1000) < per_mille
+    }
+
+    fn duration(&mut self, least: Duration, most: Duration) -> Duration {
+        self.random.random_range(least..=most.max(least))
     }
 }
 
@@ -160,7 +169,7 @@ mod tests {
     const PACKETS: u64 = 10_000;
 
     fn link(rule: Rule) -> Link {
-        let mut link = Link::new(Stream::new(7, "link"));
+        let mut link = Link::new(7);
         link.rule = rule;
         link
     }
@@ -219,7 +228,7 @@ mod tests {
     fn a_seed_decides_the_faults_of_a_link() {
         let rule = Rule { loss_per_mille: 500, ..Rule::CLEAR };
         let fate = |seed| {
-            let mut link = Link::new(Stream::new(seed, "link"));
+            let mut link = Link::new(seed);
             link.rule = rule;
             let now = clock::now();
             (0..64).map(|_| link.admit(now).first.is_some()).collect::<Vec<_>>()

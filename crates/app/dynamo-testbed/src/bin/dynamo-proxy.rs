@@ -1,30 +1,19 @@
 //! The proxy as a process of its own, for `cargo xtask cluster up --sites`.
 //!
-//! The process follows a JSON file. When a change of that file is in force, the process writes the
-//! same text to a file beside it, with the extension `applied`.
+//! The process follows a JSON file, whose path is its only argument. When a change of that file is in
+//! force, the process writes the same text to a file beside it, with the extension `applied`.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use dynamo_checker::history::HostIndex;
+use dynamo_testbed::proxy::{Proxy, Sites};
 use serde::Deserialize;
-
-use crate::clock;
-use crate::proxy::{Proxy, Sites};
 
 /// How often the file is read: too soon for a person to notice.
 const READ_EVERY: Duration = Duration::from_millis(100);
-
-/// The command line of the process.
-#[derive(Debug, clap::Args)]
-pub struct NetworkOptions {
-    /// The file that describes the network.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
-}
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -43,30 +32,30 @@ struct Node {
     site: u32,
 }
 
-/// Relays packets until the process is stopped.
-///
-/// # Errors
-/// If the file is gone or malformed, or a socket fails.
-pub async fn run(options: &NetworkOptions) -> Result<()> {
-    let (_, first) = read(&options.config)?;
+/// Relays packets until the process is stopped. Fails if the file is gone or malformed, or a socket fails.
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let config = std::env::args_os().nth(1).context("usage: dynamo-proxy FILE")?;
+    let config = Path::new(&config);
+    let (_, first) = read(config)?;
     let nodes: Vec<_> = first.nodes.iter().map(|node| (node.listen.ip(), node.front)).collect();
     let proxy = Proxy::start_with_fronts(&nodes, 0).await.context("the proxy cannot listen")?;
     for (index, node) in (0..=u8::MAX).zip(&first.nodes) {
-        proxy.set_address(HostIndex(index), node.listen);
+        proxy.set_address(index, node.listen);
     }
     let mut applied = String::new();
     loop {
-        let (text, Description { nodes, round_trip_ms, cut }) = read(&options.config)?;
+        let (text, Description { nodes, round_trip_ms, cut }) = read(config)?;
         if text != applied {
             let of_nodes = nodes.iter().map(|node| node.site).collect();
             Sites { of_nodes, round_trip: Duration::from_millis(round_trip_ms), cut }.apply(&proxy);
-            fs_err::write(options.config.with_extension("applied"), &text)?;
+            fs_err::write(config.with_extension("applied"), &text)?;
             applied = text;
         }
         if let Some(failure) = proxy.failure() {
             bail!("the proxy has failed: {failure}");
         }
-        clock::pass(READ_EVERY).await;
+        tokio::time::sleep(READ_EVERY).await;
     }
 }
 
