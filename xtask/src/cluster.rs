@@ -23,7 +23,7 @@ mod description;
 mod directory;
 pub(crate) mod http;
 mod logs;
-pub(crate) mod process;
+mod process;
 mod redis;
 mod remove;
 mod sites;
@@ -43,6 +43,7 @@ use crate::workspace::Workspace;
 use description::Description;
 use directory::{Directory, Locked};
 use process::{Process, State};
+pub(crate) use sites::NODES_MAX as NODES_IN_SITES_MAX;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

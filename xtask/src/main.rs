@@ -1,7 +1,7 @@
 //! Builds, checks and runs everything in this repository: `cargo xtask <subcommand>`.
 //!
-//! Depends on none of the project's crates, so that it builds in seconds and works while they do
-//! not compile. This file is the table of contents; each subcommand is the file of its name:
+//! Of the project's crates it uses only the launcher of `dynamo-testbed`, so it builds in seconds and
+//! works while the others do not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
 //! [`fuzz`], [`soak`], [`sweep`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],

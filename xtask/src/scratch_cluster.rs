@@ -1,25 +1,26 @@
-//! A local cluster for one task, on free ports.
-
-mod ports;
+//! A local cluster for one task, on a loopback address that no other process uses.
 
 use std::env;
-use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
+use dynamo_testbed::Ports;
 use serde_json::Value;
 
-use self::ports::Ports;
 use crate::cluster::{self, http};
 use crate::workspace::{Workspace, must_succeed};
+
+/// The ports of each protocol. In sites, each node takes two for QUIC.
+const PORTS: usize = 2 * cluster::NODES_IN_SITES_MAX as usize;
 
 /// A cluster that is removed even if this program is interrupted.
 pub(crate) struct Cluster {
     pub(crate) directory: PathBuf,
-    host: Ipv4Addr,
-    ports: Ports,
+    quic: Ports,
+    http: Ports,
+    redis: Ports,
     remover: Child,
 }
 
@@ -31,7 +32,7 @@ impl Cluster {
         options: &[&str],
         task: impl FnOnce(&Self) -> Result<()>,
     ) -> Result<()> {
-        let cluster = Self::prepare(workspace, options.iter().any(|it| it.starts_with("--sites")))?;
+        let cluster = Self::prepare(workspace)?;
         let outcome = cluster.start(programs, options).and_then(|()| task(&cluster));
         let removed = cluster.remove();
         // Report the first failure, which may have caused the second.
@@ -45,22 +46,22 @@ impl Cluster {
 
     /// Where a node serves HTTP or HTTPS, as `host:port`.
     pub(crate) fn http(&self, node: u16) -> String {
-        format!("{}:{}", self.host, self.ports.http_base + node)
+        self.http.address(node.into()).to_string()
     }
 
     /// Where a node serves native clients, as `host:port`.
     pub(crate) fn quic(&self, node: u16) -> String {
-        format!("{}:{}", self.host, self.ports.quic_base + node)
+        self.quic.address(node.into()).to_string()
     }
 
     /// Where a node serves Redis clients, as `host:port`.
     pub(crate) fn redis(&self, node: u16) -> String {
-        format!("{}:{}", self.host, self.ports.redis_base + node)
+        self.redis.address(node.into()).to_string()
     }
 
     /// The body of a node's answer to a `GET` over plain HTTP.
     pub(crate) fn get_json(&self, node: u16, path: &str) -> Result<Value> {
-        let address = (self.host, self.ports.http_base + node).into();
+        let address = self.http.address(node.into());
         Ok(http::json(&http::Server { address, authority: None }, path, None)?.body)
     }
 
@@ -69,14 +70,10 @@ impl Cluster {
         self.directory.join("ca/certificate.pem")
     }
 
-    fn prepare(workspace: &Workspace, has_sites: bool) -> Result<Self> {
-        // Process numbers have at most 22 bits, so each run has a loopback address of its own. The
-        // proxy between sites works only with the usual one.
-        let process = std::process::id();
-        let own = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 0, 0, 0)) | process);
-        let host = if has_sites { Ipv4Addr::LOCALHOST } else { own };
-        let ports = Ports::reserve(host)?;
-        let directory = workspace.own_target().join(format!("scratch-{process}"));
+    fn prepare(workspace: &Workspace) -> Result<Self> {
+        let ports = || Ports::reserve(PORTS);
+        let (quic, http, redis) = (ports()?, ports()?, ports()?);
+        let directory = workspace.own_target().join(format!("scratch-{}", std::process::id()));
         // `cat` ends when this program closes the pipe or dies.
         let remover = Command::new("sh")
             .args(["-c", r#"cat; exec "$0" cluster wipe --dir "$1""#])
@@ -86,15 +83,15 @@ impl Cluster {
             .stdout(Stdio::null())
             .spawn()
             .context("cannot start sh")?;
-        Ok(Self { directory, host, ports, remover })
+        Ok(Self { directory, quic, http, redis, remover })
     }
 
     fn start(&self, programs: &Path, options: &[&str]) -> Result<()> {
         let mut up = cluster::command(&self.directory, &["up", "--binaries"])?;
-        up.arg(programs).args(options).args(["--host", &self.host.to_string()]);
-        up.args(["--quic-base", &self.ports.quic_base.to_string()]);
-        up.args(["--redis-base", &self.ports.redis_base.to_string()]);
-        must_succeed(up.args(["--http-base", &self.ports.http_base.to_string()]))
+        up.arg(programs).args(options).args(["--host", &self.quic.host.to_string()]);
+        up.args(["--quic-base", &self.quic.base.to_string()]);
+        up.args(["--redis-base", &self.redis.base.to_string()]);
+        must_succeed(up.args(["--http-base", &self.http.base.to_string()]))
     }
 
     fn remove(mut self) -> Result<()> {

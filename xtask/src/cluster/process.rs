@@ -39,7 +39,7 @@ impl State {
 
 /// A process, known by its id and start time, because the system reuses ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Process {
+pub(super) struct Process {
     pid: i32,
     /// Clock ticks since boot, as the kernel counts them.
     started: u64,
@@ -72,7 +72,7 @@ impl Process {
     }
 
     /// The process of a child that nobody has waited for.
-    pub(crate) fn of(child: &Child) -> Result<Self> {
+    pub(super) fn of(child: &Child) -> Result<Self> {
         let pid = i32::try_from(child.id()).context("a process number is too large")?;
         let (_, started) = read_stat(pid).context("the node's process cannot be seen in /proc")?;
         Ok(Self { pid, started })
@@ -117,7 +117,7 @@ impl Process {
     }
 
     /// Sends SIGTERM, and then SIGCONT, because a paused process cannot handle a signal.
-    pub(crate) fn terminate(&self) -> Result<()> {
+    pub(super) fn terminate(&self) -> Result<()> {
         self.signal(Signal::SIGTERM)?;
         self.signal(Signal::SIGCONT)
     }

@@ -1,11 +1,11 @@
 //! A local cluster in several sites: `up --sites`, `cut` and `heal`.
 //!
 //! The proxy of `dynamo-testbed` holds the nodes' QUIC ports, and delays or drops their packets. Each
-//! node listens behind it on a loopback address of its own, by which the proxy recognises it. HTTP
-//! and native clients see no delay and no cut.
+//! node listens behind it on a higher port, by which the proxy recognises it. HTTP and native clients
+//! see no delay and no cut.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::programs::{self, COMMAND, NODE, PROXY, RELEASE};
 use crate::workspace::Workspace;
 
 /// The proxy takes the ports of this many nodes at its start, so that `add` need not restart it.
-pub(super) const NODES_MAX: u32 = 16;
+pub(crate) const NODES_MAX: u32 = 16;
 /// With a longer round trip, requests with the default timeout fail.
 const ROUND_TRIP_MS_MAX: u64 = 1000;
 /// How long the proxy may take to start, or to read its file again.
@@ -50,10 +50,11 @@ impl Sites {
         let (count, nodes) = (self.count, cluster.nodes);
         ensure!((2..=nodes).contains(&count), "--sites is 2 to the {nodes} nodes, not {count}");
         ensure!(cluster.total() <= NODES_MAX, "a cluster in sites has at most {NODES_MAX} nodes");
-        ensure!(cluster.host == Ipv4Addr::LOCALHOST, "--sites works only with the default --host");
-        let base = cluster.quic_base;
-        let has_ports = u32::from(base) + NODES_MAX <= u16::MAX.into();
-        ensure!(has_ports, "--quic-base {base} leaves no {NODES_MAX} ports for the proxy");
+        let is_local = cluster.host.is_loopback() && cluster.host.is_ipv4();
+        ensure!(is_local, "--sites works only with a --host in 127.0.0.0/8");
+        let (base, ports) = (cluster.quic_base, 2 * NODES_MAX);
+        let has_ports = u32::from(base) + ports <= u16::MAX.into();
+        ensure!(has_ports, "--quic-base {base} leaves no {ports} ports for nodes and proxy");
         Ok(())
     }
 
@@ -89,8 +90,7 @@ pub(super) fn round_trip_ms(text: &str) -> Result<u64, String> {
 
 /// Where a node listens behind the proxy.
 pub(super) fn behind_proxy(cluster: &Description, node: u32) -> SocketAddr {
-    let last = u8::try_from(node).expect("`check` allows few nodes");
-    (Ipv4Addr::new(127, 0, 1, last), cluster.quic(node).port()).into()
+    cluster.quic(NODES_MAX + node)
 }
 
 /// Starts the proxy unless it runs, and lets it follow the description. A cluster without sites has

@@ -297,9 +297,6 @@ fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
     if !config.is_file() {
         bail!("node {node} has no {}; wipe the cluster and make it again", config.display());
     }
-    if cluster.description.sites.is_some() {
-        listen_behind_proxy(&cluster.description, node, &config)?;
-    }
     if cluster.description.https {
         provide(&[http::CURL])?;
         turn_on_https(&config)?;
@@ -331,6 +328,9 @@ fn variables(
     let home = config.with_file_name("");
     let mut variables =
         Vec::from_iter(redis::choose(description, node, &home, knows("DYNAMO_REDIS_ADDRESS"))?);
+    if description.sites.is_some() {
+        variables.push(("DYNAMO_LISTEN", sites::behind_proxy(description, node).to_string()));
+    }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let is_chosen = std::env::var_os(THREADS).is_some()
         || fs_err::read_to_string(config)?.lines().any(|line| line.starts_with("threads"));
@@ -338,16 +338,6 @@ fn variables(
         variables.push((THREADS, "1".to_owned()));
     }
     Ok(variables)
-}
-
-/// Moves a node's QUIC socket out of the proxy's way, unless its file does so already.
-fn listen_behind_proxy(description: &Description, node: u32, config: &Path) -> Result<()> {
-    let line = format!("listen = \"{}\"\n", sites::behind_proxy(description, node));
-    let text = fs_err::read_to_string(config)?;
-    if !text.contains(&line) {
-        fs_err::write(config, line + &text)?;
-    }
-    Ok(())
 }
 
 /// Names the certificate that `dynamo-node` has made for HTTPS, unless the file does so already.

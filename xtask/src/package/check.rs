@@ -15,7 +15,6 @@ use fs_err as fs;
 
 use crate::console::progress;
 use crate::workspace::{create_empty, output_of, written};
-use cluster::Cluster;
 
 /// Files that are checked by name, because the cluster runs without them.
 const FILES: [&str; 14] = [
@@ -60,9 +59,7 @@ pub(super) fn run(package: &Path, directory: &Path) -> Result<()> {
     if has_systemd {
         root.check_service()?;
     }
-    let mut cluster = Cluster::start(&root.0)?;
-    cluster.put_and_get()?;
-    cluster.stop()?;
+    cluster::run(&root.0)?;
     if is_installed { root.check_removal() } else { Ok(()) }
 }
 

@@ -93,7 +93,9 @@ fn check_package(user: &Package, packages: &[Package]) -> Vec<Finding> {
 
 fn check_own(user: &Package, used: &Package, dependency: &Dependency) -> Option<String> {
     if user.name == "xtask" {
-        return Some(format!("xtask must build while {} does not: run it instead", used.name));
+        let is_launcher = used.name == "dynamo-testbed" && dependency.features.is_empty();
+        let message = format!("xtask must build while {} does not: run it instead", used.name);
+        return (!is_launcher).then_some(message);
     }
     let lists = |names: &str, name: &str| names.split(' ').any(|it| it == name);
     let is_restricted = RESTRICTED.iter().any(|(users, allowed)| {

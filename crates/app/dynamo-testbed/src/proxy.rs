@@ -56,8 +56,8 @@ pub struct Proxy {
 /// The state that all tasks share.
 #[derive(Debug)]
 struct Shared {
-    /// The loopback address of each node.
-    hosts: Vec<IpAddr>,
+    /// The address from which each node sends. Port 0 stands for any port.
+    hosts: Vec<SocketAddr>,
     /// The front of each node.
     fronts: Vec<Arc<UdpSocket>>,
     state: Mutex<State>,
@@ -86,16 +86,20 @@ impl Proxy {
     /// # Errors
     /// If a socket cannot be bound.
     pub async fn start(hosts: Vec<IpAddr>, seed: u64) -> io::Result<Self> {
-        let nodes: Vec<_> = hosts.into_iter().map(|host| (host, ANY_PORT)).collect();
+        let nodes: Vec<_> = hosts.into_iter().map(|host| ((host, 0).into(), ANY_PORT)).collect();
         Self::start_with_fronts(&nodes, seed).await
     }
 
-    /// Like [`start`](Self::start), with the address of each node's front beside its own.
+    /// Like [`start`](Self::start), with each node's own address and that of its front. Nodes with
+    /// a port other than 0 may share a loopback address.
     ///
     /// # Errors
     /// If a socket cannot be bound.
-    pub async fn start_with_fronts(nodes: &[(IpAddr, SocketAddr)], seed: u64) -> io::Result<Self> {
-        let hosts: Vec<IpAddr> = nodes.iter().map(|(host, _)| *host).collect();
+    pub async fn start_with_fronts(
+        nodes: &[(SocketAddr, SocketAddr)],
+        seed: u64,
+    ) -> io::Result<Self> {
+        let hosts: Vec<SocketAddr> = nodes.iter().map(|(host, _)| *host).collect();
         let mut fronts = Vec::with_capacity(hosts.len());
         for (_, front) in nodes {
             fronts.push(bind(*front).await?);
@@ -197,7 +201,8 @@ impl Shared {
 
     /// The node that sends from this address; none if it is no node's address.
     fn node_at(&self, source: SocketAddr) -> Option<u8> {
-        let place = self.hosts.iter().position(|host| *host == source.ip())?;
+        let any_port = SocketAddr::new(source.ip(), 0);
+        let place = self.hosts.iter().position(|host| [source, any_port].contains(host))?;
         u8::try_from(place).ok()
     }
 

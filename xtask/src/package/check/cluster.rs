@@ -1,104 +1,65 @@
 //! Three nodes on loopback, run by the installed programs alone.
 
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
+use dynamo_testbed::process::{Process, Signal, confined};
+use dynamo_testbed::{NodeProgram, Ports};
 
 use super::{CONFIGURATION, DATA};
 use crate::clock;
-use crate::cluster::process::Process;
-use crate::workspace::{output_of, written};
+use crate::workspace::output_of;
 
 /// How long nodes may take until they serve, and to stop: far longer than they need.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+const NAMES: [&str; 3] = ["a", "b", "c"];
 const VALUE: &str = "hello";
 
-pub(super) struct Cluster {
-    root: PathBuf,
-    nodes: Vec<Node>,
+/// Starts the nodes, puts and gets an object as soon as they serve, and stops them as systemd does.
+pub(super) fn run(root: &Path) -> Result<()> {
+    let nodes = start(root)?;
+    let mut attempt = Ok(());
+    clock::wait_for(PATIENCE, || {
+        attempt = put_and_get(root);
+        (attempt.is_ok() || nodes.iter().any(|node| node.check_running().is_err())).then_some(())
+    });
+    nodes.iter().try_for_each(Process::check_running).context("a node ended by itself")?;
+    attempt.context("the cluster does not serve")?;
+
+    nodes.iter().try_for_each(|node| node.signal(Signal::SIGTERM))?;
+    for (name, node) in NAMES.iter().zip(&nodes) {
+        let ended = clock::wait_for(PATIENCE, || node.child().try_wait().transpose());
+        let status = ended.with_context(|| format!("node {name} does not stop"))??;
+        ensure!(status.success(), "node {name} stops with {status}; {}", node.log_end());
+    }
+    Ok(())
 }
 
-struct Node {
-    name: &'static str,
-    process: Child,
+/// Makes the files of a cluster as for three machines, and starts its nodes.
+fn start(root: &Path) -> Result<Vec<Process>> {
+    let configuration = root.join(CONFIGURATION);
+    let (quic, http) = (Ports::reserve(NAMES.len())?, Ports::reserve(NAMES.len())?);
+    let mut init = program(root, "dynamo-node");
+    init.arg("init").arg("--dir").arg(&configuration);
+    for (number, name) in (1..).zip(NAMES) {
+        let ports = format!("quic={},http={}", quic.base + number, http.base + number);
+        init.arg(format!("--node={name}={},{ports}", quic.host));
+    }
+    output_of(&mut init)?;
+
+    let start = |name| {
+        let data = format!("data={}", root.join(DATA).join(name).display());
+        let node = NodeProgram::new(root.join("usr/bin/dynamo-node")).with_settings([data]);
+        let mut run = node.command(&configuration.join(name).join("dynamo.toml"));
+        Process::start(run.current_dir(root), &root.join(format!("{name}.log")))
+    };
+    NAMES.into_iter().map(start).collect()
 }
 
-impl Cluster {
-    /// Makes the files of a cluster as for three machines, and starts its nodes.
-    pub(super) fn start(root: &Path) -> Result<Self> {
-        let names = ["a", "b", "c"];
-        let configuration = root.join(CONFIGURATION);
-        let mut init = program(root, "dynamo-node");
-        init.arg("init").arg("--dir").arg(&configuration);
-        // While these sockets are open, no other program gets their ports.
-        let mut sockets = Vec::new();
-        for name in names {
-            let any = (Ipv4Addr::LOCALHOST, 0);
-            let (quic, http) = (UdpSocket::bind(any)?, TcpListener::bind(any)?);
-            let (quic_port, http_port) = (quic.local_addr()?.port(), http.local_addr()?.port());
-            init.args(["--node", &format!("{name}=127.0.0.1,quic={quic_port},http={http_port}")]);
-            sockets.push((quic, http));
-        }
-        output_of(&mut init)?;
-        drop(sockets);
-
-        let mut cluster = Self { root: root.to_owned(), nodes: Vec::new() };
-        for name in names {
-            let mut run = program(root, "dynamo-node");
-            run.arg("run").arg("--config").arg(configuration.join(name).join("dynamo.toml"));
-            run.args(["--set", &format!("data={}", root.join(DATA).join(name).display())]);
-            run.args(["--set", "log.filter=error"]);
-            let process = run.spawn().with_context(|| format!("cannot start {}", written(&run)))?;
-            cluster.nodes.push(Node { name, process });
-        }
-        Ok(cluster)
-    }
-
-    /// Puts an object on all three nodes and gets it from all three, as soon as they serve.
-    pub(super) fn put_and_get(&mut self) -> Result<()> {
-        let mut attempt = Ok(());
-        let outcome = clock::wait_for(PATIENCE, || {
-            for Node { name, process } in &mut self.nodes {
-                if !matches!(process.try_wait(), Ok(None)) {
-                    return Some(Err(anyhow!("node {name} ended by itself")));
-                }
-            }
-            attempt = put_and_get(&self.root);
-            attempt.is_ok().then_some(Ok(()))
-        });
-        outcome.unwrap_or(attempt).context("the cluster does not serve")
-    }
-
-    /// Stops all nodes as systemd does.
-    pub(super) fn stop(&mut self) -> Result<()> {
-        for Node { name, process } in &self.nodes {
-            Process::of(process)?
-                .terminate()
-                .with_context(|| format!("cannot stop node {name}"))?;
-        }
-        for Node { name, process } in &mut self.nodes {
-            let ended = clock::wait_for(PATIENCE, || process.try_wait().transpose());
-            let status = ended.with_context(|| format!("node {name} does not stop"))??;
-            ensure!(status.success(), "node {name} stops with {status}");
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for Node { process, .. } in &mut self.nodes {
-            // A node that has ended already can only be waited for.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
-}
-
+/// Puts an object on all three nodes, and gets it from all three.
 fn put_and_get(root: &Path) -> Result<()> {
     let dynamo = |words: &[&str]| {
         let mut dynamo = program(root, "dynamo");
@@ -113,11 +74,9 @@ fn put_and_get(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// An installed program, which sees neither the checkout nor the caller's environment.
+/// An installed program, which sees neither the checkout nor the caller's settings.
 fn program(root: &Path, name: &str) -> Command {
-    // Even if the check is killed, no node outlives it.
-    let mut program = Command::new("setpriv");
-    program.args(["--pdeathsig", "KILL"]).arg(root.join("usr/bin").join(name));
-    program.env_clear().current_dir(root).stdin(Stdio::null());
+    let mut program = confined(&root.join("usr/bin").join(name));
+    program.current_dir(root).stdout(Stdio::piped());
     program
 }

@@ -38,7 +38,7 @@ async fn main() -> Result<()> {
     let config = std::env::args_os().nth(1).context("usage: dynamo-proxy FILE")?;
     let config = Path::new(&config);
     let (_, first) = read(config)?;
-    let nodes: Vec<_> = first.nodes.iter().map(|node| (node.listen.ip(), node.front)).collect();
+    let nodes: Vec<_> = first.nodes.iter().map(|node| (node.listen, node.front)).collect();
     let proxy = Proxy::start_with_fronts(&nodes, 0).await.context("the proxy cannot listen")?;
     for (index, node) in (0..=u8::MAX).zip(&first.nodes) {
         proxy.set_address(index, node.listen);

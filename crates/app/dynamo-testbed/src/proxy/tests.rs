@@ -156,6 +156,15 @@ async fn a_node_is_found_again_on_its_new_port_and_known_by_its_address() {
 }
 
 #[tokio::test]
+async fn nodes_that_share_an_address_are_known_by_their_ports() {
+    let (a, b) = (bind(ANY_PORT).await.unwrap(), bind(ANY_PORT).await.unwrap());
+    let nodes = [&a, &b].map(|node| (node.local_addr().unwrap(), ANY_PORT));
+    let proxy = Proxy::start_with_fronts(&nodes, 7).await.unwrap();
+    b.send_to(&[1], proxy.front(A)).await.unwrap();
+    arrived(&proxy, B, A, 1).await;
+}
+
+#[tokio::test]
 async fn packets_of_clients_pass_every_rule() {
     let Pair { proxy, b, .. } = pair().await;
     proxy.set_rule(A, B, Rule::CUT);
