@@ -14,7 +14,7 @@
 //! ```
 //!
 //! [`description`] is `cluster.json`, [`process`] one node's process, [`http`] one request;
-//! [`up`], [`stop`], [`status`], [`logs`], [`wipe`], [`add`] and [`remove`] are the commands; the last
+//! [`up`], [`stop`], [`status`], [`add`] and [`remove`] are the commands; the last
 //! two ask the cluster itself, through [`change`]. [`sites`] has the proxy between sites.
 
 mod add;
@@ -22,7 +22,6 @@ mod change;
 mod description;
 mod directory;
 pub(crate) mod http;
-mod logs;
 mod process;
 mod redis;
 mod remove;
@@ -30,12 +29,12 @@ mod sites;
 mod status;
 mod stop;
 mod up;
-mod wipe;
 
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Subcommand;
 
 use crate::console::{progress, say};
@@ -102,7 +101,7 @@ pub(crate) fn run(workspace: &Workspace, options: Options) -> Result<()> {
     match options.command {
         ClusterCommand::Up(options) => up::run(workspace, &directory, &options),
         ClusterCommand::Down => match directory.lock_if_there()? {
-            Some(cluster) => stop::all(&cluster),
+            Some(cluster) => stop::down(&cluster),
             None => nothing_there(&directory),
         },
         ClusterCommand::Status { json } => status::run(&directory, json),
@@ -126,14 +125,14 @@ pub(crate) fn run(workspace: &Workspace, options: Options) -> Result<()> {
         ClusterCommand::Remove(options) => remove::run(&directory, &options),
         ClusterCommand::Cut { site } => sites::cut(workspace, directory.lock()?, site),
         ClusterCommand::Heal => sites::heal(workspace, directory.lock()?),
-        ClusterCommand::Logs { node, follow } => logs::run(&directory, node, follow),
+        ClusterCommand::Logs { node, follow } => logs(&directory, node, follow),
         ClusterCommand::Wipe { node: None } => match directory.lock_if_there()? {
-            Some(cluster) => wipe::all(cluster),
+            Some(cluster) => stop::wipe(cluster),
             None => nothing_there(&directory),
         },
         ClusterCommand::Wipe { node: Some(node) } => {
             let cluster = directory.lock()?;
-            wipe::data_of(&cluster, cluster.check_node(node)?)?;
+            stop::wipe_data(&cluster, cluster.check_node(node)?)?;
             done(node, "has no data left; `cargo xtask cluster restart` starts it empty")
         }
     }
@@ -144,6 +143,15 @@ pub(crate) fn command(directory: &Path, arguments: &[&str]) -> Result<Command> {
     let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);
     command.args(["cluster", "--dir"]).arg(directory).args(arguments).stdout(Stdio::null());
     Ok(command)
+}
+
+/// Becomes `tail`, which prints a node's log. With `follow` it never ends by itself.
+fn logs(directory: &Directory, node: u32, follow: bool) -> Result<()> {
+    let cluster = directory.existing()?;
+    let log = cluster.node(cluster.check_node(node)?).join("log");
+    let mut tail = Command::new("tail");
+    tail.args(["-n", "+1"]).args(follow.then_some("-f")).arg(log);
+    Err(tail.exec()).context("cannot start tail")
 }
 
 fn nothing_there(directory: &Directory) -> Result<()> {
@@ -158,13 +166,9 @@ fn done(node: u32, what: &str) -> Result<()> {
 
 /// The process of a node that must be alive.
 fn running(cluster: &Locked, node: u32) -> Result<Process> {
-    let node = cluster.check_node(node)?;
-    match cluster.process(node)? {
-        Some(process) if process.state() != State::Dead => Ok(process),
-        _ => {
-            bail!("node {node} is not running; start it with `cargo xtask cluster restart {node}`")
-        }
-    }
+    cluster.process(cluster.check_node(node)?)?.with_context(|| {
+        format!("node {node} is not running; start it with `cargo xtask cluster restart {node}`")
+    })
 }
 
 /// Names the members that do not run, because transfers wait for them.

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
-use super::http::Server;
 use super::sites::Sites;
 
 pub(super) const HTTP_BASE: u16 = 8100;
@@ -119,12 +118,6 @@ impl Description {
     /// Where a node serves HTTP.
     pub(super) fn http(&self, node: u32) -> SocketAddr {
         self.address(self.http_base, node)
-    }
-
-    /// How to reach a node of the cluster in this directory over HTTP or HTTPS.
-    pub(super) fn server(&self, directory: &Path, node: u32) -> Server {
-        let authority = self.https.then(|| directory.join("ca/certificate.pem"));
-        Server { address: self.http(node), authority }
     }
 
     /// Where a node listens for peers and native clients.

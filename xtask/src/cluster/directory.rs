@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use fs_err::{self as fs, File};
 
 use super::Description;
@@ -42,8 +42,8 @@ impl Directory {
         if self.chosen { format!(" --dir {}", self.path.display()) } else { String::new() }
     }
 
-    /// Reads the description without locking; `None` if there is no cluster.
-    pub(super) fn read(&self) -> Result<Option<Description>> {
+    /// Reads the cluster without locking; `None` if there is none.
+    pub(super) fn read(&self) -> Result<Option<Cluster>> {
         let path = self.path.join(DESCRIPTION);
         if !path.exists() {
             return Ok(None);
@@ -51,11 +51,11 @@ impl Directory {
         let text = fs::read_to_string(&path)?;
         let description = Description::from_json(&text)
             .with_context(|| format!("{} is damaged", path.display()))?;
-        Ok(Some(description))
+        Ok(Some(Cluster { path: self.path.clone(), description, _lock: () }))
     }
 
-    /// Reads the description of a cluster that must exist, without locking.
-    pub(super) fn existing(&self) -> Result<Description> {
+    /// Reads a cluster that must exist, without locking.
+    pub(super) fn existing(&self) -> Result<Cluster> {
         self.read()?.with_context(|| self.absence())
     }
 
@@ -80,8 +80,7 @@ impl Directory {
         }
         let lock = self.acquire()?;
         // It may have been wiped while we waited.
-        let description = self.read()?;
-        Ok(description.map(|description| self.locked(description, lock)))
+        Ok(self.read()?.map(|found| self.locked(found.description, lock)))
     }
 
     /// Locks the existing cluster, or else a new directory that holds only this description.
@@ -98,7 +97,7 @@ impl Directory {
         fs::create_dir_all(&self.path)?;
         let lock = self.acquire()?;
         if let Some(found) = self.read()? {
-            return Ok(self.locked(found, lock));
+            return Ok(self.locked(found.description, lock));
         }
         if fs::read_dir(&self.path)?.next().is_some() {
             bail!(
@@ -112,7 +111,7 @@ impl Directory {
     }
 
     fn locked(&self, description: Description, lock: File) -> Locked {
-        Locked { path: self.path.clone(), description, _lock: lock }
+        Cluster { path: self.path.clone(), description, _lock: lock }
     }
 
     /// Locks the directory itself, since a concurrent `wipe` would remove a lock file.
@@ -132,42 +131,54 @@ impl Directory {
     }
 }
 
-/// A cluster that no other `cargo xtask cluster` changes while this value lives.
+/// A cluster as its directory described it when it was read.
 #[derive(Debug)]
-pub(super) struct Locked {
+pub(super) struct Cluster<Lock = ()> {
     path: PathBuf,
     pub(super) description: Description,
-    _lock: File,
+    _lock: Lock,
 }
 
-impl Locked {
+/// A cluster that no other `cargo xtask cluster` changes while this value lives.
+pub(super) type Locked = Cluster<File>;
+
+impl<Lock> Cluster<Lock> {
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
     /// The directory of one node.
     pub(super) fn node(&self, node: u32) -> PathBuf {
-        node_directory(&self.path, node)
+        self.path.join(format!("node-{node}"))
     }
 
     /// The number itself, if the cluster has such a node.
     pub(super) fn check_node(&self, node: u32) -> Result<u32> {
-        check_node(&self.description, node)
+        let last = self.description.total();
+        ensure!(
+            (1..=last).contains(&node),
+            "there is no node {node}: this cluster has 1 to {last}"
+        );
+        Ok(node)
     }
 
-    /// The node's latest process, alive or not.
+    /// How to reach a node over HTTP or HTTPS.
     pub(super) fn server(&self, node: u32) -> Server {
-        self.description.server(self.path(), node)
+        let authority = self.description.https.then(|| self.path.join("ca/certificate.pem"));
+        Server { address: self.description.http(node), authority }
     }
 
+    /// The node's process, unless it is dead.
     pub(super) fn process(&self, node: u32) -> Result<Option<Process>> {
-        Process::read(&self.node(node).join("pid"))
+        Process::alive(&self.node(node).join("pid"))
     }
 
     pub(super) fn state(&self, node: u32) -> Result<State> {
         Ok(self.process(node)?.map_or(State::Dead, |process| process.state()))
     }
+}
 
+impl Locked {
     /// Writes the description.
     pub(super) fn save(&self) -> Result<()> {
         replace_file(&self.path.join(DESCRIPTION), &self.description.to_json()?)
@@ -185,20 +196,6 @@ impl Locked {
         }
         Ok(fs::remove_dir_all(&self.path)?)
     }
-}
-
-/// The directory of one node.
-pub(super) fn node_directory(cluster: &Path, node: u32) -> PathBuf {
-    cluster.join(format!("node-{node}"))
-}
-
-/// The number itself, if the cluster has such a node.
-pub(super) fn check_node(description: &Description, node: u32) -> Result<u32> {
-    let last = description.total();
-    if (1..=last).contains(&node) {
-        return Ok(node);
-    }
-    bail!("there is no node {node}: this cluster has 1 to {last}")
 }
 
 /// Writes a file atomically, so that an interrupt leaves either the old text or the new one.

@@ -72,14 +72,19 @@ impl Process {
     }
 
     /// The process of a child that nobody has waited for.
-    pub(super) fn of(child: &Child) -> Result<Self> {
+    fn of(child: &Child) -> Result<Self> {
         let pid = i32::try_from(child.id()).context("a process number is too large")?;
         let (_, started) = read_stat(pid).context("the node's process cannot be seen in /proc")?;
         Ok(Self { pid, started })
     }
 
+    /// The process of a pid file, unless it is dead.
+    pub(super) fn alive(pid_file: &Path) -> Result<Option<Self>> {
+        Ok(Self::read(pid_file)?.filter(|process| process.state() != State::Dead))
+    }
+
     /// Reads a pid file; `None` when there is none.
-    pub(super) fn read(pid_file: &Path) -> Result<Option<Self>> {
+    fn read(pid_file: &Path) -> Result<Option<Self>> {
         let text = match fs::read_to_string(pid_file) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -139,7 +144,7 @@ impl Process {
     }
 
     /// Waits for a state; `None` on a timeout.
-    pub(super) fn wait_until(&self, state: State, patience: Duration) -> Option<()> {
+    fn wait_until(&self, state: State, patience: Duration) -> Option<()> {
         wait_for(patience, || (self.state() == state).then_some(()))
     }
 

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use dynamo_testbed::process::log_end;
 use fs_err as fs;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -120,10 +121,7 @@ pub(super) fn connect(workspace: &Workspace, cluster: &Locked) -> Result<()> {
     };
     let is_applied = || fs::read_to_string(&applied).is_ok_and(|found| found == text);
     wait_for(PATIENCE, || (is_applied() || process.state() == State::Dead).then_some(()));
-    if !is_applied() {
-        let words = fs::read(&log).map(|bytes| super::logs::last_lines(&bytes, 5))?;
-        bail!("the proxy between the sites does not work; the end of {}:\n{words}", log.display());
-    }
+    ensure!(is_applied(), "the proxy between the sites does not work; {}", log_end(&log));
     Ok(())
 }
 
@@ -142,8 +140,7 @@ fn program(workspace: &Workspace, cluster: &Description) -> Result<PathBuf> {
 
 /// The proxy's process, if it runs.
 fn proxy(cluster: &Locked) -> Result<Option<Process>> {
-    let process = Process::read(&cluster.path().join("network.pid"))?;
-    Ok(process.filter(|process| process.state() != State::Dead))
+    Process::alive(&cluster.path().join("network.pid"))
 }
 
 /// Ends the proxy, which has nothing to save.

@@ -3,95 +3,79 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
-use super::directory::{Directory, node_directory};
-use super::http::Server;
-use super::process::{Process, State};
-use super::{Description, http, nothing_there, redis};
+use super::directory::{Cluster, Directory};
+use super::process::State;
+use super::{http, nothing_there, redis, sites};
 use crate::console::{say, table};
 
-/// One node, as it is now.
+/// One node, as it is now. The fields are those of `--json`.
+#[derive(Serialize)]
 struct NodeStatus {
     node: u32,
+    site: Option<u32>,
     pid: Option<i32>,
-    state: State,
+    state: &'static str,
+    removed: bool,
     ready: bool,
+    http: SocketAddr,
+    quic: SocketAddr,
     redis: Option<SocketAddr>,
-    server: Server,
 }
 
 /// Prints every node; a directory without a cluster has none.
 pub(super) fn run(directory: &Directory, json: bool) -> Result<()> {
-    let Some(description) = directory.read()? else {
-        if json {
-            say(&json!({ "directory": directory.path(), "nodes": [] }).to_string());
-            return Ok(());
-        }
-        return nothing_there(directory);
-    };
-    let mut nodes = Vec::new();
-    for node in description.numbers() {
-        nodes.push(look(directory, &description, node)?);
-    }
+    let cluster = directory.read()?;
+    let nodes =
+        cluster.iter().flat_map(|it| it.description.numbers().map(move |node| look(it, node)));
+    let nodes = nodes.collect::<Result<Vec<_>>>()?;
     if json {
-        let nodes: Vec<Value> = nodes.iter().map(|node| as_json(&description, node)).collect();
         say(&json!({ "directory": directory.path(), "nodes": nodes }).to_string());
-    } else {
-        table(&rows(&description, &nodes));
-        super::sites::print(&description);
+        return Ok(());
     }
+    let Some(cluster) = cluster else { return nothing_there(directory) };
+    let heading = ["node", "state", "ready", "pid", "http", "quic", "redis"];
+    let mut rows = vec![heading.map(ToOwned::to_owned).to_vec()];
+    rows.extend(nodes.iter().map(|status| row(&cluster, status)));
+    table(&rows);
+    sites::print(&cluster.description);
     Ok(())
 }
 
-fn look(directory: &Directory, description: &Description, node: u32) -> Result<NodeStatus> {
-    let home = node_directory(directory.path(), node);
-    let process = Process::read(&home.join("pid"))?;
+fn look(cluster: &Cluster, node: u32) -> Result<NodeStatus> {
+    let (description, process) = (&cluster.description, cluster.process(node)?);
     let state = process.map_or(State::Dead, |process| process.state());
-    // A paused node takes connections and never answers: asking it only costs the wait.
-    let server = description.server(directory.path(), node);
-    let ready = state == State::Running && http::status(&server, "/readyz") == Some(200);
-    let pid = process.filter(|_| state != State::Dead).map(|process| process.pid());
-    Ok(NodeStatus { node, pid, state, ready, redis: redis::address(&home), server })
-}
-
-/// The state in the table. For a removed node, it names the process only if that is alive.
-fn state(description: &Description, status: &NodeStatus) -> String {
-    let state = status.state.name();
-    match (description.removed.contains(&status.node), status.state) {
-        (false, _) => state.to_owned(),
-        (true, State::Dead) => "removed".to_owned(),
-        (true, _) => format!("removed, {state}"),
-    }
-}
-
-fn as_json(description: &Description, status: &NodeStatus) -> Value {
-    json!({
-        "node": status.node,
-        "site": description.sites.as_ref().map(|sites| sites.of_node(status.node)),
-        "pid": status.pid,
-        "state": status.state.name(),
-        "removed": description.removed.contains(&status.node),
-        "ready": status.ready,
-        "http": description.http(status.node).to_string(),
-        "quic": description.quic(status.node).to_string(),
-        "redis": status.redis.map(|address| address.to_string()),
+    Ok(NodeStatus {
+        node,
+        site: description.sites.as_ref().map(|sites| sites.of_node(node)),
+        pid: process.map(|process| process.pid()),
+        state: state.name(),
+        removed: description.removed.contains(&node),
+        // A paused node takes connections and never answers: asking it only costs the wait.
+        ready: state == State::Running
+            && http::status(&cluster.server(node), "/readyz") == Some(200),
+        http: description.http(node),
+        quic: description.quic(node),
+        redis: redis::address(&cluster.node(node)),
     })
 }
 
-fn rows(description: &Description, nodes: &[NodeStatus]) -> Vec<Vec<String>> {
-    let heading = ["node", "state", "ready", "pid", "http", "quic", "redis"];
-    let mut rows = vec![heading.map(ToOwned::to_owned).to_vec()];
-    rows.extend(nodes.iter().map(|status| {
-        vec![
-            status.node.to_string(),
-            state(description, status),
-            if status.ready { "yes" } else { "no" }.to_owned(),
-            status.pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string()),
-            status.server.to_string(),
-            description.quic(status.node).to_string(),
-            status.redis.map_or_else(|| "-".to_owned(), |address| address.to_string()),
-        ]
-    }));
-    rows
+fn row(cluster: &Cluster, status: &NodeStatus) -> Vec<String> {
+    // For a removed node, the table shows the state of the process only if that is alive.
+    let state = match (status.removed, status.pid) {
+        (false, _) => status.state.to_owned(),
+        (true, None) => "removed".to_owned(),
+        (true, Some(_)) => format!("removed, {}", status.state),
+    };
+    vec![
+        status.node.to_string(),
+        state,
+        if status.ready { "yes" } else { "no" }.to_owned(),
+        status.pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string()),
+        cluster.server(status.node).to_string(),
+        status.quic.to_string(),
+        status.redis.map_or_else(|| "-".to_owned(), |address| address.to_string()),
+    ]
 }

@@ -1,20 +1,20 @@
 //! `up` and `restart`: makes the cluster, starts nodes, waits for them.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
+use dynamo_testbed::process::log_end;
 
 use super::description::{HTTP_BASE, Programs};
 use super::directory::{Directory, Locked};
 use super::process::{Process, State};
 use super::sites::{self, Sites};
-use super::{Description, http, logs, redis, stop};
+use super::{Description, http, redis, stop};
 use crate::console::{progress, say, table};
 use crate::programs::{COMMAND, NODE};
 use crate::setup::toolchain::provide;
@@ -30,8 +30,6 @@ const REPLICATION: u32 = 3;
 const ROUND_TRIP_MS: u64 = 40;
 const PARTITIONS: u32 = 1024;
 const QUIC_BASE: u16 = 7100;
-/// How much of a dead node's log is worth showing.
-const LOG_LINES_SHOWN: usize = 20;
 
 /// Which programs to start, and how long to wait for them.
 #[derive(Debug, clap::Args)]
@@ -67,7 +65,9 @@ impl Launch {
                 Programs::Binaries(path.canonicalize().context("--binaries names no directory")?)
             }
             (None, Some(profile)) => Programs::Profile(profile.clone()),
-            (None, None) => directory.read()?.and_then(|found| found.programs).unwrap_or_default(),
+            (None, None) => {
+                directory.read()?.and_then(|it| it.description.programs).unwrap_or_default()
+            }
         })
     }
 
@@ -179,7 +179,7 @@ pub(super) struct RestartOptions {
 /// Makes the cluster if there is none, starts what is missing, waits until all are ready.
 pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Options) -> Result<()> {
     // Check the options before the build, which may take minutes.
-    match directory.read()?.filter(|found| found.complete) {
+    match directory.read()?.map(|found| found.description).filter(|found| found.complete) {
         Some(found) => options.check_against(&found)?,
         None => options.description().check()?,
     }
@@ -228,8 +228,7 @@ pub(super) fn restart(
     directory: &Directory,
     options: &RestartOptions,
 ) -> Result<()> {
-    let found = directory.existing()?;
-    super::directory::check_node(&found, options.node)?;
+    directory.existing()?.check_node(options.node)?;
     let programs = options.launch.programs(workspace, directory)?;
     let cluster = directory.lock()?;
     let node = cluster.check_node(options.node)?;
@@ -384,7 +383,8 @@ fn wait_for_answers(
     let answer = clock::wait_for(patience, || {
         for (node, child) in started.iter_mut() {
             if !matches!(child.try_wait(), Ok(None)) {
-                return Some(Err(death(cluster, *node)));
+                let log = log_end(&cluster.node(*node).join("log"));
+                return Some(Err(anyhow!("node {node} died while starting; {log}")));
             }
         }
         waiting.retain(|node| http::status(&cluster.server(*node), path) != Some(200));
@@ -392,14 +392,6 @@ fn wait_for_answers(
     });
     answer.transpose()?;
     Ok(waiting)
-}
-
-/// The error for a node that died while starting, with the end of its log.
-fn death(cluster: &Locked, node: u32) -> anyhow::Error {
-    let log = cluster.node(node).join("log");
-    let words = fs::read(&log).map(|bytes| logs::last_lines(&bytes, LOG_LINES_SHOWN));
-    let words = words.unwrap_or_else(|error| format!("(no log: {error})"));
-    anyhow::anyhow!("node {node} died while starting; the end of {}:\n{words}", log.display())
 }
 
 fn print_cluster(cluster: &Locked, programs: &Path, directory: &Directory) {
