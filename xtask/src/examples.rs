@@ -161,7 +161,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
             pages::run(workspace, cluster, KEYS_PAGE)?;
             say("Keys: the time series and the secondary index work");
         }
-        run_carts(workspace, &programs, cluster, &installed, Scheme::Http)?;
+        run_carts(workspace, cluster, &installed, Scheme::Http)?;
         if find_program("python3").is_some() {
             libraries::run_python(workspace, cluster)?;
             say("Python: the library's page prints what it shows");
@@ -173,7 +173,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         run_rust(&examples, cluster)
     })?;
     Cluster::with(workspace, &programs, &["--nodes=3", "--https"], |cluster| {
-        run_carts(workspace, &programs, cluster, &installed, Scheme::Https)
+        run_carts(workspace, cluster, &installed, Scheme::Https)
     })?;
     sites::run(workspace, &programs)?;
     tuning::run(workspace, &programs)?;
@@ -192,7 +192,6 @@ enum Scheme {
 /// Kills the first node, and runs the programs of docs/clients.
 fn run_carts(
     workspace: &Workspace,
-    programs: &Path,
     cluster: &Cluster,
     installed: &[&Program],
     scheme: Scheme,
@@ -220,7 +219,7 @@ fn run_carts(
         let scheme = format!("{scheme:?}").to_uppercase();
         say(&format!("{}: {} works over {scheme}", program.language, program.file));
     }
-    let carts = stored_carts(cluster, programs)?;
+    let carts = stored_carts(cluster)?;
     if carts != vec![CART_STORED.map(str::to_owned).to_vec(); installed.len()] {
         bail!("{} programs left these carts in the store: {carts:?}", installed.len());
     }
@@ -244,10 +243,8 @@ fn run_rust(examples: &Path, cluster: &Cluster) -> Result<()> {
 }
 
 /// The lines of each version in the bucket `carts`, sorted and without the random ids.
-fn stored_carts(cluster: &Cluster, programs: &Path) -> Result<Vec<Vec<String>>> {
-    let mut export = Command::new(programs.join("dynamo"));
-    export.arg("--config").arg(cluster.directory.join("client/client.toml"));
-    let (versions, _) = output_of(export.args(["export", "carts"]))?;
+fn stored_carts(cluster: &Cluster) -> Result<Vec<Vec<String>>> {
+    let (versions, _) = output_of(cluster.dynamo().args(["export", "carts"]))?;
     let cart = |version: &str| {
         let version: Value = serde_json::from_str(version).context("the export is not JSON")?;
         let text = version["value"].as_str().with_context(|| format!("no text: {version}"))?;

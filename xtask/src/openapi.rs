@@ -42,7 +42,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let programs = programs::build(workspace, &[NODE], DEV)?;
     let shape = ["--nodes=1", "--replication=1", "--partitions=16", "--https"];
     Cluster::with(workspace, &programs, &shape, |cluster| {
-        demand_token(cluster)?;
+        cluster.require_token(1, "schemathesis", TOKEN)?;
         let mut schemathesis = Command::new(&python);
         schemathesis.args(["-m", "schemathesis.cli", "--config-file"]);
         schemathesis.arg(workspace.root().join(CONFIGURATION)).arg("run");
@@ -56,15 +56,4 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         // Its other caches go into the cluster's directory, and are removed with it.
         must_succeed(schemathesis.env("no_proxy", "*").current_dir(&cluster.directory))
     })
-}
-
-fn demand_token(cluster: &Cluster) -> Result<()> {
-    let path = cluster.directory.join("node-1/dynamo.toml");
-    let config = fs_err::read_to_string(&path)?;
-    let entry = format!(
-        "[[http.tokens]]\nprincipal = 'schemathesis'\ntoken = '{TOKEN}'\n\
-         permissions = ['read', 'write', 'admin']\n"
-    );
-    fs_err::write(path, config + &entry)?;
-    cluster.run(&["restart", "1"])
 }

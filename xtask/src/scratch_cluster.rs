@@ -10,6 +10,7 @@ use dynamo_testbed::Ports;
 use serde_json::Value;
 
 use crate::cluster::{self, http};
+use crate::programs::COMMAND;
 use crate::workspace::{Workspace, must_succeed};
 
 /// The ports of each protocol. In sites, each node takes two for QUIC.
@@ -18,6 +19,7 @@ const PORTS: usize = 2 * cluster::NODES_IN_SITES_MAX as usize;
 /// A cluster that is removed even if this program is interrupted.
 pub(crate) struct Cluster {
     pub(crate) directory: PathBuf,
+    programs: PathBuf,
     quic: Ports,
     http: Ports,
     redis: Ports,
@@ -32,8 +34,8 @@ impl Cluster {
         options: &[&str],
         task: impl FnOnce(&Self) -> Result<()>,
     ) -> Result<()> {
-        let cluster = Self::prepare(workspace)?;
-        let outcome = cluster.start(programs, options).and_then(|()| task(&cluster));
+        let cluster = Self::prepare(workspace, programs)?;
+        let outcome = cluster.start(options).and_then(|()| task(&cluster));
         let removed = cluster.remove();
         // Report the first failure, which may have caused the second.
         outcome.and(removed)
@@ -65,12 +67,34 @@ impl Cluster {
         Ok(http::json(&http::Server { address, authority: None }, path, None)?.body)
     }
 
+    /// The `dynamo` command, as a client of this cluster.
+    pub(crate) fn dynamo(&self) -> Command {
+        let mut dynamo = Command::new(self.programs.join(COMMAND.1));
+        dynamo.env("DYNAMO_CONFIG", self.directory.join("client/client.toml"));
+        dynamo
+    }
+
+    /// Restarts the first `nodes` nodes with an HTTP token that has all permissions. They then refuse
+    /// requests without it.
+    pub(crate) fn require_token(&self, nodes: u16, principal: &str, token: &str) -> Result<()> {
+        let entry = format!(
+            "[[http.tokens]]\nprincipal = '{principal}'\ntoken = '{token}'\n\
+             permissions = ['read', 'write', 'admin']\n"
+        );
+        for node in 1..=nodes {
+            let path = self.directory.join(format!("node-{node}/dynamo.toml"));
+            fs_err::write(&path, fs_err::read_to_string(&path)? + &entry)?;
+        }
+        self.run(&["down"])?;
+        self.run(&["up"])
+    }
+
     /// The certificate that clients of HTTPS must trust.
     pub(crate) fn authority(&self) -> PathBuf {
         self.directory.join("ca/certificate.pem")
     }
 
-    fn prepare(workspace: &Workspace) -> Result<Self> {
+    fn prepare(workspace: &Workspace, programs: &Path) -> Result<Self> {
         let ports = || Ports::reserve(PORTS);
         let (quic, http, redis) = (ports()?, ports()?, ports()?);
         let directory = workspace.own_target().join(format!("scratch-{}", std::process::id()));
@@ -83,12 +107,12 @@ impl Cluster {
             .stdout(Stdio::null())
             .spawn()
             .context("cannot start sh")?;
-        Ok(Self { directory, quic, http, redis, remover })
+        Ok(Self { directory, programs: programs.to_owned(), quic, http, redis, remover })
     }
 
-    fn start(&self, programs: &Path, options: &[&str]) -> Result<()> {
+    fn start(&self, options: &[&str]) -> Result<()> {
         let mut up = cluster::command(&self.directory, &["up", "--binaries"])?;
-        up.arg(programs).args(options).args(["--host", &self.quic.host.to_string()]);
+        up.arg(&self.programs).args(options).args(["--host", &self.quic.host.to_string()]);
         up.args(["--quic-base", &self.quic.base.to_string()]);
         up.args(["--redis-base", &self.redis.base.to_string()]);
         must_succeed(up.args(["--http-base", &self.http.base.to_string()]))

@@ -124,7 +124,7 @@ fn compile_tests(workspace: &Workspace, copy: &Path) -> Result<()> {
 }
 
 fn test(workspace: &Workspace, copy: &Path, cluster: &Cluster) -> Result<()> {
-    require_token(cluster)?;
+    cluster.require_token(3, "sdk", TOKEN)?;
     // The faults come last, because the other suites expect healthy nodes.
     for suite in ["retries", "api", "faults"] {
         let mut python = python(workspace)?;
@@ -143,17 +143,4 @@ fn run_on(cluster: &Cluster, scheme: &str, tests: &mut Command) -> Result<()> {
     tests.env("SDK_CA", cluster.authority()).env("NODE_EXTRA_CA_CERTS", cluster.authority());
     tests.env("SDK_XTASK", env::current_exe().context("cannot find this program")?);
     must_succeed(tests.env("SDK_CLUSTER", &cluster.directory))
-}
-
-fn require_token(cluster: &Cluster) -> Result<()> {
-    let entry = format!(
-        "[[http.tokens]]\nprincipal = 'sdk'\ntoken = '{TOKEN}'\n\
-         permissions = ['read', 'write', 'admin']\n"
-    );
-    for node in 1..=3 {
-        let path = cluster.directory.join(format!("node-{node}/dynamo.toml"));
-        fs::write(&path, fs::read_to_string(&path)? + &entry)?;
-    }
-    cluster.run(&["down"])?;
-    cluster.run(&["up"])
 }

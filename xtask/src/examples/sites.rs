@@ -17,17 +17,13 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) fn run(workspace: &Workspace, programs: &Path) -> Result<()> {
     let options = ["--sites=2", "--round-trip=40ms", "--partitions=16"];
-    Cluster::with(workspace, programs, &options, |cluster| play(cluster, programs))?;
+    Cluster::with(workspace, programs, &options, play)?;
     say("Sites: both sides of a cut take writes, and agree after it");
     Ok(())
 }
 
-fn play(cluster: &Cluster, programs: &Path) -> Result<()> {
-    let dynamo = |words: &[&str]| {
-        let mut dynamo = Command::new(programs.join("dynamo"));
-        dynamo.arg("--config").arg(cluster.directory.join("client/client.toml"));
-        output_of(dynamo.args(words))
-    };
+fn play(cluster: &Cluster) -> Result<()> {
+    let dynamo = |words: &[&str]| output_of(cluster.dynamo().args(words));
     dynamo(&["bucket", "set", "carts", "--quorum", "local", "--degraded", "serve"])?;
 
     cluster.run(&["cut"])?;

@@ -1,7 +1,6 @@
 //! Runs the commands of docs/use/tune.md as they are written, and those that they recommend.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
@@ -21,7 +20,7 @@ pub(super) fn run(workspace: &Workspace, programs: &Path) -> Result<()> {
     let commands: Vec<&str> = examples.lines().filter(|line| line.starts_with("dynamo ")).collect();
     ensure!(commands.iter().any(|line| is_advice(line)), "{PAGE} asks for no advice");
     Cluster::with(workspace, programs, &options, |cluster| {
-        commands.iter().try_for_each(|line| play(cluster, programs, line))
+        commands.iter().try_for_each(|line| play(cluster, line))
     })?;
     say("Tuning: the cart, the session and the catalogue get advice");
     Ok(())
@@ -31,14 +30,12 @@ fn is_advice(line: &str) -> bool {
     line.starts_with("dynamo bucket advise ")
 }
 
-fn play(cluster: &Cluster, programs: &Path, line: &str) -> Result<()> {
-    let mut dynamo = Command::new(programs.join("dynamo"));
-    dynamo.env("DYNAMO_CONFIG", cluster.directory.join("client/client.toml"));
+fn play(cluster: &Cluster, line: &str) -> Result<()> {
     // Which choice meets an SLA depends on the machine, and on a busy one none does.
-    match output_of(dynamo.args(line.split(' ').skip(1))) {
+    match output_of(cluster.dynamo().args(line.split(' ').skip(1))) {
         Ok((advice, _)) if is_advice(line) => {
             let recommended = advice.lines().last().filter(|last| last.contains(" bucket set "));
-            play(cluster, programs, recommended.with_context(|| format!("no command in {advice}"))?)
+            play(cluster, recommended.with_context(|| format!("no command in {advice}"))?)
         }
         Err(error) if is_advice(line) && error.to_string().contains("no choice meets") => Ok(()),
         outcome => outcome.map(drop),

@@ -20,7 +20,7 @@ pub(super) fn run(workspace: &Workspace, cluster: &Cluster) -> Result<()> {
     let mut driver = super::with_library(workspace, &provide_tools(workspace)?);
     let copy = super::build_typescript(workspace)?;
     super::compile_tests(workspace, &copy)?;
-    super::require_token(cluster)?;
+    cluster.require_token(3, "sdk", super::TOKEN)?;
     driver.args(["-m", "unittest", "--failfast", "test_services"]);
     driver.env("SDK_NODE_SERVICE", copy.join("build/service.js"));
     // With TLS, a connection that two processes share would break instead of mixing up responses.
