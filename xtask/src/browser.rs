@@ -1,6 +1,6 @@
 //! `cargo xtask browser`: checks the page's script and style, and tests the page in Chromium.
 //!
-//! The test and its tools are in `scripts/browser`. They run from a copy in `target/browser`, so
+//! The test and its tools are in `scripts/checks/browser`. They run from a copy in `target/browser`, so
 //! that npm's packages stay out of the tree.
 
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::programs::{self, COMMAND, NODE};
 use crate::setup::toolchain::{Need, find_program, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-const TEST: &str = "scripts/browser";
+const TEST: &str = "scripts/checks/browser";
 const PAGE: &str = "crates/server/dynamo-page/src";
 
 const NEEDS: [Need; 2] = [

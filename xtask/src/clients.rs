@@ -2,7 +2,7 @@
 //!
 //! Each library has a process of its own, which plays *rounds*: it uses the library as an
 //! application would, and checks every result. All connect through a [`balancer`]. [`libraries`]
-//! installs and starts the programs of `scripts/clients`, and [`player`] talks to one of them.
+//! installs and starts the programs of `scripts/checks/clients`, and [`player`] talks to one of them.
 //!
 //! Until the others have noticed that a node is dead, an increment may have an unknown outcome, and
 //! a connection to that node breaks. Rounds that fail then are printed. All others must pass.
@@ -11,8 +11,8 @@
 //!
 //! The session stores without locks must also pass during the first kill. The task needs Python 3.10,
 //! Node.js 20, Go 1.26 and PHP 8.1. To try a new release of a library, change its version in
-//! `scripts/clients`, and let npm or Go update the lock file. The task also runs
-//! `scripts/redis_compare.py` and `scripts/redis_compare_scripts.py` briefly; run them by hand for more
+//! `scripts/checks/clients`, and let npm or Go update the lock file. The task also runs
+//! `scripts/checks/redis_compare.py` and `scripts/checks/redis_compare_scripts.py` briefly; run them by hand for more
 //! rounds.
 
 mod balancer;
@@ -52,7 +52,7 @@ const ROUNDS: usize = 3;
 const NOTICE_WITHIN: Duration = Duration::from_secs(60);
 /// Each comparison with Redis, and its rounds. A round has 300 random commands, or 100 random scripts.
 const COMPARISONS: [(&str, u32); 2] =
-    [("scripts/redis_compare.py", 6), ("scripts/redis_compare_scripts.py", 4)];
+    [("scripts/checks/redis_compare.py", 6), ("scripts/checks/redis_compare_scripts.py", 4)];
 
 pub(crate) const REDIS: Need = Need {
     name: "Redis",

@@ -12,7 +12,7 @@ use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-const SCRIPT: &str = "scripts/dashboard.py";
+const SCRIPT: &str = "scripts/checks/dashboard.py";
 const DEFINITION: &str = "docs/monitoring/dashboard.json";
 
 const TOOLS: [Need; 2] = [

@@ -1,6 +1,6 @@
 //! `cargo xtask deploy`: follows the manual on containers, with a real Docker or a real Kubernetes.
 //!
-//! This task installs the tools. `scripts/deploy/checks/lab.sh` gives them a machine of their own, and the
+//! This task installs the tools. `scripts/checks/deploy/lab.sh` gives them a machine of their own, and the
 //! scripts beside it do the rest.
 //!
 //! Docker runs the README's commands, a backup, the growth of a single node and the compose file, also
@@ -15,7 +15,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use crate::console::progress;
-use crate::image::{self, DEPLOY, Source};
+use crate::image::{self, CHECKS, Source};
 use crate::setup::toolchain::{Need, program, provide};
 use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, must_succeed};
@@ -85,7 +85,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
             ("kubernetes.py", mounts.collect::<Result<_>>()?)
         }
     };
-    let mut lab = Command::new(workspace.root().join(DEPLOY).join("checks/lab.sh"));
+    let mut lab = Command::new(workspace.root().join(CHECKS).join("lab.sh"));
     lab.arg(root_of(LAB)?).arg(script);
     for (inside, outside) in mounts {
         lab.arg(outside).arg(inside);

@@ -27,8 +27,10 @@ use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, create_empty, must_succeed, output_of};
 use crate::{licences, programs};
 
-/// The folder of the Dockerfile, the compose file, the chart and their checks.
-pub(crate) const DEPLOY: &str = "scripts/deploy";
+/// The folder of the Dockerfile, the compose file and the chart.
+const DEPLOY: &str = "scripts/deploy";
+/// The folder of their checks.
+pub(crate) const CHECKS: &str = "scripts/checks/deploy";
 /// The name that the compose file expects.
 const NAME: &str = "localhost/dynamo:latest";
 
@@ -177,9 +179,7 @@ pub(crate) fn provide_tools() -> Result<()> {
 fn isolated(workspace: &Workspace) -> Result<Command> {
     provide_tools()?;
     let mut check = namespaces();
-    check
-        .args(["python3", "-u", "-B"])
-        .arg(workspace.root().join(DEPLOY).join("checks/single_node.py"));
+    check.args(["python3", "-u", "-B"]).arg(workspace.root().join(CHECKS).join("single_node.py"));
     Ok(check)
 }
 

@@ -13,7 +13,7 @@ use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-const TRIAL: &str = "scripts/s3.py";
+const TRIAL: &str = "scripts/checks/s3.py";
 /// The package of conda-forge. This version checks signatures and conditional writes.
 const MINIO: &str = "minio-server=2025.01.20.14.49.07";
 const NO_SERVER: &str = "the S3 server needs `minio` or `micromamba` on the path";

@@ -2,7 +2,6 @@
 //!
 //! `scripts/pyproject.toml` configures both tools.
 
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -31,10 +30,9 @@ pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {
 /// Runs the checks in order of cost, up to the first that fails.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let python = python::with(&TOOLS)?;
-    let folders = folders_with_python(workspace.root());
     let call = |tool: &[&str]| {
         let mut python = Command::new(&python);
-        python.arg("-m").args(tool).arg(CONFIGURATION).args(&folders);
+        python.arg("-m").args(tool).arg(CONFIGURATION).args(FOLDERS);
         python.current_dir(workspace.root());
         python.env("RUFF_CACHE_DIR", workspace.target().join("ruff"));
         python.env("MYPY_CACHE_DIR", workspace.target().join("mypy"));
@@ -50,30 +48,4 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     // mypy takes the types of Flask, redis-py and httpx from the environment in which they run.
     let libraries = format!("--python-executable={}", libraries::python(workspace)?.display());
     call(&["mypy", &libraries, "--config-file"])
-}
-
-/// The folders that hold Python files; mypy refuses any other.
-fn folders_with_python(root: &Path) -> Vec<&'static str> {
-    let has_python = |folder: &&str| {
-        let Ok(mut files) = root.join(folder).read_dir() else { return false };
-        files.any(|file| file.is_ok_and(|file| file.path().extension().is_some_and(|e| e == "py")))
-    };
-    FOLDERS.into_iter().filter(has_python).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::folders_with_python;
-
-    #[test]
-    fn folders_without_python_files_are_left_out() {
-        let root = tempfile::tempdir().unwrap();
-        assert_eq!(folders_with_python(root.path()), [""; 0]);
-        fs::create_dir_all(root.path().join("docs/clients")).unwrap();
-        fs::create_dir(root.path().join("scripts")).unwrap();
-        fs::write(root.path().join("scripts/drill.py"), "").unwrap();
-        assert_eq!(folders_with_python(root.path()), ["scripts"]);
-    }
 }

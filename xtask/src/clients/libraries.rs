@@ -14,7 +14,7 @@ use crate::setup::toolchain::{Need, program, provide};
 use crate::workspace::{Workspace, must_succeed, output_of};
 use crate::{npm, python, sdk};
 
-const SOURCES: &str = "scripts/clients";
+const SOURCES: &str = "scripts/checks/clients";
 const PYTHON: [&str; 5] = ["redis-py", "django", "django-redis", "flask-session", "flask-limiter"];
 const JAVASCRIPT: [&str; 6] =
     ["node-redis", "ioredis", "connect-redis", "keyv", "rate-limit-redis", "rate-limiter-flexible"];
@@ -24,7 +24,7 @@ const PHP: [&str; 3] = [PHPREDIS_SESSION, "laravel", "symfony"];
 pub(super) const WITH_LOCKS: [&str; 4] = ["redis-py", PHPREDIS_SESSION, "laravel", "symfony"];
 
 pub(crate) const GO: Need =
-    program!("go", "golang-go", "to run go-redis; scripts/clients/go.mod names the release");
+    program!("go", "golang-go", "to run go-redis; scripts/checks/clients/go.mod names the release");
 
 pub(super) fn names() -> Vec<&'static str> {
     [&PYTHON[..], &JAVASCRIPT, &[GO_REDIS], &PHP].concat()

@@ -1,6 +1,6 @@
 //! The listener on real sockets, in front of a node that each test plays itself.
 //!
-//! `scripts/redis_compare.py` compares the replies of all commands with those of Redis.
+//! `scripts/checks/redis_compare.py` compares the replies of all commands with those of Redis.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod access;

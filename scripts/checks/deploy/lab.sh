@@ -87,4 +87,4 @@ hostname lab
 ip link set lo up
 cd /source
 # The caller's settings and proxies must reach neither the tools nor the containers.
-exec env --ignore-environment PATH=$PATH HOME=/root docker-init -- python3 -u -B "scripts/deploy/checks/$script"
+exec env --ignore-environment PATH=$PATH HOME=/root docker-init -- python3 -u -B "scripts/checks/deploy/$script"

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Sends the same random commands to Redis 7.0 and to Dynamo, and fails at the first reply that differs.
 
-    scripts/redis_compare.py --node target/debug/dynamo-node [--seed S] [--rounds N]
+    scripts/checks/redis_compare.py --node target/debug/dynamo-node [--seed S] [--rounds N]
 
 It starts `redis-server` and three nodes in a temporary directory. A round empties both, chooses a node and RESP2 or
 RESP3, and sends a few hundred commands, many of them wrong. A round depends only on its seed.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the same random Lua scripts in Redis 7.0 and in Dynamo, and fails at the first reply or value that differs.
 
-    scripts/redis_compare_scripts.py --node target/debug/dynamo-node [--seed S] [--rounds N]
+    scripts/checks/redis_compare_scripts.py --node target/debug/dynamo-node [--seed S] [--rounds N]
 
 The scripts call the commands of `redis_compare.py` on one key. A round empties both servers, chooses a node, RESP2 or
 RESP3 and database 0 or 100, and runs a hundred scripts. A round depends only on its seed.
