@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use fs_err as fs;
 
 use crate::console::progress;
-use crate::programs::{self, COMMAND, DEV, DIST, EXAMPLES, NODE, Program};
+use crate::programs::{self, COMMAND, DEV, DIST, EXAMPLES, FEATURES, NODE, Program};
 use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, create_empty, must_succeed};
 use crate::{optimise, setup};
@@ -129,7 +129,9 @@ fn compile_with_shared_libraries(
     build.args(["build", "--locked", "--profile", profile]);
     // These arguments select the same features of the libraries as for this tree.
     if profile == DEV {
-        build.args(["--workspace", "--all-features", "--example", EXAMPLES[0]]);
+        // The release's dynamo-features also enables the Cassandra driver, which changes shared libraries.
+        build.args(["--workspace", "--exclude", FEATURES, "--features", "dynamo-perf/trials"]);
+        build.args(["--example", EXAMPLES[0]]);
         build.args(PROGRAMS.iter().flat_map(|(_, program)| ["--bin", program]));
     } else {
         build.args(PROGRAMS.iter().flat_map(|(package, _)| ["--package", package]));

@@ -7,6 +7,9 @@ use super::packages::Package;
 use super::tree::Tree;
 use crate::programs::FEATURES;
 
+/// The Cassandra driver brings 30 packages, and no test uses it. Clippy still checks all features.
+const LEFT_TO_CLIPPY: &str = "cassandra";
+
 pub(super) fn check(_: &Tree, packages: &[Package]) -> Vec<Finding> {
     let Some(unifier) = packages.iter().find(|package| package.name == FEATURES) else {
         return vec![Finding::new("Cargo.toml", format!("the workspace lacks {FEATURES}"))];
@@ -33,7 +36,8 @@ fn wanted(packages: &[Package]) -> BTreeMap<&str, BTreeSet<String>> {
     let mut wanted: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for package in packages.iter().filter(|package| package.name != FEATURES) {
         if package.has_library() {
-            wanted.entry(&package.name).or_default().extend(package.features.clone());
+            let features = package.features.iter().filter(|it| *it != LEFT_TO_CLIPPY);
+            wanted.entry(&package.name).or_default().extend(features.cloned());
         }
         for used in &package.dependencies {
             if used.only_for_tests || !package.has_library() {

@@ -1,4 +1,4 @@
-//! An empty program whose manifest enables every Cargo feature that the workspace uses.
+//! An empty program whose manifest enables every Cargo feature that tests and checks use.
 //!
 //! Cargo resolves features for the packages on its command line, so `cargo test -p A` and
 //! `cargo test -p B` may each compile their own variant of a shared dependency. xtask adds this package
