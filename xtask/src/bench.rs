@@ -42,10 +42,10 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
         setup::with_archive(workspace)?;
     }
     let beside = passed.value("--beside");
-    let feature = if beside.as_deref() == Some("cassandra") { "cassandra" } else { "trials" };
+    let features = if beside.as_deref() == Some("cassandra") { "cassandra" } else { "" };
     // The help text is the same in every profile, and `dev` builds soonest.
     let runner =
-        build_runner(workspace, if passed.asks_for_help() { DEV } else { &profile }, feature)?;
+        build_runner(workspace, if passed.asks_for_help() { DEV } else { &profile }, features)?;
     if !passed.asks_for_help() {
         passed.check_with(&mut Command::new(&runner))?;
         passed.default_to("--default-dir", || Ok(workspace.own_target()))?;
@@ -82,8 +82,8 @@ fn valkey() -> Result<PathBuf> {
 }
 
 /// The runner has a build of its own, so that the features of its libraries do not reach the node.
-/// `feature` is a feature of `dynamo-perf`. Development builds enable all features.
-pub(crate) fn build_runner(workspace: &Workspace, profile: &str, feature: &str) -> Result<PathBuf> {
+/// `features` are those of `dynamo-perf`. Development builds enable all features.
+pub(crate) fn build_runner(workspace: &Workspace, profile: &str, features: &str) -> Result<PathBuf> {
     let (package, program) = RUNNER;
     if profile == DEV {
         return Ok(programs::build(workspace, &[RUNNER], DEV)?.join(program));
@@ -93,6 +93,6 @@ pub(crate) fn build_runner(workspace: &Workspace, profile: &str, feature: &str) 
     let mut cargo = workspace.cargo();
     cargo.args(["build", "--profile", profile, "--package", package]);
     // The default features would add the drills, and with them the simulator and the checker.
-    must_succeed(cargo.args(["--no-default-features", "--features", feature]))?;
+    must_succeed(cargo.args(["--no-default-features", "--features", features]))?;
     Ok(workspace.target().join(programs::folder(profile)).join(program))
 }

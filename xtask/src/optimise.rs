@@ -69,7 +69,7 @@ fn build_trained(workspace: &Workspace, compiler: &Compiler, profdata: &Path) ->
     // rustc keeps unused code in such a build, but our RocksDB lacks the parts that only this code calls.
     let flags = [&generate, "-Clink-arg=-Wl,--gc-sections"];
     let built = compiler.build(workspace, &flags, &["--bin", NODE.1])?;
-    let runner = bench::build_runner(workspace, DIST, "trials")?;
+    let runner = bench::build_runner(workspace, DIST, "")?;
     // The counts follow from the node, the runner and its options.
     let inputs = format!("{:?}", (modified(&built.join(NODE.1))?, modified(&runner)?, TRAINING));
     let stamp = training.join("inputs");

@@ -12,15 +12,25 @@
 //! - `paper`: repeats the paper's experiments on real nodes.
 //! - `console`: the progress lines and tables of these four modules.
 //!
-//! The feature `trials` builds the program `bench-runner`:
-//! - `trials`: the benchmarks of `cargo xtask bench`, which also train PGO builds. It must not use
-//!   `dynamo-chaos`, because every PGO build would then compile the simulator and the checker.
-//!
-//! The feature `cassandra` adds the CQL driver to `bench-runner`.
+//! The program `bench-runner` must not use `dynamo-chaos`, because every PGO build would then compile
+//! the simulator and the checker. The feature `cassandra` adds the CQL driver to it.
+//! - [`trials`]: the benchmarks of `cargo xtask bench`, which also train PGO builds.
+//! - `servers`: the processes of any store. `scratch`: their directory, and the guards of disk and memory.
+//! - `store`: one operation, over any protocol. `callers`: the loop that sends and times them.
+//! - `tally`: latencies and failures. `table`: the output.
 //!
 //! # What it does not do
 //! The scenarios that check consistency under random faults are in `dynamo-chaos`. The load generator
 //! is `dynamo-bench`, which users run as `dynamo bench`.
+#![expect(clippy::print_stdout, reason = "a measurement takes minutes, so it reports as it goes")]
+
+mod callers;
+mod scratch;
+mod servers;
+mod store;
+mod table;
+mod tally;
+pub mod trials;
 
 #[cfg(feature = "drills")]
 mod console;
@@ -32,5 +42,3 @@ pub mod paper;
 pub mod soak;
 #[cfg(feature = "drills")]
 pub mod sweep;
-#[cfg(feature = "trials")]
-pub mod trials;

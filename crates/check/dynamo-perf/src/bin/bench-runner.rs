@@ -1,6 +1,6 @@
 //! The program behind `cargo xtask bench`: see [`dynamo_perf::trials`].
 
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line program")]
+#![expect(clippy::print_stderr, reason = "a command-line program")]
 
 use std::process::ExitCode;
 
@@ -10,7 +10,7 @@ use dynamo_perf::trials::{self, Options};
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let options = Options::from_words(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    match trials::run(&options, |line| println!("{line}")).await {
+    match trials::run(&options).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");

@@ -3,22 +3,21 @@
 //! `cargo xtask bench` provides the installation: a directory that contains a link named `java`, the
 //! jars in `lib`, and Cassandra's JIT directives in `hotspot_compiler`.
 
-use std::ffi::OsString;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf, absolute};
 
 use anyhow::{Context as _, Result};
 use dynamo_testbed::Ports;
 use fs_err as fs;
 
-use super::server::Launch;
+use crate::servers::Server;
 
 pub(super) const NODES: u8 = 3;
 /// The heap of each node. The default data set has 10 MB, and memtables are stored off the heap.
 pub(super) const HEAP_GIB: u32 = 2;
 
 /// Writes the configuration files, and returns how to start the nodes.
-pub(super) fn create(java: &Path, directory: &Path, clients: u32) -> Result<Vec<Launch>> {
+pub(super) fn create(java: &Path, directory: &Path, clients: u32) -> Result<Vec<Server>> {
     let (ports, agent) = (Ports::reserve(2)?, jar(java, "jamm-")?);
     let [cql_port, storage_port] = [1, 2].map(|number| ports.address(number).port());
     let seeds: Vec<_> = (1..=NODES).map(|node| format!("{}:{storage_port}", host(node))).collect();
@@ -63,9 +62,7 @@ seed_provider:
             format!("{config}:{}/*", java.with_file_name("lib").display()),
             "org.apache.cassandra.service.CassandraDaemon".to_owned(),
         ];
-        let arguments = arguments.map(OsString::from).into();
-        let address = SocketAddr::from((host, cql_port));
-        Ok(Launch { program: java.to_owned(), arguments, log, address })
+        Server::new(java, arguments, log, (host, cql_port).into())
     };
     (1..=NODES).map(launch).collect()
 }
@@ -123,7 +120,7 @@ mod tests {
         fs::write(root.join("lib/jamm-1.jar"), "").unwrap();
         let launches = create(&java, root, 64).unwrap();
         assert_eq!(launches.iter().map(|it| it.address.ip()).collect::<BTreeSet<_>>().len(), 3);
-        for Launch { address, log, .. } in &launches {
+        for Server { address, log, .. } in &launches {
             assert!(address.ip().is_loopback() && address.port() == launches[0].address.port());
             let settings = fs::read_to_string(log.with_file_name("conf/cassandra.yaml")).unwrap();
             assert!(settings.contains(&format!("\nlisten_address: {}\n", address.ip())));

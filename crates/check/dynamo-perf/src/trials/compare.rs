@@ -5,7 +5,7 @@
 //! That work counts towards the store's CPU time, and does not disturb the next turn.
 //! A JVM compiles and runs timers even without load, so Cassandra is suspended during Dynamo's turns.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,14 +14,15 @@ use dynamo_bench::process_cpu;
 use dynamo_testbed::clock;
 use dynamo_testbed::process::Signal;
 
-use super::callers::{Callers, Extent, Failures, Operations, Tally};
-use super::driver::{Action, Driver, TIMEOUT};
-use super::light_http::PIPELINE;
-use super::options::{Options, Other, Row};
-use super::store::{QUIET_CPU_SHARE, Store};
-use super::summary::{self, Sample};
-use super::swaps::Swaps;
+use super::contender::{Contender, QUIET_CPU_SHARE};
+use super::options::{Options, Other};
+use super::rows::{Interface, Pace, Row};
+use super::summary::{FAILED, Figure, Summary};
 use super::{cassandra, health, results, turns, warm_up};
+use crate::callers::Extent;
+use crate::servers::Kind;
+use crate::store::resp::Commands;
+use crate::store::{PIPELINE, TIMEOUT, lock};
 
 /// A turn warms up for a fifth of its duration, and at most this long.
 const WARM_UP_MAX: Duration = Duration::from_secs(2);
@@ -30,345 +31,284 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The default fixed rate, as a share of the slower store's throughput. It leaves room for retries and hints.
 const FIXED_RATE_SHARE: f64 = 0.25;
 
-pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
-    let load = async |store, options: &Options| Side::load(store, options, say).await;
-    let mut sides = turns::start(options, directory, say, load).await?;
+pub(super) async fn run(options: &Options, directory: &Path) -> Result<()> {
+    let (mut sides, mut summary) = (Vec::new(), Summary::of(options));
+    for side in options.sides() {
+        sides.push(Side::load(Contender::start(&side, directory, options).await?).await?);
+    }
     let mut order = turns::order(options.rounds, options.rows.len(), sides.len());
     // The fixed-rate rows run last. Their rate depends on all rounds of YCSB A, and a pause could
     // change how a store ranks its replicas in the other rows.
     order.sort_by_key(|(_, row, _)| options.rows[*row].has_fixed_rate());
     for (round, row, measured) in order {
-        take_turn(&mut sides, measured, (round, options.rows[row]), options, say).await?;
+        take_turn(&mut sides, &mut summary, measured, round, options.rows[row]).await?;
     }
-    let mut results = Vec::new();
-    for row in &options.rows {
-        let columns: Vec<_> = sides
-            .iter()
-            .map(|side| (side.store.name, &*side.samples[&side.store.row(*row)]))
-            .collect();
-        results.extend(results::line(*row, &columns));
-        say("");
-        summary::lines(row.name(), &columns).iter().for_each(|line| say(line));
-        if row.is_swap() {
-            summary::table("", &summary::ATTEMPTS, &columns)[1..].iter().for_each(|line| say(line));
+    options.rows.iter().for_each(|row| summary.print(row.name));
+    print_method(options, &summary);
+    for Side { store, is_cold, doubtful_turns, .. } in &sides {
+        let name = store.servers.name;
+        println!("failures of {name}: {}", store.failures);
+        if let swaps @ 1.. = lock(&store.swaps).check()? {
+            println!("swaps of {name}: {swaps} won, and no two on one version");
         }
-        if options.is_beside(Other::Threads) {
-            let lines = summary::table("state machine's thread", &summary::STATE_MACHINE, &columns);
-            lines.iter().for_each(|line| say(line));
+        if *is_cold {
+            println!("warning: {name} had not finished warming up; raise --warm-up");
+        }
+        if *doubtful_turns > 0 {
+            println!("warning: background work distorted {doubtful_turns} turn(s) of {name}");
         }
     }
-    say(turns::MEDIANS);
-    if options.is_beside(Other::Threads) && options.rows.contains(&Row::HttpGet) {
-        say(&format!(
-            "Gets over HTTPS go in pipelines of {PIPELINE}. A latency is that of a pipeline."
-        ));
-    }
-    if options.is_beside(Other::Valkey) {
-        say(&guarantees(options));
-    }
-    if options.rows.iter().any(|row| row.is_ycsb()) {
-        say("The YCSB rows use zipfian keys.");
-    }
-    if options.rows.iter().any(|row| row.has_fixed_rate()) {
-        say(&fixed_rate_method(fixed_rate(&sides, options)));
-    }
-    if options.is_beside(Other::Cassandra) {
-        say(&cassandra_method(options));
-    }
-    for side in &sides {
-        let name = side.store.name;
-        if side.store.is_etcd() {
-            say("etcd is measured over gRPC in all rows.");
-        }
-        say(&format!("failures of {name}: {}", side.failures));
-        if let swaps @ 1.. = side.check_swaps()? {
-            say(&format!("swaps of {name}: {swaps} won, and no two on one version"));
-        }
-        if side.is_cold {
-            say(&format!("warning: {name} had not finished warming up; raise --warm-up"));
-        }
-        if side.doubtful_turns > 0 {
-            let turns = side.doubtful_turns;
-            say(&format!("warning: background work distorted {turns} turn(s) of {name}"));
-        }
-    }
-    let failed = sides.iter().any(|side| side.failures.are_serious());
+    let failed = sides.iter().any(|side| side.store.failures.are_serious());
     let is_cold = sides.iter().any(|side| side.is_cold);
     for side in sides {
-        side.store.usage()?;
-        side.store.remove().await?;
+        side.store.servers.usage()?;
+        side.store.servers.remove().await?;
     }
     ensure!(!failed, "operations failed, so the figures are not comparable");
     let Some(path) = &options.save else { return Ok(()) };
-    ensure!(
-        !is_cold,
-        "the results were not saved because a warm-up was incomplete; raise --warm-up"
-    );
-    ensure!(!results.is_empty(), "there is nothing to save; add a put or get row to --rows");
-    results::save(path, &results)
+    ensure!(!is_cold, "nothing was saved because a warm-up was incomplete; raise --warm-up");
+    let lines: Vec<_> =
+        options.rows.iter().filter_map(|row| results::line(*row, &summary)).collect();
+    ensure!(!lines.is_empty(), "there is nothing to save; add a put or get row to --rows");
+    results::save(path, &lines)
 }
 
-fn guarantees(options: &Options) -> String {
-    let dynamo = turns::own_guarantees(options);
-    format!(
-        "All connections go to one server of each store. Dynamo has one kind of SET, which serves both rows.
+/// Prints what a reader needs to judge the figures.
+fn print_method(options: &Options, summary: &Summary) {
+    let (dynamo, heap) = (turns::own_guarantees(options), cassandra::HEAP_GIB);
+    println!("{}", turns::MEDIANS);
+    if options.rows.iter().any(|row| row.operations.is_mix()) {
+        println!("The YCSB rows use zipfian keys.");
+    }
+    if options.rows.iter().any(|row| row.has_fixed_rate()) {
+        let rate = fixed_rate(options, summary);
+        println!(
+            "The fixed-rate rows send YCSB A at {rate} operations/s. Latency counts from the time when an operation was due,
+  and a failure counts as {TIMEOUT:?}. With a paused node, the CPU time includes the recovery."
+        );
+    }
+    match options.beside {
+        Some(Other::Etcd) => println!("etcd is measured over gRPC in all rows."),
+        Some(Other::Threads) if options.rows.contains(&Row::named("http-get")) => println!(
+            "Gets over HTTPS go in pipelines of {PIPELINE}. A latency is that of a pipeline."
+        ),
+        Some(Other::Valkey) => println!(
+            "All connections go to one server of each store. Dynamo has one kind of SET, which serves both rows.
 {dynamo}
 Valkey answers a SET when the primary has synced it, and with WAITAOF 1 1 when a replica has too. A failover
   keeps the write only if it promotes that replica. A GET asks the primary's memory."
-    )
-}
-
-fn fixed_rate_method(rate: u32) -> String {
-    format!(
-        "The fixed-rate rows send YCSB A at {rate} operations/s. Latency counts from the time when an operation was due,
-  and a failure counts as {TIMEOUT:?}. With a paused node, the CPU time includes the recovery."
-    )
-}
-
-fn cassandra_method(options: &Options) -> String {
-    let (dynamo, heap, delay) =
-        (turns::own_guarantees(options), cassandra::HEAP_GIB, options.speculate_after);
-    format!(
-        "{dynamo}
+        ),
+        Some(Other::Cassandra) => println!(
+            "{dynamo}
 Cassandra reads and writes at QUORUM, with `commitlog_sync: batch`, a {heap} GiB heap per node and no encryption.
-  In the fixed-rate rows, its driver and its coordinators try another node after at most {delay:?}."
-    )
-}
-
-/// A store and its results.
-struct Side {
-    store: Store,
-    native: Driver,
-    swaps: Option<Swaps>,
-    /// One sample per round.
-    samples: BTreeMap<Row, Vec<Sample>>,
-    /// Also those of loading, warming up and repeated turns.
-    failures: Failures,
-    doubtful_turns: u32,
-    /// Whether the warm-up reached its time limit.
-    is_cold: bool,
-    is_suspended: bool,
+  In the fixed-rate rows, its driver and its coordinators try another node after at most {:?}.",
+            options.speculate_after
+        ),
+        _ => {}
+    }
 }
 
 async fn take_turn(
-    sides: &mut [Side],
+    sides: &mut [Side<'_>],
+    summary: &mut Summary,
     measured: usize,
-    (round, row): (u32, Row),
-    options: &Options,
-    say: fn(&str),
+    round: u32,
+    row: Row,
 ) -> Result<()> {
-    let row = sides[measured].store.row(row);
     // Two rows share one turn if the store runs the same load for both.
-    if sides[measured].samples.get(&row).is_some_and(|samples| samples.len() == round as usize) {
+    if summary.throughputs(row.name, measured).len() == round as usize {
         return Ok(());
     }
-    // Both stores get the same rate: half of what the slower one has reached in this round.
-    let rate = row.full_load().map(|full| {
-        let reached = sides.iter().map(|side| side.samples[&full][round as usize - 1].throughput);
-        (reached.fold(f64::INFINITY, f64::min) / 2.0).ceil() as u32
-    });
-    let rate = rate.or_else(|| row.has_fixed_rate().then(|| fixed_rate(sides, options)));
-    for (index, side) in sides.iter_mut().enumerate() {
-        if index == measured {
-            side.resume(options).await?;
-        } else {
-            side.suspend_jvms()?;
+    let (options, row) = (sides[measured].store.options, sides[measured].store.row(row));
+    let rate = match row.pace {
+        Pace::Full => 0,
+        // Both stores get the same rate: half of what the slower one has reached in this round.
+        Pace::HalfOf(full) => {
+            let reached =
+                |side| summary.throughputs(Row::named(full).name, side)[round as usize - 1];
+            share_of_slower((0..sides.len()).map(reached), 0.5)
         }
+        Pace::Fixed | Pace::Paused => fixed_rate(options, summary),
+    };
+    for (index, side) in sides.iter_mut().enumerate() {
+        side.set_resting(index != measured).await?;
     }
     for attempt in 1..=ATTEMPTS_MAX {
         let (began, before) = (clock::now(), resting_cpu(sides, measured)?);
-        let (sample, is_settled) = sides[measured].measure((round, row), rate, options).await?;
-        let resting = resting_cpu(sides, measured)? - before;
-        let resting = resting.div_duration_f64(clock::now() - began);
-        let side = &mut sides[measured];
-        say(&format!(
-            "round {round}: {:<24} {:<9} {sample}, resting store {:.0} % CPU",
-            row.name(),
-            side.store.name,
-            resting * 100.0
-        ));
+        let Sample { figures, line, is_settled } =
+            sides[measured].measure(round, row, rate).await?;
+        let resting =
+            (resting_cpu(sides, measured)? - before).div_duration_f64(clock::now() - began);
+        println!("round {round}: {line}, resting store {:.0} % CPU", resting * 100.0);
         if !is_settled {
-            say(turns::STILL_BUSY);
+            println!("{}", turns::STILL_BUSY);
         }
-        let is_disturbed = resting >= QUIET_CPU_SHARE;
+        let (side, is_disturbed) = (&mut sides[measured], resting >= QUIET_CPU_SHARE);
         if !is_disturbed || attempt == ATTEMPTS_MAX {
             side.doubtful_turns += u32::from(is_disturbed || !is_settled);
-            side.samples.entry(row).or_default().push(sample);
+            let served = options.rows.iter().filter(|it| side.store.row(**it) == row);
+            for name in BTreeSet::from_iter(served.map(|row| row.name)) {
+                summary.add(name, measured, &figures);
+            }
             break;
         }
-        say("  the resting store was busy; repeating the turn");
-        for side in sides.iter_mut() {
+        println!("  the resting store was busy; repeating the turn");
+        for side in sides.iter() {
             // If the store stays busy, the next attempt notices that.
-            side.store.settle(options.settle).await?;
+            side.store.settle().await?;
         }
     }
     Ok(())
 }
 
 /// The rate of the fixed-rate rows, which is the same for all stores and rounds.
-fn fixed_rate(sides: &[Side], options: &Options) -> u32 {
-    options.rate.unwrap_or_else(|| {
-        let reached =
-            sides.iter().map(|side| summary::median_throughput(&side.samples[&Row::YcsbA]));
-        (reached.fold(f64::INFINITY, f64::min) * FIXED_RATE_SHARE).ceil() as u32
-    })
+fn fixed_rate(options: &Options, summary: &Summary) -> u32 {
+    let reached = || summary.median_throughputs(Row::named("ycsb-a").name);
+    options.rate.unwrap_or_else(|| share_of_slower(reached(), FIXED_RATE_SHARE))
+}
+
+fn share_of_slower(throughputs: impl IntoIterator<Item = f64>, share: f64) -> u32 {
+    (throughputs.into_iter().fold(f64::INFINITY, f64::min) * share).ceil() as u32
 }
 
 /// The CPU time of the store that is not measured.
-fn resting_cpu(sides: &[Side], measured: usize) -> Result<Duration> {
+fn resting_cpu(sides: &[Side<'_>], measured: usize) -> Result<Duration> {
     let resting = sides.iter().enumerate().filter(|(index, _)| *index != measured);
-    resting.map(|(_, side)| Ok(side.store.usage()?.cpu)).sum()
+    resting.map(|(_, side)| Ok(side.store.servers.usage()?.cpu)).sum()
 }
 
-impl Side {
+/// A store, and the doubts about its results.
+struct Side<'a> {
+    store: Contender<'a>,
+    doubtful_turns: u32,
+    /// Whether the warm-up reached its time limit.
+    is_cold: bool,
+    is_suspended: bool,
+}
+
+/// The results of one turn.
+struct Sample {
+    figures: Vec<Figure>,
+    /// The main figures, for the progress report.
+    line: String,
+    /// Whether the store settled afterwards.
+    is_settled: bool,
+}
+
+impl<'a> Side<'a> {
     /// Writes all records, and lets the store settle.
-    async fn load(store: Store, options: &Options, say: fn(&str)) -> Result<Self> {
-        let native = if store.is_cassandra() {
-            // A node accepts connections before it has discovered the other nodes.
-            let native = health::retry(&store, async || store.connect().await).await?;
-            health::wait(&store, &native).await?;
-            native
-        } else {
-            store.connect().await?
-        };
-        let (samples, failures) = Default::default();
-        let swaps = native.swaps();
-        let mut side = Self {
-            store,
-            native,
-            swaps,
-            samples,
-            failures,
-            doubtful_turns: 0,
-            is_cold: false,
-            is_suspended: false,
-        };
-        for row in options.loading_rows() {
-            let driver = side.driver(row, options).await?;
+    async fn load(mut store: Contender<'a>) -> Result<Self> {
+        let (options, name, mut is_cold) = (store.options, store.servers.name, false);
+        if store.servers.kind == Kind::Cassandra {
+            health::wait(&mut store).await?;
+        }
+        for row in Row::loading(&options.rows) {
+            let driver = store.driver(row).await?;
             let written =
-                side.call(&driver, (Action::Put.into(), Extent::EveryRecord), options, 0).await;
-            written.with_context(|| format!("cannot write the records to {}", side.store.name))?;
+                store.play(&driver, options.traffic(row.operations, Extent::EveryRecord, 0));
+            written.await.with_context(|| format!("cannot write the records to {name}"))?;
         }
         if options.is_beside(Other::Cassandra) {
-            let (is_warm, failures) = warm_up::run(&side.store, &side.native, options, say).await?;
-            side.is_cold = !is_warm;
-            side.failures.add(&failures);
-            say(&format!("failures of {} before the rounds: {}", side.store.name, side.failures));
+            is_cold = !warm_up::run(&mut store).await?;
+            println!("failures of {name} before the rounds: {}", store.failures);
             // A cold JVM may miss Cassandra's own deadlines, which does not affect the measurements.
-            side.failures.0.retain(|kind, _| !matches!(&**kind, "read timeout" | "write timeout"));
-            health::wait(&side.store, &side.native).await?;
+            store.failures.0.retain(|kind, _| !matches!(&**kind, "read timeout" | "write timeout"));
+            health::wait(&mut store).await?;
         }
-        side.doubtful_turns += u32::from(!side.store.settle(options.settle).await?);
-        Ok(side)
+        let doubtful_turns = u32::from(!store.settle().await?);
+        Ok(Self { store, doubtful_turns, is_cold, is_suspended: false })
     }
 
-    fn suspend_jvms(&mut self) -> Result<()> {
-        if self.store.is_cassandra() {
-            self.store.signal_all(Signal::SIGSTOP)?;
+    /// Suspends JVMs while they rest. Afterwards they get time to finish their overdue periodic tasks.
+    async fn set_resting(&mut self, is_resting: bool) -> Result<()> {
+        if is_resting && self.store.servers.kind == Kind::Cassandra {
+            self.store.servers.signal_all(Signal::SIGSTOP)?;
             self.is_suspended = true;
+        } else if std::mem::take(&mut self.is_suspended) {
+            self.store.servers.signal_all(Signal::SIGCONT)?;
+            health::wait(&mut self.store).await?;
+            self.doubtful_turns += u32::from(!self.store.settle().await?);
         }
         Ok(())
     }
 
-    /// Resumes a suspended store, and lets it finish its overdue periodic tasks.
-    async fn resume(&mut self, options: &Options) -> Result<()> {
-        if std::mem::take(&mut self.is_suspended) {
-            self.store.signal_all(Signal::SIGCONT)?;
-            health::wait(&self.store, &self.native).await?;
-            self.doubtful_turns += u32::from(!self.store.settle(options.settle).await?);
-        }
-        Ok(())
-    }
-
-    async fn driver(&self, row: Row, options: &Options) -> Result<Driver> {
-        if !row.is_swap() {
-            return self.store.driver(row, &self.native, options).await;
-        }
-        let swaps = self.swaps.clone().context("the store has no compare-and-set")?;
-        Ok(Driver::Swaps { swaps, is_hot: row == Row::HotCas })
-    }
-
-    /// The number of swaps that have won. Fails if two have won on one version.
-    fn check_swaps(&self) -> Result<u64> {
-        self.swaps.as_ref().map_or(Ok(0), Swaps::check)
-    }
-
-    /// Runs one turn, in an open loop if it has a rate. Also returns whether the store settled
-    /// afterwards.
-    async fn measure(
-        &mut self,
-        (round, row): (u32, Row),
-        rate: Option<u32>,
-        options: &Options,
-    ) -> Result<(Sample, bool)> {
-        let driver = self.driver(row, options).await?;
-        if row.has_fixed_rate() && self.store.is_cassandra() {
+    /// Runs one turn. Only open loops use `rate`.
+    async fn measure(&mut self, round: u32, row: Row, rate: u32) -> Result<Sample> {
+        let (options, store) = (self.store.options, &mut self.store);
+        let driver = store.driver(row).await?;
+        if row.has_fixed_rate() && store.servers.kind == Kind::Cassandra {
             // Preparing the driver has changed the schema, which starts background work.
-            self.doubtful_turns += u32::from(!self.store.settle(options.settle).await?);
+            self.doubtful_turns += u32::from(!store.settle().await?);
         }
-        let operations = row.operations();
-        let extent = |time| match rate {
-            None => Extent::For(time),
-            // At a low rate, p99.9 needs more time to collect enough samples.
-            Some(rate) if row.has_fixed_rate() => Extent::FixedRate(time * 2, rate),
-            Some(rate) => Extent::Paced(time, rate),
+        let traffic = |time, part: u64| {
+            let extent = match row.pace {
+                Pace::Full => Extent::For(time),
+                Pace::HalfOf(_) => Extent::Paced(time, rate),
+                // At a low rate, p99.9 needs more time to collect enough samples.
+                Pace::Fixed | Pace::Paused => Extent::FixedRate(time * 2, rate),
+            };
+            // Each row has its own keys, or a get would find those of the last row in the cache.
+            options.traffic(
+                row.operations,
+                extent,
+                u64::from(round) << 8 | row.position() << 1 | part,
+            )
         };
-        let warm_up = (operations, extent((options.duration / 5).min(WARM_UP_MAX)));
-        // Each row has its own keys, or a get would find those of the last row in the cache.
-        let seed = u64::from(round) << 8 | (row as u64) << 1;
         let own_cpu = || process_cpu::own().context("cannot read the generator's CPU time");
 
         // The CPU time spans from one quiet moment to the next, so it includes the warm-up.
-        let (before, own_before) = (self.store.usage()?, own_cpu()?);
-        let warm = self.call(&driver, warm_up, options, seed).await?;
-        let load = (operations, extent(options.duration));
+        let (before, own_before) = (store.servers.usage()?, own_cpu()?);
+        let warm = store.play(&driver, traffic((options.duration / 5).min(WARM_UP_MAX), 0)).await?;
         // Each round pauses a different node, because a store may still avoid the previous node.
-        let paused = (row == Row::Paused).then(|| round as usize % usize::from(options.nodes));
+        let paused =
+            (row.pace == Pace::Paused).then(|| round as usize % usize::from(options.nodes));
         if let Some(node) = paused {
-            self.store.signal(node, Signal::SIGSTOP)?;
+            store.servers.processes()[node].signal(Signal::SIGSTOP)?;
         }
-        let tally = self.call(&driver, load, options, seed + 1).await?;
+        let tally = store.play(&driver, traffic(options.duration, 1)).await?;
         let own = own_cpu()? - own_before;
         if let Some(node) = paused {
-            self.store.signal(node, Signal::SIGCONT)?;
-            health::wait_for_recovery(&self.store, &self.native).await?;
+            store.servers.processes()[node].signal(Signal::SIGCONT)?;
+            health::wait_for_recovery(store).await?;
         }
-        let is_settled = self.store.settle(options.settle).await?;
-        let after = self.store.usage()?;
-
-        let name = self.store.name;
+        let is_settled = store.settle().await?;
+        let (after, name) = (store.servers.usage()?, store.servers.name);
         ensure!(tally.succeeded > 0, "every operation failed on {name}: {}", tally.failures);
-        let operations = (warm.succeeded + tally.succeeded) * driver.operations();
-        let us = |cpu: Duration| cpu.as_secs_f64() * 1e6 / operations as f64;
-        let sample = Sample {
-            throughput: tally.throughput() * driver.operations() as f64,
-            attempts: (tally.succeeded + tally.lost) as f64 / tally.elapsed.as_secs_f64(),
-            cpu_us: us(after.cpu - before.cpu),
-            main_thread_us: us(after.main_thread_cpu - before.main_thread_cpu)
-                / f64::from(options.nodes),
-            p50_ms: tally.p50_ms,
-            p999_ms: tally.p999_ms,
-            generator_cpu_us: us(own),
-            failed: tally.failures.0.values().sum(),
-            ..Sample::default()
-        };
-        Ok((sample, is_settled))
-    }
 
-    async fn call(
-        &mut self,
-        driver: &Driver,
-        load: (Operations, Extent),
-        options: &Options,
-        seed: u64,
-    ) -> Result<Tally> {
-        let mut callers = Callers::start(driver, load, options, seed);
-        let outcome = callers.finish().await;
-        // A server that has ended explains the failure better than a caller can.
-        self.store.usage().and(outcome)?;
-        self.check_swaps().with_context(|| format!("{} is not linearizable", self.store.name))?;
-        let tally = callers.tally();
-        self.failures.add(&tally.failures);
-        Ok(tally)
+        let batch = match row.interface {
+            Interface::LightHttp | Interface::Redis(Commands::Pipelined) => PIPELINE,
+            _ => 1,
+        };
+        let operations = (warm.succeeded + tally.succeeded) * batch;
+        let us = |cpu: Duration| cpu.as_secs_f64() * 1e6 / operations as f64;
+        let (throughput, cpu) = (tally.throughput() * batch as f64, us(after.cpu - before.cpu));
+        let (p999, failed) = (tally.all().quantile_ms(0.999), tally.failures.count());
+        let mut figures = vec![
+            ("operations/s", 0, throughput),
+            ("CPU per operation, us", 1, cpu),
+            ("p99.9, ms", 2, p999),
+            ("p50, ms", 2, tally.all().quantile_ms(0.5)),
+            ("generator's CPU, us", 1, us(own)),
+            (FAILED, 0, failed as f64),
+        ];
+        if matches!(row.interface, Interface::Swaps | Interface::HotSwaps) {
+            // The other figures count only the swaps that won.
+            let attempts = (tally.succeeded + tally.lost) as f64 / tally.elapsed.as_secs_f64();
+            figures.push(("attempts/s", 0, attempts));
+            figures.push(("attempts per swap", 2, attempts / throughput));
+        }
+        if options.is_beside(Other::Threads) {
+            // The ceiling is the throughput at which the state machines' threads would never rest.
+            let main =
+                us(after.main_thread_cpu - before.main_thread_cpu) / f64::from(options.nodes);
+            figures.push(("state machine: CPU per operation, us", 1, main));
+            figures.push(("state machine: busy, %", 0, main * throughput / 1e4));
+            figures.push(("state machine: ceiling, operations/s", 0, 1e6 / main));
+        }
+        let line = format!(
+            "{:<24} {name:<9} {throughput:>6.0}/s, CPU {cpu:>6.1} us, p99.9 {p999:>6.1} ms, {failed} failed",
+            row.name
+        );
+        Ok(Sample { figures, line, is_settled })
     }
 }

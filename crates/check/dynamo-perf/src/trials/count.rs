@@ -7,18 +7,33 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_testbed::clock;
 
-use super::callers::{Callers, Extent};
-use super::driver::Driver;
-use super::options::{Options, Program, Row};
-use super::store::Store;
-use super::summary;
+use super::contender::Contender;
+use super::options::{Options, Side};
+use super::rows::Row;
+use super::summary::Summary;
 use super::valgrind::{self, Profile};
+use crate::callers::Extent;
+use crate::servers::Servers;
+use crate::store::Driver;
 
+/// valgrind slows a node down fiftyfold. With the usual timeouts it would hedge, and give up on peers. The
+/// scrub and anti-entropy would add fifty times their share to each request.
+const PATIENT: [&str; 8] = [
+    "timing.scrub_interval=1h",
+    "timing.anti_entropy_interval=1h",
+    "timing.request_timeout=14s",
+    "timing.hop_timeout=12s",
+    "timing.stand_in_delay=12s",
+    "timing.hedge_delay_min=10s",
+    "quic.idle_timeout=60s",
+    "threads=1",
+];
 /// The replica that no client waits for ends its work within this time.
 const LAST_REPLICA: Duration = Duration::from_millis(300);
 /// How long the nodes are watched without requests: two periods of gossip and probes.
@@ -41,46 +56,39 @@ const FIGURES: [(&str, usize); 5] = [
 type Counts = [f64; 4];
 const SYSTEM_CALLS: usize = 3;
 
-pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
-    say(&options.describe());
-    let mut sides = Vec::new();
-    for (name, program) in options.sides() {
-        let output = directory.join(format!("valgrind-{}", sides.len()));
-        fs_err::create_dir(&output)?;
-        let side = Side { name, node: program.path(), options, directory, output: &output };
-        say(&format!("{name}: counting with callgrind"));
-        let counts = side.count().await?;
-        say(&format!("{name}: counting with DHAT"));
-        let without_row = side.copied_bytes(None).await?;
-        let mut rows = Vec::new();
+pub(super) async fn run(options: &Options, directory: &Path) -> Result<()> {
+    let mut summary = Summary::of(options);
+    for (column, side) in options.sides().iter().enumerate() {
+        let output = &directory.join(format!("valgrind-{column}"));
+        fs_err::create_dir(output)?;
+        let counter = Counter { side, options, directory, output };
+        println!("{}: counting with callgrind", side.name);
+        let counts = counter.count().await?;
+        println!("{}: counting with DHAT", side.name);
+        let without_row = counter.copied_bytes(None).await?;
         for (&row, counts) in options.rows.iter().zip(counts) {
-            let copied = (side.copied_bytes(Some(row)).await? - without_row) / f64::from(PASSES);
-            let totals = counts.into_iter().chain([copied]);
-            let figures = Vec::from_iter(totals.map(|total| total / options.records as f64));
-            for ((name, _), figure) in FIGURES.iter().zip(&figures) {
+            let copied = (counter.copied_bytes(Some(row)).await? - without_row) / f64::from(PASSES);
+            for ((name, places), total) in
+                FIGURES.into_iter().zip(counts.into_iter().chain([copied]))
+            {
                 ensure!(
-                    *figure >= 0.0,
+                    total >= 0.0,
                     "cannot count the {name} of `{}`: background work outweighs the requests; \
                      stop other programs, or raise --records",
-                    row.name()
+                    row.name
                 );
+                summary.add(row.name, column, &[(name, places, total / options.records as f64)]);
             }
-            rows.push(figures);
         }
-        sides.push((name, rows));
     }
-    for (index, row) in options.rows.iter().enumerate() {
-        let columns: Vec<_> = sides.iter().map(|(name, rows)| (*name, &*rows[index])).collect();
-        say("");
-        summary::single_table(row.name(), &FIGURES, &columns).iter().for_each(|line| say(line));
-    }
-    say("\nEach figure is the sum over all nodes for one request.");
-    say("The work of idle nodes is subtracted, except from system calls and copied bytes.");
+    options.rows.iter().for_each(|row| summary.print(row.name));
+    println!("\nEach figure is the sum over all nodes for one request.");
+    println!("The work of idle nodes is subtracted, except from system calls and copied bytes.");
     Ok(())
 }
 
 /// The lowest of each figure in [`TRIES`] tries.
-async fn lowest(one_try: impl AsyncFn() -> Result<Counts>) -> Result<Counts> {
+async fn lowest(mut one_try: impl AsyncFnMut() -> Result<Counts>) -> Result<Counts> {
     let mut lowest = one_try().await?;
     for _ in 1..TRIES {
         let counts = one_try().await?;
@@ -89,119 +97,99 @@ async fn lowest(one_try: impl AsyncFn() -> Result<Counts>) -> Result<Counts> {
     Ok(lowest)
 }
 
-struct Side<'a> {
-    name: &'static str,
-    node: &'a Path,
+struct Counter<'a> {
+    side: &'a Side,
     options: &'a Options,
     directory: &'a Path,
     /// Where valgrind's files go.
     output: &'a Path,
 }
 
-impl Side<'_> {
+impl Counter<'_> {
     /// The totals of each row.
     async fn count(&self) -> Result<Vec<Counts>> {
-        let (store, drivers) =
-            self.start(valgrind::callgrind(self.output), &self.options.rows).await?;
-        self.tell(&store, "instrumentation on")?;
+        let mut store = self.start(valgrind::callgrind(self.output)).await?;
+        self.tell(&store.servers, "instrumentation on")?;
         let mut idle = lowest(async || {
-            let rest = async || {
-                tokio::time::sleep(IDLE).await;
-                Ok(())
-            };
-            let (counts, time) = self.observe(&store, rest).await?;
-            Ok(counts.map(|count| count / time.as_secs_f64()))
+            let (counts, time) = self.observe(&mut store, None).await?;
+            Ok(counts.map(|count| count / time))
         })
         .await?;
         // An idle node wakes up for each timer, but a busy node is awake already.
         idle[SYSTEM_CALLS] = 0.0;
         let mut rows = Vec::new();
-        for load in &drivers {
+        for &row in &self.options.rows {
+            let driver = store.driver(row).await?;
             let one_try = async || {
-                let send = async || self.send(&store, load).await;
-                let (all, time) = self.observe(&store, send).await?;
-                Ok(std::array::from_fn(|figure| all[figure] - idle[figure] * time.as_secs_f64()))
+                let (all, time) = self.observe(&mut store, Some((row, &driver))).await?;
+                Ok(std::array::from_fn(|figure| all[figure] - idle[figure] * time))
             };
             rows.push(lowest(one_try).await?);
         }
-        store.remove().await?;
+        store.servers.remove().await?;
         Ok(rows)
     }
 
-    /// What the nodes do during some work, and how long that takes.
+    /// What the nodes do during one run of a row, or while they are idle, and the seconds that it takes.
     async fn observe(
         &self,
-        store: &Store,
-        work: impl AsyncFnOnce() -> Result<()>,
-    ) -> Result<(Counts, Duration)> {
-        const FRAMES: &str = "dynamo_transport_frames_sent_total";
-        let frames_before = store.counter(FRAMES).await?;
-        self.tell(store, "zero")?;
+        store: &mut Contender<'_>,
+        load: Option<(Row, &Arc<dyn Driver>)>,
+    ) -> Result<(Counts, f64)> {
+        const FRAMES: [&str; 1] = ["dynamo_transport_frames_sent_total"];
+        let before = store.servers.counters(FRAMES).await?;
+        self.tell(&store.servers, "zero")?;
         let began = clock::now();
-        work().await?;
-        let time = clock::now() - began;
-        self.tell(store, "dump")?;
-        let frames = store.counter(FRAMES).await? - frames_before;
+        match load {
+            Some((row, driver)) => send(store, row, driver).await?,
+            None => tokio::time::sleep(IDLE).await,
+        }
+        let time = (clock::now() - began).as_secs_f64();
+        self.tell(&store.servers, "dump")?;
+        let frames = store.servers.growth(FRAMES, &before).await?.into_iter().flatten().sum();
         let mut sum = Profile::default();
-        for id in store.process_ids() {
+        for id in store.servers.process_ids() {
             sum.add(&valgrind::take_dump(self.output, id)?)?;
         }
         ensure!(sum.instructions > 0, "callgrind has counted nothing");
-        let counts = [sum.instructions, sum.allocations, frames, sum.system_calls];
-        Ok((counts.map(|count| count as f64), time))
+        Ok((
+            [sum.instructions as f64, sum.allocations as f64, frames, sum.system_calls as f64],
+            time,
+        ))
     }
 
     /// What a cluster copies from its start to its end, with [`PASSES`] runs of the row, if any.
     async fn copied_bytes(&self, row: Option<Row>) -> Result<f64> {
-        let (store, drivers) = self.start(valgrind::dhat(self.output), row.as_slice()).await?;
-        for load in &drivers {
+        let mut store = self.start(valgrind::dhat(self.output)).await?;
+        if let Some(row) = row {
+            let driver = store.driver(row).await?;
             for _ in 0..PASSES {
-                self.send(&store, load).await?;
+                send(&mut store, row, &driver).await?;
             }
         }
-        let ids = store.process_ids();
-        store.remove().await?;
+        let ids = store.servers.process_ids();
+        store.servers.remove().await?;
         let bytes = ids.into_iter().map(|id| valgrind::copied_bytes(self.output, id));
         Ok(bytes.sum::<Result<u64>>()? as f64)
     }
 
-    /// Starts the nodes, writes the records, and returns a driver for each row.
-    async fn start(
-        &self,
-        options: Vec<String>,
-        rows: &[Row],
-    ) -> Result<(Store, Vec<(Row, Driver)>)> {
-        let program = Program::Valgrind { path: self.node.to_owned(), options };
-        let store = Store::create((self.name, program), self.directory, self.options).await?;
-        let native = store.connect().await?;
-        for row in self.options.loading_rows() {
-            self.send(&store, &(row, store.driver(row, &native, self.options).await?)).await?;
+    /// Starts the nodes under valgrind with these options, and writes the records.
+    async fn start(&self, tool: Vec<String>) -> Result<Contender<'_>> {
+        let mut program = self.side.program.clone();
+        program.settings.splice(..0, PATIENT.map(str::to_owned));
+        program.wrapper = [vec!["valgrind".to_owned()], tool].concat();
+        let side = Side { program, ..*self.side };
+        let mut store = Contender::start(&side, self.directory, self.options).await?;
+        for row in Row::loading(&self.options.rows) {
+            let driver = store.driver(row).await?;
+            send(&mut store, row, &driver).await?;
         }
-        let mut drivers = Vec::new();
-        for &row in rows {
-            drivers.push((row, store.driver(row, &native, self.options).await?));
-        }
-        Ok((store, drivers))
-    }
-
-    /// Sends the row's request once for each record.
-    async fn send(&self, store: &Store, (row, driver): &(Row, Driver)) -> Result<()> {
-        let load = (row.action(), Extent::EveryRecord);
-        let mut callers = Callers::start(driver, load, self.options, 0);
-        let outcome = callers.finish().await;
-        store.usage().and(outcome)?;
-        let failures = callers.tally().failures;
-        ensure!(
-            failures.0.is_empty(),
-            "retries would distort the counts: {failures}; lower --clients"
-        );
-        tokio::time::sleep(LAST_REPLICA).await;
-        Ok(())
+        Ok(store)
     }
 
     /// Gives callgrind a command in every node.
-    fn tell(&self, store: &Store, command: &str) -> Result<()> {
-        for id in store.process_ids() {
+    fn tell(&self, servers: &Servers, command: &str) -> Result<()> {
+        for id in servers.process_ids() {
             let mut vgdb = Command::new("vgdb");
             vgdb.arg(valgrind::pipes(self.output)).arg(format!("--pid={id}"));
             let told = vgdb.args(command.split(' ')).output().context("cannot start vgdb")?;
@@ -212,10 +200,17 @@ impl Side<'_> {
     }
 }
 
+/// Sends the row's request once for each record.
+async fn send(store: &mut Contender<'_>, row: Row, driver: &Arc<dyn Driver>) -> Result<()> {
+    let traffic = store.options.traffic(row.operations, Extent::EveryRecord, 0);
+    let failures = store.play(driver, traffic).await?.failures;
+    ensure!(failures.count() == 0, "retries would distort the counts: {failures}; lower --clients");
+    tokio::time::sleep(LAST_REPLICA).await;
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
-
     use super::lowest;
 
     #[tokio::test]
@@ -223,8 +218,8 @@ mod tests {
         let quiet = [50.0, 3.0, 2.0, 1.0];
         let tries =
             [[140.0, 9.0, 2.0, 4.0], [50.0, 3.0, 2.0, 2.0], [51.0, 3.0, 3.0, 1.0], [99.0; 4]];
-        let tries = RefCell::new(tries.into_iter());
-        let one_try = async || Ok(tries.borrow_mut().next().unwrap());
+        let mut tries = tries.into_iter();
+        let one_try = async || Ok(tries.next().unwrap());
         assert_eq!(lowest(one_try).await.unwrap().to_vec(), quiet);
     }
 }

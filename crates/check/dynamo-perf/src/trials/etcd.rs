@@ -1,13 +1,12 @@
 //! The command lines of an etcd cluster.
 
-use std::ffi::OsString;
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use dynamo_testbed::Ports;
 
 use super::options::Options;
-use super::server::Launch;
+use crate::servers::Server;
 
 /// etcd refuses puts once its file reaches the quota, 2 GiB by default, and it keeps every replaced
 /// version. This quota is out of reach; the trial itself guards the disk.
@@ -16,7 +15,7 @@ const QUOTA_BYTES: u64 = 1 << 40;
 const REQUEST_BYTES: u32 = 3 << 19;
 
 /// How to start the members. All settings that affect speed or durability keep their defaults.
-pub(super) fn create(program: &Path, directory: &Path, options: &Options) -> Result<Vec<Launch>> {
+pub(super) fn create(program: &Path, directory: &Path, options: &Options) -> Result<Vec<Server>> {
     let members = usize::from(options.nodes);
     let (clients, peers) = (Ports::reserve(members)?, Ports::reserve(members)?);
     let peer = |member| format!("http://{}", peers.address(member));
@@ -36,14 +35,10 @@ pub(super) fn create(program: &Path, directory: &Path, options: &Options) -> Res
             // Otherwise etcd logs every slow request, which costs it time.
             "--logger=zap".to_owned(),
             "--log-level=error".to_owned(),
-            "--data-dir".to_owned(),
+            format!("--data-dir={}/m{member}", directory.display()),
         ];
-        let mut arguments = Vec::from(flags.map(OsString::from));
-        arguments.push(directory.join(format!("m{member}")).into());
-        let log = directory.join(format!("m{member}.log"));
-        Launch { program: program.to_owned(), arguments, log, address }
+        Server::new(program, flags, directory.join(format!("m{member}.log")), address)
     };
-    std::fs::create_dir(directory)
-        .with_context(|| format!("cannot create {}", directory.display()))?;
-    Ok((1..=members).map(launch).collect())
+    fs_err::create_dir(directory)?;
+    (1..=members).map(launch).collect()
 }

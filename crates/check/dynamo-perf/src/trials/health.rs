@@ -2,17 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
-use dynamo_testbed::clock;
-use tokio::time::{sleep, timeout};
+use anyhow::{Result, ensure};
+use tokio::time::sleep;
 
 use super::cassandra;
-use super::driver::Driver;
-use super::store::Store;
+use super::contender::{Contender, HEALTHY_WITHIN, Link, POLL_INTERVAL};
 
-/// Cassandra needs up to two of its ten-second dispatch cycles to deliver hints.
-const HEALTHY_WITHIN: Duration = Duration::from_secs(180);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A Cassandra hint appears in a file only after the write timeout (2 s) and the next flush (1 s).
 /// Dynamo's client trusts a node again after 3 s of prompt replies. Neither delay is observable from here.
 const RECOVERY_MIN: Duration = Duration::from_secs(4);
@@ -25,43 +20,22 @@ const PROBLEM_METRICS: [&str; 4] = [
 ];
 
 /// Waits until all nodes reach each other and no hints are stored.
-pub(super) async fn wait(store: &Store, native: &Driver) -> Result<()> {
-    retry(store, async || check(store, native).await).await
+pub(super) async fn wait(store: &mut Contender<'_>) -> Result<()> {
+    let (link, servers) = (store.link().await?, &store.servers);
+    let check = async || {
+        if let Link::Cassandra(cql) = &link {
+            ensure!(!cassandra::has_hints(&servers.directory)?, "hints have not been delivered");
+            return cql.check_all_nodes().await;
+        }
+        servers.metrics().await?.iter().try_for_each(|page| check_metrics(page))
+    };
+    servers.retry(HEALTHY_WITHIN, POLL_INTERVAL, check).await
 }
 
 /// Like [`wait`], but also waits for the hints of writes that have not timed out yet.
-pub(super) async fn wait_for_recovery(store: &Store, native: &Driver) -> Result<()> {
-    let began = clock::now();
-    retry(store, async || {
-        ensure!(clock::now() - began >= RECOVERY_MIN, "more hints may appear");
-        check(store, native).await
-    })
-    .await
-}
-
-/// Retries an operation until it succeeds. Fails at the deadline, or as soon as a server exits.
-pub(super) async fn retry<T>(store: &Store, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
-    let mut last_error = anyhow!("no response");
-    let attempts = async {
-        loop {
-            store.usage()?;
-            match attempt().await {
-                Ok(value) => return Ok(value),
-                Err(error) => last_error = error,
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    let outcome = timeout(HEALTHY_WITHIN, attempts).await.map_err(|_| last_error);
-    outcome.with_context(|| format!("{} is not healthy after {HEALTHY_WITHIN:?}", store.name))?
-}
-
-async fn check(store: &Store, native: &Driver) -> Result<()> {
-    if let Driver::Cassandra(cql) = native {
-        ensure!(!cassandra::has_hints(&store.directory)?, "hints have not been delivered");
-        return cql.check_all_nodes().await;
-    }
-    store.metrics().await?.iter().try_for_each(|page| check_metrics(page))
+pub(super) async fn wait_for_recovery(store: &mut Contender<'_>) -> Result<()> {
+    sleep(RECOVERY_MIN).await;
+    wait(store).await
 }
 
 fn check_metrics(page: &str) -> Result<()> {

@@ -1,6 +1,5 @@
 //! The command line of `cargo xtask bench`.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,11 +8,13 @@ use anyhow::{Result, ensure};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgGroup, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum, value_parser};
-use dynamo_bench::arguments::{Distribution, Mix};
+use dynamo_bench::arguments::Distribution;
+use dynamo_testbed::NodeProgram;
 
-use super::callers::Operations;
 use super::cassandra;
-use super::driver::Action;
+use super::rows::{Interface, Pace, Row};
+use crate::callers::{Extent, Operations, Traffic};
+use crate::servers::Kind;
 
 /// What a store keeps per record besides the value, roughly.
 const RECORD_OVERHEAD_BYTES: u64 = 200;
@@ -23,24 +24,15 @@ const COPIES_ON_DISK: u64 = 3;
 const SERVER_BYTES: u64 = 1 << 30;
 
 /// The options that the plain rows obey. Any other option selects a trial instead.
-const OF_PLAIN_ROWS: [&str; 7] = [
-    "duration",
-    "clients",
-    "value_bytes",
-    "quic_base",
-    "http_base",
-    "default_dir",
-    "default_binaries",
-];
+const OF_PLAIN_ROWS: &str =
+    "duration clients value_bytes quic_base http_base default_dir default_binaries";
 /// The group of all other options.
 const TRIAL: &str = "trial";
 const ROUND_DURATION: Duration = Duration::from_secs(4);
 /// Under valgrind, this many puts take about ten seconds.
 const COUNTED_RECORDS: u64 = 1000;
-const COUNTED_ROWS: [Row; 6] =
-    [Row::Put, Row::Get, Row::HttpPut, Row::HttpGet, Row::RedisSet, Row::RedisGet];
-const CASSANDRA_ROWS: [Row; 7] =
-    [Row::Put, Row::Get, Row::YcsbA, Row::YcsbB, Row::YcsbC, Row::FixedRate, Row::Paused];
+const COUNTED_ROWS: &str = "put get http-put http-get redis-set redis-get";
+const CASSANDRA_ROWS: &str = "put get ycsb-a ycsb-b ycsb-c fixed-rate paused";
 /// Fewer than for other stores, because each round takes over two minutes.
 const CASSANDRA_ROUNDS: u32 = 3;
 
@@ -78,6 +70,12 @@ pub struct Options {
     /// rows of compare-and-set, beside the release all but those two and `redis-safe-set`, beside
     /// Valkey the `set` and `get` rows of Redis, with Cassandra `put`, `get`, the `ycsb-` rows,
     /// `fixed-rate` and `paused`; the last five run only on request in other comparisons].
+    ///
+    /// In `redis-safe-set`, Valkey gets `WAITAOF 1 1` after each `SET`; Dynamo's `SET` waits for two
+    /// disks by itself. In a `pipelined-` row, each caller sends 16 commands in one write.
+    /// `redis-mixed` has counters, locks, hashes, sets and sorted sets. YCSB A, B and C have 50, 95 and
+    /// 100 % gets. `fixed-rate` is YCSB A in an open loop at --rate, for twice --duration; `paused` is
+    /// the same while one node is paused with SIGSTOP.
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
     pub(super) rows: Vec<Row>,
     /// Operations per second in the rows `fixed-rate` and `paused` [default: a quarter of the slower
@@ -176,159 +174,6 @@ pub(super) enum Other {
     Threads,
 }
 
-/// A load of a comparison.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(super) enum Row {
-    Put,
-    Get,
-    HttpPut,
-    HttpGet,
-    BufferedPut,
-    HalfPut,
-    HalfGet,
-    HalfBufferedPut,
-    Cas,
-    HotCas,
-    RedisSet,
-    /// Valkey gets `WAITAOF 1 1` after each `SET`. Dynamo's `SET` waits for two disks by itself.
-    RedisSafeSet,
-    RedisGet,
-    /// Each caller sends 16 `SET`s at once.
-    PipelinedSet,
-    /// The same with `GET`s.
-    PipelinedGet,
-    /// Counters, locks, hashes, sets and sorted sets.
-    RedisMixed,
-    /// 50 % gets and 50 % puts.
-    YcsbA,
-    /// 95 % gets and 5 % puts.
-    YcsbB,
-    /// Only gets.
-    YcsbC,
-    /// YCSB A in an open loop at --rate, for twice --duration.
-    FixedRate,
-    /// Like `fixed-rate`, while one node is paused with SIGSTOP.
-    Paused,
-}
-
-impl Row {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Put => "put, native",
-            Self::Get => "get, native",
-            Self::HttpPut => "put, HTTP",
-            Self::HttpGet => "get, HTTP",
-            Self::BufferedPut => "put, buffered",
-            Self::HalfPut => "put, half load",
-            Self::HalfGet => "get, half load",
-            Self::HalfBufferedPut => "put, buffered, half load",
-            Self::Cas => "compare-and-set",
-            Self::HotCas => "compare-and-set, hot key",
-            Self::RedisSet => "SET",
-            Self::RedisSafeSet => "SET, on two disks",
-            Self::RedisGet => "GET",
-            Self::PipelinedSet => "SET, pipelined",
-            Self::PipelinedGet => "GET, pipelined",
-            Self::RedisMixed => "mixed commands",
-            Self::YcsbA => "YCSB A",
-            Self::YcsbB => "YCSB B",
-            Self::YcsbC => "YCSB C",
-            Self::FixedRate => "fixed rate",
-            Self::Paused => "fixed rate, node paused",
-        }
-    }
-
-    /// The same operation over the store's own protocol.
-    pub(super) fn native(self) -> Self {
-        match self {
-            Self::HttpPut => Self::Put,
-            Self::HttpGet => Self::Get,
-            native => native,
-        }
-    }
-
-    fn is_get(self) -> bool {
-        matches!(
-            self,
-            Self::Get | Self::HttpGet | Self::HalfGet | Self::RedisGet | Self::PipelinedGet
-        )
-    }
-
-    pub(super) fn action(self) -> Action {
-        if self.is_get() { Action::Get } else { Action::Put }
-    }
-
-    pub(super) fn operations(self) -> Operations {
-        match self {
-            Self::YcsbA | Self::FixedRate | Self::Paused => Operations::Ycsb(Mix::A),
-            Self::YcsbB => Operations::Ycsb(Mix::B),
-            Self::YcsbC => Operations::Ycsb(Mix::C),
-            _ => Operations::Only(self.action()),
-        }
-    }
-
-    pub(super) fn is_ycsb(self) -> bool {
-        matches!(self.operations(), Operations::Ycsb(_))
-    }
-
-    pub(super) fn has_fixed_rate(self) -> bool {
-        matches!(self, Self::FixedRate | Self::Paused)
-    }
-
-    pub(super) fn is_redis(self) -> bool {
-        matches!(self, Self::RedisSet | Self::RedisSafeSet | Self::RedisGet | Self::RedisMixed)
-            || self.is_pipelined()
-    }
-
-    pub(super) fn is_pipelined(self) -> bool {
-        matches!(self, Self::PipelinedSet | Self::PipelinedGet)
-    }
-
-    /// The row that writes the records which this row needs.
-    pub(super) fn loaded_by(self) -> Self {
-        match self {
-            _ if self.is_swap() => Self::Cas,
-            _ if self.is_redis() => Self::RedisSet,
-            _ => Self::Put,
-        }
-    }
-
-    pub(super) fn is_swap(self) -> bool {
-        matches!(self, Self::Cas | Self::HotCas)
-    }
-
-    pub(super) fn is_buffered(self) -> bool {
-        matches!(self, Self::BufferedPut | Self::HalfBufferedPut)
-    }
-
-    /// For an open loop, the row at half of whose throughput it runs. Buffered puts run at the rate
-    /// of synced ones, so that their latencies can be compared.
-    pub(super) fn full_load(self) -> Option<Self> {
-        match self {
-            Self::HalfPut | Self::HalfBufferedPut => Some(Self::Put),
-            Self::HalfGet => Some(Self::Get),
-            Self::Put
-            | Self::Get
-            | Self::HttpPut
-            | Self::HttpGet
-            | Self::BufferedPut
-            | Self::Cas
-            | Self::HotCas
-            | Self::RedisSet
-            | Self::RedisSafeSet
-            | Self::RedisGet
-            | Self::PipelinedSet
-            | Self::PipelinedGet
-            | Self::RedisMixed
-            | Self::YcsbA
-            | Self::YcsbB
-            | Self::YcsbC
-            | Self::FixedRate
-            | Self::Paused => None,
-        }
-    }
-}
-
 /// A step of a fill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Phase {
@@ -340,36 +185,14 @@ pub(super) enum Phase {
     Rest,
 }
 
-/// The program of a store.
-#[derive(Debug, Clone)]
-pub(super) enum Program {
-    Dynamo(PathBuf),
-    /// Dynamo, with the certificates for HTTPS that its `init` makes.
-    Https {
-        path: PathBuf,
-        threads: Option<u8>,
-    },
-    /// Dynamo, under valgrind with these options.
-    Valgrind {
-        path: PathBuf,
-        options: Vec<String>,
-    },
-    Etcd(PathBuf),
-    Redis(PathBuf),
-    /// The `java` link of a Cassandra installation.
-    Cassandra(PathBuf),
-}
-
-impl Program {
-    pub(super) fn path(&self) -> &Path {
-        let (Self::Dynamo(path)
-        | Self::Https { path, .. }
-        | Self::Valgrind { path, .. }
-        | Self::Etcd(path)
-        | Self::Redis(path)
-        | Self::Cassandra(path)) = self;
-        path
-    }
+/// One store of a trial.
+#[derive(Debug)]
+pub(super) struct Side {
+    pub(super) name: &'static str,
+    pub(super) kind: Kind,
+    /// Only Dynamo's has more than a path.
+    pub(super) program: NodeProgram,
+    pub(super) serves_https: bool,
 }
 
 impl Options {
@@ -377,7 +200,7 @@ impl Options {
     pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let mut command =
             Self::command().group(ArgGroup::new(TRIAL).multiple(true)).mut_args(|it| {
-                if OF_PLAIN_ROWS.contains(&it.get_id().as_str()) {
+                if OF_PLAIN_ROWS.split(' ').any(|id| it.get_id() == id) {
                     return it;
                 }
                 it.group(TRIAL).help_heading("Puts and gets in rounds, or a fill")
@@ -385,28 +208,24 @@ impl Options {
         let matches = command.try_get_matches_from_mut(words)?;
         let is_given = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         let mut options = Self::from_arg_matches(&matches)?;
-        if options.is_beside(Other::Redis)
-            && ["fill", "rows", "distribution"].map(is_given).contains(&true)
-        {
-            let problem =
-                "--beside redis has a load of its own; omit --fill, --rows and --distribution";
-            return Err(command.error(ErrorKind::ArgumentConflict, problem));
-        }
-
-        if is_given("redis_rows") && !options.is_beside(Other::Redis) {
-            let problem = "--redis-rows needs --beside redis";
-            return Err(command.error(ErrorKind::ArgumentConflict, problem));
-        }
-
-        if options.is_beside(Other::Cassandra) {
-            if !is_given("rounds") {
-                options.rounds = CASSANDRA_ROUNDS;
+        let conflict = match options.beside {
+            Some(Other::Redis) if ["fill", "rows", "distribution"].into_iter().any(is_given) => {
+                Some("--beside redis has a load of its own; omit --fill, --rows and --distribution")
             }
-        } else if is_given("warm_up") || is_given("speculate_after") {
-            let problem = "--warm-up and --speculate-after need --beside cassandra";
+            other if other != Some(Other::Redis) && is_given("redis_rows") => {
+                Some("--redis-rows needs --beside redis")
+            }
+            Some(Other::Cassandra) => None,
+            _ => (is_given("warm_up") || is_given("speculate_after"))
+                .then_some("--warm-up and --speculate-after need --beside cassandra"),
+        };
+        if let Some(problem) = conflict {
             return Err(command.error(ErrorKind::ArgumentConflict, problem));
         }
 
+        if options.is_beside(Other::Cassandra) && !is_given("rounds") {
+            options.rounds = CASSANDRA_ROUNDS;
+        }
         options.is_trial = is_given(TRIAL);
         if !is_given("nodes") && (options.fill || options.is_beside(Other::Threads)) {
             options.nodes = 1;
@@ -419,124 +238,111 @@ impl Options {
             options.records = COUNTED_RECORDS;
         }
         if has_rounds && !is_given("rows") {
-            options.rows = match options.beside {
-                _ if options.count => COUNTED_ROWS.to_vec(),
+            options.rows = Row::list(match options.beside {
+                _ if options.count => COUNTED_ROWS,
                 Some(Other::Release) => {
-                    let is_shown =
-                        |row: &Row| !row.is_swap() && !row.is_ycsb() && *row != Row::RedisSafeSet;
-                    Row::value_variants().iter().copied().filter(is_shown).collect()
+                    "put get http-put http-get buffered-put half-put half-get half-buffered-put \
+                     redis-set redis-get pipelined-set pipelined-get redis-mixed"
                 }
-                Some(Other::Valkey) => vec![Row::RedisSet, Row::RedisSafeSet, Row::RedisGet],
-                Some(Other::Cassandra) => CASSANDRA_ROWS.to_vec(),
-                Some(Other::Https) => vec![Row::HttpPut, Row::HttpGet],
-                Some(Other::Threads) => vec![Row::HttpGet],
-                Some(Other::Etcd) => {
-                    vec![Row::Put, Row::Get, Row::HttpPut, Row::HttpGet, Row::Cas, Row::HotCas]
-                }
-                Some(Other::Redis) | None => {
-                    vec![Row::Put, Row::Get, Row::HttpPut, Row::HttpGet]
-                }
-            };
+                Some(Other::Valkey) => "redis-set redis-safe-set redis-get",
+                Some(Other::Cassandra) => CASSANDRA_ROWS,
+                Some(Other::Https) => "http-put http-get",
+                Some(Other::Threads) => "http-get",
+                Some(Other::Etcd) => "put get http-put http-get cas hot-cas",
+                Some(Other::Redis) | None => "put get http-put http-get",
+            });
         }
         Ok(options)
     }
 
     /// Refuses combinations that cannot be measured, before anything starts.
     pub(super) fn check(&self) -> Result<()> {
+        use Other::{Cassandra, Etcd, Https, Redis, Release, Threads, Valkey};
+        let beside = |others: &[Other]| others.iter().any(|other| self.is_beside(*other));
         ensure!(!self.duration.is_zero(), "--duration must be longer than zero");
         ensure!(!self.is_trial || self.value_bytes > 0, "--value-bytes must be at least 1");
         ensure!(self.phases.first() == Some(&Phase::Put), "--phases must begin with put");
         ensure!(
-            !matches!(self.beside, Some(Other::Etcd | Other::Redis | Other::Valkey))
-                || self.nodes <= 3,
+            !beside(&[Etcd, Redis, Valkey]) || self.nodes <= 3,
             "this store copies a key to all servers, Dynamo to three; give at most --nodes 3"
         );
+        let may_count = matches!(self.beside, None | Some(Release));
+        ensure!(!self.count || may_count, "--count works alone or with --beside release");
+        let may_fill = !beside(&[Cassandra, Valkey]);
+        ensure!(!self.fill || may_fill, "a comparison with this store does not support --fill");
         ensure!(
-            !self.count || matches!(self.beside, None | Some(Other::Release)),
-            "--count works alone or with --beside release"
-        );
-        ensure!(!(self.fill && self.is_beside(Other::Valkey)), "--beside valkey takes no --fill");
-        ensure!(
-            !matches!(self.beside, Some(Other::Https | Other::Threads))
-                || self.beside_binaries.is_none(),
+            !beside(&[Https, Threads]) || self.beside_binaries.is_none(),
             "--beside https and --beside threads take no --beside-binaries"
         );
+        let may_save = beside(&[Cassandra, Etcd, Valkey]);
+        ensure!(self.save.is_none() || may_save, "--save needs --beside cassandra, etcd or valkey");
         ensure!(
-            self.save.is_none()
-                || matches!(self.beside, Some(Other::Cassandra | Other::Etcd | Other::Valkey)),
-            "--save needs --beside cassandra, etcd or valkey"
+            self.rate.is_none() || self.rows.iter().any(|row| row.has_fixed_rate()),
+            "--rate needs the row `fixed-rate` or `paused`"
         );
-        self.check_fixed_rate()?;
-        if self.is_beside(Other::Cassandra) {
-            self.check_cassandra()?;
-        }
-        for (at, row) in self.rows.iter().enumerate() {
+        (0..self.rows.len()).try_for_each(|at| self.check_row(self.rows[at], &self.rows[..at]))?;
+        if beside(&[Cassandra]) {
             ensure!(
-                row.full_load().is_none_or(|full| self.rows[..at].contains(&full)),
-                "a row at half load takes its rate from the row `put` or `get`; name that one first"
+                self.nodes == u16::from(cassandra::NODES),
+                "--beside cassandra needs --nodes 3"
             );
             ensure!(
-                !self.is_beside(Other::Etcd) || !row.is_buffered(),
-                "etcd has no buffered puts"
-            );
-            ensure!(
-                !row.is_redis()
-                    || !matches!(self.beside, Some(Other::Etcd | Other::Https | Other::Threads)),
-                "the `redis-` rows run alone, beside valkey or beside the release"
-            );
-            ensure!(
-                row.is_redis() || !self.is_beside(Other::Valkey),
-                "Valkey has only the `redis-` rows"
-            );
-            ensure!(
-                *row != Row::RedisSafeSet || self.nodes > 1,
-                "the row `redis-safe-set` needs two disks; give at least --nodes 2"
-            );
-            ensure!(
-                !self.count || COUNTED_ROWS.contains(row),
-                "--count has no row `{}`; it counts synced puts and gets at full load",
-                row.name()
+                cfg!(feature = "cassandra"),
+                "this build has no CQL driver; run `cargo xtask bench --beside cassandra`"
             );
         }
-        for (_, program) in self.sides() {
-            let path = program.path();
-            ensure!(path.is_file(), "there is no program {}", path.display());
+        for Side { program, .. } in self.sides() {
+            ensure!(program.path.is_file(), "there is no program {}", program.path.display());
         }
         Ok(())
     }
 
-    fn check_fixed_rate(&self) -> Result<()> {
-        if self.rows.iter().any(|row| row.has_fixed_rate()) {
-            ensure!(
-                self.rate.is_some() || self.rows.contains(&Row::YcsbA),
+    fn check_row(&self, row: Row, earlier: &[Row]) -> Result<()> {
+        let (id, is_etcd) = (row.id, self.is_beside(Other::Etcd));
+        match row.pace {
+            Pace::Full => {}
+            Pace::HalfOf(full) => ensure!(
+                earlier.contains(&Row::named(full)),
+                "the row `{id}` takes its rate from the row `{full}`; name that one first"
+            ),
+            Pace::Fixed | Pace::Paused => ensure!(
+                self.rate.is_some() || self.rows.contains(&Row::named("ycsb-a")),
                 "the rows `fixed-rate` and `paused` need a rate; add --rate or the row `ycsb-a`"
-            );
-        } else {
-            ensure!(self.rate.is_none(), "--rate needs the row `fixed-rate` or `paused`");
+            ),
         }
-        if self.rows.contains(&Row::Paused) {
+        if row.pace == Pace::Paused {
             ensure!(self.nodes >= 3, "the row `paused` needs at least --nodes 3 to keep a quorum");
-            ensure!(!self.is_beside(Other::Etcd), "the row `paused` does not support etcd");
+            ensure!(!is_etcd, "the row `paused` does not support etcd");
         }
+        ensure!(!is_etcd || row.interface != Interface::Buffered, "etcd has no buffered puts");
+        match self.beside {
+            Some(Other::Etcd | Other::Https | Other::Threads) => ensure!(
+                !row.is_redis(),
+                "the `redis-` rows run alone, beside valkey or beside the release"
+            ),
+            Some(Other::Valkey) => ensure!(row.is_redis(), "Valkey has only the `redis-` rows"),
+            Some(Other::Cassandra) => ensure!(
+                Row::list(CASSANDRA_ROWS).contains(&row),
+                "Cassandra has only these rows: {CASSANDRA_ROWS}"
+            ),
+            Some(Other::Redis | Other::Release) | None => {}
+        }
+        ensure!(
+            id != "redis-safe-set" || self.nodes > 1,
+            "the row `redis-safe-set` needs two disks; give at least --nodes 2"
+        );
+        ensure!(
+            !self.count || Row::list(COUNTED_ROWS).contains(&row),
+            "--count has no row `{id}`; it counts synced puts and gets at full load"
+        );
         Ok(())
     }
 
-    fn check_cassandra(&self) -> Result<()> {
-        ensure!(!self.fill, "--beside cassandra does not support --fill");
-        ensure!(self.nodes == u16::from(cassandra::NODES), "--beside cassandra needs --nodes 3");
-        ensure!(
-            self.rows.iter().all(|row| CASSANDRA_ROWS.contains(row)),
-            "Cassandra has only the rows put, get, ycsb-a, ycsb-b, ycsb-c, fixed-rate and paused"
-        );
-        ensure!(
-            cfg!(feature = "cassandra"),
-            "this build has no CQL driver; run `cargo xtask bench --beside cassandra`"
-        );
-        Ok(())
-    }
-
-    pub(super) fn with_clients(&self, clients: u32) -> Self {
-        Self { clients, ..self.clone() }
+    /// A load with the sizes of the command line. As in YCSB, the keys of a mix are always zipfian.
+    pub(super) fn traffic(&self, operations: Operations, extent: Extent, seed: u64) -> Traffic {
+        let Self { distribution, records, value_bytes, clients, .. } = *self;
+        let distribution = if operations.is_mix() { Distribution::Zipfian } else { distribution };
+        Traffic { operations, extent, distribution, records, value_bytes, clients, seed }
     }
 
     pub(super) fn is_beside(&self, other: Other) -> bool {
@@ -553,34 +359,36 @@ impl Options {
         self.binaries.as_ref().unwrap_or(&self.default_binaries)
     }
 
-    /// The directory of the other store's programs.
-    pub(super) fn beside_binaries(&self) -> PathBuf {
-        self.beside_binaries.clone().unwrap_or_default()
+    /// The path of one of the other store's programs.
+    pub(super) fn other_program(&self, name: &str) -> PathBuf {
+        self.beside_binaries.clone().unwrap_or_default().join(name)
     }
 
-    /// The names and programs of the stores, this tree's first.
-    pub(super) fn sides(&self) -> Vec<(&'static str, Program)> {
-        let node = || self.binaries().join("dynamo-node");
-        let https = |threads| Program::Https { path: node(), threads };
-        let other = |name| self.beside_binaries().join(name);
-        let own = ("this tree", Program::Dynamo(node()));
-        match self.beside {
-            None => vec![own],
-            Some(Other::Etcd) => vec![own, ("etcd", Program::Etcd(other("etcd")))],
-            Some(Other::Redis) => vec![own, ("Redis", Program::Redis(other("redis-server")))],
-            Some(Other::Valkey) => vec![own, ("Valkey", Program::Redis(other("valkey-server")))],
-            Some(Other::Cassandra) => vec![own, ("Cassandra", Program::Cassandra(other("java")))],
-            Some(Other::Release) => vec![own, ("release", Program::Dynamo(other("dynamo-node")))],
-            Some(Other::Https) => vec![("HTTPS", https(None)), ("HTTP", Program::Dynamo(node()))],
+    /// The stores, this tree's first.
+    pub(super) fn sides(&self) -> Vec<Side> {
+        let side = |name, kind, path| {
+            let program = NodeProgram::new(path).with_settings(&self.settings);
+            Side { name, kind, program, serves_https: false }
+        };
+        let own = |name| side(name, Kind::Dynamo, self.binaries().join("dynamo-node"));
+        let https = |name, setting: Option<&str>| {
+            let program = own(name).program.with_settings(setting);
+            Side { program, serves_https: true, ..own(name) }
+        };
+        let (name, kind, program) = match self.beside {
+            None => return vec![own("this tree")],
+            Some(Other::Https) => return vec![https("HTTPS", None), own("HTTP")],
             Some(Other::Threads) => {
-                vec![("2 threads", https(Some(2))), ("1 thread", https(Some(1)))]
+                let two = https("2 threads", Some("threads=2"));
+                return vec![two, https("1 thread", Some("threads=1"))];
             }
-        }
-    }
-
-    /// The rows that write the records of all others.
-    pub(super) fn loading_rows(&self) -> BTreeSet<Row> {
-        self.rows.iter().map(|row| row.loaded_by()).collect()
+            Some(Other::Etcd) => ("etcd", Kind::Etcd, "etcd"),
+            Some(Other::Redis) => ("Redis", Kind::Redis, "redis-server"),
+            Some(Other::Valkey) => ("Valkey", Kind::Redis, "valkey-server"),
+            Some(Other::Cassandra) => ("Cassandra", Kind::Cassandra, "java"),
+            Some(Other::Release) => ("release", Kind::Dynamo, "dynamo-node"),
+        };
+        vec![own("this tree"), side(name, kind, self.other_program(program))]
     }
 
     /// N, the number of copies of a key.
@@ -595,7 +403,7 @@ impl Options {
             return 0;
         }
         let stores = if self.fill { 1 } else { self.sides().len() as u64 };
-        let sets = self.loading_rows().len().max(1) as u64;
+        let sets = Row::loading(&self.rows).len().max(1) as u64;
         let data = sets * self.records * (u64::from(self.value_bytes) + RECORD_OVERHEAD_BYTES);
         let copies = u64::from(self.replication()) * COPIES_ON_DISK;
         stores * (data * copies + u64::from(self.nodes) * SERVER_BYTES)
@@ -606,10 +414,12 @@ impl Options {
         let Self { nodes, records, value_bytes, clients, .. } = self;
         let keys = format!("{:?}", self.distribution).to_lowercase();
         let settings: String = self.settings.iter().map(|set| format!(", {set}")).collect();
+        let rounds = format!("; {} round(s) of about {:?}", self.rounds, self.duration);
         format!(
             "{nodes} node(s), N={}, {records} records of {value_bytes} bytes, {keys} keys, \
-             {clients} callers, synced writes{settings}",
-            self.replication()
+             {clients} callers, synced writes{settings}{}",
+            self.replication(),
+            if self.fill || self.count { "" } else { &rounds }
         )
     }
 }

@@ -7,13 +7,12 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use dynamo_bench::http::HttpTarget;
+use anyhow::{Result, ensure};
 use dynamo_testbed::process::{Process, confined};
 use dynamo_testbed::{Cluster, NodeProgram};
-use tokio::time::{sleep, timeout};
 
 use super::options::Options;
+use crate::servers::Servers;
 
 const NODES: usize = 3;
 /// A node takes a second thread from this many cores on, but cannot know that it shares them.
@@ -22,7 +21,6 @@ const CORES_FOR_THREADS: usize = 4;
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// A row writes its records before it measures. Even the largest values do not take this long.
 const PREPARE_WITHIN: Duration = Duration::from_secs(24 * 3600);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The name of each row, and its extra arguments for `dynamo bench`.
 const ROWS: [(&str, &str); 9] = [
@@ -37,46 +35,29 @@ const ROWS: [(&str, &str); 9] = [
     ("YCSB F, native", "--mix f --bucket ycsb"),
 ];
 
-pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
-    let cluster = start(options, &directory.join("cluster")).await?;
-    for (name, arguments) in ROWS {
-        say(&format!("# {name}"));
-        let mut bench = confined(&options.binaries().join("dynamo"));
-        bench.arg("--config").arg(cluster.directory().join("client/client.toml")).arg("bench");
-        bench.arg(format!("--duration={}", humantime::format_duration(options.duration)));
-        bench.arg(format!("--clients={}", options.clients));
-        bench.arg(format!("--value-bytes={}", options.value_bytes));
-        bench.args(arguments.split(' ')).stdout(Stdio::inherit());
-        let process = Process::start(&mut bench, &cluster.directory().join("bench.log"))?;
-        let status = process.end_within(options.duration.saturating_add(PREPARE_WITHIN)).await?;
-        cluster.check_running()?;
-        ensure!(status.success(), "the row `{name}` failed with {status}; {}", process.log_end());
-    }
-    Ok(())
-}
-
-async fn start(options: &Options, directory: &Path) -> Result<Cluster> {
+pub(super) async fn run(options: &Options, directory: &Path) -> Result<()> {
     let mut program = NodeProgram::new(options.binaries().join("dynamo-node"));
     if std::thread::available_parallelism().map_or(1, usize::from) < CORES_FOR_THREADS * NODES {
         // The user's variables follow, so they may override this one.
         program.environment.push(("DYNAMO_THREADS".into(), "1".into()));
     }
-    let planned = Cluster::plan(&program.with_own_environment(), directory, NODES)?;
-    let mut cluster = planned.on_ports(options.quic_base, options.http_base).init("")?;
-    cluster.numbers().try_for_each(|node| cluster.launch(node))?;
-
-    let http = HttpTarget::new(cluster.numbers().map(|it| cluster.http(it).to_string()).collect());
-    let all_ready = async {
-        for node in 0..NODES as u64 {
-            while !http.is_ok(node, "/readyz").await {
-                cluster.check_running()?;
-                sleep(POLL_INTERVAL).await;
-            }
-        }
-        // If a port was taken, another cluster may have answered.
-        cluster.check_running()
-    };
-    let waited = timeout(READY_WITHIN, all_ready).await;
-    waited.with_context(|| format!("the nodes are not ready after {READY_WITHIN:?}"))??;
-    Ok(cluster)
+    let directory = directory.join("cluster");
+    let planned = Cluster::plan(&program.with_own_environment(), &directory, NODES)?;
+    let cluster = planned.on_ports(options.quic_base, options.http_base).init("")?;
+    let mut nodes = Servers::of_cluster("the cluster", &cluster);
+    nodes.start(READY_WITHIN).await?;
+    for (name, arguments) in ROWS {
+        println!("# {name}");
+        let mut bench = confined(&options.binaries().join("dynamo"));
+        bench.arg("--config").arg(directory.join("client/client.toml")).arg("bench");
+        bench.arg(format!("--duration={}", humantime::format_duration(options.duration)));
+        bench.arg(format!("--clients={}", options.clients));
+        bench.arg(format!("--value-bytes={}", options.value_bytes));
+        bench.args(arguments.split(' ')).stdout(Stdio::inherit());
+        let process = Process::start(&mut bench, &directory.join("bench.log"))?;
+        let status = process.end_within(options.duration.saturating_add(PREPARE_WITHIN)).await?;
+        nodes.check_running()?;
+        ensure!(status.success(), "the row `{name}` failed with {status}; {}", process.log_end());
+    }
+    Ok(())
 }

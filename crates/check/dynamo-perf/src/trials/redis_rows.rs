@@ -8,9 +8,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::options::Options;
+use crate::store::PIPELINE;
 
-/// The commands that each connection has in flight in the rows with pipelining.
-pub(super) const PIPELINE: u64 = 16;
 /// The members of the collections.
 const SIZES: [u64; 3] = [10, 10_000, 50_000];
 /// With the twelve digits of `__rand_int__`, a member is as long as a UUID.

@@ -1,11 +1,6 @@
-//! What all comparisons share: the start of the stores, and the order of their turns.
-
-use std::path::Path;
-
-use anyhow::Result;
+//! What all comparisons share: the order of the turns, and the notes below the results.
 
 use super::options::Options;
-use super::store::Store;
 
 pub(super) const STILL_BUSY: &str = "  warning: the store is still busy; raise --settle";
 pub(super) const MEDIANS: &str =
@@ -20,24 +15,6 @@ pub(super) fn own_guarantees(options: &Options) -> String {
   A read asks {quorum} node(s). Every node takes writes.",
         quorum - 1
     )
-}
-
-/// Starts each store, and lets `load` write its records.
-pub(super) async fn start<Side>(
-    options: &Options,
-    directory: &Path,
-    say: fn(&str),
-    load: impl AsyncFn(Store, &Options) -> Result<Side>,
-) -> Result<Vec<Side>> {
-    let Options { rounds, duration, .. } = *options;
-    say(&format!("{}; {rounds} round(s) of about {duration:?}", options.describe()));
-    let mut sides = Vec::new();
-    for side in options.sides() {
-        let store = Store::create(side, directory, options).await?;
-        say(&format!("{} ({}): writing the records", store.name, store.version));
-        sides.push(load(store, options).await?);
-    }
-    Ok(sides)
 }
 
 /// The round, row and side of each turn. The order of the sides alternates, so that a drift of the

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use dynamo_bench::arguments::Mix;
 use dynamo_bench::process_cpu;
 use dynamo_testbed::clock;
 
-use super::callers::{Callers, Extent, Failures, Operations};
-use super::driver::Driver;
-use super::options::Options;
-use super::store::Store;
+use super::contender::Contender;
+use super::rows::Row;
+use crate::callers::{Extent, Traffic};
+use crate::servers::{Kind, Servers};
 
 /// The duration of one throughput sample.
 const WINDOW: Duration = Duration::from_secs(4);
@@ -23,45 +22,35 @@ const IDLE_COMPILER_SHARE: f64 = 0.1;
 /// many clients keeps the methods hot, and leaves the compilers enough CPU time.
 const LIGHT_CLIENTS: u32 = 2;
 
-/// Returns whether the store warmed up within `--warm-up`, and the operations that failed.
-pub(super) async fn run(
-    store: &Store,
-    driver: &Driver,
-    options: &Options,
-    say: fn(&str),
-) -> Result<(bool, Failures)> {
-    let (began, mut rates, mut failures) = (clock::now(), Vec::new(), Failures::default());
+/// Returns whether the store warmed up within `--warm-up`.
+pub(super) async fn run(store: &mut Contender<'_>) -> Result<bool> {
+    let (options, name, row) = (store.options, store.servers.name, Row::named("ycsb-a"));
+    let (began, mut rates, driver) = (clock::now(), Vec::new(), store.driver(row).await?);
     let mut seed = u64::MAX;
-    let mut window = async |clients| {
+    let mut window = |clients| {
         seed -= 1;
-        let load = (Operations::Ycsb(Mix::A), Extent::For(WINDOW));
-        let mut callers = Callers::start(driver, load, &options.with_clients(clients), seed);
-        let outcome = callers.finish().await;
-        store.usage().and(outcome)?;
-        let tally = callers.tally();
-        failures.add(&tally.failures);
-        anyhow::Ok(tally.throughput())
+        Traffic { clients, ..options.traffic(row.operations, Extent::For(WINDOW), seed) }
     };
     let mut is_warm = false;
     while !is_warm && clock::now() - began < options.warm_up {
-        let (step_began, before) = (clock::now(), compiler_cpu(store)?);
-        if store.is_cassandra() {
-            window(LIGHT_CLIENTS).await?;
+        let (step_began, before) = (clock::now(), compiler_cpu(&store.servers)?);
+        if store.servers.kind == Kind::Cassandra {
+            store.play(&driver, window(LIGHT_CLIENTS)).await?;
         }
-        let rate = window(options.clients).await?;
-        let compiling = compiler_cpu(store)?.saturating_sub(before);
+        let rate = store.play(&driver, window(options.clients)).await?.throughput();
+        let compiling = compiler_cpu(&store.servers)?.saturating_sub(before);
         let share = compiling.div_duration_f64(clock::now() - step_began);
-        say(&format!("warm-up: {:<9} {rate:>6.0}/s, JIT {:.0} % CPU", store.name, share * 100.0));
+        println!("warm-up: {name:<9} {rate:>6.0}/s, JIT {:.0} % CPU", share * 100.0);
         rates.push(rate);
         is_warm = has_levelled_off(&rates) && share < IDLE_COMPILER_SHARE;
     }
-    Ok((is_warm, failures))
+    Ok(is_warm)
 }
 
 /// The CPU time of all HotSpot compiler threads. It is zero for a store without a JVM.
-fn compiler_cpu(store: &Store) -> Result<Duration> {
+fn compiler_cpu(servers: &Servers) -> Result<Duration> {
     let mut total = Duration::ZERO;
-    for process in store.process_ids() {
+    for process in servers.process_ids() {
         for entry in fs_err::read_dir(format!("/proc/{process}/task"))? {
             let thread = format!("{process}/task/{}", entry?.file_name().display());
             // A thread may exit at any time. Linux truncates its name to 15 bytes.

@@ -4,7 +4,7 @@
 //! key's version whether it wins or loses, so no attempt needs a read.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
@@ -12,20 +12,23 @@ use dynamo_bench::target::put_kind;
 use dynamo_client::{Bucket, Client, Condition, Key, PutError, Version};
 
 use super::grpc::Grpc;
+use super::{Outcome, Store, lock};
 
+/// The failure of a swap whose compare failed.
+pub(crate) const LOST: &str = "another swap has won";
 /// The record of the hot key, which the load on many keys never chooses.
-pub(super) const HOT_RECORD: u64 = u64::MAX;
+const HOT_RECORD: u64 = u64::MAX;
 
-/// A connection to a store, and what its callers know of the keys.
-#[derive(Debug, Clone)]
-pub(super) struct Swaps {
-    link: Link,
-    history: Arc<Mutex<History>>,
+/// A connection on which each put is one attempt at a compare-and-set.
+pub(crate) struct Swaps {
+    pub(crate) peer: Peer,
+    /// Whether all callers compete for one key.
+    pub(crate) is_hot: bool,
+    pub(crate) history: Arc<Mutex<History>>,
 }
 
-#[derive(Debug, Clone)]
-pub(super) enum Link {
-    Native(Client, Bucket),
+pub(crate) enum Peer {
+    Dynamo(Client, Bucket),
     Etcd(Grpc),
 }
 
@@ -44,9 +47,9 @@ struct Win {
     written: u64,
 }
 
-/// The maps have one entry for each record.
+/// What the callers know of a store's keys. The maps have one entry for each record.
 #[derive(Debug, Default)]
-struct History {
+pub(crate) struct History {
     newest: BTreeMap<u64, Seen>,
     /// The wins of one load. Each check empties the list.
     wins: Vec<Win>,
@@ -55,23 +58,29 @@ struct History {
     checked: u64,
 }
 
-impl Swaps {
-    pub(super) fn new(link: Link) -> Self {
-        Self { link, history: Arc::default() }
-    }
-
-    /// Makes one attempt, and returns whether it won. An error is returned as its kind.
-    pub(super) async fn attempt(
-        &self,
-        turn: u64,
-        record: u64,
-        value: Bytes,
-    ) -> Result<bool, String> {
-        let expected = self.lock().newest.get(&record).copied().unwrap_or_default();
+impl Store for Swaps {
+    async fn put(&self, turn: u64, record: u64, value: Bytes) -> Outcome {
+        let record = if self.is_hot { HOT_RECORD } else { record };
+        let expected = lock(&self.history).newest.get(&record).copied().unwrap_or_default();
         // etcd has no buckets, so these keys differ from those of the other rows.
         let key = Key::new(format!("swap{record}")).expect("a short key");
-        let (has_won, current) = self.link.swap(turn, &key, expected, value).await?;
-        let mut history = self.lock();
+        let (has_won, current) = match &self.peer {
+            Peer::Dynamo(client, bucket) => {
+                let unchanged = Condition::unchanged(expected.version);
+                let answer = client.put(bucket, &key, value).only_if(unchanged).answer().await;
+                let (has_won, version) = match answer {
+                    Ok(answer) => (true, answer.version),
+                    Err(PutError::ConditionFailed { current }) => (false, current),
+                    Err(error) => return Err(put_kind(&error).into()),
+                };
+                (has_won, Seen { number: version.map_or(0, Version::fencing_token), version })
+            }
+            Peer::Etcd(grpc) => {
+                let swap = grpc.swap(turn, key.as_bytes(), expected.number, &value);
+                swap.await.map(|(has_won, number)| (has_won, Seen { number, version: None }))?
+            }
+        };
+        let mut history = lock(&self.history);
         if has_won {
             history.wins.push(Win { record, replaced: expected.number, written: current.number });
         }
@@ -79,50 +88,14 @@ impl Swaps {
         if current.number > newest.number {
             *newest = current;
         }
-        Ok(has_won)
-    }
-
-    /// Fails if two swaps won on one version. Returns how many swaps have won in all. No attempt may
-    /// be under way.
-    pub(super) fn check(&self) -> Result<u64> {
-        self.lock().check()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Link {
-    async fn swap(
-        &self,
-        turn: u64,
-        key: &Key,
-        expected: Seen,
-        value: Bytes,
-    ) -> Result<(bool, Seen), String> {
-        match self {
-            Self::Native(client, bucket) => {
-                let put =
-                    client.put(bucket, key, value).only_if(Condition::unchanged(expected.version));
-                let (has_won, version) = match put.answer().await {
-                    Ok(answer) => (true, answer.version),
-                    Err(PutError::ConditionFailed { current }) => (false, current),
-                    Err(error) => return Err(put_kind(&error).to_owned()),
-                };
-                Ok((has_won, Seen { number: version.map_or(0, Version::fencing_token), version }))
-            }
-            Self::Etcd(grpc) => {
-                let (has_won, number) =
-                    grpc.swap(turn, key.as_bytes(), expected.number, &value).await?;
-                Ok((has_won, Seen { number, version: None }))
-            }
-        }
+        if has_won { Ok(()) } else { Err(LOST.into()) }
     }
 }
 
 impl History {
-    fn check(&mut self) -> Result<u64> {
+    /// Fails if two swaps won on one version. Returns how many swaps have won in all. No attempt may
+    /// be in progress.
+    pub(crate) fn check(&mut self) -> Result<u64> {
         self.wins.sort_unstable();
         for Win { record, replaced, written } in self.wins.drain(..) {
             // A gap is no fault: a swap whose answer was lost may lie between two wins.

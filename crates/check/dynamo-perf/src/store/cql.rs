@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use dynamo_bench::workload::key_of;
 use scylla::client::execution_profile::{ExecutionProfile, ExecutionProfileBuilder};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
@@ -16,6 +18,8 @@ use scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
 use scylla::policies::timestamp_generator::MonotonicTimestampGenerator;
 use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
+
+use super::{Outcome, Store};
 
 /// The values are random bytes, so compression would only cost time.
 const SCHEMA: [&str; 2] = [
@@ -29,7 +33,7 @@ const GET: &str = "SELECT value FROM bench.records WHERE key = ?";
 
 /// Clones share their connections.
 #[derive(Debug, Clone)]
-pub(super) struct Cql {
+pub(crate) struct Cql {
     session: Arc<Session>,
     put: Arc<PreparedStatement>,
     get: Arc<PreparedStatement>,
@@ -37,7 +41,7 @@ pub(super) struct Cql {
 
 impl Cql {
     /// Connects, and creates the table if necessary. Fails if a node has not joined the cluster yet.
-    pub(super) async fn connect(addresses: &[SocketAddr]) -> Result<Self> {
+    pub(crate) async fn connect(addresses: &[SocketAddr]) -> Result<Self> {
         let builder = SessionBuilder::new()
             .known_nodes_addr(addresses)
             .default_execution_profile_handle(profile().build().into_handle())
@@ -63,7 +67,7 @@ impl Cql {
 
     /// Returns a client that tries a second coordinator after `delay`. Also changes the table, so that
     /// coordinators wait at most that long before they read from another replica.
-    pub(super) async fn speculate_after(&self, delay: Duration) -> Result<Self> {
+    pub(crate) async fn speculate_after(&self, delay: Duration) -> Result<Self> {
         // The default is the recent p99 alone, which the preceding rows at full load have inflated.
         let ms = delay.as_millis().max(1);
         let alter = format!("ALTER TABLE bench.records WITH speculative_retry = 'MIN(99p,{ms}ms)'");
@@ -74,29 +78,22 @@ impl Cql {
     }
 
     /// Fails unless the driver reaches every node, and every node reaches all replicas.
-    pub(super) async fn check_all_nodes(&self) -> Result<()> {
+    pub(crate) async fn check_all_nodes(&self) -> Result<()> {
         for node in self.session.get_cluster_state().get_nodes_info() {
             let only =
                 SingleTargetLoadBalancingPolicy::new(NodeIdentifier::Node(node.clone()), None);
             let client =
                 self.with(profile().consistency(Consistency::All).load_balancing_policy(only));
-            let read = client.get(b"probe").await.map_err(anyhow::Error::msg);
+            let read = client.read(b"probe").await.map_err(anyhow::Error::from_boxed);
             read.with_context(|| format!("{} cannot read from all replicas", node.address))?;
         }
         Ok(())
     }
 
-    pub(super) async fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String> {
-        // The driver's futures are large. Unboxed, they would enlarge the operations of all stores.
-        let result = Box::pin(self.session.execute_unpaged(&self.put, (key, value))).await;
-        result.map(drop).map_err(error_kind)
-    }
-
-    /// The length of the key's value, if it has one.
-    pub(super) async fn get(&self, key: &[u8]) -> Result<Option<usize>, String> {
-        let result = Box::pin(self.session.execute_unpaged(&self.get, (key,))).await;
-        let rows = result.map_err(error_kind)?.into_rows_result().map_err(|it| it.to_string())?;
-        let row = rows.maybe_first_row::<(Option<&[u8]>,)>().map_err(|it| it.to_string())?;
+    async fn read(&self, key: &[u8]) -> Outcome<Option<usize>> {
+        let result = self.session.execute_unpaged(&self.get, (key,)).await;
+        let rows = result.map_err(error_kind)?.into_rows_result()?;
+        let row = rows.maybe_first_row::<(Option<&[u8]>,)>()?;
         Ok(row.and_then(|(value,)| value).map(<[u8]>::len))
     }
 
@@ -108,6 +105,18 @@ impl Cql {
             Arc::new(statement)
         });
         Self { session: self.session.clone(), put, get }
+    }
+}
+
+impl Store for Cql {
+    async fn put(&self, _: u64, record: u64, value: Bytes) -> Outcome {
+        let key = key_of(record);
+        let result = self.session.execute_unpaged(&self.put, (&key.as_bytes()[..], &value[..]));
+        Ok(result.await.map(drop).map_err(error_kind)?)
+    }
+
+    async fn get(&self, _: u64, record: u64) -> Outcome<Option<usize>> {
+        self.read(key_of(record).as_bytes()).await
     }
 }
 

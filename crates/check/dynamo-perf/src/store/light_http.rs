@@ -1,9 +1,8 @@
 //! Gets over HTTPS in pipelines, which leave most of the processors to the nodes: a client's cost is
 //! mainly that of its writes.
 
-use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use dynamo_bench::http;
 use dynamo_bench::workload::key_of;
@@ -12,36 +11,36 @@ use dynamo_tls::{Connector, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// The gets of one write. A node still serves and answers them one by one.
-pub(super) const PIPELINE: u64 = 16;
+use super::{Outcome, PIPELINE, Store, lock};
+
 /// Room for the head of a response and a small value.
 const BUFFER_BYTES: usize = 4 << 10;
 
 /// Understands only what a node answers to a get.
-#[derive(Debug, Clone)]
-pub(super) struct LightHttp {
-    addresses: Vec<SocketAddr>,
-    trust: Connector,
-    records: u64,
+pub(crate) struct LightHttp {
+    pub(crate) addresses: Vec<SocketAddr>,
+    pub(crate) trust: Connector,
+    pub(crate) bucket: Bucket,
+    pub(crate) records: u64,
     /// At most one for each caller.
-    idle: Arc<Mutex<Vec<Stream>>>,
+    pub(crate) idle: Mutex<Vec<Stream>>,
 }
 
-impl LightHttp {
-    pub(super) fn new(addresses: Vec<SocketAddr>, trust: Connector, records: u64) -> Self {
-        Self { addresses, trust, records, idle: Arc::default() }
-    }
-
+impl Store for LightHttp {
     /// Gets [`PIPELINE`] records from `first` on, and returns the length that all their values have.
-    /// `turn` chooses the node of a new connection.
-    pub(super) async fn get(&self, turn: u64, bucket: &Bucket, first: u64) -> io::Result<usize> {
-        let idle = self.idle().pop();
+    async fn get(&self, turn: u64, first: u64) -> Outcome<Option<usize>> {
+        let idle = lock(&self.idle).pop();
         let mut stream = match idle {
             Some(stream) => stream,
-            None => Box::pin(self.connect(turn)).await?,
+            None => {
+                let address = self.addresses[turn as usize % self.addresses.len()];
+                let socket = TcpStream::connect(address).await?;
+                socket.set_nodelay(true)?;
+                Box::pin(self.trust.connect(&address.ip().to_string(), socket)).await?
+            }
         };
-        let paths =
-            (first..first + PIPELINE).map(|at| http::path(bucket, &key_of(at % self.records)));
+        let keys = (first..first + PIPELINE).map(|record| key_of(record % self.records));
+        let paths = keys.map(|key| http::path(&self.bucket, &key));
         let requests = paths.map(|path| format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n"));
         stream.write_all(requests.collect::<String>().as_bytes()).await?;
         stream.flush().await?;
@@ -51,29 +50,18 @@ impl LightHttp {
                 match parse(&input) {
                     Some(lengths) => break lengths,
                     None if stream.read_buf(&mut input).await? > 0 => {}
-                    None => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    None => return Err("unexpected end of file".into()),
                 }
             };
             if !input.starts_with(b"HTTP/1.1 200") {
-                return Err(io::Error::other(format!("HTTP {}", input[9..12].escape_ascii())));
+                return Err(format!("HTTP {}", input[9..12].escape_ascii()).into());
             } else if *common.get_or_insert(length) != length {
-                return Err(io::Error::other("wrong length"));
+                return Err("wrong length".into());
             }
             input.drain(..head + length);
         }
-        self.idle().push(stream);
-        Ok(common.expect("a pipeline has gets"))
-    }
-
-    async fn connect(&self, turn: u64) -> io::Result<Stream> {
-        let address = self.addresses[turn as usize % self.addresses.len()];
-        let socket = TcpStream::connect(address).await?;
-        socket.set_nodelay(true)?;
-        self.trust.connect(&address.ip().to_string(), socket).await
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Stream>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.idle).push(stream);
+        Ok(common)
     }
 }
 

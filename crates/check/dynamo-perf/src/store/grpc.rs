@@ -6,9 +6,12 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result};
 use bytes::{BufMut as _, Bytes};
+use dynamo_bench::workload::key_of;
 use h2::client::SendRequest;
 use hyper::{HeaderMap, Request};
 use tokio::net::TcpStream;
+
+use super::{Outcome, Store};
 
 /// The flow-control window, so large that the client never holds etcd up.
 const WINDOW_BYTES: u32 = 1 << 30;
@@ -19,10 +22,10 @@ const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";
 
 /// One connection to each member. Calls go to the members in turn, as with etcd's own client.
 #[derive(Debug, Clone)]
-pub(super) struct Grpc(Vec<(SocketAddr, SendRequest<Bytes>)>);
+pub(crate) struct Grpc(Vec<(SocketAddr, SendRequest<Bytes>)>);
 
 impl Grpc {
-    pub(super) async fn connect(addresses: &[SocketAddr]) -> Result<Self> {
+    pub(crate) async fn connect(addresses: &[SocketAddr]) -> Result<Self> {
         let mut members = Vec::new();
         for address in addresses {
             let failed = || format!("cannot connect to etcd at {address}");
@@ -38,34 +41,20 @@ impl Grpc {
         Ok(Self(members))
     }
 
-    pub(super) async fn put(&self, turn: u64, key: &[u8], value: &[u8]) -> Result<(), String> {
-        self.call(turn, "Put", encode(&[key, value])).await.map(drop)
-    }
-
-    pub(super) async fn delete(&self, turn: u64, key: &[u8]) -> Result<(), String> {
-        self.call(turn, "DeleteRange", encode(&[key])).await.map(drop)
-    }
-
-    /// The length of a key's value. The read is linearizable, because `serializable` is not set.
-    pub(super) async fn get(&self, turn: u64, key: &[u8]) -> Result<Option<usize>, String> {
-        let reply = self.call(turn, "Range", encode(&[key])).await?;
-        value_length(&reply).ok_or_else(|| "malformed reply".to_owned())
-    }
-
     /// Puts a value if the key has this `mod_revision`, which is 0 for an absent key. Returns whether
     /// it did, and the key's `mod_revision` afterwards.
-    pub(super) async fn swap(
+    pub(crate) async fn swap(
         &self,
         turn: u64,
         key: &[u8],
         revision: u64,
         value: &[u8],
-    ) -> Result<(bool, u64), String> {
+    ) -> Outcome<(bool, u64)> {
         let reply = self.call(turn, "Txn", encode_swap(key, revision, value)).await?;
-        swap_outcome(&reply).ok_or_else(|| "malformed reply".to_owned())
+        Ok(swap_outcome(&reply).ok_or("malformed reply")?)
     }
 
-    async fn call(&self, turn: u64, method: &str, message: Bytes) -> Result<Vec<u8>, String> {
+    async fn call(&self, turn: u64, method: &str, message: Bytes) -> Outcome<Vec<u8>> {
         let (address, sender) = &self.0[(turn % self.0.len() as u64) as usize];
         let request = Request::post(format!("http://{address}/etcdserverpb.KV/{method}"))
             .header("content-type", "application/grpc")
@@ -86,7 +75,23 @@ impl Grpc {
             Ok::<_, h2::Error>((body.trailers().await?.unwrap_or(head.headers), reply))
         };
         let (status, reply) = exchange.await.map_err(|error| format!("HTTP/2: {error}"))?;
-        check_status(&status).map(|()| reply)
+        Ok(check_status(&status).map(|()| reply)?)
+    }
+}
+
+impl Store for Grpc {
+    async fn put(&self, turn: u64, record: u64, value: Bytes) -> Outcome {
+        self.call(turn, "Put", encode(&[key_of(record).as_bytes(), &value])).await.map(drop)
+    }
+
+    /// The read is linearizable, because `serializable` is not set.
+    async fn get(&self, turn: u64, record: u64) -> Outcome<Option<usize>> {
+        let reply = self.call(turn, "Range", encode(&[key_of(record).as_bytes()])).await?;
+        Ok(value_length(&reply).ok_or("malformed reply")?)
+    }
+
+    async fn delete(&self, turn: u64, record: u64) -> Outcome {
+        self.call(turn, "DeleteRange", encode(&[key_of(record).as_bytes()])).await.map(drop)
     }
 }
 

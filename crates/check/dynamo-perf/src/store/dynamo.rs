@@ -1,0 +1,44 @@
+//! Dynamo's native client and its HTTP interface. Puts carry no context.
+
+use bytes::Bytes;
+use dynamo_bench::http::HttpTarget;
+use dynamo_bench::target::{get_kind, put_kind};
+use dynamo_bench::workload::key_of;
+use dynamo_client::{Bucket, Client, DeleteError};
+
+use super::{Outcome, Store};
+
+pub(crate) struct Native(pub(crate) Client, pub(crate) Bucket);
+
+impl Store for Native {
+    async fn put(&self, _: u64, record: u64, value: Bytes) -> Outcome {
+        self.0.put(&self.1, &key_of(record), value).await.map_err(|error| put_kind(&error))?;
+        Ok(())
+    }
+
+    async fn get(&self, _: u64, record: u64) -> Outcome<Option<usize>> {
+        let object =
+            self.0.get(&self.1, &key_of(record)).await.map_err(|error| get_kind(&error))?;
+        Ok(object.siblings.first().map(|sibling| sibling.value.len()))
+    }
+
+    async fn delete(&self, _: u64, record: u64) -> Outcome {
+        match self.0.delete(&self.1, &key_of(record)).await {
+            Ok(_) => Ok(()),
+            Err(DeleteError::Read(error)) => Err(get_kind(&error).into()),
+            Err(DeleteError::Write(error)) => Err(put_kind(&error).into()),
+        }
+    }
+}
+
+pub(crate) struct Http(pub(crate) HttpTarget, pub(crate) Bucket);
+
+impl Store for Http {
+    async fn put(&self, turn: u64, record: u64, value: Bytes) -> Outcome {
+        Ok(self.0.put(turn, &self.1, &key_of(record), value, None).await.map(drop)?)
+    }
+
+    async fn get(&self, turn: u64, record: u64) -> Outcome<Option<usize>> {
+        Ok(self.0.value_length(turn, &self.1, &key_of(record)).await?)
+    }
+}
