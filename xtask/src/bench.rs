@@ -47,7 +47,7 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
     let runner =
         build_runner(workspace, if passed.asks_for_help() { DEV } else { &profile }, features)?;
     if !passed.asks_for_help() {
-        passed.check_with(&mut Command::new(&runner))?;
+        passed.check_with(Command::new(&runner).arg("bench"))?;
         passed.default_to("--default-dir", || Ok(workspace.own_target()))?;
         if passed.value("--binaries").is_none() {
             let build = || programs_for_users(workspace, &profile);
@@ -66,7 +66,8 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
             _ => {}
         }
     }
-    Err(Command::new(runner).args(passed.words()).exec()).context("cannot start bench-runner")
+    let error = Command::new(runner).arg("bench").args(passed.words()).exec();
+    Err(error).context("cannot start bench-runner")
 }
 
 /// The directory of a program on the PATH.
@@ -83,7 +84,11 @@ fn valkey() -> Result<PathBuf> {
 
 /// The runner has a build of its own, so that the features of its libraries do not reach the node.
 /// `features` are those of `dynamo-perf`. Development builds enable all features.
-pub(crate) fn build_runner(workspace: &Workspace, profile: &str, features: &str) -> Result<PathBuf> {
+pub(crate) fn build_runner(
+    workspace: &Workspace,
+    profile: &str,
+    features: &str,
+) -> Result<PathBuf> {
     let (package, program) = RUNNER;
     if profile == DEV {
         return Ok(programs::build(workspace, &[RUNNER], DEV)?.join(program));

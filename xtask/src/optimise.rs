@@ -99,7 +99,7 @@ fn train(runner: &Path, programs: &Path, directory: &Path) -> Result<()> {
     for (number, options) in (1..).zip(TRAINING) {
         progress(&format!("training, run {number} of {}", TRAINING.len()));
         let mut run = Command::new(runner);
-        run.args(options.split(' ')).arg("--binaries").arg(programs);
+        run.arg("bench").args(options.split(' ')).arg("--binaries").arg(programs);
         // The figures of these nodes mean nothing, so only a failure shows them.
         output_of(run.arg("--dir").arg(directory))?;
     }

@@ -1,33 +1,37 @@
 //! `cargo xtask paper`: repeats the paper's experiments, and writes the results to docs/paper.
 //!
-//! `dynamo-perf` runs those on real nodes, and `dynamo-experiments` those on models. Both are compiled
-//! optimised: the nodes are timed, and some models place a thousand nodes.
+//! All programs are compiled optimised: the nodes are timed, and some models place a thousand nodes.
+
+use std::process::Command;
 
 use anyhow::Result;
 
 use crate::passed::Passed;
-use crate::perf;
-use crate::programs::{DEV, NODE, RELEASE};
-use crate::workspace::{Workspace, must_succeed};
+use crate::programs::{self, DEV, NODE, RELEASE};
+use crate::workspace::{Workspace, must_succeed_or_quote};
+use crate::{bench, setup};
 
-/// The experiments of `dynamo-perf`. `tidy` checks the names in the documents against both lists.
+/// The experiments on real nodes. `tidy` checks the names in the documents against both lists.
 pub(crate) const ON_NODES: [&str; 5] = ["day", "buffering", "imbalance", "versions", "routing"];
-/// The experiments of `dynamo-experiments`.
+/// The experiments that start no nodes.
 pub(crate) const ON_MODELS: [&str; 2] = ["load-balance", "ring-scale"];
 
 /// Builds and runs the chosen experiments.
 pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
-    // Cargo runs the models at the top of the tree, and the user may stand elsewhere.
-    let out = passed.take("--out").map_or_else(|| workspace.root().join("docs/paper"), Into::into);
-    passed.default_to("--out", || Ok(std::path::absolute(out)?))?;
-    if passed.words().any(|word| ON_MODELS.contains(&word)) {
-        let profile = passed.take("--profile").unwrap_or_else(|| RELEASE.to_owned());
-        let mut cargo = workspace.cargo();
-        cargo.args(["run", "--quiet", "--profile", &profile]);
-        cargo.args(["--package", "dynamo-experiments", "--bin", "paper", "--"]);
-        return must_succeed(cargo.args(passed.words()));
+    let profile = passed.take("--profile").unwrap_or_else(|| RELEASE.to_owned());
+    passed.default_to("--out", || Ok(workspace.root().join("docs/paper")))?;
+    if !passed.asks_for_help() && !passed.words().any(|word| ON_MODELS.contains(&word)) {
+        passed.default_to("--dir", || Ok(workspace.own_target().join("chaos")))?;
+        passed.default_to("--binaries", || {
+            if profile != DEV {
+                // The figures of optimised nodes must hold for packages.
+                setup::with_archive(workspace)?;
+            }
+            programs::build(workspace, &[NODE], &profile)
+        })?;
     }
-    perf::run_subcommand(workspace, "paper", &[NODE], passed)
+    let mut runner = Command::new(bench::build_runner(workspace, &profile, "")?);
+    must_succeed_or_quote(runner.arg("paper").args(passed.words()))
 }
 
 /// A second of each experiment on real nodes, with the programs that the tests have built. It writes

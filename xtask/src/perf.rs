@@ -1,4 +1,4 @@
-//! Builds and starts `perf-runner`, the program behind the tasks `drill`, `soak`, `sweep` and `paper`.
+//! Builds and starts `perf-runner`, the program behind the tasks `drill`, `soak` and `sweep`.
 
 use std::process::Command;
 

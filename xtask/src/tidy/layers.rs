@@ -10,7 +10,7 @@ const LAYERS: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 
 /// Crates, and the only layers and crates of ours that they may use outside their tests. The names lack
 /// the prefix `dynamo-`.
-const RESTRICTED: [(&str, &str); 10] = [
+const RESTRICTED: [(&str, &str); 9] = [
     ("ring versioning merkle", "types"),
     // These meet only in dynamo-replica and dynamo-protocol.
     ("coordination repair membership register ledger", "model"),
@@ -26,8 +26,6 @@ const RESTRICTED: [(&str, &str); 10] = [
     ("testbed", "model client bench"),
     // The checker is independent of the crates that run a cluster.
     ("checker", "model"),
-    // Experiments on placement and gossip run no cluster.
-    ("experiments", "model membership"),
 ];
 
 /// The runtime and the listeners meet only in `dynamo-service`, even in their tests.

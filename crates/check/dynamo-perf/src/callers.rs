@@ -26,6 +26,8 @@ const INVALID_HINT: &str = "; larger values need --set limits.value_bytes_max=SI
                             nodes of format 4 and values of at most 1 MiB";
 /// Bounds the memory of a fixed-rate load. Further operations wait, which counts towards their latency.
 const IN_FLIGHT_MAX: usize = 16_384;
+/// How late a random arrival may begin. This bounds the time of a run on a machine that cannot keep up.
+const LATE_MAX: Duration = Duration::from_secs(20);
 
 /// What a load sends, and when.
 #[derive(Debug, Clone, Copy)]
@@ -65,6 +67,15 @@ pub(crate) enum Extent {
     /// Like `Paced`, but not limited by [`Traffic::clients`]. A failed operation enters the
     /// percentiles as a timeout, so that a store cannot improve its latency by rejecting requests.
     FixedRate(Duration, u32),
+    /// Like `Paced`, but operations arrive independently of each other, like those of many users. The
+    /// seed decides when.
+    Poisson(Arrivals, u64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Arrivals {
+    pub(crate) per_second: f64,
+    pub(crate) time: Duration,
 }
 
 /// A load in progress, on a task of its own. Dropping it ends the load.
@@ -82,6 +93,9 @@ impl Callers {
             Extent::For(time) => (Load::closed(clients as usize), Some(time)),
             Extent::Paced(time, rate) => (Load::even(rate.into(), clients as usize), Some(time)),
             Extent::FixedRate(time, rate) => (Load::even(rate.into(), IN_FLIGHT_MAX), Some(time)),
+            Extent::Poisson(Arrivals { per_second, time }, seed) => {
+                (Load::poisson(per_second, seed, clients as usize), Some(time))
+            }
         };
         let goes_on = move |turn: Turn| time.map_or(turn.number < records, |it| turn.offset < it);
         // With one action, only the records and values of the workload are used.
@@ -123,6 +137,12 @@ async fn call(
     turn: Turn,
     request: Request,
 ) -> Result<()> {
+    if let Extent::Poisson(Arrivals { per_second, .. }, _) = extent {
+        ensure!(
+            turn.latency() <= LATE_MAX,
+            "this machine cannot keep up with {per_second:.0} requests a second; lower --peak"
+        );
+    }
     loop {
         let outcome = timeout(TIMEOUT, driver.perform(request.clone())).await;
         let failure = outcome.unwrap_or_else(|_| Err("timed out".into())).err();

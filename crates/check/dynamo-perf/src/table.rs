@@ -13,3 +13,24 @@ pub(crate) fn print(rows: &[String]) {
         println!();
     }
 }
+
+/// The text of a CSV file. Cells are numbers and plain words, so nothing needs quoting.
+///
+/// # Panics
+/// If a row does not have one cell per column, or if a cell would need quoting.
+pub(crate) fn csv(rows: &[String]) -> String {
+    for row in rows {
+        assert_eq!(row.split(',').count(), rows[0].split(',').count(), "the cells of {row}");
+        assert!(!row.contains(['"', '\n']), "{row} needs quotes");
+    }
+    rows.join("\n") + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_row_is_a_line() {
+        let rows = ["nodes,balance", "3,1.000"].map(String::from);
+        assert_eq!(super::csv(&rows), "nodes,balance\n3,1.000\n");
+    }
+}

@@ -46,6 +46,8 @@ impl Default for Latencies {
 }
 
 impl Latencies {
+    pub(crate) const COLUMNS: &str = "requests,mean_ms,p50_ms,p99_ms,p99.9_ms";
+
     pub(crate) fn sum<'a>(parts: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut sum = Self::default();
         parts.into_iter().for_each(|part| sum.0.add(&part.0).expect("all have the same bounds"));
@@ -54,6 +56,20 @@ impl Latencies {
 
     pub(crate) fn record(&mut self, latency: Duration) {
         self.0.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.0.len()
+    }
+
+    pub(crate) fn mean_ms(&self) -> f64 {
+        self.0.mean() / 1000.0
+    }
+
+    /// The cells of a CSV file below [`Self::COLUMNS`].
+    pub(crate) fn cells(&self) -> String {
+        let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|quantile| self.quantile_ms(quantile));
+        format!("{},{:.2},{p50:.2},{p99:.2},{p999:.2}", self.count(), self.mean_ms())
     }
 
     pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
@@ -92,6 +108,15 @@ impl fmt::Display for Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn added_latencies_have_the_percentiles_of_all_requests() {
+        let (mut quick, mut slow) = (Latencies::default(), Latencies::default());
+        assert_eq!(quick.cells(), "0,0.00,0.00,0.00,0.00");
+        (0..995).for_each(|_| quick.record(Duration::from_micros(100)));
+        (0..5).for_each(|_| slow.record(Duration::from_millis(2)));
+        assert_eq!(Latencies::sum([&quick, &slow]).cells(), "1000,0.11,0.10,0.10,2.00");
+    }
 
     #[test]
     fn all_failures_are_shown_and_only_overload_is_excused() {

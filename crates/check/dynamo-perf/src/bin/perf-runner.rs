@@ -1,4 +1,4 @@
-//! The program behind `cargo xtask drill`, `soak`, `sweep` and `paper`.
+//! The program behind `cargo xtask drill`, `soak` and `sweep`.
 //!
 //! ```text
 //! perf-runner drill two-down --binaries target/release
@@ -10,18 +10,9 @@ use anyhow::Result;
 use clap::Parser;
 use dynamo_chaos::program::{RunDirectory, complain, run_on};
 use dynamo_perf::drill::{self, DrillOptions};
-use dynamo_perf::paper::{self, PaperOptions};
 use dynamo_perf::soak::{self, SoakOptions};
 use dynamo_perf::sweep::{self, SweepOptions};
 use tokio::runtime::Builder;
-
-/// `cargo xtask paper` also runs the experiments of `dynamo-experiments`.
-const PAPER_ON_MODELS: &str = "\
-Two more experiments start no nodes, and take only --seed and --out:
-  load-balance  Figure 8: the three strategies of section 6.2, and ours beside them
-  ring-scale    Balance, movement, planning time and gossip from 3 to 1,000 nodes
-
---profile is the Cargo profile of all programs [default: release].";
 
 /// Measures real nodes.
 #[derive(Debug, Parser)]
@@ -36,10 +27,6 @@ enum Command {
     /// Send every kind of request to the largest values, and fail if one takes a node's memory or time.
     #[command(override_usage = "cargo xtask sweep [--profile PROFILE] [OPTIONS]")]
     Sweep(SweepOptions),
-    /// Repeat the paper's experiments on real nodes.
-    #[command(override_usage = "cargo xtask paper [EXPERIMENT] [--profile PROFILE] [OPTIONS]")]
-    #[command(after_help = PAPER_ON_MODELS)]
-    Paper(PaperOptions),
 }
 
 fn main() -> ExitCode {
@@ -50,7 +37,6 @@ fn main() -> ExitCode {
         Command::Drill(options) => run_on(Builder::new_multi_thread(), run_drill(&options)),
         Command::Soak(options) => run_on(Builder::new_current_thread(), run_soak(&options)),
         Command::Sweep(options) => run_on(Builder::new_current_thread(), run_sweep(&options)),
-        Command::Paper(options) => run_on(Builder::new_current_thread(), run_paper(&options)),
     }
 }
 
@@ -77,9 +63,4 @@ async fn run_soak(options: &SoakOptions) -> Result<ExitCode> {
 async fn run_sweep(options: &SweepOptions) -> Result<ExitCode> {
     let directory = RunDirectory::new(&options.dir, "sweep", 0, false)?;
     Box::pin(sweep::run(options, &directory.path)).await.map(|()| ExitCode::SUCCESS)
-}
-
-async fn run_paper(options: &PaperOptions) -> Result<ExitCode> {
-    let directory = RunDirectory::new(&options.dir, "paper", options.seed, false)?;
-    paper::run(options, &directory.path).await.map(|()| ExitCode::SUCCESS)
 }

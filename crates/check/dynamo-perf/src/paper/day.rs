@@ -4,9 +4,8 @@ use std::f64::consts::TAU;
 use std::ops::Range;
 use std::time::Duration;
 
-use dynamo_experiments::chart::{Axis, Scale};
-
-use super::load::Arrivals;
+use crate::callers::Arrivals;
+use crate::chart::Axis;
 
 /// A day has so few windows that each has enough requests for a 99.9th percentile.
 const WINDOWS: u32 = 12;
@@ -16,6 +15,9 @@ const QUIETEST_HOUR: f64 = 3.0;
 /// The parts of a day that summaries show, with their hours.
 pub(super) const PERIODS: [(&str, Range<u32>); 3] =
     [("night", 0..6), ("peak", 12..18), ("whole day", 0..24)];
+
+pub(super) const AXIS: Axis =
+    Axis::Linear("hour of the day; the load is lowest at 3, and highest at 15", 0.0, 25.0);
 
 /// Two hours with a constant load.
 #[derive(Debug, Clone, Copy)]
@@ -36,13 +38,6 @@ pub(super) fn windows(peak: u32, time: Duration) -> impl Iterator<Item = Window>
         let arrivals = Arrivals { per_second: share * f64::from(peak), time: time / WINDOWS };
         Window { hour, share, arrivals }
     })
-}
-
-pub(super) fn axis() -> Axis {
-    Axis::new(
-        "hour of the day; the load is lowest at 3, and highest at 15",
-        Scale::Linear(0.0, 25.0),
-    )
 }
 
 #[cfg(test)]

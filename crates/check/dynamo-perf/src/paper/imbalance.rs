@@ -6,14 +6,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use dynamo_experiments::chart::{Axis, Chart, Line, Scale};
-use dynamo_experiments::table::Table;
-use dynamo_types::{Bucket, Durability, Profile};
+use dynamo_types::{Durability, Profile};
 
 use super::day::{self, PERIODS, Window};
-use super::load::Requests;
-use super::testbed::{Testbed, growth};
+use super::testbed::Testbed;
 use super::{Results, percent};
+use crate::chart::{self, Axis};
 
 /// A node is out of balance if its load differs from the mean by this share or more (Paper §6.2).
 const THRESHOLD: f64 = 0.15;
@@ -26,32 +24,24 @@ const COUNTERS: [&str; 3] = [
 ];
 
 /// A possible cause of imbalance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Case {
-    /// Requests go to any node. Each window has its own keys, whose number follows the load.
-    PopularKeys,
-    /// Requests go to any node, and use all keys.
-    AllKeys,
-    /// Requests go to the replica that the client chooses, and use all keys.
-    ByTheRing,
+struct Case {
+    name: &'static str,
+    /// Whether each window has its own keys, whose number follows the load. Otherwise it has all keys.
+    has_popular_keys: bool,
+    /// Whether requests go to any node. Otherwise they go to the replica that the client chooses.
+    goes_anywhere: bool,
 }
 
-const CASES: [Case; 3] = [Case::PopularKeys, Case::AllKeys, Case::ByTheRing];
-
-impl Case {
-    fn name(self) -> &'static str {
-        match self {
-            Self::PopularKeys => "popular keys at any node",
-            Self::AllKeys => "all keys at any node",
-            Self::ByTheRing => "all keys by the ring",
-        }
-    }
-}
+const CASES: [Case; 3] = [
+    Case { name: "popular keys at any node", has_popular_keys: true, goes_anywhere: true },
+    Case { name: "all keys at any node", has_popular_keys: false, goes_anywhere: true },
+    Case { name: "all keys by the ring", has_popular_keys: false, goes_anywhere: false },
+];
 
 /// The percentage of nodes that are out of balance in one window.
 struct Imbalance {
     window: Window,
-    case: Case,
+    case: &'static str,
     /// By the frames that a node receives from clients and peers.
     received: f64,
     /// By the requests that a node coordinates.
@@ -62,34 +52,20 @@ pub(super) async fn run(testbed: &mut Testbed<'_>, time: Duration) -> Result<Res
     let bucket = testbed.filled_bucket(Profile::Timestamp, Durability::Synced).await?;
     let mut measured = Vec::new();
     for window in day::windows(testbed.options.peak, time / u32::try_from(CASES.len())?) {
-        for case in CASES {
-            measured.push(measure(testbed, &bucket, window, case).await?);
+        for Case { name: case, has_popular_keys, goes_anywhere } in CASES {
+            let popular = (window.share * POPULAR_AT_PEAK).round() as u64;
+            let keys = if has_popular_keys { popular } else { testbed.options.keys };
+            let entrances = if goes_anywhere { testbed.client.connected_nodes() } else { vec![] };
+            let before = testbed.nodes.counters(COUNTERS).await?;
+            testbed.measure(&bucket, window.arrivals, &entrances, Some(keys)).await?;
+            let nodes = testbed.nodes.growth(COUNTERS, &before).await?;
+            let (received, coordinated): (Vec<f64>, Vec<f64>) =
+                nodes.iter().map(|[frames, gets, puts]| (*frames, gets + puts)).unzip();
+            let [received, coordinated] = [received, coordinated].map(|it| out_of_balance(&it));
+            measured.push(Imbalance { window, case, received, coordinated });
         }
     }
     Ok(results(&measured))
-}
-
-async fn measure(
-    testbed: &mut Testbed<'_>,
-    bucket: &Bucket,
-    window: Window,
-    case: Case,
-) -> Result<Imbalance> {
-    let (all, popular) = (testbed.options.keys, (window.share * POPULAR_AT_PEAK).round() as u64);
-    let (keys, entrances) = match case {
-        Case::PopularKeys => (popular, testbed.client.connected_nodes()),
-        Case::AllKeys => (all, testbed.client.connected_nodes()),
-        Case::ByTheRing => (all, Vec::new()),
-    };
-    let (workload, first_key) = (testbed.workload(keys), testbed.random.below(all));
-    let load = Requests { bucket, workload, first_key, entrances: &entrances };
-    let before = testbed.counters(COUNTERS).await?;
-    load.measure(testbed, window.arrivals).await?;
-    let nodes = growth(&before, &testbed.counters(COUNTERS).await?);
-    let (received, coordinated): (Vec<f64>, Vec<f64>) =
-        nodes.iter().map(|[frames, gets, puts]| (*frames, gets + puts)).unzip();
-    let [received, coordinated] = [received, coordinated].map(|loads| out_of_balance(&loads));
-    Ok(Imbalance { window, case, received, coordinated })
 }
 
 /// The percentage of these loads that are out of balance.
@@ -100,42 +76,34 @@ fn out_of_balance(loads: &[f64]) -> f64 {
 }
 
 fn results(measured: &[Imbalance]) -> Results {
-    let mut data = Table::new(&[
-        "case",
-        "hour",
-        "requests_per_second",
-        "percent_by_frames_received",
-        "percent_by_requests_coordinated",
-    ]);
+    let percentages = "percent_by_frames_received,percent_by_requests_coordinated";
+    let mut data = vec![format!("case,hour,requests_per_second,{percentages}")];
     for Imbalance { window, case, received, coordinated } in measured {
-        let figures = [window.hour.into(), window.arrivals.per_second, *received, *coordinated];
-        let figures = figures.map(|figure| format!("{figure:.0}"));
-        data.push(&[&[case.name().to_owned()][..], &figures].concat());
+        let (hour, rate) = (window.hour, window.arrivals.per_second);
+        data.push(format!("{case},{hour},{rate:.0},{received:.0},{coordinated:.0}"));
     }
     let of = |case| measured.iter().filter(move |imbalance| imbalance.case == case);
-    let line = |name: &str, case, y: fn(&Imbalance) -> f64| Line {
-        name: name.to_owned(),
-        points: of(case).map(|imbalance| (imbalance.window.hour.into(), y(imbalance))).collect(),
+    let line = |name: &str, case, y: fn(&Imbalance) -> f64| {
+        (name.to_owned(), of(case).map(|one| (one.window.hour.into(), y(one))).collect())
     };
-    let mut lines = CASES.map(|case| line(case.name(), case, |one| one.received)).to_vec();
-    lines.push(line("load, in percent of the peak", Case::AllKeys, |one| 100.0 * one.window.share));
-    let y = Axis::new("percent of the nodes that are out of balance", Scale::Linear(0.0, 100.0));
-    let chart = Chart { title: "Imbalance against load".to_owned(), x: day::axis(), y, lines };
+    let mut lines = CASES.map(|case| line(case.name, case.name, |one| one.received)).to_vec();
+    lines.push(line("load, in percent of the peak", CASES[0].name, |one| 100.0 * one.window.share));
+    let y = Axis::Linear("percent of the nodes that are out of balance", 0.0, 100.0);
 
-    let row = |case: Case, by: &str, figure: fn(&Imbalance) -> f64| {
+    let row = |case, by: &str, figure: fn(&Imbalance) -> f64| {
         let means = PERIODS.map(|(_, hours)| {
             let within = || of(case).filter(|imbalance| hours.contains(&imbalance.window.hour));
             format!("{:.0}", within().map(figure).sum::<f64>() / within().count() as f64)
         });
-        format!("{}, by {by}|{}", case.name(), means.join("|"))
+        format!("{case}, by {by}|{}", means.join("|"))
     };
-    let mut summary = Vec::new();
+    let mut summary = vec!["% of nodes out of balance|night|peak|whole day".to_owned()];
     for case in CASES {
-        summary.push(row(case, "frames received", |imbalance| imbalance.received));
-        summary.push(row(case, "requests coordinated", |imbalance| imbalance.coordinated));
+        summary.push(row(case.name, "frames received", |imbalance| imbalance.received));
+        summary.push(row(case.name, "requests coordinated", |imbalance| imbalance.coordinated));
     }
     summary.push("the paper|20|10".to_owned());
-    Results { data, chart, heading: "% of nodes out of balance|night|peak|whole day", summary }
+    Results { data, chart: chart::lines("Imbalance against load", day::AXIS, y, &lines), summary }
 }
 
 #[cfg(test)]

@@ -3,12 +3,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{ValueEnum, value_parser};
+use clap::{Parser, Subcommand, ValueEnum, value_parser};
 
-/// Which experiments to run, and at what size.
-#[derive(Debug, clap::Args)]
+/// Repeat the paper's experiments.
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask paper", disable_help_subcommand = true)]
+#[command(subcommand_help_heading = "Experiments on models, which take only --seed and --out")]
+#[command(after_help = "--profile is the Cargo profile of all programs [default: release].")]
 pub struct PaperOptions {
-    /// The experiment; by default all in turn.
+    #[command(subcommand)]
+    pub(super) model: Option<Model>,
+    /// The experiment on real nodes; by default all in turn.
     experiment: Option<Experiment>,
     /// Seconds of load in each experiment, instead of its own 32 or 48.
     #[arg(long, value_parser = value_parser!(u64).range(1..=3600))]
@@ -22,18 +27,18 @@ pub struct PaperOptions {
     /// How many keys a bucket has, each with a value of 1 KiB.
     #[arg(long, default_value_t = 2400, value_parser = value_parser!(u64).range(1..=100_000))]
     pub(super) keys: u64,
-    /// Decides the requests and when they are due, but not how long they take.
-    #[arg(long, default_value_t = 0)]
-    pub seed: u64,
+    /// Decides the requests and when they are due, but not how long they take. Models use it for their first draw.
+    #[arg(long, global = true, default_value_t = 0)]
+    pub(super) seed: u64,
     /// Where CSV and SVG files go.
-    #[arg(long, value_name = "DIRECTORY", default_value = "docs/paper")]
+    #[arg(long, global = true, value_name = "DIRECTORY", default_value = "docs/paper")]
     pub(super) out: PathBuf,
     /// Run `dynamo-node` from this directory instead of building it.
     #[arg(long, value_name = "DIRECTORY", default_value = "target/release")]
     pub(super) binaries: PathBuf,
     /// Where the clusters' files go.
-    #[arg(long, value_name = "DIRECTORY", default_value = "target/chaos")]
-    pub dir: PathBuf,
+    #[arg(long, value_name = "DIRECTORY", default_value = "target")]
+    pub(super) dir: PathBuf,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -48,6 +53,14 @@ pub(super) enum Experiment {
     Versions,
     /// Table 2: any node against a client that knows the ring.
     Routing,
+}
+
+#[derive(Debug, Clone, Copy, Subcommand)]
+pub(super) enum Model {
+    /// Figure 8: the three strategies of section 6.2, compared with ours.
+    LoadBalance,
+    /// Balance, movement, planning time and gossip from 3 to 1,000 nodes.
+    RingScale,
 }
 
 impl Experiment {

@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dynamo_experiments::chart::{Axis, Chart, Line, Scale};
-use dynamo_experiments::table::Table;
 use dynamo_types::{Durability, NodeId, Profile};
 
-use super::load::{Arrivals, Latencies, Requests, Sample};
-use super::testbed::{Testbed, growth};
+use super::testbed::Testbed;
 use super::{Results, latency_axis, percent};
+use crate::callers::Arrivals;
+use crate::chart::{self, Axis};
+use crate::tally::Latencies;
 
 /// How often the routes take turns, so that whatever else the machine does disturbs both alike.
 const TURNS: u32 = 10;
@@ -24,9 +24,10 @@ struct Route {
     name: &'static str,
     /// The paper's mean and 99.9th percentile in milliseconds, of gets and of puts.
     paper: [(f64, f64); 2],
-    /// See [`Requests::entrances`].
+    /// See [`Testbed::measure`].
     entrances: Vec<NodeId>,
-    latencies: Latencies,
+    gets: Latencies,
+    puts: Latencies,
     forwarded_puts: f64,
     cpu_seconds: f64,
 }
@@ -43,11 +44,11 @@ pub(super) async fn run(testbed: &mut Testbed<'_>, time: Duration) -> Result<Res
     let arrivals = Arrivals { per_second, time: time / (2 * TURNS) };
     for _ in 0..TURNS {
         for route in &mut routes {
-            let workload = testbed.workload(testbed.options.keys);
-            let load = Requests { entrances: &route.entrances, ..Requests::new(&bucket, workload) };
-            let before = testbed.counters(COUNTERS).await?;
-            route.latencies.add(&load.measure(testbed, arrivals).await?);
-            for [forwarded, cpu] in growth(&before, &testbed.counters(COUNTERS).await?) {
+            let before = testbed.nodes.counters(COUNTERS).await?;
+            let tally = testbed.measure(&bucket, arrivals, &route.entrances, None).await?;
+            route.gets = Latencies::sum([&route.gets, &tally.gets]);
+            route.puts = Latencies::sum([&route.puts, &tally.puts]);
+            for [forwarded, cpu] in testbed.nodes.growth(COUNTERS, &before).await? {
                 route.forwarded_puts += forwarded;
                 route.cpu_seconds += cpu;
             }
@@ -58,27 +59,24 @@ pub(super) async fn run(testbed: &mut Testbed<'_>, time: Duration) -> Result<Res
 }
 
 fn results(routes: &[Route]) -> Results {
-    let of_route = ["percent_of_puts_forwarded", "node_cpu_us_per_request"];
-    let mut data = Table::new(&[&["route", "operation"][..], &Sample::COLUMNS, &of_route].concat());
-    let (mut lines, mut summary) = (Vec::new(), Vec::new());
-    for Route { name, paper, latencies, forwarded_puts, cpu_seconds, .. } in routes {
-        let (gets, puts) = (latencies.gets.count() as f64, latencies.puts.count() as f64);
-        let of_route = [percent(*forwarded_puts, puts), cpu_seconds * 1e6 / (gets + puts)];
-        let of_route = of_route.map(|figure| format!("{figure:.0}"));
-        for ((operation, sample), (mean, p999)) in latencies.named().into_iter().zip(paper) {
-            let labels = [*name, operation].map(str::to_owned);
-            data.push(&[&labels[..], &sample.cells(), &of_route].concat());
-            let points = SLOWER.map(|slower| (slower, sample.percentile_ms(100.0 - slower))).into();
-            lines.push(Line { name: format!("{operation}s, {name}"), points });
-            let (our_mean, our_p999) = (sample.mean_ms(), sample.percentile_ms(99.9));
+    let of_route = "percent_of_puts_forwarded,node_cpu_us_per_request";
+    let mut data = vec![format!("route,operation,{},{of_route}", Latencies::COLUMNS)];
+    let mut summary = vec!["milliseconds|mean|p99.9|the paper's mean|p99.9".to_owned()];
+    let mut lines = Vec::new();
+    for Route { name, paper, gets, puts, forwarded_puts, cpu_seconds, .. } in routes {
+        let forwarded = percent(*forwarded_puts, puts.count() as f64);
+        let cpu = cpu_seconds * 1e6 / (gets.count() + puts.count()) as f64;
+        for (operation, sample, (mean, p999)) in [("get", gets, paper[0]), ("put", puts, paper[1])]
+        {
+            data.push(format!("{name},{operation},{},{forwarded:.0},{cpu:.0}", sample.cells()));
+            let points =
+                SLOWER.map(|slower| (slower, sample.quantile_ms((100.0 - slower) / 100.0)));
+            lines.push((format!("{operation}s, {name}"), points.into()));
+            let (our_mean, our_p999) = (sample.mean_ms(), sample.quantile_ms(0.999));
             summary.push(format!("{operation}, {name}|{our_mean:.2}|{our_p999:.2}|{mean}|{p999}"));
         }
     }
-    let chart = Chart {
-        title: "Any node against a client that knows the ring".to_owned(),
-        x: Axis::new("percent of the requests that are slower", Scale::Logarithmic(0.1, 100.0)),
-        y: latency_axis(&lines),
-        lines,
-    };
-    Results { data, chart, heading: "milliseconds|mean|p99.9|the paper's mean|p99.9", summary }
+    let title = "Any node against a client that knows the ring";
+    let x = Axis::Logarithmic("percent of the requests that are slower", 0.1, 100.0);
+    Results { data, chart: chart::lines(title, x, latency_axis(&lines), &lines), summary }
 }

@@ -1,56 +1,58 @@
-//! The cluster of one experiment, with a native client.
+//! The cluster of one experiment, and its loads.
 
 use std::path::Path;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_bench::arguments::{Distribution, Mix};
-use dynamo_bench::workload::{Workload, key_of};
-use dynamo_bench::{Load, Turn};
-use dynamo_chaos::clock;
-use dynamo_chaos::cluster::{Cluster, NodeProgram, REPLICATION};
-use dynamo_chaos::http::HttpClient;
-use dynamo_checker::random::Stream;
+use dynamo_bench::workload::key_of;
 use dynamo_client::Client;
-use dynamo_types::{Bucket, BucketSettings, Durability, Profile, Replication};
+use dynamo_testbed::{Cluster, NodeProgram, client_config};
+use dynamo_types::{Bucket, BucketSettings, Durability, NodeId, Profile, Replication};
+use futures_util::future::BoxFuture;
+use rand::Rng as _;
+use rand_xoshiro::Xoshiro256PlusPlus;
 
-use super::PaperOptions;
+use super::{PaperOptions, random};
+use crate::callers::{Arrivals, Callers, Extent, Operations, Traffic};
+use crate::servers::Servers;
+use crate::store::dynamo::Native;
+use crate::store::{Action, Driver, Outcome, Request, lock};
+use crate::tally::Tally;
 
-/// Q, as in a cluster with the default settings.
-const PARTITIONS: u32 = 1024;
-const VALUE_BYTES: usize = 1024;
 /// How long nodes may take to become ready, or to learn the settings of a bucket.
-const READY_WITHIN: Duration = Duration::from_secs(60);
-/// How many puts fill a bucket at once: enough to keep a few cores busy.
-const FILLING_MAX: usize = 32;
+pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How many puts fill a bucket concurrently: enough to keep a few cores busy.
+const FILLING_MAX: u32 = 32;
+/// The most requests in progress, which is the limit of the native client too.
+const IN_FLIGHT_MAX: u32 = 1024;
 
-/// Running nodes. Dropping the testbed kills them.
+/// Running nodes with the default settings: N = 3 and Q = 1,024. Dropping the testbed kills them.
 pub(super) struct Testbed<'a> {
     pub(super) options: &'a PaperOptions,
-    pub(super) cluster: Cluster,
+    pub(super) nodes: Servers,
     pub(super) client: Client,
-    pub(super) random: Stream,
-    http: HttpClient,
+    pub(super) rng: Xoshiro256PlusPlus,
 }
 
 impl<'a> Testbed<'a> {
     /// Starts the nodes, and waits until they are ready and the client is connected to each.
     pub(super) async fn start(options: &'a PaperOptions, directory: &Path) -> Result<Self> {
-        let program = NodeProgram::new(options.binaries.join("dynamo-node"));
-        let nodes = (options.nodes, options.nodes);
-        let mut cluster = Cluster::create_direct(&program, directory, nodes, PARTITIONS)?;
-        let members = cluster.members();
-        cluster.start(&members).await?;
-        cluster.wait_ready(&members, READY_WITHIN).await?;
-        let client = Client::connect(cluster.client_config()?).await?;
+        let (program, count) = (options.binaries.join("dynamo-node"), options.nodes.into());
+        let sizes = "--replication 3 --partitions 1024";
+        let cluster = Cluster::create(&NodeProgram::new(program), directory, count, sizes)?;
+        let mut nodes = Servers::of_cluster("the cluster", &cluster);
+        nodes.start(READY_WITHIN).await?;
+        let client = Client::connect(client_config(directory, nodes.seeds.clone())?).await?;
         let is_connected = async || {
             let connected = client.connected_nodes().len();
-            ensure!(connected == members.len(), "the client reaches only {connected} nodes");
+            ensure!(connected == count, "the client reaches only {connected} nodes");
             Ok(())
         };
-        cluster.retry(clock::now() + READY_WITHIN, clock::POLL_INTERVAL, is_connected).await?;
-        let random = Stream::new(options.seed, "paper");
-        Ok(Self { options, cluster, client, random, http: HttpClient::default() })
+        nodes.retry(READY_WITHIN, POLL_INTERVAL, is_connected).await?;
+        Ok(Self { options, nodes, client, rng: random::stream(options.seed, "paper") })
     }
 
     /// Sets up a bucket on all nodes, and writes each of its keys once.
@@ -60,50 +62,102 @@ impl<'a> Testbed<'a> {
         durability: Durability,
     ) -> Result<Bucket> {
         let bucket = Bucket::new(format!("{}-{}", profile.name(), durability.name()))?;
-        let defaults = BucketSettings::of_profile(profile, Replication::new(REPLICATION)?);
-        let members = self.cluster.members();
-        let first = self.cluster.address(members[0])?;
-        self.http.put_settings(first, &bucket, &BucketSettings { durability, ..defaults }).await?;
-        let expected = self.http.buckets(first).await?;
-        let agrees = async |address| {
-            ensure!(self.http.buckets(address).await? == expected, "it does not know {bucket}");
-            Ok(())
-        };
-        self.cluster.wait_for_each(&members, READY_WITHIN, agrees).await?;
-
-        let mut workload = self.workload(self.options.keys);
-        let put = |turn: Turn| {
-            let stored = self.client.put(&bucket, &key_of(turn.number), workload.value()).send();
-            async { stored.await.map(drop) }
-        };
-        let keys = self.options.keys;
-        let filled = Load::closed(FILLING_MAX).play(|turn| turn.number < keys, put).await;
+        let defaults = BucketSettings::of_profile(profile, Replication::new(3)?);
+        let set =
+            self.client.set_bucket(&bucket, BucketSettings { durability, ..defaults }).await?;
+        for node in self.client.connected_nodes() {
+            let agrees = async || {
+                let known = self.client.bucket_details_at(node, &bucket, None).await?;
+                ensure!(known.version == set.version, "{node} does not know {bucket}");
+                Ok(())
+            };
+            self.nodes.retry(READY_WITHIN, POLL_INTERVAL, agrees).await?;
+        }
+        let (operations, extent) = (Operations::Only(Action::Put), Extent::EveryRecord);
+        let traffic = Traffic { operations, extent, clients: FILLING_MAX, ..self.traffic() };
+        let filled = without_failures(Native(self.client.clone(), bucket.clone()), traffic).await;
         filled.with_context(|| format!("cannot fill the bucket {bucket}"))?;
         Ok(bucket)
     }
 
-    /// Half gets and half puts, spread evenly over the first `keys` keys.
-    pub(super) fn workload(&mut self, keys: u64) -> Workload {
-        Workload::new(Mix::A, Distribution::Uniform, keys, VALUE_BYTES, self.random.bits())
+    /// Half gets and half puts of 1 KiB, spread evenly over all keys. The caller sets the extent.
+    pub(super) fn traffic(&mut self) -> Traffic {
+        Traffic {
+            operations: Operations::Mix(Mix::A),
+            extent: Extent::EveryRecord,
+            distribution: Distribution::Uniform,
+            records: self.options.keys,
+            value_bytes: 1024,
+            clients: IN_FLIGHT_MAX,
+            seed: self.rng.next_u64(),
+        }
     }
 
-    /// For each node, the values of these metrics.
-    pub(super) async fn counters<const N: usize>(&self, names: [&str; N]) -> Result<Vec<[f64; N]>> {
-        let mut nodes = Vec::new();
-        for node in self.cluster.members() {
-            let metrics = self.http.metrics(self.cluster.address(node)?).await?;
-            let mut values = [0.0; N];
-            for (value, name) in values.iter_mut().zip(names) {
-                *value = metrics.total(name)?;
-            }
-            nodes.push(values);
+    /// Sends gets and puts without contexts. Each goes to one of the `entrances` at random; if there
+    /// is none, the client chooses. `popular` limits them to so many keys, from a random one on.
+    pub(super) async fn measure(
+        &mut self,
+        bucket: &Bucket,
+        arrivals: Arrivals,
+        entrances: &[NodeId],
+        popular: Option<u64>,
+    ) -> Result<Tally> {
+        let (traffic, keys) = (self.traffic(), self.options.keys);
+        let first_key = popular.map_or(0, |_| random::below(&mut self.rng, keys as usize) as u64);
+        let (seed, records) = (self.rng.next_u64(), popular.unwrap_or(keys));
+        let native = Native(self.client.clone(), bucket.clone());
+        let rng = Mutex::new(random::stream(seed, "entrances"));
+        let requests = Requests { native, first_key, keys, entrances: entrances.to_vec(), rng };
+        let extent = Extent::Poisson(arrivals, seed);
+        without_failures(requests, Traffic { extent, records, ..traffic }).await
+    }
+
+    /// Fails if a node has ended by itself or has panicked.
+    pub(super) fn check_nodes(&self) -> Result<()> {
+        self.nodes.check_running()?;
+        for node in &self.nodes.all {
+            let log = String::from_utf8_lossy(&fs_err::read(&node.log)?).into_owned();
+            let panics: Vec<_> = log.lines().filter(|line| line.contains("panicked at")).collect();
+            ensure!(panics.is_empty(), "{}: {}", node.log.display(), panics.join("\n"));
         }
-        Ok(nodes)
+        Ok(())
     }
 }
 
-/// For each node, how much each counter has grown between two readings.
-pub(super) fn growth<const N: usize>(before: &[[f64; N]], after: &[[f64; N]]) -> Vec<[f64; N]> {
-    let nodes = before.iter().zip(after);
-    nodes.map(|(before, after)| std::array::from_fn(|at| after[at] - before[at])).collect()
+/// A failed request has no latency, so it fails the experiment: leaving it out would flatter the result.
+async fn without_failures(driver: impl Driver + 'static, traffic: Traffic) -> Result<Tally> {
+    let tally = Callers::start(Arc::new(driver), traffic).finish().await?;
+    let failures = &tally.failures;
+    ensure!(failures.count() == 0, "{failures}; if the machine is overloaded, lower --peak");
+    Ok(tally)
+}
+
+struct Requests {
+    native: Native,
+    /// The key that the first record stands for.
+    first_key: u64,
+    keys: u64,
+    entrances: Vec<NodeId>,
+    rng: Mutex<Xoshiro256PlusPlus>,
+}
+
+impl Driver for Requests {
+    /// Does not check values, because fallbacks without the key may answer a get.
+    fn perform(&self, request: Request) -> BoxFuture<'_, Outcome> {
+        let Native(client, bucket) = &self.native;
+        let key = key_of((self.first_key + request.record) % self.keys);
+        let entrance =
+            self.entrances.get(random::below(&mut *lock(&self.rng), self.entrances.len()));
+        Box::pin(async move {
+            match (request.action, entrance) {
+                (Action::Get, None) => drop(client.get(bucket, &key).await?),
+                (Action::Get, Some(node)) => drop(client.get(bucket, &key).only_at(*node).await?),
+                (_, None) => drop(client.put(bucket, &key, request.value).await?),
+                (_, Some(node)) => {
+                    drop(client.put(bucket, &key, request.value).only_at(*node).await?)
+                }
+            }
+            Ok(())
+        })
+    }
 }

@@ -3,23 +3,24 @@
 //! A visit gets a cart, and puts it with the context of that get. Shoppers never visit a cart at the
 //! same time. Robots all visit one cart, and do not wait for each other.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
 use dynamo_bench::workload::key_of;
-use dynamo_chaos::clock;
-use dynamo_checker::history::HostIndex;
-use dynamo_checker::random::Stream;
-use dynamo_client::GetError;
-use dynamo_experiments::chart::{Axis, Chart, Line, Scale};
-use dynamo_experiments::table::Table;
+use dynamo_client::{Client, GetError};
 use dynamo_types::{Bucket, Durability, Profile};
+use futures_util::future::BoxFuture;
+use rand::Rng as _;
+use rand_xoshiro::Xoshiro256PlusPlus;
+use tokio::time::sleep;
 
-use super::load::Arrivals;
-use super::testbed::Testbed;
-use super::{Results, percent};
+use super::testbed::{READY_WITHIN, Testbed};
+use super::{Results, percent, random};
+use crate::callers::{Arrivals, Callers, Extent, Traffic};
+use crate::chart::{self, Axis};
+use crate::store::{Driver, Outcome, Request, lock};
 
 /// Gets with more versions count as having this many.
 const VERSIONS_MAX: usize = 6;
@@ -32,20 +33,20 @@ const ROBOTS_CART: u64 = 0;
 struct Case {
     name: &'static str,
     /// How many of a thousand visits are those of robots.
-    robots: u32,
-    /// The nodes that are down for two fifths of the time.
-    killed: &'static [HostIndex],
+    robots: usize,
+    /// How many nodes are down for two fifths of the time.
+    killed: usize,
 }
 
 /// Failures come last, so that their repair disturbs no other case.
 const CASES: [Case; 4] = [
-    Case { name: "shoppers alone", robots: 0, killed: &[] },
-    Case { name: "1 % robots", robots: 10, killed: &[] },
-    Case { name: "10 % robots", robots: 100, killed: &[] },
-    Case { name: "two nodes fail", robots: 0, killed: &[HostIndex(0), HostIndex(1)] },
+    Case { name: "shoppers alone", robots: 0, killed: 0 },
+    Case { name: "1 % robots", robots: 10, killed: 0 },
+    Case { name: "10 % robots", robots: 100, killed: 0 },
+    Case { name: "two nodes fail", robots: 0, killed: 2 },
 ];
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Tally {
     /// How many gets returned each number of versions, from zero.
     gets: [u64; VERSIONS_MAX + 1],
@@ -90,90 +91,87 @@ impl Carts {
     }
 }
 
+/// Each operation is one visit.
+struct Visitors {
+    client: Client,
+    bucket: Bucket,
+    robots: usize,
+    rng: Mutex<Xoshiro256PlusPlus>,
+    carts: Mutex<Carts>,
+    tally: Mutex<Tally>,
+}
+
+impl Driver for Visitors {
+    fn perform(&self, request: Request) -> BoxFuture<'_, Outcome> {
+        let is_robot = random::below(&mut *lock(&self.rng), 1000) < self.robots;
+        let cart = if is_robot { ROBOTS_CART } else { lock(&self.carts).take() };
+        Box::pin(async move {
+            let (Self { client, bucket, .. }, key) = (self, key_of(cart));
+            match client.get(bucket, &key).await {
+                Ok(object) => {
+                    lock(&self.tally).count(object.siblings.len());
+                    let put = client.put(bucket, &key, request.value).context(object.context).await;
+                    lock(&self.tally).failed += u64::from(put.is_err());
+                }
+                Err(GetError::NotEnoughReplicas { .. }) => lock(&self.tally).without_quorum += 1,
+                Err(_) => lock(&self.tally).failed += 1,
+            }
+            lock(&self.carts).idle.extend((!is_robot).then_some(cart));
+            Ok(())
+        })
+    }
+}
+
 pub(super) async fn run(testbed: &mut Testbed<'_>, time: Duration) -> Result<Results> {
     let bucket = testbed.filled_bucket(Profile::BusinessLogic, Durability::Synced).await?;
     // A visit is two requests.
     let per_second = f64::from(testbed.options.peak) / 2.0;
     let arrivals = Arrivals { per_second, time: time / u32::try_from(CASES.len())? };
     let mut tallies = Vec::new();
-    for case in &CASES {
-        tallies.push(play(testbed, &bucket, case, arrivals).await?);
+    for Case { robots, killed, .. } in CASES {
+        let (traffic, seed) = (testbed.traffic(), testbed.rng.next_u64());
+        let (client, bucket, tally) = (testbed.client.clone(), bucket.clone(), Mutex::default());
+        let (rng, carts) =
+            (random::stream(seed, "robots").into(), Carts::new(traffic.records).into());
+        let visitors = Arc::new(Visitors { client, bucket, robots, rng, carts, tally });
+        let extent = Extent::Poisson(arrivals, seed);
+        let mut callers = Callers::start(visitors.clone(), Traffic { extent, ..traffic });
+        if killed > 0 {
+            sleep(arrivals.time / 5).await;
+            testbed.nodes.kill(..killed)?;
+            sleep(arrivals.time * 2 / 5).await;
+            testbed.nodes.start(READY_WITHIN).await?;
+        }
+        // The loop itself counts only visits that time out.
+        let timed_out = callers.finish().await?.failures.count();
+        let tally = *lock(&visitors.tally);
+        tallies.push(Tally { failed: tally.failed + timed_out, ..tally });
     }
     Ok(results(&tallies))
 }
 
-async fn play(
-    testbed: &mut Testbed<'_>,
-    bucket: &Bucket,
-    case: &Case,
-    arrivals: Arrivals,
-) -> Result<Tally> {
-    let value = testbed.workload(1).value();
-    let Testbed { options, cluster, client, random, .. } = testbed;
-    let seed = random.bits();
-    let random = RefCell::new(Stream::new(seed, "robots"));
-    let (carts, tally) = (RefCell::new(Carts::new(options.keys)), RefCell::new(Tally::default()));
-    let change = async |cart| {
-        let object = client.get(bucket, &key_of(cart)).await?;
-        tally.borrow_mut().count(object.siblings.len());
-        client.put(bucket, &key_of(cart), value.clone()).context(object.context).await?;
-        anyhow::Ok(())
-    };
-    let visit = async |_| {
-        let is_robot = random.borrow_mut().chance(case.robots);
-        let cart = if is_robot { ROBOTS_CART } else { carts.borrow_mut().take() };
-        if let Err(error) = change(cart).await {
-            match error.downcast_ref() {
-                Some(GetError::NotEnoughReplicas { .. }) => tally.borrow_mut().without_quorum += 1,
-                _ => tally.borrow_mut().failed += 1,
-            }
-        }
-        carts.borrow_mut().idle.extend((!is_robot).then_some(cart));
-        Ok(())
-    };
-    let failures = async {
-        clock::pass(arrivals.time / 5).await;
-        cluster.kill(case.killed)?;
-        clock::pass(arrivals.time * 2 / 5).await;
-        cluster.start(case.killed).await
-    };
-    tokio::try_join!(arrivals.play(seed, visit), failures)?;
-    Ok(tally.into_inner())
-}
-
 fn results(tallies: &[Tally]) -> Results {
-    let versions = ["0", "1", "2", "3", "4", "5", "6_or_more"];
-    let mut data =
-        Table::new(&[&["case", "without_quorum", "other_failures"][..], &versions].concat());
-    let (mut lines, mut summary) = (Vec::new(), Vec::new());
-    let mut show = |name: &str, counts: String, percentages: &[f64]| {
+    let mut data = vec!["case,without_quorum,other_failures,0,1,2,3,4,5,6_or_more".to_owned()];
+    let heading = "|gets|no quorum|other failures|% with 1 version|2|3|4|5|6 or more";
+    let (mut lines, mut summary) = (Vec::new(), vec![heading.to_owned()]);
+    let mut show = |name: &str, counts: &str, percentages: &[f64]| {
         // A logarithmic axis has no place for zero.
         let points = (1..).map(f64::from).zip(percentages.iter().copied());
-        let points = points.filter(|(_, share)| *share > 0.0).collect();
-        lines.push(Line { name: name.to_owned(), points });
+        lines.push((name.to_owned(), points.filter(|(_, share)| *share > 0.0).collect()));
         let cells: Vec<String> = percentages.iter().map(|share| format!("{share:.5}")).collect();
         summary.push(format!("{name}|{counts}|{}", cells.join("|")));
     };
-    for (case, tally) in CASES.iter().zip(tallies) {
-        let Tally { gets, without_quorum, failed } = *tally;
-        let counts =
-            [without_quorum, failed].into_iter().chain(gets).map(|count| count.to_string());
-        data.push(&[case.name.to_owned()].into_iter().chain(counts).collect::<Vec<_>>());
-        show(
-            case.name,
-            format!("{}|{without_quorum}|{failed}", tally.total()),
-            &tally.percentages(),
-        );
+    for (Case { name, .. }, tally @ Tally { gets, without_quorum, failed }) in
+        CASES.iter().zip(tallies)
+    {
+        let gets = gets.map(|count| count.to_string()).join(",");
+        data.push(format!("{name},{without_quorum},{failed},{gets}"));
+        show(name, &format!("{}|{without_quorum}|{failed}", tally.total()), &tally.percentages());
     }
-    show("the paper", "||".to_owned(), &PAPER);
-    let chart = Chart {
-        title: "Versions that gets return".to_owned(),
-        x: Axis::new("versions; 6 stands for 6 or more", Scale::Linear(1.0, VERSIONS_MAX as f64)),
-        y: Axis::new("percent of the gets", Scale::Logarithmic(0.00005, 100.0)),
-        lines,
-    };
-    let heading = "|gets|no quorum|other failures|% with 1 version|2|3|4|5|6 or more";
-    Results { data, chart, heading, summary }
+    show("the paper", "||", &PAPER);
+    let x = Axis::Linear("versions; 6 stands for 6 or more", 1.0, VERSIONS_MAX as f64);
+    let y = Axis::Logarithmic("percent of the gets", 0.00005, 100.0);
+    Results { data, chart: chart::lines("Versions that gets return", x, y, &lines), summary }
 }
 
 #[cfg(test)]

@@ -19,46 +19,27 @@ use dynamo_membership::{
 };
 use dynamo_ring::Zone;
 use dynamo_types::{Instant, NodeId};
+use fs_err as fs;
 
-use crate::chart::{Axis, Chart, Line, Scale};
-use crate::table::Table;
+use crate::chart::{self, Axis};
+use crate::table;
 
-/// The sizes and draws of the experiment.
-#[derive(Debug, Clone)]
-pub struct Options {
-    /// The cluster sizes, in nodes.
-    pub nodes: Vec<usize>,
-    /// How often to run each size.
-    pub draws: u64,
-    /// The seed of the first draw.
-    pub seed: u64,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self { nodes: vec![3, 10, 30, 100, 300, 1000], draws: 5, seed: 0 }
-    }
-}
-
-/// How a decision spreads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Rhythm {
-    AtOnce,
-    EachSecond,
-}
-
-const RHYTHMS: [(Rhythm, &str); 2] =
-    [(Rhythm::AtOnce, "at once"), (Rhythm::EachSecond, "each second")];
+/// The cluster sizes of the published results.
+pub(super) const NODES: [usize; 6] = [3, 10, 30, 100, 300, 1000];
+/// How often they run each size.
+pub(super) const DRAWS: u64 = 5;
+/// The name of each rhythm, and whether a node passes news on immediately.
+const RHYTHMS: [(&str, bool); 2] = [("at once", true), ("each second", false)];
 
 /// What it took to spread one decision.
 #[derive(Debug, Clone, Copy)]
 struct Spread {
     /// The time until the last node knew.
-    took: Duration,
-    /// Bytes that all nodes sent, from the decision until a second after the last node knew.
-    bytes: usize,
-    /// Messages that all nodes sent in the same time.
-    messages: usize,
+    took_ms: f64,
+    /// Bytes sent per node, from the decision until a second after the last node knew.
+    bytes: f64,
+    /// Messages sent per node in the same time.
+    messages: f64,
     /// Bytes that one node sends per second when there is nothing new.
     idle_bytes_per_second: f64,
 }
@@ -69,76 +50,44 @@ const IDLE_SECONDS: u32 = 5;
 /// A run takes this long only if gossip is broken.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Writes `gossip.csv`, `gossip-time.svg` and `gossip-bytes.svg` into a directory.
+/// Runs each cluster size, in ascending order, with `draws` seeds from `seed` on. Writes `gossip.csv`,
+/// `gossip-time.svg` and `gossip-bytes.svg`.
 ///
 /// # Errors
 /// If a file cannot be written, or gossip does not reach every node.
-pub fn run(options: &Options, directory: &Path) -> Result<()> {
-    let mut table = Table::new(&[
-        "nodes",
-        "rhythm",
-        "draws",
-        "mean_ms",
-        "worst_ms",
-        "messages_per_node",
-        "bytes_per_node",
-        "idle_bytes_per_second",
-    ]);
+pub fn run(sizes: &[usize], draws: u64, seed: u64, directory: &Path) -> Result<()> {
+    let traffic = "messages_per_node,bytes_per_node,idle_bytes_per_second";
+    let mut data = vec![format!("nodes,rhythm,draws,mean_ms,worst_ms,{traffic}")];
     let (mut times, mut costs) = (Vec::new(), Vec::new());
-    for (rhythm, name) in RHYTHMS {
+    for (name, tells_others) in RHYTHMS {
         let (mut time, mut cost) = (Vec::new(), Vec::new());
-        for &nodes in &options.nodes {
-            let spreads = (0..options.draws).map(|draw| spread(nodes, rhythm, options.seed + draw));
+        for &nodes in sizes {
+            let spreads = (0..draws).map(|draw| spread(nodes, tells_others, seed + draw));
             let spreads = spreads.collect::<Result<Vec<_>>>()?;
-            let mean = |pick: &dyn Fn(&Spread) -> f64| {
-                spreads.iter().map(pick).sum::<f64>() / spreads.len() as f64
-            };
-            let took = |s: &Spread| s.took.as_secs_f64() * 1e3;
-            let per_node = |count: usize| count as f64 / nodes as f64;
-            let bytes = mean(&|s| per_node(s.bytes));
-            time.push((nodes as f64, mean(&took)));
+            let mean = |of: fn(&Spread) -> f64| spreads.iter().map(of).sum::<f64>() / draws as f64;
+            let (ms, bytes) = (mean(|it| it.took_ms), mean(|it| it.bytes));
+            let (messages, idle) = (mean(|it| it.messages), mean(|it| it.idle_bytes_per_second));
+            let worst = spreads.iter().map(|it| it.took_ms).fold(0.0, f64::max);
+            time.push((nodes as f64, ms));
             cost.push((nodes as f64, bytes));
-            table.push(&[
-                nodes.to_string(),
-                name.to_owned(),
-                options.draws.to_string(),
-                format!("{:.1}", mean(&took)),
-                format!("{:.1}", spreads.iter().map(took).fold(0.0, f64::max)),
-                format!("{:.1}", mean(&|s| per_node(s.messages))),
-                format!("{bytes:.0}"),
-                format!("{:.0}", mean(&|s| s.idle_bytes_per_second)),
-            ]);
+            let traffic = format!("{messages:.1},{bytes:.0},{idle:.0}");
+            data.push(format!("{nodes},{name},{draws},{ms:.1},{worst:.1},{traffic}"));
         }
-        times.push(Line { name: format!("news travels {name}"), points: time });
-        costs.push(Line { name: format!("news travels {name}"), points: cost });
+        times.push((format!("news travels {name}"), time));
+        costs.push((format!("news travels {name}"), cost));
     }
-    table.write(&directory.join("gossip.csv"))?;
-    let largest = options.nodes.iter().copied().max().unwrap_or(10) as f64;
-    let chart = |title: &str, label: &str, scale, lines| Chart {
-        title: title.to_owned(),
-        x: Axis::new("nodes", Scale::Logarithmic(3.0, largest)),
-        y: Axis::new(label, scale),
-        lines,
-    };
-    chart(
-        "Until every node knows one decision; a message takes 1 ms",
-        "milliseconds",
-        Scale::Logarithmic(1.0, 100_000.0),
-        times,
-    )
-    .write(&directory.join("gossip-time.svg"))?;
-    chart(
-        "What a node sends for one decision",
-        "bytes",
-        Scale::Logarithmic(10.0, 10_000_000.0),
-        costs,
-    )
-    .write(&directory.join("gossip-bytes.svg"))
+    fs::write(directory.join("gossip.csv"), table::csv(&data))?;
+    let x = Axis::Logarithmic("nodes", 3.0, sizes[sizes.len() - 1] as f64);
+    let title = "Until every node knows one decision; a message takes 1 ms";
+    let y = Axis::Logarithmic("milliseconds", 1.0, 100_000.0);
+    fs::write(directory.join("gossip-time.svg"), chart::lines(title, x, y, &times))?;
+    let (title, y) = ("What a node sends for one decision", Axis::Logarithmic("bytes", 10.0, 1e7));
+    Ok(fs::write(directory.join("gossip-bytes.svg"), chart::lines(title, x, y, &costs))?)
 }
 
 /// Measures one decision about one member, made at the first node.
-fn spread(nodes: usize, rhythm: Rhythm, seed: u64) -> Result<Spread> {
-    let mut cluster = Cluster::new(nodes, rhythm, seed);
+fn spread(nodes: usize, tells_others: bool, seed: u64) -> Result<Spread> {
+    let mut cluster = Cluster::new(nodes, tells_others, seed);
     let decided_at = Instant::ZERO + Duration::from_secs(1) * IDLE_SECONDS;
     cluster.run_until(decided_at, false);
     let idle = cluster.bytes as f64 / nodes as f64 / f64::from(IDLE_SECONDS);
@@ -148,10 +97,10 @@ fn spread(nodes: usize, rhythm: Rhythm, seed: u64) -> Result<Spread> {
     cluster.decide(0, change);
     cluster.run_until(decided_at + SPREAD_TIMEOUT, true);
     ensure!(cluster.changed == nodes, "{} of {nodes} nodes know", cluster.changed);
-    let took = cluster.now.saturating_since(decided_at);
+    let took_ms = cluster.now.saturating_since(decided_at).as_secs_f64() * 1e3;
     cluster.run_until(cluster.now + Duration::from_secs(1), false);
-    let (bytes, messages) = (cluster.bytes, cluster.messages);
-    Ok(Spread { took, bytes, messages, idle_bytes_per_second: idle })
+    let [bytes, messages] = [cluster.bytes, cluster.messages].map(|all| all as f64 / nodes as f64);
+    Ok(Spread { took_ms, bytes, messages, idle_bytes_per_second: idle })
 }
 
 enum Due {
@@ -172,32 +121,22 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(nodes: usize, rhythm: Rhythm, seed: u64) -> Self {
+    fn new(nodes: usize, tells_others: bool, seed: u64) -> Self {
         let mut members = Members::new();
         for place in 0..nodes {
             members.merge_member(id(place), &member(place, 0));
         }
         let gossip = |place: usize| {
             let mut config = GossipConfig::new(id(place));
-            if rhythm == Rhythm::EachSecond {
+            if !tells_others {
                 config.fanout = 0;
             }
             let seed = seed.wrapping_mul(1_000_003).wrapping_add(place as u64);
             Gossip::new(Instant::ZERO, config, members.clone(), seed)
         };
-        let nodes: Vec<Gossip> = (0..nodes).map(gossip).collect();
-        let mut cluster = Self {
-            now: Instant::ZERO,
-            nodes,
-            due: BTreeMap::new(),
-            next: 0,
-            bytes: 0,
-            messages: 0,
-            changed: 0,
-        };
-        for place in 0..cluster.nodes.len() {
-            cluster.set_timeout(place);
-        }
+        let (now, all, due) = (Instant::ZERO, (0..nodes).map(gossip).collect(), BTreeMap::new());
+        let mut cluster = Self { now, nodes: all, due, next: 0, bytes: 0, messages: 0, changed: 0 };
+        (0..nodes).for_each(|place| cluster.set_timeout(place));
         cluster
     }
 

@@ -1,9 +1,9 @@
-//! Runs the experiments at small sizes, and checks that the same seed gives the same results.
+//! Runs the paper's experiments on models at small sizes, and checks that the same seed gives the same results.
 
 use std::fs;
 use std::path::Path;
 
-use dynamo_experiments::{gossip, load_balance, placement};
+use dynamo_perf::paper::{gossip, load_balance, placement};
 
 /// Runs an experiment twice and returns the files it wrote, except those with times.
 fn twice(run: impl Fn(&Path)) -> Vec<(String, String)> {
@@ -52,8 +52,7 @@ fn strategies_are_compared_at_equal_sizes() {
 
 #[test]
 fn placement_is_measured_at_every_size() {
-    let options = placement::Options { nodes: vec![3, 7], partitions: vec![16, 32] };
-    let files = twice(|directory| placement::run(&options, directory).unwrap());
+    let files = twice(|directory| placement::run(&[3, 7], &[16, 32], directory).unwrap());
     let expected = ["ring-scale-balance.svg", "ring-scale-movement.svg", "ring-scale.csv"];
     assert_eq!(names(&files), expected);
     for row in files[2].1.lines().skip(1) {
@@ -64,8 +63,7 @@ fn placement_is_measured_at_every_size() {
 
 #[test]
 fn news_reaches_every_node_in_either_rhythm() {
-    let options = gossip::Options { nodes: vec![3, 8], draws: 2, seed: 7 };
-    let files = twice(|directory| gossip::run(&options, directory).unwrap());
+    let files = twice(|directory| gossip::run(&[3, 8], 2, 7, directory).unwrap());
     assert_eq!(names(&files), ["gossip-bytes.svg", "gossip-time.svg", "gossip.csv"]);
     assert_eq!(files[2].1.lines().count(), 1 + 4);
 }

@@ -4,26 +4,31 @@
 //! Requests are assumed to be spread evenly over the ring, so only the placement decides which
 //! nodes are busy.
 
-use rand_core::Rng;
+use rand::Rng;
+
+use super::random::below;
 
 /// The size of a cluster.
 #[derive(Debug, Clone, Copy)]
-pub struct Size {
+pub(super) struct Size {
     /// S, the number of nodes.
-    pub nodes: usize,
+    pub(super) nodes: usize,
     /// N, the number of replicas.
-    pub replicas: usize,
+    pub(super) replicas: usize,
 }
 
 /// The mean load of all nodes divided by that of the busiest one: 1 is best (Paper §6.2).
-#[must_use]
-pub fn efficiency(loads: &[f64]) -> f64 {
+pub(super) fn efficiency(loads: &[f64]) -> f64 {
     let busiest = loads.iter().copied().fold(0.0, f64::max);
     loads.iter().sum::<f64>() / loads.len() as f64 / busiest
 }
 
 /// Strategy 1: each node has random tokens, and each partition reaches from one token to the next.
-pub fn random_partitions(size: Size, tokens_per_node: usize, rng: &mut impl Rng) -> Vec<f64> {
+pub(super) fn random_partitions(
+    size: Size,
+    tokens_per_node: usize,
+    rng: &mut impl Rng,
+) -> Vec<f64> {
     let tokens = random_tokens(size, tokens_per_node, rng);
     let mut loads = vec![0.0; size.nodes];
     for (place, (position, _)) in tokens.iter().enumerate() {
@@ -36,7 +41,7 @@ pub fn random_partitions(size: Size, tokens_per_node: usize, rng: &mut impl Rng)
 
 /// Strategy 2: partitions of equal size, and random tokens. The first N nodes whose tokens follow a
 /// partition's end hold the partition.
-pub fn equal_partitions(
+pub(super) fn equal_partitions(
     size: Size,
     tokens_per_node: usize,
     partitions: u64,
@@ -55,7 +60,7 @@ pub fn equal_partitions(
 
 /// Strategy 3: partitions of equal size, one per token. Tokens are dealt at random, the same number
 /// to each node. The first N nodes from a partition on hold the partition.
-pub fn equal_tokens(size: Size, tokens_per_node: usize, rng: &mut impl Rng) -> Vec<f64> {
+pub(super) fn equal_tokens(size: Size, tokens_per_node: usize, rng: &mut impl Rng) -> Vec<f64> {
     let mut owners: Vec<(u64, usize)> =
         (0..size.nodes * tokens_per_node).map(|i| (0, i % size.nodes)).collect();
     for last in (1..owners.len()).rev() {
@@ -94,14 +99,9 @@ fn hold(loads: &mut [f64], size: Size, nodes: impl Iterator<Item = usize>, load:
     }
 }
 
-fn below(rng: &mut impl Rng, bound: usize) -> usize {
-    let product = u128::from(rng.next_u64()) * bound as u128;
-    usize::try_from(product >> 64).expect("the upper half is below the bound")
-}
-
 #[cfg(test)]
 mod tests {
-    use rand_core::SeedableRng;
+    use rand::SeedableRng;
     use rand_xoshiro::Xoshiro256PlusPlus;
 
     use super::*;
