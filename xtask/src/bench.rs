@@ -70,6 +70,12 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
     Err(error).context("cannot start bench-runner")
 }
 
+/// `cargo xtask chart`: draws the README's chart from the results that `--save` has written.
+pub(crate) fn draw_chart(workspace: &Workspace) -> Result<()> {
+    let mut runner = Command::new(build_runner(workspace, DEV, "")?);
+    must_succeed(runner.arg("chart").current_dir(workspace.root()))
+}
+
 /// The directory of a program on the PATH.
 fn installed(need: Need, program: &str) -> Result<PathBuf> {
     provide(&[need])?;

@@ -3,9 +3,9 @@
 //! Of the project's crates it uses only the launcher of `dynamo-testbed`, so it builds in seconds and
 //! works while the others do not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
-//! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
+//! `replay`), [`chaos`], [`cluster`], [`bench`] (also `chart`), [`examples`], [`package`], [`paper`], [`alerts`],
 //! [`fuzz`], [`soak`], [`sweep`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
-//! [`image`], [`deploy`], [`optimise`], [`sdk`], [`dashboard`], [`chart`].
+//! [`image`], [`deploy`], [`optimise`], [`sdk`], [`dashboard`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs,
@@ -17,7 +17,6 @@ mod alerts;
 mod bench;
 mod browser;
 mod chaos;
-mod chart;
 mod ci;
 mod clients;
 mod clock;
@@ -178,7 +177,7 @@ fn main() -> ExitCode {
         Task::Sweep(passed) => sweep::run(&workspace, passed),
         Task::Cluster(options) => cluster::run(&workspace, options),
         Task::Bench(passed) => bench::run(&workspace, passed),
-        Task::Chart => chart::run(&workspace),
+        Task::Chart => bench::draw_chart(&workspace),
         Task::Browser(options) => browser::run(&workspace, &options),
         Task::Examples(options) => examples::run(&workspace, &options),
         Task::Sdk(options) => sdk::run(&workspace, &options),

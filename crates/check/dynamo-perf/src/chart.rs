@@ -1,7 +1,9 @@
-//! Line charts as SVG.
+//! Charts as SVG: the lines of the paper's experiments, and in [`speed`] the bars of the README.
 //!
-//! This module draws only what the experiments need. It needs no plotting library, and the same
-//! data gives the same bytes.
+//! This module draws only what they need. It needs no plotting library, and the same data gives the
+//! same bytes.
+
+pub mod speed;
 
 use std::fmt::Display;
 

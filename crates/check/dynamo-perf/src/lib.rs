@@ -25,7 +25,7 @@
 #![expect(clippy::print_stdout, reason = "a measurement takes minutes, so it reports as it goes")]
 
 mod callers;
-mod chart;
+pub mod chart;
 pub mod paper;
 mod scratch;
 mod servers;

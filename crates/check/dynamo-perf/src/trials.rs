@@ -7,7 +7,7 @@
 //! - `compare`: measures stores by turns. `beside_redis` does so with `redis-benchmark`, in its
 //!   `redis_rows`. `turns`: what both share. `warm_up`: warms up a JVM. `health`: waits for recovery.
 //! - `fill`: takes one store through phases. `count`: the work of each request, from `valgrind`.
-//! - `summary`: the medians and ratios of all of them. `results`: saves the chart's data.
+//! - `summary`: the medians and ratios of all of them.
 
 mod beside_redis;
 mod cassandra;
@@ -21,7 +21,6 @@ mod options;
 mod plain;
 mod redis;
 mod redis_rows;
-mod results;
 mod rows;
 mod summary;
 mod turns;

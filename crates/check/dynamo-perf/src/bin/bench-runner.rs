@@ -1,4 +1,4 @@
-//! The program behind `cargo xtask bench` and `paper`. Its first argument is the name of the task.
+//! The program behind `cargo xtask bench`, `paper` and `chart`. Its first argument is the task.
 
 #![expect(clippy::print_stderr, reason = "a command-line program")]
 
@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser as _;
+use dynamo_perf::chart::speed;
 use dynamo_perf::paper::{self, PaperOptions};
 use dynamo_perf::trials::{self, Options};
 
@@ -18,6 +19,7 @@ async fn main() -> ExitCode {
             trials::run(&Options::from_words(words()).unwrap_or_else(|it| it.exit())).await
         }
         Some("paper") => paper::run(&PaperOptions::parse_from(words())).await,
+        Some("chart") => speed::draw_saved(),
         _ => Err(anyhow!("the first argument must be the task; run `cargo xtask bench`")),
     };
     match outcome {

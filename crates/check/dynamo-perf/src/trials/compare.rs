@@ -18,8 +18,9 @@ use super::contender::{Contender, QUIET_CPU_SHARE};
 use super::options::{Options, Other};
 use super::rows::{Interface, Pace, Row};
 use super::summary::{FAILED, Figure, Summary};
-use super::{cassandra, health, results, turns, warm_up};
+use super::{cassandra, health, turns, warm_up};
 use crate::callers::Extent;
+use crate::chart::speed;
 use crate::servers::Kind;
 use crate::store::resp::Commands;
 use crate::store::{PIPELINE, TIMEOUT, lock};
@@ -67,10 +68,9 @@ pub(super) async fn run(options: &Options, directory: &Path) -> Result<()> {
     ensure!(!failed, "operations failed, so the figures are not comparable");
     let Some(path) = &options.save else { return Ok(()) };
     ensure!(!is_cold, "nothing was saved because a warm-up was incomplete; raise --warm-up");
-    let lines: Vec<_> =
-        options.rows.iter().filter_map(|row| results::line(*row, &summary)).collect();
+    let lines: Vec<_> = options.rows.iter().filter_map(|row| summary.chart_line(*row)).collect();
     ensure!(!lines.is_empty(), "there is nothing to save; add a put or get row to --rows");
-    results::save(path, &lines)
+    speed::save(path, &lines)
 }
 
 /// Prints what a reader needs to judge the figures.

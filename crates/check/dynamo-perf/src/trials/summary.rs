@@ -1,6 +1,7 @@
 //! The figures of a trial, with their medians, spreads and ratios.
 
 use super::options::Options;
+use super::rows::Row;
 use crate::table;
 
 /// The only figure whose rounds are summed.
@@ -11,7 +12,7 @@ pub(super) type Figure = (&'static str, usize, f64);
 
 /// The figures of one or two stores. In rounds, the first figure of each row is its throughput.
 pub(super) struct Summary {
-    pub(super) stores: Vec<&'static str>,
+    stores: Vec<&'static str>,
     series: Vec<Series>,
 }
 
@@ -25,7 +26,7 @@ struct Series {
 }
 
 impl Summary {
-    pub(super) fn new(stores: impl IntoIterator<Item = &'static str>) -> Self {
+    fn new(stores: impl IntoIterator<Item = &'static str>) -> Self {
         Self { stores: stores.into_iter().collect(), series: Vec::new() }
     }
 
@@ -54,6 +55,18 @@ impl Summary {
     /// The median throughput of each store, which must have been measured.
     pub(super) fn median_throughputs(&self, row: &str) -> Vec<f64> {
         (0..self.stores.len()).map(|it| median(&mut self.throughputs(row, it).to_vec())).collect()
+    }
+
+    /// The line for the README's chart, or `None` if the chart does not show the row.
+    pub(super) fn chart_line(&self, row: Row) -> Option<String> {
+        let (operation, variant) = match row.id {
+            "put" | "redis-set" => ("put", ""),
+            "redis-safe-set" => ("put", " + WAITAOF"),
+            "get" | "redis-get" => ("get", ""),
+            _ => return None,
+        };
+        let [ours, theirs] = self.median_throughputs(row.name)[..] else { return None };
+        Some(format!("{operation},{}{variant},{ours:.0},{theirs:.0}", self.stores[1]))
     }
 
     pub(super) fn print(&self, row: &str) {
@@ -111,11 +124,14 @@ mod tests {
 
     #[test]
     fn ratios_are_taken_within_each_round_and_failures_are_summed() {
-        let mut summary = Summary::new(["a", "b"]);
+        let (put, mut summary) = (Row::named("put"), Summary::new(["a", "b"]));
         for (column, rate) in [(0, 10.0), (1, 5.0), (0, 40.0), (1, 40.0), (0, 90.0), (1, 30.0)] {
-            summary.add("put", column, &[("operations/s", 0, rate), (FAILED, 0, 2.0)]);
+            summary.add(put.name, column, &[("operations/s", 0, rate), (FAILED, 0, 2.0)]);
         }
         let rates = "  operations/s|40 (10-90)|30 (5-40)|2.00 (1.00-3.00)";
-        assert_eq!(summary.lines("put"), ["put|a|b|a / b", rates, "  failed, in all rounds|6|6"]);
+        let expected = ["put, native|a|b|a / b", rates, "  failed, in all rounds|6|6"];
+        assert_eq!(summary.lines(put.name), expected);
+        assert_eq!(summary.chart_line(put).unwrap(), "put,b,40,30");
+        assert_eq!(summary.chart_line(Row::named("http-put")), None);
     }
 }

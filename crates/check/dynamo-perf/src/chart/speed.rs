@@ -1,12 +1,12 @@
-//! `cargo xtask chart`: draws the README's bar chart from saved benchmark results.
-//!
-//! `cargo xtask bench --save` writes the results. The same results always give the same SVG.
+//! The README's bar chart, and the CSV file with its throughputs. `cargo xtask bench --save` writes the
+//! file, and `cargo xtask chart` draws it.
+
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use fs_err as fs;
 
-use crate::console::say;
-use crate::workspace::Workspace;
+use super::{CENTRED, RIGHT_ALIGNED, text};
 
 const DATA: &str = "docs/speed.csv";
 const IMAGE: &str = "docs/speed.svg";
@@ -33,11 +33,24 @@ struct Pair<'text> {
     theirs: u32,
 }
 
-pub(crate) fn run(workspace: &Workspace) -> Result<()> {
-    let data = fs::read_to_string(workspace.root().join(DATA))?;
-    let pairs = parse(&data).with_context(|| format!("cannot draw {DATA}"))?;
-    fs::write(workspace.root().join(IMAGE), draw(&pairs))?;
-    say(&format!("wrote {IMAGE}"));
+/// Adds lines to a CSV file. Each replaces an earlier result for the same operation and store.
+pub(crate) fn save(path: &Path, new: &[String]) -> Result<()> {
+    let old = if path.exists() { fs::read_to_string(path)? } else { HEADER.to_owned() };
+    let mut lines: Vec<&str> = old.lines().collect();
+    for line in new {
+        match lines.iter_mut().find(|old| old.split(',').take(2).eq(line.split(',').take(2))) {
+            Some(old) => *old = line,
+            None => lines.push(line),
+        }
+    }
+    Ok(fs::write(path, lines.join("\n") + "\n")?)
+}
+
+/// Draws the chart of the checkout in the current directory.
+pub fn draw_saved() -> Result<()> {
+    let data = fs::read_to_string(DATA)?;
+    fs::write(IMAGE, draw(&parse(&data).with_context(|| format!("cannot draw {DATA}"))?))?;
+    println!("wrote {IMAGE}");
     Ok(())
 }
 
@@ -67,7 +80,7 @@ fn draw(pairs: &[Pair<'_>]) -> String {
         bottom = bottom.max(TOP + pairs.len() * PAIR_HEIGHT);
     }
     let (width, height) = (PANELS.len() * PANEL_WIDTH, bottom + 26);
-    body += &text(width / 2, bottom + 10, r#" text-anchor="middle" font-size="12""#, CAPTION);
+    body += &text(width / 2, bottom + 10, &format!("{CENTRED} font-size=\"12\""), CAPTION);
     // An image cannot see the page's theme, so an opaque background keeps it readable on dark pages.
     format!(
         r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" font-family="sans-serif" font-size="13">
@@ -89,7 +102,7 @@ fn panel(x: usize, title: &str, pairs: &[&Pair<'_>]) -> String {
             (top + BAR_HEIGHT + 2, pair.store, pair.theirs, OTHER_COLOUR),
         ] {
             let width = (LONGEST_BAR * f64::from(rate) / f64::from(highest)).round() as usize;
-            svg += &text(x - 8, y + 14, r#" text-anchor="end""#, name);
+            svg += &text(x - 8, y + 14, RIGHT_ALIGNED, name);
             svg += &format!(
                 "<rect x=\"{x}\" y=\"{y}\" height=\"{BAR_HEIGHT}\" width=\"{width}\" fill=\"{colour}\"/>\n"
             );
@@ -97,11 +110,6 @@ fn panel(x: usize, title: &str, pairs: &[&Pair<'_>]) -> String {
         }
     }
     svg
-}
-
-fn text(x: usize, y: usize, attributes: &str, words: &str) -> String {
-    let words = words.replace('&', "&amp;").replace('<', "&lt;");
-    format!("<text x=\"{x}\" y=\"{y}\"{attributes}>{words}</text>\n")
 }
 
 fn with_commas(number: u32) -> String {
@@ -114,6 +122,16 @@ fn with_commas(number: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_replaces_both_figures_of_its_own_lines_only() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("speed.csv");
+        save(&path, &["put,etcd,1,1", "get,etcd,1,1", "put,Valkey,1,1"].map(String::from)).unwrap();
+        save(&path, &["put,etcd,3,9".to_owned()]).unwrap();
+        let expected = format!("{HEADER}\nput,etcd,3,9\nget,etcd,1,1\nput,Valkey,1,1\n");
+        assert_eq!(fs::read_to_string(path).unwrap(), expected);
+    }
 
     #[test]
     fn bars_are_proportional_and_labelled() {
