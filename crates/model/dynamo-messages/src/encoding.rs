@@ -6,7 +6,7 @@
 //! kind: u8 | number: u64, little endian | archive
 //! ```
 //!
-//! `kind` names the message (`docs/internals/wire-format.md` lists the numbers). `number` is the sender's
+//! `kind` names the message (`layouts.rs` lists the numbers). `number` is the sender's
 //! hybrid clock in messages between nodes, and the request's id in messages between client and
 //! node. The archive is one flat rkyv structure of integers, byte strings and vectors of flat
 //! structures, without maps, shared pointers or recursion.

@@ -21,6 +21,9 @@ const SENDING_BYTES_MIN: usize = 8 * OBJECT_BYTES_MAX;
 const GROUP_BYTES_MIN: usize = 14 * OBJECT_BYTES_MAX;
 
 /// The budgets of one node. Clones draw on the same ones.
+///
+/// A client's request that finds no room gets `overloaded`, or `outcome-unknown` if its write has happened.
+/// The fields describe the other cases.
 #[derive(Debug, Clone)]
 pub struct Memory {
     /// The total of `replies`, `read_records` and `results`. An unread reply may hold a share of each.
@@ -32,18 +35,21 @@ pub struct Memory {
     /// The replies that clients have not read yet.
     pub replies: Quota,
     /// The small replies that wait behind others for a native client, while `replies` is full.
+    /// Each link may take 1 MiB, and is closed if even an `overloaded` finds no room.
     pub backlogs: Quota,
-    /// The records that reads have loaded or received.
+    /// The records that reads have loaded or received. Without room, a get first asks another replica.
     pub read_records: Quota,
     /// The lists in the results of commands.
     pub results: Results,
-    /// The rows that writes load.
+    /// The rows that writes load. Without room, the replica refuses its copy.
     pub loaded_rows: Quota,
     /// The puts that other nodes forward. A put that has begun needs room for its copies, so those are apart.
+    /// Without room, the put first goes to another coordinator.
     pub forwarded: Quota,
-    /// The copies that other nodes send.
+    /// The copies that other nodes send. Without room, the replica refuses its copy.
     pub copies: Quota,
     /// The frames on their way to nodes. The bounds of the lanes alone would grow with the cluster.
+    /// Without room, a message is dropped, as if the network had lost it.
     pub sending: Quota,
     /// The right to parse or build a long text. There is one, which bounds the memory of that work.
     pub(crate) builder: Arc<Semaphore>,

@@ -1,7 +1,7 @@
 //! The compact encoding of a [`Batch`]: the number of its parts, and the parts.
 //!
 //! A part begins with a byte that has its kind in the two lowest bits, and its flags above them.
-//! `docs/internals/wire-format.md` lists the fields.
+//! Its fields follow in the order in which this module writes them.
 
 use alloc::vec::Vec;
 use core::num::NonZeroU64;
