@@ -11,8 +11,7 @@ use bytes::Bytes;
 use dynamo_messages::range::RANGES_FROM;
 use dynamo_messages::{
     ACTIVITY_FROM, ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid,
-    LINEARIZABLE_FROM, RESIZING_FROM, Reply, Request, TIME_LIMITS_FROM, decode_client,
-    encode_client,
+    LINEARIZABLE_FROM, RESIZING_FROM, Reply, Request, decode_client, encode_client,
 };
 use dynamo_transport::{
     DisconnectReason, Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError,
@@ -230,9 +229,6 @@ impl NodeLink {
         }
         if self.format < ACTIVITY_FROM && matches!(request, Request::Activity) {
             return Err(self.too_old("an activity report", ACTIVITY_FROM));
-        }
-        if self.format < TIME_LIMITS_FROM && matches!(request, Request::Time) {
-            return Err(self.too_old("reading the time", TIME_LIMITS_FROM));
         }
         if self.format >= ATTEMPTS_FROM {
             return Ok(request);

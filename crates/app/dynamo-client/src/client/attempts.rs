@@ -116,7 +116,8 @@ pub(crate) struct Attempt {
     /// Whether the client has named its zone, and the node is in another one.
     is_abroad: bool,
     /// The latest timestamp that this attempt at a put or delete may get.
-    time_limit: Option<WallTime>,
+    pub(super) time_limit: Option<WallTime>,
+    pub(super) began: Instant,
 }
 
 impl Attempt {
@@ -215,6 +216,7 @@ impl Client {
             }
             let attempt = Attempt {
                 time_limit: limit.and_then(|limit| node_clock.map(|_| limit.time())),
+                began,
                 is_retry: !failed.certain,
                 age_ms: u32::try_from(age.as_millis()).unwrap_or(u32::MAX),
                 timeout_ms,

@@ -7,9 +7,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use dynamo_messages::{Reply, Request};
-use dynamo_types::{NodeId, RequestId};
+use dynamo_types::{NodeId, RequestId, WallTime};
 
-use super::{Attempt, CallOptions, Client, unexpected};
+use super::{Attempt, CallOptions, Client};
 use crate::clock;
 use crate::outcome::Failed;
 
@@ -24,9 +24,18 @@ impl Client {
         request: impl Fn(Attempt) -> Request,
     ) -> Result<(NodeId, Reply), Failed> {
         let began = clock::now();
-        let answer = self.call(options.clone(), &request).await?;
+        let last_attempt = Mutex::new(None);
+        let noted = |attempt: Attempt| {
+            *last_attempt.lock().unwrap_or_else(PoisonError::into_inner) =
+                attempt.time_limit.map(|limit| (attempt.began, limit));
+            request(attempt)
+        };
+        let answer = self.call(options.clone(), noted).await?;
         let Reply::Extended { extras, .. } = &answer.1 else { return Ok(answer) };
-        let Some(late_by_ms) = extras.late_by_ms else { return Ok(answer) };
+        let last_attempt = last_attempt.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let Some(((sent, limit), late_by_ms)) = last_attempt.zip(extras.late_by_ms) else {
+            return Ok(answer);
+        };
         let (elapsed, timeout) =
             (clock::now() - began, options.timeout.unwrap_or(self.inner.timeout));
         let attempt_timeout = options.attempt_timeout.unwrap_or(self.inner.attempt_timeout);
@@ -36,40 +45,23 @@ impl Client {
         if Duration::from_millis(late_by_ms.into()) + margin <= elapsed {
             return Ok(answer);
         }
+        // Only this reply is known to show a time after the pause. Another node may have been paused too.
+        let time = WallTime(limit.0.saturating_add(u64::from(late_by_ms) * 1000));
+        self.inner.connections.replace_clocks(sent, time);
         // Under the same id, the nodes would only acknowledge the first version again.
         let id = RequestId(rand::random());
-        let again = |attempt| {
+        let again = |mut attempt: Attempt| {
+            attempt.time_limit = attempt.time_limit.map(|limit| limit.max(time));
             let (mut request, extras) = request(attempt).into_parts();
             if let Request::Mutate(mutation) = &mut request {
                 mutation.request = id;
             }
             request.with(extras)
         };
-        let rest = || Some(timeout.saturating_sub(clock::now() - began));
-        let write_again = async {
-            self.read_clock(rest()).await?;
-            self.call(CallOptions { timeout: rest(), ..options }, again).await
-        };
+        let timeout = Some(timeout.saturating_sub(elapsed));
+        let write_again = self.call(CallOptions { timeout, ..options }, again);
         // The first version is stored whatever happens to the second. The box keeps this rare path
         // out of the future of every write.
         Box::pin(write_again).await.map_err(|failed| Failed { certain: false, ..failed })
-    }
-
-    /// Replaces the readings from before a pause with the time of any node that knows the question.
-    async fn read_clock(&self, timeout: Option<Duration>) -> Result<(), Failed> {
-        let avoided = self.inner.connections.nodes_without_time_limits();
-        // Only the round trip of the attempt that is answered makes the reading inexact.
-        let asked_at = Mutex::new(clock::now());
-        let question = |_| {
-            *asked_at.lock().unwrap_or_else(PoisonError::into_inner) = clock::now();
-            Request::Time
-        };
-        let options = CallOptions { avoided, timeout, ..CallOptions::default() };
-        let (_, Reply::Time(time)) = self.call(options, question).await? else {
-            return Err(unexpected());
-        };
-        let asked_at = asked_at.into_inner().unwrap_or_else(PoisonError::into_inner);
-        self.inner.connections.replace_clocks(asked_at, time);
-        Ok(())
     }
 }

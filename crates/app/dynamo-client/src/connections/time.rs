@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dynamo_messages::{ClientFrame, ClockReading, Request, TIME_LIMITS_FROM, encode_client};
 use dynamo_transport::Lane;
-use dynamo_types::{NodeId, WallTime};
+use dynamo_types::WallTime;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -80,12 +80,6 @@ impl Connections {
             let clock = &mut link.state().clock;
             (clock.reading, clock.asked_at) = (Some(reading), None);
         }
-    }
-
-    /// The connected nodes that run a release from before time limits.
-    pub(crate) fn nodes_without_time_limits(&self) -> Vec<NodeId> {
-        let nodes = self.nodes();
-        nodes.values().filter(|link| link.format < TIME_LIMITS_FROM).map(|link| link.node).collect()
     }
 
     /// The clock of this link's node, or that of another node if this one has not told its time yet.

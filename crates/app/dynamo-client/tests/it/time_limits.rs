@@ -76,9 +76,9 @@ fn stored_late(by_ms: u32) -> Behaviour {
 
 #[tokio::test]
 async fn history_169_a_write_whose_limit_passed_before_it_began_is_written_once_more() {
-    // With one node there is no probe, during which a new reading of the time could arrive.
+    // The node's answers to `Time` stay a minute behind, as those of a node that was paused too.
     let (cluster, client) = connected(1, |_, _| stored_late(60_000)).await;
-    let ((bucket, key), questions_before) = (object(1), cluster.time_questions());
+    let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
     let asked = cluster.asked_plain();
     let [(_, Request::Mutate(first)), (_, Request::Mutate(second))] = &asked[..] else {
@@ -87,8 +87,8 @@ async fn history_169_a_write_whose_limit_passed_before_it_began_is_written_once_
     assert!(first.request != second.request && first.content == second.content && !second.retry);
     let limits = cluster.asked().into_iter().map(|(_, it)| it.into_parts().1.time_limit);
     let limits = Vec::from_iter(limits);
-    assert!(matches!(limits[..], [Some(_), Some(_)]), "{limits:?}");
-    assert!(cluster.time_questions() > questions_before, "the second limit needs a new reading");
+    let [Some(first), Some(second)] = limits[..] else { panic!("{limits:?}") };
+    assert!(second.0 >= first.0 + 60_000_000, "{limits:?}");
 }
 
 #[tokio::test]
