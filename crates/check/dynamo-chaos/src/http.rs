@@ -32,7 +32,7 @@ pub(crate) use operator::settings_body;
 pub use operator::{Metrics, Plan, PlannedLink};
 
 /// How long a client waits for one answer, unless it is told otherwise.
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 const CONTEXT: &str = "dynamo-context";
 const RECEIPT: &str = "dynamo-receipt";
 const ATTEMPT: &str = "dynamo-attempt";

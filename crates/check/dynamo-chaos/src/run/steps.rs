@@ -13,7 +13,7 @@ use crate::caller::Caller;
 use crate::calls::Key;
 use crate::clock;
 use crate::cluster::SETTINGS_WITHIN;
-use crate::http::Explained;
+use crate::http::{self, Explained};
 use crate::nemesis::{NetworkFault, NetworkNemesis, ProcessFault, ProcessNemesis};
 
 /// Longer than a node's timeout of two seconds, so that callers see the nodes' errors.
@@ -25,6 +25,12 @@ impl Run {
     /// A new caller, which records its calls in the run's history.
     pub(crate) fn caller(&self) -> Caller {
         Caller::new(&self.cluster, &self.history, HTTP_PATIENCE)
+    }
+
+    /// Like [`Self::caller`], but it also gets the HTTP response of a starting node, which may wait three
+    /// seconds for its peers before the request's own timeout begins.
+    pub(crate) fn patient_caller(&self) -> Caller {
+        Caller::new(&self.cluster, &self.history, http::PATIENCE)
     }
 
     /// The random numbers with this name under the run's seed.

@@ -195,7 +195,7 @@ impl Script<'_> {
             .await?;
         // Both callers are new, so each begins with a connection to the node.
         let put = async |route| {
-            let mut caller = self.run.caller().through(route);
+            let mut caller = self.run.patient_caller().through(route);
             let attempt = async || {
                 let value = self.work.state.lock().new_element();
                 let key = Key::object(bucket.as_str(), value);
@@ -221,7 +221,7 @@ impl Script<'_> {
             run.cluster.stop(member).await?;
         }
         run.cluster.start(&[node]).await?;
-        let (began, mut caller) = (clock::now(), run.caller());
+        let (began, mut caller) = (clock::now(), run.patient_caller());
         run.journal.fault("start alone", &format!("{node} listens alone"));
         caller.options.query.w = Some(1);
         let key = Key::object("alone", "key");
@@ -237,7 +237,7 @@ impl Script<'_> {
     async fn read_all(&self) -> Result<()> {
         let (objects, others): (Vec<Key>, Vec<Key>) =
             self.run.history.calls.lock().keys().cloned().partition(|key| key.kind == Kind::Object);
-        let mut caller = self.run.caller();
+        let mut caller = self.run.patient_caller();
         caller.options.query = Query::ALL_REPLICAS;
         for key in objects {
             self.run

@@ -215,7 +215,7 @@ impl Upgrade<'_> {
 
     /// A caller whose requests have these options.
     fn caller(&self, query: Query) -> Caller {
-        let mut caller = Caller::new(&self.run.cluster, &self.run.history, COMMAND_WITHIN);
+        let mut caller = self.run.patient_caller();
         caller.options.query = query;
         caller
     }

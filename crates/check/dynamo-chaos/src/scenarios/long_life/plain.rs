@@ -30,7 +30,7 @@ pub(super) struct PlainClient {
 
 impl PlainClient {
     pub(super) fn new(run: &Run, key: &Key) -> Self {
-        let mut caller = run.caller();
+        let mut caller = run.patient_caller();
         caller.options.query.strict = true;
         Self { key: key.clone(), caller, random: run.stream(&key.name), writes: 0 }
     }
