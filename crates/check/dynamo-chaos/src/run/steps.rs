@@ -111,6 +111,17 @@ impl Run {
         self.wait_for_members(async |address| self.http.check_all_up(address).await).await
     }
 
+    /// Waits until each member considers all others up and has a gauge at zero. Both share one timeout.
+    pub(crate) async fn wait_until_up_and_zero(&self, gauge: &str) -> Result<()> {
+        let is_calm = async |address| {
+            self.http.check_all_up(address).await?;
+            let value = self.http.metrics(address).await?.total(gauge)?;
+            ensure!(value == 0.0, "{gauge} stays {value}");
+            Ok(())
+        };
+        self.wait_for_members(is_calm).await
+    }
+
     /// Waits until a gauge is zero on all members.
     pub(crate) async fn wait_until_zero(&self, gauge: &str) -> Result<()> {
         self.wait(async || {

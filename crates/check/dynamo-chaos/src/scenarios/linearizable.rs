@@ -110,9 +110,8 @@ impl Script<'_> {
     /// Ends all faults, waits until the cluster is calm, and reads every key.
     async fn heal(&mut self) -> Result<()> {
         self.run.heal().await?;
-        self.run.wait_until_all_up().await?;
         // Until an emptied disk is refilled, one more fault would take a majority.
-        self.run.wait_until_zero("dynamo_incomplete_partitions").await?;
+        self.run.wait_until_up_and_zero("dynamo_incomplete_partitions").await?;
         self.ask_all_keys(|_, _| Operation::Get).await
     }
 

@@ -42,6 +42,7 @@ const ADVANCES_PER_ROUND: u64 = 3;
 /// A short run goes on until the point has advanced this often.
 const ADVANCES_MIN: u64 = 5;
 const ADVANCES: &str = "dynamo_settled_advances_total";
+const ASK_EVERY: Duration = Duration::from_millis(500);
 
 /// Strings are many, so that the last write to some of them meets a fault.
 const KEYS: [(Kind, usize); 6] = [
@@ -108,11 +109,12 @@ async fn play_round(run: &mut Run, keys: &mut [Held]) -> Result<()> {
 }
 
 async fn await_advances(run: &Run) -> Result<()> {
+    let deadline = clock::now() + run.options.scenario.patience;
     let mut before = Vec::new();
     for node in nodes() {
-        before.push(run.wait(async || run.metric(node, ADVANCES).await).await?);
+        let advances = async || run.metric(node, ADVANCES).await;
+        before.push(run.cluster.retry(deadline, ASK_EVERY, advances).await?);
     }
-    let deadline = clock::now() + run.options.scenario.patience;
     for (node, before) in nodes().zip(before) {
         let has_advanced = async || {
             let times = run.metric(node, ADVANCES).await? - before;
@@ -120,7 +122,7 @@ async fn await_advances(run: &Run) -> Result<()> {
             ensure!(is_enough, "the settled point of {node} advances only {times} times");
             Ok(())
         };
-        run.cluster.retry(deadline, Duration::from_millis(500), has_advanced).await?;
+        run.cluster.retry(deadline, ASK_EVERY, has_advanced).await?;
     }
     run.journal.note("the settled point has advanced at every node");
     Ok(())

@@ -209,8 +209,7 @@ impl Upgrade<'_> {
 
     /// Waits until every node serves, considers all others up, and keeps no hints.
     async fn wait_until_calm(&self) -> Result<()> {
-        self.run.wait_until_all_up().await?;
-        self.run.wait_until_zero("dynamo_hint_space_bytes").await
+        self.run.wait_until_up_and_zero("dynamo_hint_space_bytes").await
     }
 
     /// A caller whose requests have these options.
