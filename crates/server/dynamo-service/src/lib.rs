@@ -8,7 +8,7 @@
 //! Once:
 //!
 //! 1. A crate in `crates/server/`, listed in the code map of the architecture. In
-//!    `xtask/src/tidy/layers.rs` it needs a row, and a place in `WIRED` and `APART`.
+//!    `xtask/src/tidy/layers.rs` it needs a place in `RESTRICTED` and `APART`.
 //! 2. Its address and limits in `settings/table.rs` of `dynamo-config`, which generates the manual.
 //! 3. A variant of [`metrics::Protocol`], also in `Protocol::ALL`. Metrics of its own are a
 //!    [`metrics::ListenerMetrics`].
