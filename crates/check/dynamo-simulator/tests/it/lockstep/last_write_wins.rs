@@ -346,17 +346,17 @@ fn a_full_disk_collects_a_delete_although_it_rejects_a_newer_put() {
     assert_eq!(final_values(&mut script, other), ["refused"]);
 }
 
-/// Four nodes whose hybrid clocks are an hour ahead, because the clock of the third replica has jumped and returned.
-fn after_a_clock_jump() -> (Script, [HostIndex; 4]) {
+/// Four nodes whose hybrid clocks are ahead, because the third replica's clock jumped and returned ten seconds ago.
+fn after_a_clock_jump(seconds: i64) -> (Script, [HostIndex; 4]) {
     let mut script = sessions(4);
     let hosts: [HostIndex; 4] = script.preference_list("k").try_into().unwrap();
     let ahead = hosts[2];
     script.isolate(ahead, true);
-    script.shift_clock(ahead, 3600);
+    script.shift_clock(ahead, seconds);
     script.restart(ahead);
     script.await_start(ahead);
     stored(&script.mutate(ahead, "other", Some("v"), &[], ALONE));
-    script.shift_clock(ahead, -3600);
+    script.shift_clock(ahead, -seconds);
     script.isolate(ahead, false);
     script.wait(10 * SECOND);
     (script, hosts)
@@ -380,7 +380,16 @@ fn write_twice(script: &mut Script, other: HostIndex, slow: HostIndex) {
 
 #[test]
 fn history_171_a_forwarded_attempt_is_late_although_the_hybrid_clocks_are_ahead() {
-    let (mut script, [slow, other, _, entry]) = after_a_clock_jump();
+    forwarded_attempt_takes_five_seconds(3600);
+}
+
+#[test]
+fn history_171_a_forwarded_attempt_finds_its_twin_if_the_lead_runs_out_while_it_travels() {
+    forwarded_attempt_takes_five_seconds(15);
+}
+
+fn forwarded_attempt_takes_five_seconds(jump_seconds: i64) {
+    let (mut script, [slow, other, _, entry]) = after_a_clock_jump(jump_seconds);
     let context = script.write(slow, "k", "old", &[]);
     script.faults().held_messages.insert((entry, slow, Traffic::Forwards));
     withhold_versions(&mut script, slow);
@@ -398,7 +407,7 @@ fn history_171_a_forwarded_attempt_is_late_although_the_hybrid_clocks_are_ahead(
 
 #[test]
 fn history_171_a_clients_attempt_finds_its_twin_although_the_hybrid_clocks_are_ahead() {
-    let (mut script, [slow, other, ..]) = after_a_clock_jump();
+    let (mut script, [slow, other, ..]) = after_a_clock_jump(3600);
     let write = Mutation { options: ALONE, ..script.mutation("k", Some("first"), &[]) };
     let limit = limit_in(&mut script, slow, SECOND / 2);
     withhold_versions(&mut script, slow);
@@ -413,15 +422,20 @@ fn history_171_a_clients_attempt_finds_its_twin_although_the_hybrid_clocks_are_a
 
 #[test]
 fn a_failover_wins_against_an_earlier_write_although_the_hybrid_clocks_are_ahead() {
-    let (mut script, [silent, other, _, entry]) = after_a_clock_jump();
+    let (mut script, [silent, other, _, entry]) = after_a_clock_jump(3600);
     let context = script.write(silent, "k", "old", &[]);
     script.faults().held_messages.insert((entry, silent, Traffic::Forwards));
     // The entry node hears nothing of these writes, so its hybrid clock stays below their timestamps.
+    for from in script.hosts() {
+        script.faults().silent_links.insert((from, entry));
+    }
     for _ in 0..50 {
         script.write(other, "k", "earlier", &[]);
     }
     let put = script.mutation("k", Some("later"), &[&context]);
     let put = script.ask(entry, Request::Mutate(put));
+    script.wait(SECOND / 2 - SECOND / 1000);
+    script.faults().silent_links.clear();
     script.wait(SECOND);
     stored(script.answer(put).unwrap());
     assert_eq!(final_values(&mut script, other), ["later"]);

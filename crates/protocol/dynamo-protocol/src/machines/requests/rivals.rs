@@ -149,8 +149,17 @@ impl Requests<'_> {
         by_node.earlier(by_client)
     }
 
-    /// Whether a client's attempt may be late although its cutoff has not come, so that only the replicas can tell.
-    pub(super) fn may_be_late_unnoticed(&self, sending: Sending) -> bool {
+    /// Whether an attempt may be late although its cutoff has not come, so that only the replicas can tell.
+    pub(super) fn may_be_late_unnoticed(
+        &self,
+        sending: Sending,
+        forwarded_time: Option<WallTime>,
+    ) -> bool {
+        // Either the sender was paused, or its hybrid clock's lead ran out while the attempt travelled.
+        let hop_timeout = self.base.config.timing.hop_timeout;
+        if forwarded_time.is_some_and(|time| self.base.now.wall >= later_by(time, hop_timeout)) {
+            return true;
+        }
         if sending.time_limit.is_some() {
             // The limit comes from a hybrid clock, so it is too late by that clock's lead (history 171).
             let tolerated = later_by(self.base.now.wall, ClockOffset::TOLERATED);
