@@ -42,7 +42,8 @@ pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
         setup::with_archive(workspace)?;
     }
     let beside = passed.value("--beside");
-    let features = if beside.as_deref() == Some("cassandra") { "cassandra" } else { "" };
+    let needs_driver = beside.as_deref() == Some("cassandra") && !passed.asks_for_help();
+    let features = if needs_driver { "cassandra" } else { "" };
     // The help text is the same in every profile, and `dev` builds soonest.
     let runner =
         build_runner(workspace, if passed.asks_for_help() { DEV } else { &profile }, features)?;
@@ -89,14 +90,14 @@ fn valkey() -> Result<PathBuf> {
 }
 
 /// The runner has a build of its own, so that the features of its libraries do not reach the node.
-/// `features` are those of `dynamo-perf`. Development builds enable all features.
+/// `features` are those of `dynamo-perf`. Development builds enable all except `cassandra`.
 pub(crate) fn build_runner(
     workspace: &Workspace,
     profile: &str,
     features: &str,
 ) -> Result<PathBuf> {
     let (package, program) = RUNNER;
-    if profile == DEV {
+    if profile == DEV && features.is_empty() {
         return Ok(programs::build(workspace, &[RUNNER], DEV)?.join(program));
     }
     // The training has built this runner already, and `dist` would compile all its libraries again.
