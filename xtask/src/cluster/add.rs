@@ -36,6 +36,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     directory.existing()?;
     let programs = options.launch.programs(workspace, directory)?;
     let mut cluster = directory.lock()?;
+    sites::check_proxy(&cluster)?;
     let mut grown = cluster.description.clone();
     grown.added += 1;
     // The new node's ports may be out of range.

@@ -107,6 +107,7 @@ pub(super) fn connect(workspace: &Workspace, cluster: &Locked) -> Result<()> {
     let text = json!({ "nodes": nodes, "round_trip_ms": sites.round_trip_ms, "cut": sites.cut });
     let (text, config) = (text.to_string(), cluster.path().join("network.json"));
     let (applied, log) = (config.with_extension("applied"), config.with_extension("log"));
+    check_proxy(cluster)?;
     replace_file(&config, &text)?;
     let process = match proxy(cluster)? {
         Some(process) => process,
@@ -122,6 +123,18 @@ pub(super) fn connect(workspace: &Workspace, cluster: &Locked) -> Result<()> {
     let is_applied = || fs::read_to_string(&applied).is_ok_and(|found| found == text);
     wait_for(PATIENCE, || (is_applied() || process.state() == State::Dead).then_some(()));
     ensure!(is_applied(), "the proxy between the sites does not work; {}", log_end(&log));
+    Ok(())
+}
+
+/// Refuses a running proxy that expects the nodes at other addresses. A proxy reads them only at its start.
+pub(super) fn check_proxy(cluster: &Locked) -> Result<()> {
+    if proxy(cluster)?.is_some() {
+        let listen = behind_proxy(&cluster.description, 1).to_string();
+        ensure!(
+            fs::read_to_string(cluster.path().join("network.json"))?.contains(&listen),
+            "an earlier build started this cluster's proxy; run `cargo xtask cluster down`, and then `up`"
+        );
+    }
     Ok(())
 }
 
