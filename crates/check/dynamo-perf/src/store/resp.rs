@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_bench::workload::key_of;
@@ -13,6 +14,8 @@ use super::{Outcome, PIPELINE, Store, TIMEOUT, lock, scattered};
 
 /// Waits until the primary and one replica have synced the connection's writes.
 const WAIT_FOR_TWO_DISKS: &str = "WAITAOF 1 1 0";
+/// `DBSIZE` scans all of Dynamo's keys, which can take longer than [`TIMEOUT`].
+const ASK_WITHIN: Duration = Duration::from_secs(3600);
 
 /// The commands of the mixed row. `#` stands for the record's number, and `%` for its last two digits.
 const MIXED: [&str; 12] = [
@@ -107,6 +110,6 @@ impl Resp {
 
 /// Sends one command over a connection of its own, and returns the reply as text.
 pub(crate) async fn ask(address: SocketAddr, line: &str) -> anyhow::Result<String> {
-    let reply = Connection::open(address, TIMEOUT).await?.call(redis::line(line)).await?;
+    let reply = Connection::open(address, ASK_WITHIN).await?.call(redis::line(line)).await?;
     Ok(redis::from_redis_value(reply.extract_error()?)?)
 }
