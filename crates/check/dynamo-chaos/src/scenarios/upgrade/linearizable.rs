@@ -1,6 +1,6 @@
 //! Uses linearizable buckets in every protocol, whichever programs the nodes run.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
 use dynamo_types::Bucket;
 use dynamo_types::limits::LINEARIZABLE_REDIS_DATABASES_FROM as DATABASE;
@@ -13,7 +13,7 @@ use crate::calls::Operation::{Claim, Get, Put, PutIf};
 use crate::calls::{Key, Kind, Precondition, Reply};
 use crate::cluster::nodes;
 use crate::http::Query;
-use crate::redis::{self, Value};
+use crate::redis::{self, Connection, Value};
 
 const OBJECTS: &str = ":locks";
 /// Loses increments unless it is atomic. It has no spaces, which separate the words of a command.
@@ -44,11 +44,21 @@ impl Upgrade<'_> {
                 count => Value::BulkString(count.to_string().into()),
             };
             let script = redis::line(format!("EVAL {COUNT} 1 count"));
-            let reply = caller.connect(node, DATABASE).await?.call(script).await?;
+            let reply = self.connect(node).await?.call(script).await?;
             ensure!(reply == before, "{node} answers a script with {reply:?}");
             self.lasting.count += 1;
         }
         Ok(())
+    }
+
+    /// A node on a busy machine may take longer to answer `SELECT` than a caller waits.
+    async fn connect(&self, node: HostIndex) -> Result<Connection> {
+        let address =
+            self.run.cluster.redis().get(node).context("the node does not serve Redis")?;
+        let mut connection = redis::connect(address).await?;
+        let reply = connection.call(redis::line(format!("SELECT {DATABASE}"))).await?;
+        ensure!(reply == Value::Okay, "{node} answers SELECT with {reply:?}");
+        Ok(connection)
     }
 
     /// Fails unless the node creates a new key exactly once, in every protocol.
@@ -66,7 +76,7 @@ impl Upgrade<'_> {
 
         let string = Key::typed(DATABASE, Kind::String, key);
         let commands = [Claim(1, None), Claim(2, None), Get].map(|it| (string.clone(), it));
-        let replies = redis::perform(&mut caller.connect(node, DATABASE).await?, &commands).await;
+        let replies = redis::perform(&mut self.connect(node).await?, &commands).await;
         let expected = [Reply::applied(true), Reply::applied(false), Reply::showing([1])].map(Ok);
         ensure!(replies == expected, "it answers a Redis client with {replies:?}");
 
