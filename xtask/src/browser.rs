@@ -31,7 +31,7 @@ const NEEDS: [Need; 2] = [
     },
 ];
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Format the script, the style and the test first.
     #[arg(long)]

@@ -25,7 +25,7 @@ use clap::ValueEnum;
 
 use crate::console::{progress, say};
 use crate::workspace::Workspace;
-use crate::{setup, test, watchdog};
+use crate::{Task, setup, test, watchdog};
 pub(crate) use checks::Checks;
 pub(crate) use records::forget_passed;
 pub(crate) use report::journal;
@@ -89,7 +89,7 @@ impl Options {
     }
 
     fn select<'a>(&self, table: &'a [Check]) -> Result<Vec<&'a Check>> {
-        let steps: BTreeSet<&str> = table.iter().map(|check| check.step).chain([SETUP]).collect();
+        let steps: BTreeSet<&str> = table.iter().map(|check| &*check.step).chain([SETUP]).collect();
         for skipped in &self.skip {
             ensure!(
                 steps.contains(skipped.as_str()),
@@ -97,7 +97,7 @@ impl Options {
                 Vec::from_iter(steps).join(", ")
             );
         }
-        Ok(table.iter().filter(|it| self.has_tier(it.tier) && !self.skips(it.step)).collect())
+        Ok(table.iter().filter(|it| self.has_tier(it.tier) && !self.skips(&it.step)).collect())
     }
 
     fn skips(&self, step: &str) -> bool {
@@ -171,11 +171,15 @@ fn provide_prerequisites(workspace: &Workspace, checks: &Checks, pending: &[&Che
 }
 
 fn run_check(workspace: &Workspace, checks: &Checks, check: &Check) {
+    let watched = |work: &dyn Fn() -> Result<()>| {
+        checks.run(check.tier, &check.name, || {
+            watchdog::watch(&check.name, check.tier.timeout(), work)
+        });
+    };
     match &check.work {
         Work::Tests => test::all(workspace, checks),
-        Work::Task(task) => checks.run(check.tier, &check.name, || {
-            watchdog::watch(&check.name, check.tier.timeout(), || task(workspace))
-        }),
+        Work::Command(line) => watched(&|| Task::of(line)?.run(workspace)),
+        Work::Function(function) => watched(&|| function(workspace)),
     }
 }
 

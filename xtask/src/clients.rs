@@ -61,7 +61,7 @@ pub(crate) const REDIS: Need = Need {
     is_there: || ["redis-server", "redis-benchmark"].map(find_program).iter().all(Option::is_some),
 };
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Run only these libraries, and no comparison with Redis.
     #[arg(value_parser = libraries::names())]

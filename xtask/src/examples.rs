@@ -36,10 +36,6 @@ pub(crate) struct Options {
     require_all: bool,
 }
 
-impl Options {
-    pub(crate) const FOR_CI: Self = Self { require_all: true };
-}
-
 const JAVA: Need = program!("javac", "default-jdk-headless", "to run the Java example");
 
 pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {

@@ -82,13 +82,6 @@ impl Source {
     }
 }
 
-impl Options {
-    pub(crate) fn for_ci() -> Self {
-        let source = Source { profile: programs::DEV.to_owned(), binaries: None };
-        Self { check: true, files: None, source }
-    }
-}
-
 /// Makes the image, and prints the path of its archive.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     if let Some(into) = &options.files {

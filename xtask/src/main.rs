@@ -1,19 +1,15 @@
 //! Builds, checks and runs everything in this repository: `cargo xtask <subcommand>`.
 //!
 //! Of the project's crates it uses only the launcher of `dynamo-testbed`, so it builds in seconds and
-//! works while the others do not compile. This file is the table of contents; each subcommand is the file of its name:
-//! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
-//! `replay`), [`chaos`], [`cluster`], [`bench`] (also `chart`), [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`], [`soak`], [`sweep`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
-//! [`image`], [`deploy`], [`optimise`], [`sdk`], [`dashboard`].
-//! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
+//! works while the others do not compile. [`Task::run`] is the table of contents: it leads from each
+//! subcommand to its module.
+//! Beneath those modules, [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs,
 //! [`licences`] collects those of the libraries, [`clock`] waits on
 //! conditions, [`watchdog`] stops hung programs,
 //! [`passed`] holds the options for the program that a task runs, [`console`] prints.
 
-mod alerts;
 mod bench;
 mod browser;
 mod chaos;
@@ -24,15 +20,14 @@ mod cluster;
 mod conda;
 mod console;
 mod crates;
-mod dashboard;
 mod deploy;
-mod drill;
 mod examples;
 mod fix;
 mod fuzz;
 mod image;
 mod licences;
 mod model;
+mod monitoring;
 mod npm;
 mod openapi;
 mod optimise;
@@ -52,8 +47,6 @@ mod setup;
 mod shared_cache;
 mod shop;
 mod simulate;
-mod soak;
-mod sweep;
 mod test;
 mod tidy;
 mod tools;
@@ -62,6 +55,7 @@ mod workspace;
 
 use std::process::ExitCode;
 
+use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::passed::Passed;
@@ -91,7 +85,7 @@ enum Task {
     /// Check and test the alert rules for Prometheus.
     Alerts,
     /// Check that every query of the Grafana dashboard returns data from a real Prometheus.
-    Dashboard(dashboard::Options),
+    Dashboard(monitoring::Options),
     /// Run seeded clusters in one thread under faults, and check every promise.
     Simulate(Passed),
     /// Play random histories of the rules of replication, with and without each rule.
@@ -154,44 +148,54 @@ fn command_line() -> clap::Command {
     Arguments::command().mut_subcommand("paper", |paper| paper.subcommands(experiments))
 }
 
+impl Task {
+    /// Parses the words that follow `cargo xtask`, which spaces separate.
+    fn of(line: &str) -> Result<Self> {
+        Ok(Arguments::try_parse_from(["xtask"].into_iter().chain(line.split_whitespace()))?.task)
+    }
+
+    fn run(self, workspace: &Workspace) -> Result<()> {
+        match self {
+            Self::Setup(options) => setup::provide(workspace, options.archive),
+            Self::Test(options) => test::run(workspace, &options),
+            Self::Ci(options) => ci::run(workspace, &options),
+            Self::Crates => crates::run(workspace),
+            Self::Semver => semver::run(workspace),
+            Self::Fix => fix::run(workspace),
+            Self::Tidy => tidy::run(workspace),
+            Self::Scripts(options) => scripts::run(workspace, &options),
+            Self::Alerts => monitoring::alerts(workspace),
+            Self::Dashboard(options) => monitoring::dashboard(workspace, &options),
+            Self::Simulate(passed) => simulate::run(workspace, &passed),
+            Self::Model(options) => model::run(workspace, &options),
+            Self::Replay(passed) => simulate::replay(workspace, &passed),
+            Self::Fuzz(options) => fuzz::run(workspace, &options),
+            Self::Chaos(passed) => chaos::run(workspace, passed),
+            Self::Drill(passed) => perf::drill(workspace, passed),
+            Self::Soak(passed) => perf::soak(workspace, passed),
+            Self::Sweep(passed) => perf::sweep(workspace, passed),
+            Self::Cluster(options) => cluster::run(workspace, options),
+            Self::Bench(passed) => bench::run(workspace, passed),
+            Self::Chart => bench::draw_chart(workspace),
+            Self::Browser(options) => browser::run(workspace, &options),
+            Self::Examples(options) => examples::run(workspace, &options),
+            Self::Sdk(options) => sdk::run(workspace, &options),
+            Self::Openapi(options) => openapi::run(workspace, &options),
+            Self::Clients(options) => clients::run(workspace, &options),
+            Self::S3(options) => s3::run(workspace, &options),
+            Self::Shop(options) => shop::run(workspace, &options),
+            Self::Paper(passed) => paper::run(workspace, passed),
+            Self::Optimise => optimise::run(workspace),
+            Self::Package(options) => package::run(workspace, &options),
+            Self::Image(options) => image::run(workspace, &options),
+            Self::Deploy(options) => deploy::run(workspace, &options),
+        }
+    }
+}
+
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    let outcome = Workspace::find().and_then(|workspace| match arguments.task {
-        Task::Setup(options) => setup::provide(&workspace, options.archive),
-        Task::Test(options) => test::run(&workspace, &options),
-        Task::Ci(options) => ci::run(&workspace, &options),
-        Task::Crates => crates::run(&workspace),
-        Task::Semver => semver::run(&workspace),
-        Task::Fix => fix::run(&workspace),
-        Task::Tidy => tidy::run(&workspace),
-        Task::Scripts(options) => scripts::run(&workspace, &options),
-        Task::Alerts => alerts::run(&workspace),
-        Task::Dashboard(options) => dashboard::run(&workspace, &options),
-        Task::Simulate(passed) => simulate::run(&workspace, &passed),
-        Task::Model(options) => model::run(&workspace, &options),
-        Task::Replay(passed) => simulate::replay(&workspace, &passed),
-        Task::Fuzz(options) => fuzz::run(&workspace, &options),
-        Task::Chaos(passed) => chaos::run(&workspace, passed),
-        Task::Drill(passed) => drill::run(&workspace, passed),
-        Task::Soak(passed) => soak::run(&workspace, passed),
-        Task::Sweep(passed) => sweep::run(&workspace, passed),
-        Task::Cluster(options) => cluster::run(&workspace, options),
-        Task::Bench(passed) => bench::run(&workspace, passed),
-        Task::Chart => bench::draw_chart(&workspace),
-        Task::Browser(options) => browser::run(&workspace, &options),
-        Task::Examples(options) => examples::run(&workspace, &options),
-        Task::Sdk(options) => sdk::run(&workspace, &options),
-        Task::Openapi(options) => openapi::run(&workspace, &options),
-        Task::Clients(options) => clients::run(&workspace, &options),
-        Task::S3(options) => s3::run(&workspace, &options),
-        Task::Shop(options) => shop::run(&workspace, &options),
-        Task::Paper(passed) => paper::run(&workspace, passed),
-        Task::Optimise => optimise::run(&workspace),
-        Task::Package(options) => package::run(&workspace, &options),
-        Task::Image(options) => image::run(&workspace, &options),
-        Task::Deploy(options) => deploy::run(&workspace, &options),
-    });
-    match outcome {
+    let task = Arguments::parse().task;
+    match Workspace::find().and_then(|workspace| task.run(&workspace)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             console::complain(&format!("error: {error:#}"));

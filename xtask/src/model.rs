@@ -26,12 +26,6 @@ pub(crate) struct Options {
     first_seed: u64,
 }
 
-impl Default for Options {
-    fn default() -> Self {
-        Self { histories: HISTORIES, first_seed: 0 }
-    }
-}
-
 impl Options {
     fn seeds(&self) -> String {
         format!("{}..{}", self.first_seed, self.first_seed.saturating_add(self.histories))
@@ -50,10 +44,12 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::Options;
+    use crate::Task;
 
     #[test]
     fn seeds_go_from_the_first_as_far_as_there_are_histories() {
-        assert_eq!(Options::default().seeds(), "0..300000");
+        let Task::Model(defaults) = Task::of("model").unwrap() else { unreachable!() };
+        assert_eq!(defaults.seeds(), "0..300000");
         assert_eq!(Options { histories: 5, first_seed: 70 }.seeds(), "70..75");
     }
 }

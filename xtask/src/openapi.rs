@@ -22,15 +22,11 @@ const TOKEN: &str = "token-of-schemathesis";
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Random requests for each operation, besides those that try the bounds of every parameter.
-    #[arg(long, default_value_t = Self::FOR_CI.examples)]
+    #[arg(long, default_value_t = 10)]
     examples: u32,
     /// Chooses the random requests.
-    #[arg(long, default_value_t = Self::FOR_CI.seed)]
+    #[arg(long, default_value_t = 1)]
     seed: u64,
-}
-
-impl Options {
-    pub(crate) const FOR_CI: Self = Self { examples: 10, seed: 1 };
 }
 
 pub(crate) fn provide_tools() -> Result<()> {

@@ -35,10 +35,10 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(crate) struct Options {
     /// Also install the package in an empty directory and run a cluster of three nodes from there.
     #[arg(long)]
-    pub(crate) check: bool,
+    check: bool,
     /// The Cargo profile of the programs.
     #[arg(long, default_value = programs::DIST)]
-    pub(crate) profile: String,
+    profile: String,
 }
 
 /// Makes the package and the archive, and prints their paths.

@@ -77,10 +77,8 @@ impl Passed {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::Passed;
-    use crate::{Arguments, Task};
+    use crate::Task;
 
     fn line(passed: &Passed) -> String {
         passed.words().collect::<Vec<_>>().join(" ")
@@ -90,7 +88,6 @@ mod tests {
     fn options_reach_the_programs_as_typed_with_and_without_two_dashes() {
         for task in ["simulate", "replay", "chaos", "drill", "soak", "sweep", "paper", "bench"] {
             for typed in ["", "--help", "-- --seed 7", "--seed=7 --keep -- --verbose", "7 -h"] {
-                let words = ["xtask", task].into_iter().chain(typed.split_whitespace());
                 let (Task::Simulate(passed)
                 | Task::Replay(passed)
                 | Task::Chaos(passed)
@@ -98,7 +95,7 @@ mod tests {
                 | Task::Soak(passed)
                 | Task::Sweep(passed)
                 | Task::Paper(passed)
-                | Task::Bench(passed)) = Arguments::try_parse_from(words).unwrap().task
+                | Task::Bench(passed)) = Task::of(&format!("{task} {typed}")).unwrap()
                 else {
                     panic!("{task} passes nothing on");
                 };

@@ -33,22 +33,17 @@ pub(crate) struct Options {
     #[arg(long)]
     ceph: bool,
     /// Nodes of the cluster. A single node is faster, and so hides less of the cost of S3.
-    #[arg(long, value_name = "COUNT", default_value_t = Options::FOR_CI.nodes)]
+    #[arg(long, value_name = "COUNT", default_value_t = 3)]
     nodes: u16,
     /// Objects to save. Together they need at least 60 MB, so that a backup can be interrupted.
-    #[arg(long, value_name = "COUNT", default_value_t = Options::FOR_CI.objects)]
+    #[arg(long, value_name = "COUNT", default_value_t = 600)]
     objects: u32,
     /// Bytes of each object.
-    #[arg(long, value_name = "BYTES", default_value_t = Options::FOR_CI.size)]
+    #[arg(long, value_name = "BYTES", default_value_t = 100_000)]
     size: u32,
     /// How long the server is down, once during a backup and once during a restore.
-    #[arg(long, value_name = "SECONDS", default_value_t = Options::FOR_CI.outage)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 1)]
     outage: u32,
-}
-
-impl Options {
-    pub(crate) const FOR_CI: Self =
-        Self { binaries: None, ceph: false, nodes: 3, objects: 600, size: 100_000, outage: 1 };
 }
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {

@@ -15,7 +15,7 @@ const CONFIGURATION: &str = "scripts/pyproject.toml";
 /// The folders with Python files.
 const FOLDERS: [&str; 2] = ["scripts", "docs/clients"];
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Format the files and apply what ruff can repair, then check them.
     #[arg(long)]

@@ -28,23 +28,23 @@ const JAVASCRIPT_CART: &str = "docs/clients/cart.mjs";
 /// The nodes live for one run, on loopback.
 const TOKEN: &str = "token-of-the-sdk-tests";
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Format the sources first.
     #[arg(long, group = "mode")]
-    pub(crate) fix: bool,
+    fix: bool,
     /// Instead, install each kind of package outside the checkout, and run the cart with it.
     #[arg(long, group = "mode")]
-    pub(crate) packages: bool,
+    packages: bool,
     /// Instead, test clients that are generated from the OpenAPI description.
     #[arg(long, group = "mode")]
-    pub(crate) generated: bool,
+    generated: bool,
     /// Instead, run a service under gunicorn, under uvicorn and on Node, through faults.
     #[arg(long, group = "mode")]
-    pub(crate) services: bool,
+    services: bool,
     /// Run `dynamo-node` from this directory and build nothing.
     #[arg(long, value_name = "DIRECTORY")]
-    pub(crate) binaries: Option<PathBuf>,
+    binaries: Option<PathBuf>,
 }
 
 pub(crate) fn provide_tools(workspace: &Workspace) -> Result<()> {

@@ -9,7 +9,7 @@ use super::Checks;
 use crate::optimise::programs_for_users;
 use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE, PERF, PROXY};
 use crate::workspace::Workspace;
-use crate::{model, package, release, semver, simulate, sweep, test};
+use crate::{model, package, perf, release, semver, simulate, test};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Build {
@@ -61,7 +61,7 @@ impl Build {
             }
             Self::PerfRunner => programs::build(workspace, &[PERF], DEV).map(drop),
             Self::Examples => programs::build_examples(workspace, &EXAMPLES).map(drop),
-            Self::CountedNode => sweep::build_counted_node(workspace).map(drop),
+            Self::CountedNode => perf::build_counted_node(workspace).map(drop),
             Self::LastRelease => release::build(workspace, DEV).map(drop),
             Self::WithArchive => {
                 programs_for_users(workspace, DEV)?;

@@ -9,12 +9,11 @@ use anyhow::{Context, Result};
 use super::Part::{self, Exclusive, Lints, Programs, Simulations};
 use super::builds::Build;
 use crate::passed::Passed;
-use crate::programs::DEV;
+use crate::setup::toolchain::provide;
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, browser, chaos, clients, crates, dashboard, drill, examples, image, model, openapi,
-    package, paper, release, s3, scripts, sdk, semver, setup, shop, simulate, soak, sweep, test,
-    tidy,
+    browser, chaos, clients, examples, image, monitoring, openapi, paper, perf, release, s3,
+    scripts, sdk, setup, shop, simulate, test,
 };
 
 /// Seeds from this one on include consumers of change feeds.
@@ -53,23 +52,29 @@ impl Group {
     }
 }
 
-type Task = dyn Fn(&Workspace) -> Result<()> + Sync;
+/// The builds of a check that runs a program of `dynamo-perf`.
+const WITH_PERF: &[Build] = &[Build::Programs, Build::PerfRunner];
+
+type Function = fn(&Workspace) -> Result<()>;
 
 pub(super) enum Work {
     /// `cargo xtask test`, which has its own records and timeouts.
     Tests,
-    Task(Box<Task>),
+    /// The words that follow `cargo xtask`.
+    Command(String),
+    /// Work for which there is no command line.
+    Function(Function),
 }
 
 pub(super) struct Check {
     pub(super) tier: Tier,
     pub(super) part: Part,
     /// The name for `--skip`, which several checks may share.
-    pub(super) step: &'static str,
+    pub(super) step: String,
     /// Identifies the check in the report and in its record, so it must be unique.
     pub(super) name: String,
     /// Installs the tools of the check, or fails with the remedy.
-    pub(super) prerequisites: fn(&Workspace) -> Result<()>,
+    pub(super) prerequisites: Function,
     pub(super) builds: &'static [Build],
     pub(super) work: Work,
 }
@@ -89,32 +94,27 @@ pub(super) fn all() -> Vec<Check> {
 
 fn gate() -> Vec<Check> {
     vec![
-        check(Lints, "format", format),
-        check(Lints, "tidy", tidy::run),
-        check(Lints, "scripts", |it| scripts::run(it, &scripts::Options::default()))
-            .needs(scripts::provide_tools),
-        check(Lints, "alerts", alerts::run).needs(|_| alerts::provide_tools()),
-        check(Lints, "clippy", clippy),
+        function(Lints, "format", format),
+        command(Lints, "tidy"),
+        command(Lints, "scripts").needs(scripts::provide_tools),
+        command(Lints, "alerts").needs(|_| provide(&[monitoring::PROMTOOL])),
+        function(Lints, "clippy", clippy),
         Check::new(Part::Tests, "test", Work::Tests)
             .needs(|_| test::provide_tools())
             .after(&[Build::Tests]),
-        check(Programs, "examples", |it| examples::run(it, &examples::Options::FOR_CI))
+        command(Programs, "examples --require-all")
             .needs(examples::provide_tools)
             .after(&[Build::Programs, Build::Examples]),
-        check(Programs, "sdk", |it| sdk::run(it, &sdk::Options::default()))
-            .needs(sdk::provide_tools),
-        check(Programs, "openapi", |it| openapi::run(it, &openapi::Options::FOR_CI))
-            .needs(|_| openapi::provide_tools()),
-        check(Programs, "clients", |it| clients::run(it, &clients::Options::default()))
-            .needs(clients::libraries::provide_tools),
-        check(Programs, "shop", shop::run_for_ci)
+        command(Programs, "sdk").needs(sdk::provide_tools),
+        command(Programs, "openapi").needs(|_| openapi::provide_tools()),
+        command(Programs, "clients").needs(clients::libraries::provide_tools),
+        function(Programs, "shop", shop::run_for_ci)
             .needs(|it| clients::libraries::python(it).map(drop)),
-        check(Programs, "browser", |it| browser::run(it, &browser::Options::default()))
-            .needs(|it| browser::provide_tools(it).map(drop)),
+        command(Programs, "browser").needs(|it| browser::provide_tools(it).map(drop)),
         scenario("chaos", "mixed"),
         scenario("chaos", "redis"),
         scenario("chaos", "linearizable"),
-        check(Simulations, "regressions", simulate::regressions).after(&[Build::Simulator]),
+        function(Simulations, "regressions", simulate::regressions).after(&[Build::Simulator]),
         seeds(1, 300),
         seeds(FIRST_FEED_SEED, 100),
     ]
@@ -122,104 +122,92 @@ fn gate() -> Vec<Check> {
 
 fn protocol_group() -> Vec<Check> {
     vec![
-        check(Simulations, "planted bugs", planted_bugs).after(&[Build::PlantedBugs]),
-        check(Simulations, "model", |it| model::run(it, &model::Options::default()))
-            .after(&[Build::Model]),
+        function(Simulations, "planted bugs", planted_bugs).after(&[Build::PlantedBugs]),
+        command(Simulations, "model").after(&[Build::Model]),
         // These batches overlap the gate's seeds, because the minimum counts of the rarest events apply
         // only to batches of this size.
         seeds(1, 1_000),
         seeds(FIRST_FEED_SEED, 1_000),
         seeds(1_001, 1_000),
-        check(Simulations, "simulate", |it| {
-            simulate::run(it, &Passed::of("--one-bad-node --runs 1100"))
-        })
-        .named("seeds with one bad node".to_owned())
-        .after(&[Build::Simulator]),
+        command(Simulations, "simulate --one-bad-node --runs 1100")
+            .named("seeds with one bad node")
+            .after(&[Build::Simulator]),
     ]
 }
 
 fn faults_group() -> Vec<Check> {
-    let sdk_services = sdk::Options { services: true, ..sdk::Options::default() };
     let mut checks = vec![
         // This includes the gate's scenarios, because only a run of all scenarios checks that every
         // invariant had something to judge.
-        check(Programs, "chaos", chaos::run_without_upgrade),
-        check(Programs, "paper", paper::run_briefly).after(&[Build::Programs, Build::PerfRunner]),
+        function(Programs, "chaos", chaos::run_without_upgrade),
+        function(Programs, "paper", paper::run_briefly).after(WITH_PERF),
         Check { part: Exclusive, ..scenario("chaos", "one-bad-node") },
-        check(Exclusive, "sdk", move |it| sdk::run(it, &sdk_services))
-            .named("sdk services".to_owned())
+        command(Exclusive, "sdk --services")
+            .named("sdk services")
             .needs(|it| sdk::services::provide_tools(it).map(drop)),
     ];
-    checks.extend(drill::DRILLS.map(|name| {
-        check(Exclusive, "drill", move |it| drill::run_small(it, name))
-            .named(format!("drill {name}"))
-            .needs(|_| drill::provide_tools())
-            .after(&[Build::Programs, Build::PerfRunner])
+    checks.extend(perf::DRILLS.map(|name| {
+        command(Exclusive, &format!("drill --profile dev {name} --small --seed=1"))
+            .named(&format!("drill {name}"))
+            .needs(|_| provide(&[perf::FAKETIME]))
+            .after(WITH_PERF)
     }));
     checks
 }
 
 fn limits_group() -> Vec<Check> {
+    let with_counted_node = &[Build::Programs, Build::PerfRunner, Build::CountedNode];
     vec![
-        check(Exclusive, "soak", soak::run_briefly).after(&[Build::Programs, Build::PerfRunner]),
-        check(Exclusive, "sweep", sweep::run_briefly).after(&[
-            Build::Programs,
-            Build::PerfRunner,
-            Build::CountedNode,
-        ]),
+        // Two minutes of the steady lives, and then a full disk.
+        command(Exclusive, "soak --profile dev --time=2min").after(WITH_PERF),
+        function(Exclusive, "sweep", perf::sweep_briefly).after(with_counted_node),
     ]
 }
 
 fn release_group() -> Vec<Check> {
-    // Optimised programs would take many minutes to build, and test the packaging no better.
-    let packaging = package::Options { check: true, profile: DEV.to_owned() };
-    let sdk_packages = sdk::Options { packages: true, ..sdk::Options::default() };
-    let sdk_generated = sdk::Options { generated: true, ..sdk::Options::default() };
     vec![
         scenario("upgrade", "upgrade")
             .needs(release::require_commit)
             .after(&[Build::Programs, Build::LastRelease]),
         scenario("backups", "backups"),
-        check(Programs, "s3", |it| s3::run(it, &s3::Options::FOR_CI))
-            .needs(|_| s3::minio().map(drop)),
-        check(Programs, "dashboard", |it| dashboard::run(it, &dashboard::Options::default()))
-            .needs(|_| dashboard::provide_tools()),
-        check(Programs, "sdk", move |it| sdk::run(it, &sdk_packages))
-            .named("sdk packages".to_owned())
-            .needs(sdk::provide_tools),
-        check(Programs, "sdk", move |it| sdk::run(it, &sdk_generated))
-            .named("generated clients".to_owned())
+        command(Programs, "s3").needs(|_| s3::minio().map(drop)),
+        command(Programs, "dashboard").needs(|_| provide(&monitoring::DASHBOARD_TOOLS)),
+        command(Programs, "sdk --packages").named("sdk packages").needs(sdk::provide_tools),
+        command(Programs, "sdk --generated")
+            .named("generated clients")
             .needs(|it| sdk::generated::provide_tools(it).map(drop)),
-        check(Programs, "storage", |it| test::storage_on_archive(it, &[]))
+        function(Programs, "storage", |it| test::storage_on_archive(it, &[]))
             .needs(|_| test::provide_tools())
             .after(&[Build::WithArchive]),
-        check(Programs, "package", move |it| package::run(it, &packaging))
+        // Optimised programs would take many minutes to build, and test the packaging no better.
+        command(Programs, "package --check --profile dev")
             .after(&[Build::WithArchive, Build::CargoDeb]),
-        check(Programs, "image", |it| image::run(it, &image::Options::for_ci()))
+        command(Programs, "image --check --profile dev")
             .needs(|_| image::provide_tools())
             .after(&[Build::WithArchive]),
-        check(Programs, "crates", crates::run).after(&[]),
+        command(Programs, "crates").after(&[]),
         // This reuses the dependencies that `crates` has compiled.
-        check(Programs, "semver", semver::run)
+        command(Programs, "semver")
             .needs(release::require_commit)
             .after(&[Build::CargoSemverChecks]),
     ]
 }
 
-fn check(
-    part: Part,
-    step: &'static str,
-    task: impl Fn(&Workspace) -> Result<()> + Sync + 'static,
-) -> Check {
-    Check::new(part, step, Work::Task(Box::new(task)))
+/// A check whose step is the first word of its command line.
+fn command(part: Part, line: &str) -> Check {
+    Check::new(part, line.split(' ').next().unwrap_or(line), Work::Command(line.to_owned()))
+}
+
+fn function(part: Part, step: &str, work: Function) -> Check {
+    Check::new(part, step, Work::Function(work))
 }
 
 impl Check {
-    fn new(part: Part, step: &'static str, work: Work) -> Self {
+    fn new(part: Part, step: &str, work: Work) -> Self {
         Self {
             tier: Tier::Gate,
             part,
-            step,
+            step: step.to_owned(),
             name: step.to_owned(),
             prerequisites: |_| Ok(()),
             builds: if matches!(part, Programs | Exclusive) { &[Build::Programs] } else { &[] },
@@ -227,11 +215,11 @@ impl Check {
         }
     }
 
-    fn named(self, name: String) -> Self {
-        Self { name, ..self }
+    fn named(self, name: &str) -> Self {
+        Self { name: name.to_owned(), ..self }
     }
 
-    fn needs(self, prerequisites: fn(&Workspace) -> Result<()>) -> Self {
+    fn needs(self, prerequisites: Function) -> Self {
         Self { prerequisites, ..self }
     }
 
@@ -241,15 +229,14 @@ impl Check {
     }
 }
 
-fn scenario(step: &'static str, name: &'static str) -> Check {
-    check(Programs, step, move |it| chaos::run(it, Passed::of(&format!("--scenario {name}"))))
-        .named(format!("chaos {name}"))
+fn scenario(step: &str, name: &str) -> Check {
+    let work = Work::Command(format!("chaos --scenario {name}"));
+    Check::new(Programs, step, work).named(&format!("chaos {name}"))
 }
 
 fn seeds(first: u64, runs: u64) -> Check {
-    let options = Passed::of(&format!("--first-seed {first} --runs {runs}"));
-    check(Simulations, "simulate", move |it| simulate::run(it, &options))
-        .named(format!("seeds {first} to {}", first + runs - 1))
+    command(Simulations, &format!("simulate --first-seed {first} --runs {runs}"))
+        .named(&format!("seeds {first} to {}", first + runs - 1))
         .after(&[Build::Simulator])
 }
 

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 
-use super::table::all as table;
+use super::table::{Work, all as table};
 use crate::{Arguments, Task};
 
 fn selected(line: &str) -> anyhow::Result<Vec<String>> {
-    let words = ["xtask", "ci"].into_iter().chain(line.split_whitespace());
-    let Task::Ci(options) = Arguments::try_parse_from(words)?.task else { unreachable!() };
+    let Task::Ci(options) = Task::of(&format!("ci {line}"))? else { unreachable!() };
     Ok(options.select(&table())?.iter().map(|check| check.name.clone()).collect())
 }
 
@@ -22,6 +21,15 @@ fn every_task_that_checks_something_belongs_to_a_tier() {
     for task in Arguments::command().get_subcommands().map(clap::Command::get_name) {
         let has_tier = table.iter().any(|check| check.step == task);
         assert_ne!(has_tier, tools.contains(&task) || manual.contains(&task), "{task}");
+    }
+}
+
+#[test]
+fn every_command_line_of_the_table_is_valid() {
+    for check in table() {
+        if let Work::Command(line) = check.work {
+            Task::of(&line).expect(&line);
+        }
     }
 }
 

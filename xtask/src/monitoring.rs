@@ -1,6 +1,4 @@
-//! `cargo xtask dashboard`: checks that every query of the Grafana dashboard returns data.
-//!
-//! This task starts the cluster. [`SCRIPT`] starts Prometheus, sends traffic and runs the queries.
+//! `cargo xtask alerts` and `dashboard`: check the files of `docs/monitoring` with Prometheus.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,24 +13,33 @@ use crate::workspace::{Workspace, must_succeed};
 const SCRIPT: &str = "scripts/checks/dashboard.py";
 const DEFINITION: &str = "docs/monitoring/dashboard.json";
 
-const TOOLS: [Need; 2] = [
+pub(crate) const PROMTOOL: Need = program!("promtool", "prometheus", "to check the alert rules");
+pub(crate) const DASHBOARD_TOOLS: [Need; 2] = [
     program!("prometheus", "prometheus", "to evaluate the dashboard's queries"),
     program!("python3", "python3", "to run the dashboard check"),
 ];
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Run `dynamo-node` from this directory and build nothing.
     #[arg(long, value_name = "DIRECTORY")]
     binaries: Option<PathBuf>,
 }
 
-pub(crate) fn provide_tools() -> Result<()> {
-    provide(&TOOLS)
+/// Checks the configuration with its rules, then runs the tests of the rules.
+pub(crate) fn alerts(workspace: &Workspace) -> Result<()> {
+    provide(&[PROMTOOL])?;
+    let directory = workspace.root().join("docs/monitoring");
+    for arguments in [["check", "config", "prometheus.yml"], ["test", "rules", "alerts.test.yml"]] {
+        must_succeed(Command::new("promtool").args(arguments).current_dir(&directory))?;
+    }
+    Ok(())
 }
 
-pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    provide_tools()?;
+/// Checks that every query of the Grafana dashboard returns data. This function starts the cluster.
+/// [`SCRIPT`] starts Prometheus, sends traffic and runs the queries.
+pub(crate) fn dashboard(workspace: &Workspace, options: &Options) -> Result<()> {
+    provide(&DASHBOARD_TOOLS)?;
     let programs = programs::given_or_built(workspace, options.binaries.as_deref(), &[NODE])?;
     Cluster::with(workspace, &programs, &["--nodes=3", "--partitions=16"], |cluster| {
         let mut script = Command::new("python3");
