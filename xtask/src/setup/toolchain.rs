@@ -6,13 +6,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 use crate::console::progress;
 use crate::workspace::{cargo_program, must_succeed};
-
-/// The oldest compiler that builds the workspace: `rust-version` in Cargo.toml.
-const RUST_MINIMUM: (u32, u32) = (1, 95);
 
 /// Something outside Rust that a task needs.
 pub(crate) struct Need {
@@ -60,7 +57,8 @@ const NEEDS: [Need; 4] = [
     ),
 ];
 
-/// Checks Rust, and provides everything else that the build needs.
+/// Checks Rust's components, and provides everything else that the build needs. Cargo has checked
+/// the compiler against the workspace's `rust-version` when it built this program.
 pub(super) fn ensure() -> Result<()> {
     if env::consts::OS != "linux" {
         bail!(
@@ -68,8 +66,6 @@ pub(super) fn ensure() -> Result<()> {
              and crates/protocol need no setup: try `cargo xtask test -p dynamo-ring`"
         );
     }
-    let rustc = version_line("rustc", &["--version"])?;
-    check_rust(&rustc)?;
     for (component, arguments) in [("rustfmt", ["fmt", "--version"]), ("clippy", ["clippy", "-V"])]
     {
         let found = Command::new(cargo_program()).args(arguments).output();
@@ -132,35 +128,6 @@ fn request(missing: &[&Need]) -> String {
     )
 }
 
-fn check_rust(version_line: &str) -> Result<()> {
-    let version = parse_rust_version(version_line)
-        .with_context(|| format!("rustc gives no version: {version_line:?}"))?;
-    if version < RUST_MINIMUM {
-        bail!(
-            "rustc {}.{} is too old, {}.{} or newer is needed; run `rustup update stable`",
-            version.0,
-            version.1,
-            RUST_MINIMUM.0,
-            RUST_MINIMUM.1
-        );
-    }
-    Ok(())
-}
-
-/// `rustc 1.95.0 (59807616e 2026-04-14)` is `(1, 95)`.
-fn parse_rust_version(line: &str) -> Option<(u32, u32)> {
-    let mut numbers = line.strip_prefix("rustc ")?.split(['.', '-', ' ']);
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-}
-
-fn version_line(program: &str, arguments: &[&str]) -> Result<String> {
-    let output = Command::new(program)
-        .args(arguments)
-        .output()
-        .with_context(|| format!("{program} is missing: install Rust from https://rustup.rs"))?;
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
 fn cxx_compiler_is_there() -> bool {
     match env::var_os("CXX") {
         Some(chosen) => find_program(&chosen.to_string_lossy()).is_some(),
@@ -214,26 +181,7 @@ pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
 mod tests {
     use std::fs;
 
-    use super::{NEEDS, check_rust, has_libclang, llvm_directories, request};
-
-    #[test]
-    fn an_old_compiler_is_refused_with_the_command_that_renews_it() {
-        assert!(check_rust("rustc 1.95.0 (59807616e 2026-04-14)").is_ok());
-        assert!(check_rust("rustc 1.100.0-nightly (59807616e 2026-04-14)").is_ok());
-        let error = check_rust("rustc 1.94.1 (aaaa 2026-03-01)").unwrap_err().to_string();
-        assert_eq!(
-            error,
-            "rustc 1.94 is too old, 1.95 or newer is needed; run `rustup update stable`"
-        );
-        assert!(check_rust("gcc 12").unwrap_err().to_string().contains("no version"));
-    }
-
-    #[test]
-    fn the_oldest_compiler_is_the_one_that_the_workspace_names() {
-        let manifest = include_str!("../../../Cargo.toml");
-        let (major, minor) = super::RUST_MINIMUM;
-        assert!(manifest.contains(&format!("rust-version = \"{major}.{minor}\"")));
-    }
+    use super::{NEEDS, has_libclang, llvm_directories, request};
 
     #[test]
     fn what_is_missing_is_named_with_the_exact_command() {
