@@ -12,7 +12,6 @@
 
 mod builds;
 mod checks;
-mod files;
 mod records;
 mod report;
 mod table;

@@ -1,14 +1,14 @@
 //! Builds, checks and runs everything in this repository: `cargo xtask <subcommand>`.
 //!
 //! Of the project's crates it uses only the launcher of `dynamo-testbed`, so it builds in seconds and
-//! works while the others do not compile. [`Task::run`] is the table of contents: it leads from each
-//! subcommand to its module.
-//! Beneath those modules, [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
-//! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
-//! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs,
-//! [`licences`] collects those of the libraries, [`clock`] waits on
-//! conditions, [`watchdog`] stops hung programs,
-//! [`passed`] holds the options for the program that a task runs, [`console`] prints.
+//! works while the others do not compile. [`Task::run`] leads from each subcommand to its module.
+//!
+//! Beneath those modules, [`workspace`] finds the tree and runs Cargo, [`files`] lists its files,
+//! [`programs`] builds other programs, [`release`] builds those of the last release, [`shared_cache`]
+//! keeps what all clones share, [`tools`], [`python`], [`npm`] and [`conda`] install third-party
+//! programs, [`licences`] collects the libraries' licences, [`clock`] waits on conditions, [`watchdog`]
+//! stops hung programs, [`passed`] holds the options for the program that a task runs, and [`console`]
+//! prints.
 
 mod bench;
 mod browser;
@@ -22,6 +22,7 @@ mod console;
 mod crates;
 mod deploy;
 mod examples;
+mod files;
 mod fix;
 mod fuzz;
 mod image;

@@ -18,6 +18,7 @@ use fs_err as fs;
 use crate::console::progress;
 use crate::programs::{self, COMMAND, DEV, DIST, EXAMPLES, FEATURES, NODE, Program};
 use crate::shared_cache::{self, make_once};
+use crate::tidy::lock_file;
 use crate::workspace::{Workspace, create_empty, must_succeed};
 use crate::{optimise, setup};
 
@@ -143,8 +144,8 @@ fn compile_with_shared_libraries(
 fn locked_rocksdb(tree: &Path) -> Result<String> {
     let path = tree.join("Cargo.lock");
     let lock = fs::read_to_string(&path)?;
-    let mut lines = lock.lines().skip_while(|line| *line != "name = \"librocksdb-sys\"");
-    let version = lines.nth(1).with_context(|| format!("{} has no RocksDB", path.display()))?;
+    let binding = lock_file::locked(&lock).find(|(name, _)| *name == "librocksdb-sys");
+    let (_, version) = binding.with_context(|| format!("{} has no RocksDB", path.display()))?;
     Ok(version.to_owned())
 }
 
@@ -156,6 +157,6 @@ mod tests {
     #[test]
     fn the_version_of_rocksdb_is_read_from_the_lock_file() {
         let version = locked_rocksdb(Workspace::find().unwrap().root()).unwrap();
-        assert!(version.starts_with("version = \"") && version.contains('+'), "{version}");
+        assert!(version.starts_with(char::is_numeric) && version.contains('+'), "{version}");
     }
 }

@@ -9,12 +9,11 @@
 
 mod banned;
 mod citations;
-mod clock_access;
 mod commands;
 mod documents;
 mod features;
 mod layers;
-mod lock_file;
+pub(crate) mod lock_file;
 mod machines;
 mod manifests;
 mod module_graph;
@@ -33,10 +32,24 @@ use crate::console::{progress, say};
 use crate::workspace::Workspace;
 use packages::Package;
 use source::Token;
-pub(crate) use tree::FOLDERS;
 use tree::Tree;
 
 type Rule = fn(&Tree, &[Package]) -> Vec<Finding>;
+
+const RULES: [Rule; 12] = [
+    layers::check,
+    purity::check,
+    machines::check,
+    planted_bugs::check,
+    modules::check,
+    manifests::check,
+    features::check,
+    documents::check,
+    citations::check,
+    commands::check,
+    banned::check,
+    lock_file::check,
+];
 
 /// One place that breaks a rule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,29 +98,10 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
 fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
     let tree = Tree::read(workspace.root())?;
     let packages = packages::read(workspace)?;
-    let mut findings = check_all(&tree, &packages);
+    let mut findings = Vec::from_iter(RULES.iter().flat_map(|rule| rule(&tree, &packages)));
     findings.sort();
     findings.dedup();
     Ok(findings)
-}
-
-fn check_all(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
-    let rules: [Rule; 13] = [
-        layers::check,
-        purity::check,
-        machines::check,
-        planted_bugs::check,
-        modules::check,
-        manifests::check,
-        features::check,
-        documents::check,
-        citations::check,
-        commands::check,
-        banned::check,
-        clock_access::check,
-        lock_file::check,
-    ];
-    rules.iter().flat_map(|rule| rule(tree, packages)).collect()
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use anyhow::Result;
 use fs_err as fs;
 
 use super::Tier;
-use super::files::{self, Stamps, unless_gone};
+use crate::files::{self, Stamps, unless_gone};
 use crate::workspace::{Workspace, output_of};
 
 const DIRECTORY: &str = "passed";

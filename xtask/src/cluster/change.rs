@@ -1,6 +1,5 @@
 //! Plans and commits changes of the members, through any node that answers.
 
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -11,6 +10,7 @@ use super::directory::{Locked, replace_file};
 use super::http::{self, Answer};
 use crate::clock::{self, wait_for};
 use crate::console::progress;
+use crate::files::unless_gone;
 
 /// The problem type of a change that is impossible, or whose plan is out of date.
 const REFUSED: &str = "urn:dynamo:problem:change-refused";
@@ -23,11 +23,7 @@ const TRANSFERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Makes the current members the seeds of the `dynamo` command.
 pub(super) fn write_seeds(cluster: &Locked) -> Result<()> {
     let path = cluster.path().join("client/client.toml");
-    let text = match fs::read_to_string(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error.into()),
-    };
+    let Some(text) = unless_gone(fs::read_to_string(&path))? else { return Ok(()) };
     let description = &cluster.description;
     let seeds: Vec<String> =
         description.members().iter().map(|node| description.quic(*node).to_string()).collect();

@@ -12,6 +12,7 @@ use nix::unistd::Pid;
 
 use super::directory::replace_file;
 use crate::clock::wait_for;
+use crate::files::unless_gone;
 
 /// How long the kernel may take to kill, pause or resume a process.
 const KERNEL_PATIENCE: Duration = Duration::from_secs(10);
@@ -85,11 +86,7 @@ impl Process {
 
     /// Reads a pid file; `None` when there is none.
     fn read(pid_file: &Path) -> Result<Option<Self>> {
-        let text = match fs::read_to_string(pid_file) {
-            Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
+        let Some(text) = unless_gone(fs::read_to_string(pid_file))? else { return Ok(None) };
         let mut numbers = text.split_whitespace();
         let process = numbers.next().zip(numbers.next()).and_then(|(pid, started)| {
             Some(Self {

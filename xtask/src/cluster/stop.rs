@@ -1,6 +1,5 @@
 //! `down`, `kill` and `wipe`: ends nodes with SIGTERM or SIGKILL, and removes their files.
 
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -9,6 +8,7 @@ use super::directory::Locked;
 use super::process::{Process, State};
 use crate::clock::wait_for;
 use crate::console::{progress, say};
+use crate::files::unless_gone;
 
 /// How long a node may take to flush and close.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
@@ -32,10 +32,7 @@ pub(super) fn wipe(cluster: Locked) -> Result<()> {
 /// Removes the data of one node, which keeps its identity and with it its place in the ring.
 pub(super) fn wipe_data(cluster: &Locked, node: u32) -> Result<()> {
     ensure!(cluster.state(node)? == State::Dead, "node {node} is running; kill it first");
-    match fs_err::remove_dir_all(cluster.node(node).join("data")) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(()),
-    }
+    Ok(unless_gone(fs_err::remove_dir_all(cluster.node(node).join("data"))).map(drop)?)
 }
 
 /// Stops the nodes and the proxy. Returns how many nodes ran.

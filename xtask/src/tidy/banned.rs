@@ -1,46 +1,53 @@
-//! What must not land: notes of unfinished work, and tests that prove nothing.
+//! What must not land: notes of unfinished work, tests that prove nothing, and reads of the real clock
+//! outside files whose names end in `clock.rs`, where every use is easy to find.
 
 use super::Finding;
 use super::packages::Package;
-use super::source::{Token, find};
+use super::source::find;
 use super::tree::Tree;
 
 /// Markers of unfinished work, split so that this file passes its own check.
 const NOTES: [&str; 2] = [concat!("TO", "DO"), concat!("FIX", "ME")];
 
-/// Attributes, and what to do instead.
-const ATTRIBUTES: [(&str, &str); 2] = [
-    ("ignore", "a test that does not run proves nothing: make it pass or remove it"),
-    ("should_panic", "it passes on any panic: call the code and compare the error"),
+/// Banned tokens, the paths in which they are allowed, and what to do instead.
+type Ban = (&'static str, fn(&str) -> bool, &'static str);
+
+const CODE: [Ban; 3] = [
+    (
+        "# [ ignore",
+        |_| false,
+        "`#[ignore]` is banned: a test that does not run proves nothing: make it pass or remove it",
+    ),
+    (
+        "# [ should_panic",
+        |_| false,
+        "`#[should_panic]` is banned: it passes on any panic: call the code and compare the error",
+    ),
+    (
+        // Code must suppress this lint to call the clock functions that clippy.toml bans.
+        "clippy :: disallowed_methods",
+        // Tests and examples are programs of their own, with deadlines and stopwatches.
+        |path| {
+            path.ends_with("clock.rs") || path.contains("/tests/") || path.contains("/examples/")
+        },
+        "only a module named `clock` reads the clock or sleeps: call that, or take the time as an argument",
+    ),
 ];
 
 pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
-    let notes = tree.files().flat_map(|(path, text)| check_notes(path, text));
-    let code = tree.rust_files().flat_map(|(path, _)| check_attributes(path, tree.tokens(path)));
-    notes.chain(code).collect()
-}
-
-fn check_notes(path: &str, text: &str) -> Vec<Finding> {
     let in_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let mut findings = Vec::new();
-    for note in NOTES {
-        for (at, _) in text.match_indices(note) {
-            if text[..at].ends_with(in_word) || text[at + note.len()..].starts_with(in_word) {
-                continue;
+    for (path, text) in tree.files() {
+        for (at, note) in NOTES.iter().flat_map(|note| text.match_indices(note)) {
+            if !text[..at].ends_with(in_word) && !text[at + note.len()..].starts_with(in_word) {
+                let message = format!("{note}: do it now, or describe it in an issue");
+                findings.push(Finding::at_offset(path, text, at, message));
             }
-            let message = format!("{note}: do it now, or describe it in an issue");
-            findings.push(Finding::at_offset(path, text, at, message));
         }
-    }
-    findings
-}
-
-fn check_attributes(path: &str, tokens: &[Token]) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for (banned, remedy) in ATTRIBUTES {
-        for at in find(tokens, &format!("# [ {banned}")) {
-            let message = format!("`#[{banned}]` is banned: {remedy}");
-            findings.push(Finding::at(path, &tokens[at], message));
+        let tokens = tree.tokens(path);
+        for (pattern, _, message) in CODE.iter().filter(|(_, is_allowed, _)| !is_allowed(path)) {
+            let places = find(tokens, pattern).into_iter();
+            findings.extend(places.map(|at| Finding::at(path, &tokens[at], *message)));
         }
     }
     findings
@@ -72,5 +79,16 @@ mod tests {
               remove it"]
         );
         assert!(messages("#[should_panic]")[0].contains("compare the error"));
+    }
+
+    #[test]
+    fn the_clock_is_read_in_its_own_module_only() {
+        let text = "\n#[expect(clippy::disallowed_methods, reason = \"r\")]\nfn now() {}";
+        let tree =
+            Tree::of([("a/src/clock.rs", text), ("a/src/wall_clock.rs", text), ("b.rs", text)]);
+        let found = check(&tree, &[]);
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].place, "b.rs:2");
+        assert!(found[0].message.starts_with("only a module named `clock`"));
     }
 }

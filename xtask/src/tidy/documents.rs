@@ -36,12 +36,8 @@ pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
             }
         }
         findings.extend(missing.into_iter().map(|(at, to)| {
-            Finding::at_offset(
-                path,
-                text,
-                at,
-                format!("{to} does not exist: correct the path or remove it"),
-            )
+            let message = format!("{to} does not exist: correct the path or remove it");
+            Finding::at_offset(path, text, at, message)
         }));
     }
     findings

@@ -1,5 +1,7 @@
 //! Cargo.lock holds no version with a known vulnerability, and one TLS provider only.
 
+use cargo_metadata::semver::Version;
+
 use super::Finding;
 use super::packages::Package;
 use super::tree::Tree;
@@ -7,11 +9,11 @@ use super::tree::Tree;
 const LOCK: &str = "Cargo.lock";
 
 /// Each crate with its first safe version, and the advisories against earlier ones.
-const MINIMUM: [(&str, [u32; 3], &str); 4] = [
-    ("bytes", [1, 11, 1], "RUSTSEC-2026-0007"),
-    ("quinn-proto", [0, 11, 15], "RUSTSEC-2026-0037 and RUSTSEC-2026-0185"),
-    ("rkyv", [0, 8, 17], "RUSTSEC-2026-0233 to RUSTSEC-2026-0235"),
-    ("rustls-webpki", [0, 103, 13], "RUSTSEC-2026-0049 and RUSTSEC-2026-0098 to -0104"),
+const MINIMUM: [(&str, Version, &str); 4] = [
+    ("bytes", Version::new(1, 11, 1), "RUSTSEC-2026-0007"),
+    ("quinn-proto", Version::new(0, 11, 15), "RUSTSEC-2026-0037 and RUSTSEC-2026-0185"),
+    ("rkyv", Version::new(0, 8, 17), "RUSTSEC-2026-0233 to RUSTSEC-2026-0235"),
+    ("rustls-webpki", Version::new(0, 103, 13), "RUSTSEC-2026-0049 and RUSTSEC-2026-0098 to -0104"),
 ];
 
 /// The crates of a second TLS provider.
@@ -23,18 +25,13 @@ pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     for (name, version) in locked(lock) {
-        if let Some((_, minimum, why)) = MINIMUM.iter().find(|(known, ..)| *known == name) {
-            let is_safe = parsed(version).is_some_and(|version| version >= *minimum);
-            let [major, minor, patch] = minimum;
-            if !is_safe {
-                findings.push(Finding::new(
-                    LOCK,
-                    format!(
-                        "{name} {version} has {why}: run `cargo update -p {name}`, at least \
-                         {major}.{minor}.{patch} is needed"
-                    ),
-                ));
-            }
+        // A pre-release may lack the fix.
+        let release = Version::parse(version).ok().filter(|version| version.pre.is_empty());
+        if let Some((_, minimum, why)) = MINIMUM.iter().find(|(known, ..)| *known == name)
+            && release.is_none_or(|release| release < *minimum)
+        {
+            let remedy = format!("run `cargo update -p {name}`, at least {minimum} is needed");
+            findings.push(Finding::new(LOCK, format!("{name} {version} has {why}: {remedy}")));
         }
         if OTHER_TLS.contains(&name) {
             let message = format!(
@@ -48,20 +45,12 @@ pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
 }
 
 /// The names and versions in a lock file.
-fn locked(lock: &str) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn locked(lock: &str) -> impl Iterator<Item = (&str, &str)> {
     lock.split("[[package]]").filter_map(|package| {
         let value =
             |key: &str| package.lines().find_map(|line| line.strip_prefix(key)?.strip_suffix('"'));
         Some((value("name = \"")?, value("version = \"")?))
     })
-}
-
-/// The three numbers of a version. `None` for a pre-release, which may lack the fix.
-fn parsed(version: &str) -> Option<[u32; 3]> {
-    let release = version.split('+').next()?;
-    let mut numbers = release.split('.').map(str::parse);
-    let mut next = || numbers.next()?.ok();
-    Some([next()?, next()?, next()?])
 }
 
 #[cfg(test)]

@@ -7,10 +7,7 @@ use anyhow::{Result, anyhow};
 use fs_err as fs;
 
 use super::source::{Token, tokens};
-
-/// What is read below the top; the rest (`target/`, `.git/`) is not the project's text.
-pub(crate) const FOLDERS: [&str; 7] =
-    [".cargo", ".ci", ".github", "crates", "docs", "scripts", "xtask"];
+use crate::files;
 
 /// Paths from the top of the tree, with `/` between their parts, and the files' texts.
 #[derive(Debug, Default)]
@@ -24,42 +21,15 @@ impl Tree {
     /// Reads every UTF-8 file; others (fixtures) have no text that a rule could judge.
     pub(super) fn read(root: &Path) -> Result<Self> {
         let mut tree = Self::default();
-        for entry in entries(root)? {
-            if root.join(&entry).is_file() {
-                tree.read_file(root, &entry)?;
-            }
-        }
-        for folder in FOLDERS {
-            if root.join(folder).is_dir() {
-                tree.read_folder(root, folder)?;
+        for path in files::list(root)?.keys().filter(|path| !path.contains("/target/")) {
+            match String::from_utf8(fs::read(root.join(path))?) {
+                Ok(text) => tree.insert(path, text)?,
+                // A picture has no text to check, but documents may link to it.
+                Err(_) if path.ends_with(".png") => tree.insert(path, String::new())?,
+                Err(_) => {}
             }
         }
         Ok(tree)
-    }
-
-    fn read_folder(&mut self, root: &Path, folder: &str) -> Result<()> {
-        for name in entries(&root.join(folder))? {
-            let path = format!("{folder}/{name}");
-            if root.join(&path).is_dir() {
-                if name != "target" && name != "node_modules" {
-                    self.read_folder(root, &path)?;
-                }
-            } else {
-                self.read_file(root, &path)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn read_file(&mut self, root: &Path, path: &str) -> Result<()> {
-        let bytes = fs::read(root.join(path))?;
-        if let Ok(text) = String::from_utf8(bytes) {
-            self.insert(path, text)?;
-        } else if path.ends_with(".png") {
-            // A picture has no text to check, but documents may link to it.
-            self.insert(path, String::new())?;
-        }
-        Ok(())
     }
 
     fn insert(&mut self, path: &str, text: String) -> Result<()> {
@@ -96,12 +66,8 @@ impl Tree {
     /// Whether a path names a file or a folder with files in it.
     pub(super) fn holds(&self, path: &str) -> bool {
         let folder = format!("{path}/");
-        self.files.contains_key(path)
-            || self
-                .files
-                .range(folder.clone()..)
-                .next()
-                .is_some_and(|(p, _)| p.starts_with(&folder))
+        let next = self.files.range(folder.clone()..).next();
+        self.files.contains_key(path) || next.is_some_and(|(file, _)| file.starts_with(&folder))
     }
 
     /// A tree for a test.
@@ -130,16 +96,6 @@ pub(super) fn join(folder: &str, relative: &str) -> String {
 
 pub(super) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
-}
-
-fn entries(folder: &Path) -> Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(folder)? {
-        // A name that is not UTF-8 cannot be written in a document or a `mod` line either.
-        names.extend(entry?.file_name().into_string().ok());
-    }
-    names.sort();
-    Ok(names)
 }
 
 #[cfg(test)]
