@@ -13,18 +13,13 @@ use crate::clients::REDIS;
 use crate::optimise::programs_for_users;
 use crate::passed::Passed;
 use crate::programs::{self, DEV, DIST, Program, RELEASE};
-use crate::setup::toolchain::{Need, find_program, provide};
+use crate::setup::toolchain::{Need, find_program, program, provide};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{conda, release, setup};
 
 const RUNNER: Program = ("dynamo-perf", "bench-runner");
 
-const ETCD: Need = Need {
-    name: "etcd",
-    why: "to measure it beside Dynamo",
-    debian_package: "etcd-server",
-    is_there: || find_program("etcd").is_some(),
-};
+const ETCD: Need = program!("etcd", "etcd-server", "to measure it beside Dynamo");
 
 const VALGRIND: Need = Need {
     name: "valgrind",

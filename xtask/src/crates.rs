@@ -7,16 +7,17 @@
 //! Step 2 replaces the verification of `cargo package`, which also generates code for all
 //! dependencies.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::{MetadataCommand, Package};
+use fs_err as fs;
 
 use crate::console::{progress, say};
+use crate::optimise::Compiler;
 use crate::setup;
-use crate::workspace::{Workspace, must_succeed};
+use crate::workspace::{Workspace, create_empty, must_succeed};
 
 /// The workspace of the unpacked archives. One line for each library follows.
 ///
@@ -48,7 +49,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
 
     let build = build_directory(workspace);
     // Nothing here is linked, so a setting replaces the build script that compiles Luau for minutes.
-    let without_luau = format!("target.{}.lua.rustc-link-lib=[]", host_triple(workspace)?);
+    let without_luau = format!("target.{}.lua.rustc-link-lib=[]", Compiler::find(workspace)?.host);
     let cargo = |arguments: &[&str]| {
         let mut cargo = workspace.cargo();
         cargo.args(arguments).args(["--quiet", "--manifest-path"]).arg(sources.join("Cargo.toml"));
@@ -71,13 +72,6 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-fn host_triple(workspace: &Workspace) -> Result<String> {
-    let output = workspace.cargo().arg("-vV").output().context("cannot start Cargo")?;
-    let version = String::from_utf8_lossy(&output.stdout);
-    let host = version.lines().find_map(|line| line.strip_prefix("host: "));
-    host.map(str::to_owned).context("`cargo -vV` names no host")
-}
-
 /// The packages of a tree that may be published.
 pub(crate) fn libraries(tree: &Path) -> Result<Vec<Package>> {
     let metadata = MetadataCommand::new().current_dir(tree).no_deps().exec();
@@ -93,11 +87,7 @@ pub(crate) fn build_directory(workspace: &Workspace) -> PathBuf {
 
 /// Replaces a directory with a workspace of the archives' contents.
 fn unpack(workspace: &Workspace, libraries: &[Package], root: &Path) -> Result<()> {
-    let unwritable = || format!("cannot write to {}", root.display());
-    if root.exists() {
-        fs::remove_dir_all(root).with_context(unwritable)?;
-    }
-    fs::create_dir_all(root).with_context(unwritable)?;
+    create_empty(root)?;
     let mut manifest = MANIFEST.to_owned();
     for Package { name, version, .. } in libraries {
         let folder = format!("{name}-{version}");
@@ -109,10 +99,9 @@ fn unpack(workspace: &Workspace, libraries: &[Package], root: &Path) -> Result<(
         }
         manifest += &format!("{name}.path = '{folder}'\n");
     }
-    fs::copy(workspace.root().join("Cargo.lock"), root.join("Cargo.lock"))
-        .with_context(unwritable)?;
-    fs::write(root.join("empty.rs"), "").with_context(unwritable)?;
-    fs::write(root.join("Cargo.toml"), manifest).with_context(unwritable)
+    fs::copy(workspace.root().join("Cargo.lock"), root.join("Cargo.lock"))?;
+    fs::write(root.join("empty.rs"), "")?;
+    Ok(fs::write(root.join("Cargo.toml"), manifest)?)
 }
 
 /// Every set of a library's features except the full one, as arguments of `--features`.

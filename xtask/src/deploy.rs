@@ -12,14 +12,13 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 use crate::console::progress;
 use crate::image::{self, CHECKS, Source};
 use crate::setup::toolchain::{Need, program, provide};
-use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, must_succeed};
-use crate::{conda, s3};
+use crate::{conda, s3, shared_cache};
 
 /// Packages of conda-forge, each with one of its programs.
 const KUBERNETES: [(&str, &str); 9] = [
@@ -72,9 +71,7 @@ enum Check {
 }
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    if let Some(obstacle) = image::obstacle() {
-        bail!(obstacle);
-    }
+    image::require_namespaces()?;
     let image = |source| anyhow::Ok(("/given/image".to_owned(), image::build(workspace, source)?));
     let (script, mounts) = match &options.check {
         Check::Docker { build: true, .. } => ("docker.py", builder()?),
@@ -105,19 +102,16 @@ fn builder() -> Result<Vec<(String, PathBuf)>> {
 
 fn root_of((release, packages): System) -> Result<PathBuf> {
     provide(&[MMDEBSTRAP])?;
-    let directory = shared_cache::path(&format!("tools/debian-{release}"))?;
     let is_complete = |directory: &Path| {
-        packages
-            .split(',')
-            .all(|name| directory.join("usr/share/doc").join(name).symlink_metadata().is_ok())
+        let has = |name| directory.join("usr/share/doc").join(name).symlink_metadata().is_ok();
+        packages.split(',').all(has)
     };
-    make_once(&directory, is_complete, |fresh| {
+    shared_cache::tool(&format!("debian-{release}"), is_complete, |fresh| {
         progress(&format!("installing Debian {release} in a directory, once for this machine"));
         let mut install = Command::new("mmdebstrap");
         install.args(["--quiet", "--variant=apt", "--include", packages, release]);
         must_succeed(install.arg(fresh))
-    })?;
-    Ok(directory)
+    })
 }
 
 fn install((package, program): &(&str, &str)) -> Result<PathBuf> {

@@ -17,7 +17,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use fs_err as fs;
 
 use crate::console::{progress, say};
@@ -153,17 +153,15 @@ fn run_last_stage(
     buildah(&["rmi", NAME])
 }
 
-/// Why this machine cannot run the checks that start containers, if it cannot.
-pub(crate) fn obstacle() -> Option<String> {
-    let error = output_of(namespaces().arg("true")).err()?;
-    Some(format!("the checks of containers need root, to make a network of their own: {error:#}"))
+/// Fails if this machine cannot run the checks that start containers.
+pub(crate) fn require_namespaces() -> Result<()> {
+    let reason = "the checks of containers need root, to make a network of their own";
+    output_of(namespaces().arg("true")).map(drop).context(reason)
 }
 
 /// Installs what `--check` needs, and fails if this machine cannot run it.
 pub(crate) fn provide_tools() -> Result<()> {
-    if let Some(obstacle) = obstacle() {
-        bail!(obstacle);
-    }
+    require_namespaces()?;
     provide(&TO_BUILD)?;
     provide(&TO_RUN)
 }
@@ -178,14 +176,6 @@ fn isolated(workspace: &Workspace) -> Result<Command> {
 
 fn namespaces() -> Command {
     let mut unshare = Command::new("setpriv");
-    unshare.args([
-        "--pdeathsig",
-        "KILL",
-        "unshare",
-        "--net",
-        "--pid",
-        "--mount-proc",
-        "--kill-child",
-    ]);
+    unshare.args("--pdeathsig KILL unshare --net --pid --mount-proc --kill-child".split(' '));
     unshare
 }

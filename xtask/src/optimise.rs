@@ -118,16 +118,15 @@ fn modified(path: &Path) -> Result<SystemTime> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Compiler {
-    host: String,
+pub(crate) struct Compiler {
+    pub(crate) host: String,
     /// The major version of its LLVM. Other versions have other formats of counts.
     llvm: u32,
 }
 
 impl Compiler {
-    fn find(workspace: &Workspace) -> Result<Self> {
-        let mut rustc = Command::new("rustc");
-        let (text, _) = output_of(rustc.arg("-vV").current_dir(workspace.root()))?;
+    pub(crate) fn find(workspace: &Workspace) -> Result<Self> {
+        let text = workspace.rustc_version()?;
         Self::parse(&text).with_context(|| format!("rustc names no host or LLVM version: {text}"))
     }
 

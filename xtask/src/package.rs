@@ -1,6 +1,6 @@
 //! `cargo xtask package`: a Debian package and an archive for other systems, each with both programs.
 //!
-//! [`contents`] lays out the files that both hold, [`cargo_deb`] makes the package from them, and
+//! [`contents`] lays out the files that both hold, cargo-deb makes the package from them, and
 //! [`check`] installs the package in an empty directory and runs a cluster from there.
 //!
 //! ```text
@@ -12,21 +12,20 @@
 //!
 //! With another Cargo profile the directory is `target/package-PROFILE/`.
 
-pub(crate) mod cargo_deb;
 mod check;
 mod contents;
 
 use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::console::say;
 use crate::optimise::programs_for_users;
-use crate::programs;
 use crate::setup::prebuilt;
-use crate::workspace::{Workspace, must_succeed};
+use crate::workspace::{Workspace, must_succeed, output_of, written};
+use crate::{programs, tools};
 
 /// The version of the workspace, which is also that of this program.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -53,7 +52,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     // cargo-deb takes files that Cargo has built from `release` in a target directory.
     let target = directory.join("contents");
     contents::lay_out(workspace, &programs, &target.join("release"))?;
-    let package = cargo_deb::pack(workspace, &target, &directory)?;
+    let package = debian_package(workspace, &target, &directory)?;
     let archive = archive(&target, &directory)?;
     if options.check {
         check::run(&package, &directory.join("check"))?;
@@ -61,6 +60,21 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     say(&package.display().to_string());
     say(&archive.display().to_string());
     Ok(())
+}
+
+/// Packs the files in `target/release`, and returns the path of the package in `directory`.
+///
+/// The section `package.metadata.deb` in the manifest of dynamo-node says where each file goes.
+fn debian_package(workspace: &Workspace, target: &Path, directory: &Path) -> Result<PathBuf> {
+    let mut deb = Command::new(tools::install(workspace, tools::CARGO_DEB)?);
+    deb.args(["--no-build", "--no-strip", "--locked", "--package", "dynamo-node"]);
+    // A sixth larger, in a third of the time.
+    deb.arg("--fast");
+    deb.arg("--output").arg(directory).current_dir(workspace.root());
+    deb.env("CARGO_TARGET_DIR", target).stderr(Stdio::inherit());
+    let package = PathBuf::from(output_of(&mut deb)?.0.trim());
+    ensure!(package.is_file(), "{} made no package: {}", written(&deb), package.display());
+    Ok(package)
 }
 
 /// Packs `target/release` into a compressed archive with one folder at its top.

@@ -8,8 +8,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Result, bail};
 
 use crate::console::progress;
-use crate::shared_cache::{self, make_once};
-use crate::workspace::must_succeed;
+use crate::shared_cache;
+use crate::workspace::{must_succeed, output_of};
 
 /// The interpreter of a virtual environment.
 const PYTHON: &str = "bin/python";
@@ -37,26 +37,19 @@ pub(crate) fn with_requirements(files: &[PathBuf]) -> Result<PathBuf> {
 }
 
 fn environment(name: &str, pinned: &[String], modules: &str) -> Result<PathBuf> {
-    let tools = shared_cache::path(&format!("tools/{name}"))?;
-    make_once(
-        &tools,
-        |tools| can_import(tools, modules),
-        |tools| install("python3", tools, pinned),
-    )?;
-    Ok(tools.join(PYTHON))
+    let is_complete = |tools: &Path| can_import(tools, modules);
+    Ok(shared_cache::tool(name, is_complete, |tools| install("python3", tools, pinned))?
+        .join(PYTHON))
 }
 
 /// Whether the modules can run. They cannot once the system has another version of Python, since a
 /// virtual environment belongs to one version.
 fn can_import(tools: &Path, modules: &str) -> bool {
-    let mut python = Command::new(tools.join(PYTHON));
-    python.arg("-c").arg(format!("import {modules}"));
-    python.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
+    output_of(Command::new(tools.join(PYTHON)).arg("-c").arg(format!("import {modules}"))).is_ok()
 }
 
 fn install(python: &str, directory: &Path, pinned: &[String]) -> Result<()> {
-    let usable = Command::new(python).args(["-c", USABLE]).stderr(Stdio::null()).status();
-    if !usable.is_ok_and(|status| status.success()) {
+    if output_of(Command::new(python).args(["-c", USABLE])).is_err() {
         bail!(
             "Python 3.10 or newer with its module `venv` is missing (to run {}); on Debian or \
              Ubuntu run `sudo apt-get install -y python3-venv`, elsewhere install the same by its \

@@ -12,14 +12,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use fs_err as fs;
 
 use crate::console::progress;
 use crate::programs::{self, COMMAND, DEV, DIST, EXAMPLES, FEATURES, NODE, Program};
 use crate::shared_cache::{self, make_once};
 use crate::tidy::lock_file;
-use crate::workspace::{Workspace, create_empty, must_succeed};
+use crate::workspace::{Workspace, create_empty, must_succeed, output_of};
 use crate::{optimise, setup};
 
 /// The release, and its commit.
@@ -73,15 +73,12 @@ fn git(workspace: &Workspace) -> Command {
 
 /// Fails if the release's commit is not in this clone, and says how to get it.
 pub(crate) fn require_commit(workspace: &Workspace) -> Result<()> {
-    let found = git(workspace).args(["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]).output();
-    let found = found.context("cannot start git")?;
-    ensure!(
-        found.status.success(),
-        "this clone has no commit {} (release {VERSION}): run `git fetch --unshallow`; git says: {}",
-        short_commit(),
-        String::from_utf8_lossy(&found.stderr).trim()
-    );
-    Ok(())
+    let (object, commit) = (format!("{COMMIT}^{{commit}}"), short_commit());
+    output_of(git(workspace).args(["cat-file", "-e", &object])).map(drop).with_context(|| {
+        format!(
+            "this clone has no commit {commit} (release {VERSION}): run `git fetch --unshallow`"
+        )
+    })
 }
 
 /// Compiles the programs from `sources` in a directory, and leaves nothing else there.

@@ -10,20 +10,17 @@
 mod merge;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::Package;
+use fs_err as fs;
 use serde_json::Value;
 
 use crate::console::{progress, say};
 use crate::workspace::{Workspace, create_empty, must_succeed, written};
 use crate::{crates, programs, release, setup, tools};
-
-/// The tool must understand the toolchain's JSON. This version reads that of Rust 1.95.
-const TOOL_VERSION: &str = "0.48.0";
 
 /// Each library, with a crate that was split off from it. That crate's only released items are those that
 /// the library re-exports, so the two are compared as one.
@@ -55,16 +52,12 @@ const NEW_VARIANT: &[&str] = &[
     "partial_ord_enum_variants_reordered",
 ];
 
-pub(crate) fn install_tool(workspace: &Workspace) -> Result<PathBuf> {
-    tools::install(workspace, "cargo-semver-checks", TOOL_VERSION)
-}
-
 /// Compares every library with its last release, and prints each break.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let sources = workspace.target().join("semver/sources");
     release::unpack(workspace, &sources)?;
     setup::run(workspace)?;
-    let tool = install_tool(workspace)?;
+    let tool = tools::install(workspace, tools::CARGO_SEMVER_CHECKS)?;
     // A library that is new since the release has no API to keep. Nor have the crates of the server:
     // no offered crate needs them.
     let mut libraries = crates::libraries(&sources)?;
@@ -118,9 +111,7 @@ fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result
             merge::merge(&mut docs, read_json(&written_by_cargo.join(json_file(part)))?)
                 .with_context(|| format!("cannot merge the JSON of {part} into that of {name}"))?;
         }
-        let file = merged.join(json_file(name));
-        fs::write(&file, docs.to_string())
-            .with_context(|| format!("cannot write {}", file.display()))?;
+        fs::write(merged.join(json_file(name)), docs.to_string())?;
     }
     Ok(merged)
 }
@@ -130,8 +121,8 @@ fn json_file(library: &str) -> String {
 }
 
 fn read_json(file: &Path) -> Result<Value> {
-    let unreadable = || format!("cannot read {}", file.display());
-    serde_json::from_slice(&fs::read(file).with_context(unreadable)?).with_context(unreadable)
+    serde_json::from_slice(&fs::read(file)?)
+        .with_context(|| format!("cannot read {}", file.display()))
 }
 
 /// Runs the tool on the JSON of one library.

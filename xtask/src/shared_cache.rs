@@ -24,6 +24,16 @@ pub(crate) fn path(name: &str) -> Result<PathBuf> {
     Ok(PathBuf::from(home).join(".cache/dynamo").join(name))
 }
 
+/// Returns the directory of a tool, after [`make_once`].
+pub(crate) fn tool(
+    name: &str,
+    is_complete: impl Fn(&Path) -> bool,
+    make: impl FnOnce(&Path) -> Result<()>,
+) -> Result<PathBuf> {
+    let directory = path(&format!("tools/{name}"))?;
+    make_once(&directory, is_complete, make).map(|()| directory)
+}
+
 /// Makes a directory, unless `is_complete` accepts the existing one. `make` fills an empty
 /// directory, which is then renamed.
 ///
@@ -36,14 +46,9 @@ pub(crate) fn make_once(
     if is_complete(directory) {
         return Ok(());
     }
-    let beside = |ending: &str| {
-        let mut path = directory.as_os_str().to_owned();
-        path.push(ending);
-        PathBuf::from(path)
-    };
     let parent = directory.parent().context("a directory of the cache has a parent")?;
     fs::create_dir_all(parent)?;
-    let lock = File::create(beside(".lock"))?;
+    let lock = File::create(directory.with_added_extension("lock"))?;
     if lock.try_lock().is_err() {
         progress(&format!("another process is making {}; waiting for it", directory.display()));
         lock.lock()?;
@@ -51,7 +56,7 @@ pub(crate) fn make_once(
     if is_complete(directory) {
         return Ok(());
     }
-    let fresh = beside(".new");
+    let fresh = directory.with_added_extension("new");
     // An interrupted process leaves `fresh` behind, and a system update can break `directory`.
     create_empty(&fresh)?;
     if directory.exists() {

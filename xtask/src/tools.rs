@@ -5,8 +5,15 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use crate::console::progress;
-use crate::shared_cache::{self, make_once};
+use crate::shared_cache;
 use crate::workspace::{Workspace, must_succeed};
+
+/// A tool's name and version.
+type Tool = (&'static str, &'static str);
+
+pub(crate) const CARGO_DEB: Tool = ("cargo-deb", "3.7.0");
+/// The tool must understand the toolchain's JSON. This version reads that of Rust 1.95.
+pub(crate) const CARGO_SEMVER_CHECKS: Tool = ("cargo-semver-checks", "0.48.0");
 
 /// Variables that would make Cargo build a tool for another machine, or leave files elsewhere.
 const MISLEADING: [&str; 3] = ["CARGO_BUILD_TARGET", "CARGO_BUILD_TARGET_DIR", "CARGO_TARGET_DIR"];
@@ -20,11 +27,10 @@ const UNOPTIMISED: [(&str, &str); 3] = [
 ];
 
 /// Compiles a tool unless this machine has it, and returns its path.
-pub(crate) fn install(workspace: &Workspace, name: &str, version: &str) -> Result<PathBuf> {
-    let directory = shared_cache::path(&format!("tools/{name}-{version}"))?;
+pub(crate) fn install(workspace: &Workspace, (name, version): Tool) -> Result<PathBuf> {
     let program = Path::new("bin").join(name);
     let is_complete = |directory: &Path| directory.join(&program).is_file();
-    make_once(&directory, is_complete, |directory| {
+    let directory = shared_cache::tool(&format!("{name}-{version}"), is_complete, |directory| {
         progress(&format!("compiling {name} {version} once for this machine: a minute or two"));
         let mut cargo = workspace.cargo();
         cargo.args(["install", name, "--locked", "--version", version, "--root"]).arg(directory);

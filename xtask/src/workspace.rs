@@ -61,6 +61,11 @@ impl Workspace {
         Self { has_lowest_priority: true, ..self.clone() }
     }
 
+    /// What `rustc -vV` prints at the top of the tree.
+    pub(crate) fn rustc_version(&self) -> Result<String> {
+        Ok(output_of(Command::new("rustc").arg("-vV").current_dir(&self.root))?.0)
+    }
+
     /// Cargo at the top of the tree.
     pub(crate) fn cargo(&self) -> Command {
         self.command(&cargo_program())

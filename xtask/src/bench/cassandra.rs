@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result};
 use fs_err as fs;
 
 use crate::console::progress;
-use crate::setup::toolchain::{Need, find_program, provide};
-use crate::shared_cache::{self, make_once};
+use crate::setup::toolchain::{Need, find_program, program, provide};
+use crate::shared_cache;
 use crate::workspace::must_succeed;
 
 const VERSION: &str = "5.0.9";
@@ -23,20 +23,14 @@ const TOOLS: [Need; 2] = [
         debian_package: "openjdk-17-jdk-headless",
         is_there: || find_jdk().is_some(),
     },
-    Need {
-        name: "Maven",
-        why: "to download Cassandra",
-        debian_package: "maven",
-        is_there: || find_program("mvn").is_some(),
-    },
+    program!("mvn", "maven", "to download Cassandra"),
 ];
 
 /// Returns a directory that contains a link named `java`, the jars in `lib`, and [`DIRECTIVES`].
 pub(super) fn installed() -> Result<PathBuf> {
-    let directory = shared_cache::path(&format!("tools/cassandra-{VERSION}"))?;
     let files = ["java", DIRECTIVES, &main_jar()];
-    make_once(&directory, |it| files.iter().all(|file| it.join(file).is_file()), install)?;
-    Ok(directory)
+    let is_complete = |directory: &Path| files.iter().all(|file| directory.join(file).is_file());
+    shared_cache::tool(&format!("cassandra-{VERSION}"), is_complete, install)
 }
 
 fn install(directory: &Path) -> Result<()> {

@@ -8,8 +8,9 @@ use anyhow::Result;
 use super::Checks;
 use crate::optimise::programs_for_users;
 use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE, PERF, PROXY};
+use crate::tools::{self, CARGO_DEB, CARGO_SEMVER_CHECKS};
 use crate::workspace::Workspace;
-use crate::{model, package, perf, release, semver, simulate, test};
+use crate::{model, perf, release, simulate, test};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Build {
@@ -67,8 +68,8 @@ impl Build {
                 programs_for_users(workspace, DEV)?;
                 test::storage_on_archive(workspace, &["--no-run"])
             }
-            Self::CargoDeb => package::cargo_deb::install(workspace).map(drop),
-            Self::CargoSemverChecks => semver::install_tool(workspace).map(drop),
+            Self::CargoDeb => tools::install(workspace, CARGO_DEB).map(drop),
+            Self::CargoSemverChecks => tools::install(workspace, CARGO_SEMVER_CHECKS).map(drop),
             Self::Simulator => simulate::build(workspace),
             Self::PlantedBugs => simulate::build_tests(workspace, &simulate::TESTED),
             Self::Model => simulate::build_tests(workspace, &[model::PACKAGE]),

@@ -10,14 +10,13 @@ use std::collections::BTreeMap;
 use std::env;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::Result;
 use fs_err as fs;
 
 use super::Tier;
 use crate::files::{self, Stamps, unless_gone};
-use crate::workspace::{Workspace, output_of};
+use crate::workspace::Workspace;
 
 const DIRECTORY: &str = "passed";
 
@@ -47,7 +46,7 @@ pub(super) struct Records {
 
 impl Records {
     pub(super) fn of(workspace: &Workspace) -> Result<Self> {
-        let (rustc, _) = output_of(Command::new("rustc").arg("-vV").current_dir(workspace.root()))?;
+        let rustc = workspace.rustc_version()?;
         let steers = |name: &str| {
             name != "DYNAMO_CI_TARGET" && VARIABLES.iter().any(|it| name.starts_with(it))
         };

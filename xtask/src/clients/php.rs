@@ -1,12 +1,12 @@
 //! The PHP libraries, which come from Debian, and the checks of the programs that use them.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
 use crate::setup::toolchain::{Need, find_program, provide};
-use crate::workspace::must_succeed;
+use crate::workspace::{must_succeed, output_of};
 
 pub(super) const CLIENTS: &str = "php-clients.php";
 pub(super) const LOCKS: &str = "php-locks.php";
@@ -29,9 +29,7 @@ const fn need(name: &'static str, debian_package: &'static str, is_there: fn() -
 }
 
 fn holds(condition: &str) -> bool {
-    let mut php = Command::new("php");
-    php.args(["-r", &format!("exit({condition} ? 0 : 1);")]).stdin(Stdio::null());
-    php.status().is_ok_and(|status| status.success())
+    output_of(Command::new("php").args(["-r", &format!("exit({condition} ? 0 : 1);")])).is_ok()
 }
 
 fn has(library: &str) -> bool {

@@ -6,10 +6,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::console::progress;
-use crate::workspace::{cargo_program, must_succeed};
+use crate::workspace::{cargo_program, must_succeed, output_of};
 
 /// Something outside Rust that a task needs.
 pub(crate) struct Need {
@@ -68,8 +68,7 @@ pub(super) fn ensure() -> Result<()> {
     }
     for (component, arguments) in [("rustfmt", ["fmt", "--version"]), ("clippy", ["clippy", "-V"])]
     {
-        let found = Command::new(cargo_program()).args(arguments).output();
-        if !found.is_ok_and(|output| output.status.success()) {
+        if output_of(Command::new(cargo_program()).args(arguments)).is_err() {
             bail!("{component} is missing; run `rustup component add {component}`");
         }
     }
@@ -79,18 +78,13 @@ pub(super) fn ensure() -> Result<()> {
 /// Installs what is missing where that needs no question (root on Debian). Elsewhere it fails with the
 /// command that installs it.
 pub(crate) fn provide(needs: &[Need]) -> Result<()> {
-    let missing: Vec<&Need> = needs.iter().filter(|need| !(need.is_there)()).collect();
-    if missing.is_empty() {
-        return Ok(());
+    let missing = || Vec::from_iter(needs.iter().filter(|need| !(need.is_there)()));
+    let mut needs = missing();
+    if !needs.is_empty() && is_root() && find_program("apt-get").is_some() {
+        install(&needs)?;
+        needs = missing();
     }
-    if !(is_root() && find_program("apt-get").is_some()) {
-        bail!("{}", request(&missing));
-    }
-    install(&missing)?;
-    let missing: Vec<&Need> = missing.into_iter().filter(|need| !(need.is_there)()).collect();
-    if !missing.is_empty() {
-        bail!("{}", request(&missing));
-    }
+    ensure!(needs.is_empty(), request(&needs));
     Ok(())
 }
 
@@ -103,17 +97,14 @@ fn install(missing: &[&Need]) -> Result<()> {
     let mut install = Command::new("apt-get");
     install.args(["install", "--yes", "--no-install-recommends"]).args(packages);
     install.env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
-    progress(&format!("installing {}", names(missing)));
+    let names = Vec::from_iter(missing.iter().map(|need| need.name));
+    progress(&format!("installing {}", names.join(", ")));
     if must_succeed(&mut install).is_ok() {
         return Ok(());
     }
     // A machine that has never fetched its package lists cannot find the package.
     must_succeed(Command::new("apt-get").arg("update").stdin(Stdio::null()))?;
     must_succeed(&mut install)
-}
-
-fn names(needs: &[&Need]) -> String {
-    needs.iter().map(|need| need.name).collect::<Vec<_>>().join(", ")
 }
 
 fn request(missing: &[&Need]) -> String {
