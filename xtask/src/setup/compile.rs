@@ -3,19 +3,18 @@
 //! The first try compiles [`large_units`]. Should a compiler refuse them, the binding compiles its
 //! sources one by one, as it does by itself: the same library in five times the time.
 
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use cargo_metadata::MetadataCommand;
 use fs_err as fs;
 
 use super::large_units;
 use crate::clock;
 use crate::console::progress;
-use crate::workspace::{cargo_command, cargo_program, written};
+use crate::workspace::{cargo_command, cargo_program, must_succeed};
 
 /// The binding, exactly: its version is the one in Cargo.lock, so that headers and archive agree.
 pub(super) const LIBROCKSDB_SYS: &str = "0.19.0";
@@ -41,18 +40,16 @@ const MISLEADING: [&str; 9] = [
 /// Compiles librocksdb in a new directory, and returns the library.
 pub(super) fn compile(directory: &Path, cxx_flags: &str) -> Result<PathBuf> {
     let build = Build { directory, cxx_flags };
-    build.write_crate(&format!("version = \"={LIBROCKSDB_SYS}\""))?;
-    match build.in_large_units() {
-        Ok(library) => Ok(library),
-        Err(error) => {
-            progress(&format!(
-                "large units do not compile here ({error:#}); compiling the sources of RocksDB one \
-                 by one, which takes about 20 minutes on two processors"
-            ));
-            build.write_crate(&format!("version = \"={LIBROCKSDB_SYS}\""))?;
-            build.run(None)
-        }
-    }
+    let released = format!("version = \"={LIBROCKSDB_SYS}\"");
+    build.write_crate(&released)?;
+    build.in_large_units().or_else(|error| {
+        progress(&format!(
+            "large units do not compile here ({error:#}); compiling the sources of RocksDB one by \
+             one, which takes about 20 minutes on two processors"
+        ));
+        build.write_crate(&released)?;
+        build.run(None)
+    })
 }
 
 /// The crate that is built.
@@ -109,41 +106,24 @@ opt-level = 2
     /// Runs Cargo and returns the library that the binding's build script made. With a number
     /// of large units it says how many of them are done.
     fn run(&self, units: Option<usize>) -> Result<PathBuf> {
-        let mut cargo = self.cargo();
-        let line = written(&cargo);
-        let mut child = cargo.spawn().with_context(|| format!("cannot start {line}"))?;
-        let stdout = child.stdout.take().context("the output of Cargo is piped")?;
-        let messages = thread::spawn(move || -> Result<Option<PathBuf>> {
-            let mut made = None;
-            for message in BufReader::new(stdout).lines() {
-                made = made.or(out_directory(&message.context("cannot read from Cargo")?));
-            }
-            Ok(made)
-        });
-        let mut shown = 0;
-        let status = loop {
-            if let Some(status) =
-                child.try_wait().with_context(|| format!("cannot wait for {line}"))?
-            {
-                break status;
-            }
-            if let Some(units) = units {
+        let (mut cargo, messages) = (self.cargo(), self.directory.join("messages.json"));
+        cargo.stdout(fs::File::create(&messages)?.into_file());
+        thread::scope(|scope| {
+            let (build, mut shown) = (scope.spawn(|| must_succeed(&mut cargo)), 0);
+            while let Some(units) = units.filter(|_| !build.is_finished()) {
                 let done = units_done(&self.target());
                 if done > shown {
                     progress(&format!("RocksDB: {done} of {units}"));
                     shown = done;
                 }
+                clock::pause();
             }
-            clock::pause();
-        };
-        let made = messages.join().expect("the reader of messages does not panic")?;
-        if !status.success() {
-            bail!("{line} in {} failed with {status}", self.directory.display());
-        }
+            build.join().expect("running a program does not panic")
+        })
+        .with_context(|| format!("cannot build in {}", self.directory.display()))?;
+        let made = fs::read_to_string(messages)?.lines().find_map(out_directory);
         let made = made.context("Cargo did not say where librocksdb-sys was built")?.join(LIBRARY);
-        if !made.is_file() {
-            bail!("librocksdb-sys built no {}", made.display());
-        }
+        ensure!(made.is_file(), "librocksdb-sys built no {}", made.display());
         Ok(made)
     }
 
@@ -151,7 +131,7 @@ opt-level = 2
         let mut cargo = cargo_command();
         cargo.args(["build", "--release", "--message-format=json-render-diagnostics"]);
         cargo.args(["--jobs", &jobs().to_string()]);
-        cargo.current_dir(self.directory).stdin(Stdio::null()).stdout(Stdio::piped());
+        cargo.current_dir(self.directory).stdin(Stdio::null());
         for name in MISLEADING {
             cargo.env_remove(name);
         }
@@ -181,25 +161,16 @@ fn available_bytes(meminfo: &str) -> Option<u64> {
 fn units_done(target: &Path) -> usize {
     let Ok(builds) = target.join("release/build").read_dir() else { return 0 };
     let outputs = builds.flatten().filter_map(|build| build.path().join("out").read_dir().ok());
-    outputs
-        .flat_map(|output| output.flatten())
-        .filter(|file| {
-            let name = file.file_name();
-            let name = name.to_string_lossy();
-            name.contains(large_units::UNIT_PREFIX) && name.ends_with(".o")
-        })
-        .count()
+    let names = outputs.flatten().flatten().map(|file| file.file_name().display().to_string());
+    names.filter(|name| name.contains(large_units::UNIT_PREFIX) && name.ends_with(".o")).count()
 }
 
 /// Where the binding's build script wrote, if this message of Cargo says so.
 fn out_directory(message: &str) -> Option<PathBuf> {
     let message: serde_json::Value = serde_json::from_str(message).ok()?;
-    let is_build_script = message.get("reason")? == "build-script-executed";
-    let package = message.get("package_id")?.as_str()?;
-    if !(is_build_script && package.contains("librocksdb-sys")) {
-        return None;
-    }
-    Some(PathBuf::from(message.get("out_dir")?.as_str()?))
+    let is_binding = message["package_id"].as_str()?.contains("librocksdb-sys");
+    let is_build_script = message["reason"] == "build-script-executed";
+    message["out_dir"].as_str().filter(|_| is_binding && is_build_script).map(PathBuf::from)
 }
 
 #[cfg(test)]
