@@ -126,12 +126,8 @@ fn play(cluster: &Cluster, players: &mut [Player]) -> Result<()> {
         cluster.run(&["restart", &victim.to_string()])?;
         must_pass(cluster, players, None)?;
     }
-    let mut rows =
-        vec![["library", "rounds passed", "failed during a failover"].map(String::from).to_vec()];
-    rows.extend(players.iter().map(|player| {
-        vec![player.library.to_owned(), player.passed.to_string(), player.failed.to_string()]
-    }));
-    table(&rows);
+    let row = |it: &Player| [it.library.to_owned(), it.passed.to_string(), it.failed.to_string()];
+    table(["library", "rounds passed", "failed during a failover"], players.iter().map(row));
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! What people and scripts see: results on standard output, progress on standard error.
 
 use std::io::{self, Write};
+use std::{array, iter};
 
 /// Prints one result line to standard output.
 ///
@@ -22,25 +23,29 @@ pub(crate) fn complain(line: &str) {
     eprintln!("{line}");
 }
 
-/// Prints rows in columns as wide as their widest cell; the first row is the heading.
-pub(crate) fn table(rows: &[Vec<String>]) {
-    for line in aligned(rows) {
-        say(&line);
-    }
+/// Prints a heading and rows, in columns as wide as their widest cell.
+pub(crate) fn table<const N: usize>(
+    heading: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) {
+    let rows = Vec::from_iter(iter::once(heading.map(str::to_owned)).chain(rows));
+    aligned(&rows).iter().for_each(|line| say(line));
 }
 
-fn aligned(rows: &[Vec<String>]) -> Vec<String> {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width = |column: usize| {
-        rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max()
+/// The cell of a value that may be missing.
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+fn aligned<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
+    let width =
+        |column: usize| rows.iter().map(|row| row[column].chars().count()).fold(0, usize::max);
+    let widths: [usize; N] = array::from_fn(width);
+    let line = |row: &[String; N]| {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
+        Vec::from_iter(cells).join("  ").trim_end().to_owned()
     };
-    let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
-    rows.iter()
-        .map(|row| {
-            let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-            cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-        })
-        .collect()
+    rows.iter().map(line).collect()
 }
 
 #[cfg(test)]
@@ -49,9 +54,8 @@ mod tests {
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
-        let rows = [vec!["node", "state"], vec!["1", "running"], vec!["12", ""]];
-        let rows: Vec<Vec<String>> =
-            rows.iter().map(|row| row.iter().map(ToString::to_string).collect()).collect();
+        let rows =
+            [["node", "state"], ["1", "running"], ["12", ""]].map(|row| row.map(String::from));
         assert_eq!(aligned(&rows), ["node  state", "1     running", "12"]);
     }
 }

@@ -54,11 +54,14 @@ pub(super) fn read(journal: &Path) -> Result<Vec<Entry>> {
 }
 
 pub(super) fn print(entries: &[Entry]) {
-    for rows in [checks(entries), problems(entries)] {
-        if rows.len() > 1 {
-            say("");
-            table(&rows);
-        }
+    print_any(["check", "outcome", "seconds"], checks(entries));
+    print_any(["failed check", "reason"], problems(entries));
+}
+
+fn print_any<const N: usize>(heading: [&str; N], rows: Vec<[String; N]>) {
+    if !rows.is_empty() {
+        say("");
+        table(heading, rows);
     }
 }
 
@@ -71,8 +74,8 @@ pub(super) fn verdict(entries: &[Entry]) -> Result<()> {
 }
 
 /// One row for each check, and for each build or installation that took a noticeable time.
-fn checks(entries: &[Entry]) -> Vec<Vec<String>> {
-    let mut rows = vec![["check", "outcome", "seconds"].map(str::to_owned).to_vec()];
+fn checks(entries: &[Entry]) -> Vec<[String; 3]> {
+    let mut rows = Vec::new();
     for Entry { check, outcome, took } in entries {
         let word = match outcome {
             Outcome::Prepared if took.as_secs() == 0 => continue,
@@ -81,18 +84,18 @@ fn checks(entries: &[Entry]) -> Vec<Vec<String>> {
             Outcome::Unchanged => "unchanged",
             Outcome::Failed(_) => "FAILED",
         };
-        rows.push(vec![check.clone(), word.to_owned(), format!("{:.1}", took.as_secs_f64())]);
+        rows.push([check.clone(), word.to_owned(), format!("{:.1}", took.as_secs_f64())]);
     }
     rows
 }
 
 /// One row for each check that failed.
-fn problems(entries: &[Entry]) -> Vec<Vec<String>> {
-    let mut rows = vec![["failed check", "reason"].map(str::to_owned).to_vec()];
+fn problems(entries: &[Entry]) -> Vec<[String; 2]> {
+    let mut rows = Vec::new();
     for Entry { check, outcome, .. } in entries {
         if let Outcome::Failed(reason) = outcome {
             let line = reason.split_whitespace().collect::<Vec<_>>().join(" ");
-            rows.push(vec![check.clone(), format!("{line:.REASON_CHARACTERS_MAX$}")]);
+            rows.push([check.clone(), format!("{line:.REASON_CHARACTERS_MAX$}")]);
         }
     }
     rows
@@ -118,12 +121,11 @@ mod tests {
             outcome,
             took: Duration::from_secs(took),
         });
-        let lines = |rows: Vec<Vec<String>>| rows.iter().map(|it| it.join("|")).collect::<Vec<_>>();
         assert_eq!(
-            lines(checks(&entries))[1..],
+            Vec::from_iter(checks(&entries).iter().map(|row| row.join("|"))),
             ["format|unchanged|0.0", "build|done|2.0", "model|passed|4.0", "sdk|FAILED|6.0"]
         );
-        assert_eq!(lines(problems(&entries))[1..], ["sdk|two lines"]);
+        assert_eq!(problems(&entries), [["sdk", "two lines"]]);
         assert!(verdict(&entries[..4]).is_ok() && verdict(&entries).is_err());
     }
 }

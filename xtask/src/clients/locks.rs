@@ -92,6 +92,13 @@ impl Library {
         self.history.lock().expect("a contender does not panic")
     }
 
+    fn row(&self) -> [String; 4] {
+        let history = self.history();
+        let (held, failed) = (history.holdings.len(), history.failures);
+        let refused = history.busy_refusals.len() + history.kept_refusals.len();
+        [self.name.to_owned(), held.to_string(), refused.to_string(), failed.to_string()]
+    }
+
     fn take(&self, lock: &str, lifetime: Duration) -> String {
         format!("take {}-{lock} {}", self.name, lifetime.as_secs())
     }
@@ -193,7 +200,7 @@ pub(super) fn check(
         is_over.store(true, Ordering::Relaxed);
         outcome
     })?;
-    print(&libraries);
+    table(["library", "locks held", "refused", "failed"], libraries.iter().map(Library::row));
     libraries.iter().try_for_each(|it| it.history().verdict().context(it.name))
 }
 
@@ -234,17 +241,6 @@ fn wait_for_evidence(cluster: &Cluster, libraries: &[Library], down: Option<u16>
         outcome.with_context(lack)?.context(library.name)?;
     }
     Ok(())
-}
-
-fn print(libraries: &[Library]) {
-    let mut rows = vec![["library", "locks held", "refused", "failed"].map(String::from).to_vec()];
-    rows.extend(libraries.iter().map(|library| {
-        let history = library.history();
-        let refused = history.busy_refusals.len() + history.kept_refusals.len();
-        let counts = [history.holdings.len(), refused, history.failures].map(|it| it.to_string());
-        [library.name.to_owned()].into_iter().chain(counts).collect()
-    }));
-    table(&rows);
 }
 
 #[cfg(test)]

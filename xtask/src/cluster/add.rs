@@ -1,7 +1,6 @@
 //! `add`: creates a node, starts it and commits its join.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -11,7 +10,7 @@ use super::directory::{Directory, Locked};
 use super::up::{self, Launch};
 use super::{change, done, sites};
 use crate::console::progress;
-use crate::workspace::{Workspace, must_succeed};
+use crate::workspace::Workspace;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
@@ -79,22 +78,13 @@ fn make(cluster: &Locked, node: u32, programs: &Path, options: &Options) -> Resu
     }
     progress(&format!("making node {node}"));
     let description = &cluster.description;
-    let mut add = Command::new(programs.join("dynamo-node"));
-    add.arg("add-node").arg("--dir").arg(cluster.path());
-    for (option, value) in [
-        ("--name", change::name(node)),
-        ("--address", description.quic(node).to_string()),
-        ("--http-address", description.http(node).to_string()),
-        ("--weight", options.weight.to_string()),
-    ] {
-        add.args([option.to_owned(), value]);
-    }
+    let (name, quic, http) = (change::name(node), description.quic(node), description.http(node));
+    let weight = options.weight;
+    let line =
+        format!("add-node --name {name} --address {quic} --http-address {http} --weight {weight}");
     let site = description.sites.as_ref().map(|sites| sites::zone(sites.of_node(node)));
-    if let Some(zone) = options.zone.as_ref().or(site.as_ref()) {
-        add.args(["--zone", zone]);
-    }
-    // Hide its instructions for the next steps, since this task takes them.
-    must_succeed(add.stdout(Stdio::null()))
+    let zone = options.zone.as_deref().or(site.as_deref());
+    up::write_files(cluster, programs, &line, zone.map(|zone| ["--zone", zone]))
 }
 
 fn admit(cluster: &Locked, node: u32, at: u32, launch: &Launch) -> Result<()> {

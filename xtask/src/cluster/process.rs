@@ -5,7 +5,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use fs_err::{self as fs, File};
+use dynamo_testbed::process::open_log;
+use fs_err as fs;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -47,7 +48,8 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Starts a program detached: its own session, no input, output appended to a log.
+    /// Starts a program detached: its own session, no input, output appended to a log. Writes its
+    /// pid file.
     ///
     /// The child is returned too, so that its end can be seen while this program is its parent.
     pub(super) fn start(
@@ -55,9 +57,8 @@ impl Process {
         arguments: &[&Path],
         variables: Vec<(&str, String)>,
         log: &Path,
+        pid_file: &Path,
     ) -> Result<(Self, Child)> {
-        let log_file = File::options().create(true).append(true).open(log)?.into_file();
-        let errors = log_file.try_clone().context("cannot duplicate the log's handle")?;
         // setsid(1) makes the session and becomes the node: it keeps its process number, since a
         // fresh child never leads a process group.
         let child = Command::new("setsid")
@@ -65,11 +66,12 @@ impl Process {
             .args(arguments)
             .envs(variables)
             .stdin(Stdio::null())
-            .stdout(log_file)
-            .stderr(errors)
+            .stdout(open_log(log)?)
+            .stderr(open_log(log)?)
             .spawn()
             .context("cannot start setsid; `cargo xtask setup` says what is missing")?;
-        Ok((Self::of(&child)?, child))
+        let process = Self::of(&child)?;
+        process.save(pid_file).map(|()| (process, child))
     }
 
     /// The process of a child that nobody has waited for.
@@ -88,17 +90,14 @@ impl Process {
     fn read(pid_file: &Path) -> Result<Option<Self>> {
         let Some(text) = unless_gone(fs::read_to_string(pid_file))? else { return Ok(None) };
         let mut numbers = text.split_whitespace();
-        let process = numbers.next().zip(numbers.next()).and_then(|(pid, started)| {
-            Some(Self {
-                pid: pid.parse().ok().filter(|pid| *pid > 0)?,
-                started: started.parse().ok()?,
-            })
-        });
+        let pid = numbers.next().and_then(|pid| pid.parse().ok()).filter(|pid| *pid > 0);
+        let started = numbers.next().and_then(|started| started.parse().ok());
+        let process = pid.zip(started).map(|(pid, started)| Self { pid, started });
         let damaged = || format!("{} is damaged; remove it", pid_file.display());
         process.with_context(damaged).map(Some)
     }
 
-    pub(super) fn save(&self, pid_file: &Path) -> Result<()> {
+    fn save(&self, pid_file: &Path) -> Result<()> {
         replace_file(pid_file, &format!("{} {}\n", self.pid, self.started))
     }
 
@@ -126,23 +125,21 @@ impl Process {
 
     /// Sends SIGKILL and waits until the process has ended.
     pub(super) fn kill(&self) -> Result<()> {
-        self.signal(Signal::SIGKILL)?;
-        self.wait_until(State::Dead, KERNEL_PATIENCE).context("the process survives SIGKILL")
+        self.bring_to(State::Dead, Signal::SIGKILL, "the process survives SIGKILL")
     }
 
     pub(super) fn pause(&self) -> Result<()> {
-        self.signal(Signal::SIGSTOP)?;
-        self.wait_until(State::Paused, KERNEL_PATIENCE).context("the process does not pause")
+        self.bring_to(State::Paused, Signal::SIGSTOP, "the process does not pause")
     }
 
     pub(super) fn resume(&self) -> Result<()> {
-        self.signal(Signal::SIGCONT)?;
-        self.wait_until(State::Running, KERNEL_PATIENCE).context("the process does not resume")
+        self.bring_to(State::Running, Signal::SIGCONT, "the process does not resume")
     }
 
-    /// Waits for a state; `None` on a timeout.
-    fn wait_until(&self, state: State, patience: Duration) -> Option<()> {
-        wait_for(patience, || (self.state() == state).then_some(()))
+    /// Sends a signal, and waits until the process is in the state.
+    fn bring_to(&self, state: State, signal: Signal, failure: &'static str) -> Result<()> {
+        self.signal(signal)?;
+        wait_for(KERNEL_PATIENCE, || (self.state() == state).then_some(())).context(failure)
     }
 
     /// Sends a signal, unless the process has ended: its id may then belong to another one.

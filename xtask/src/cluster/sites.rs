@@ -115,9 +115,7 @@ pub(super) fn connect(workspace: &Workspace, cluster: &Locked) -> Result<()> {
             let program = program(workspace, description)?;
             // An earlier process may have confirmed the same text.
             fs::write(&applied, "")?;
-            let (process, _) = Process::start(&program, &[&config], Vec::new(), &log)?;
-            process.save(&config.with_extension("pid"))?;
-            process
+            Process::start(&program, &[&config], Vec::new(), &log, &config.with_extension("pid"))?.0
         }
     };
     let is_applied = || fs::read_to_string(&applied).is_ok_and(|found| found == text);

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::directory::{Cluster, Directory};
 use super::process::State;
 use super::{http, nothing_there, redis, sites};
-use crate::console::{say, table};
+use crate::console::{or_dash, say, table};
 
 /// One node, as it is now. The fields are those of `--json`.
 #[derive(Serialize)]
@@ -37,9 +37,7 @@ pub(super) fn run(directory: &Directory, json: bool) -> Result<()> {
     }
     let Some(cluster) = cluster else { return nothing_there(directory) };
     let heading = ["node", "state", "ready", "pid", "http", "quic", "redis"];
-    let mut rows = vec![heading.map(ToOwned::to_owned).to_vec()];
-    rows.extend(nodes.iter().map(|status| row(&cluster, status)));
-    table(&rows);
+    table(heading, nodes.iter().map(|status| row(&cluster, status)));
     sites::print(&cluster.description);
     Ok(())
 }
@@ -62,20 +60,20 @@ fn look(cluster: &Cluster, node: u32) -> Result<NodeStatus> {
     })
 }
 
-fn row(cluster: &Cluster, status: &NodeStatus) -> Vec<String> {
+fn row(cluster: &Cluster, status: &NodeStatus) -> [String; 7] {
     // For a removed node, the table shows the state of the process only if that is alive.
     let state = match (status.removed, status.pid) {
         (false, _) => status.state.to_owned(),
         (true, None) => "removed".to_owned(),
         (true, Some(_)) => format!("removed, {}", status.state),
     };
-    vec![
+    [
         status.node.to_string(),
         state,
         if status.ready { "yes" } else { "no" }.to_owned(),
-        status.pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string()),
+        or_dash(status.pid),
         cluster.server(status.node).to_string(),
         status.quic.to_string(),
-        status.redis.map_or_else(|| "-".to_owned(), |address| address.to_string()),
+        or_dash(status.redis),
     ]
 }

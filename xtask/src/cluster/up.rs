@@ -1,7 +1,7 @@
 //! `up` and `restart`: makes the cluster, starts nodes, waits for them.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -15,7 +15,7 @@ use super::directory::{Directory, Locked};
 use super::process::{Process, State};
 use super::sites::{self, Sites};
 use super::{Description, http, redis, stop};
-use crate::console::{progress, say, table};
+use crate::console::{or_dash, progress, say, table};
 use crate::programs::{COMMAND, NODE};
 use crate::setup::toolchain::provide;
 use crate::workspace::{Workspace, must_succeed};
@@ -262,31 +262,31 @@ pub(super) fn serve(
 
 /// Lets the node program make identities, certificates and configuration.
 fn initialise(cluster: &mut Locked, programs: &Path) -> Result<()> {
-    let wanted = &cluster.description;
-    progress(&format!(
-        "making a cluster of {} nodes in {}",
-        wanted.nodes,
-        cluster.path().display()
-    ));
-    let mut init = Command::new(programs.join("dynamo-node"));
-    init.arg("init").arg("--dir").arg(cluster.path());
-    for (option, value) in [
-        ("--nodes", wanted.nodes.to_string()),
-        ("--replication", wanted.replication.to_string()),
-        ("--partitions", wanted.partitions.to_string()),
-        ("--quic-base", wanted.quic_base.to_string()),
-        ("--http-base", wanted.http_base.to_string()),
-        ("--host", wanted.host.to_string()),
-    ] {
-        init.args([option.to_owned(), value]);
-    }
-    if let Some(sites) = &wanted.sites {
-        init.args(["--zones".to_owned(), sites.zones().join(",")]);
-    }
-    // Hide its instructions for starting the nodes, since this task starts them.
-    must_succeed(init.stdout(Stdio::null()))?;
+    let Description { nodes, replication, partitions, host, quic_base, http_base, .. } =
+        cluster.description;
+    progress(&format!("making a cluster of {nodes} nodes in {}", cluster.path().display()));
+    let line = format!(
+        "init --nodes {nodes} --replication {replication} --partitions {partitions} \
+         --quic-base {quic_base} --http-base {http_base} --host {host}"
+    );
+    let zones = cluster.description.sites.as_ref().map(|sites| sites.zones().join(","));
+    write_files(cluster, programs, &line, zones.as_deref().map(|zones| ["--zones", zones]))?;
     cluster.description.complete = true;
     cluster.save()
+}
+
+/// Runs a subcommand of `dynamo-node` on the cluster's directory. Spaces separate the words of `line`,
+/// but the value of `option` may contain them.
+pub(super) fn write_files(
+    cluster: &Locked,
+    programs: &Path,
+    line: &str,
+    option: Option<[&str; 2]>,
+) -> Result<()> {
+    let mut node = Command::new(programs.join(NODE.1));
+    node.args(line.split(' ')).args(option.into_iter().flatten()).arg("--dir").arg(cluster.path());
+    // Hide its instructions for the next steps, since this task takes them.
+    must_succeed(node.stdout(Stdio::null()))
 }
 
 fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
@@ -302,15 +302,10 @@ fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
     }
     let program = programs.join("dynamo-node");
     let variables = variables(&cluster.description, node, &config, &program)?;
-    let (process, child) = Process::start(
-        &program,
-        &["run".as_ref(), "--config".as_ref(), &config],
-        variables,
-        &directory.join("log"),
-    )
-    .with_context(|| format!("cannot start node {node}"))?;
-    process.save(&directory.join("pid"))?;
-    Ok(child)
+    let arguments = ["run".as_ref(), "--config".as_ref(), config.as_path()];
+    let (log, pid_file) = (directory.join("log"), directory.join("pid"));
+    let started = Process::start(&program, &arguments, variables, &log, &pid_file);
+    Ok(started.with_context(|| format!("cannot start node {node}"))?.1)
 }
 
 /// The settings that a node gets through its environment.
@@ -357,18 +352,15 @@ fn check_ports(description: &Description, node: u32) -> Result<()> {
         Some(_) => sites::behind_proxy(description, node),
         None => description.quic(node),
     };
-    let tcp = TcpListener::bind(http).map(drop).map_err(|error| (http, "--http-base", error));
-    let udp = UdpSocket::bind(quic).map(drop).map_err(|error| (quic, "--quic-base", error));
-    if let Err((address, option, error)) = tcp.and(udp) {
-        if error.kind() == ErrorKind::AddrInUse {
-            bail!(
-                "node {node} needs {address}, which another program has taken; stop that, or make \
-                 the cluster elsewhere with {option}"
-            );
-        }
-        return Err(error).with_context(|| format!("node {node} cannot bind {address}"));
-    }
-    Ok(())
+    let check = |address, option, bound: io::Result<()>| match bound {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => bail!(
+            "node {node} needs {address}, which another program has taken; stop that, or make the \
+             cluster elsewhere with {option}"
+        ),
+        bound => bound.with_context(|| format!("node {node} cannot bind {address}")),
+    };
+    check(http, "--http-base", TcpListener::bind(http).map(drop))?;
+    check(quic, "--quic-base", UdpSocket::bind(quic).map(drop))
 }
 
 /// Waits until the `waiting` nodes answer a path with 200, and returns those that do not in time.
@@ -396,20 +388,13 @@ fn wait_for_answers(
 
 fn print_cluster(cluster: &Locked, programs: &Path, directory: &Directory) {
     let description = &cluster.description;
-    let mut rows = vec![["node", "http", "quic", "redis", "log"].map(ToOwned::to_owned).to_vec()];
     let members = description.members();
-    for node in &members {
-        let node = *node;
-        rows.push(vec![
-            node.to_string(),
-            cluster.server(node).to_string(),
-            description.quic(node).to_string(),
-            redis::address(&cluster.node(node))
-                .map_or("-".to_owned(), |address| address.to_string()),
-            short(&cluster.node(node).join("log")),
-        ]);
-    }
-    table(&rows);
+    let row = |&node: &u32| {
+        let (home, http, quic) = (cluster.node(node), cluster.server(node), description.quic(node));
+        let (redis, log) = (or_dash(redis::address(&home)), short(&home.join("log")));
+        [node.to_string(), http.to_string(), quic.to_string(), redis, log]
+    };
+    table(["node", "http", "quic", "redis", "log"], members.iter().map(row));
     sites::print(description);
     let (Some(first), Some(last)) = (members.first(), members.last()) else { return };
     let (first, last_http) = (cluster.server(*first), cluster.server(*last));
@@ -439,12 +424,9 @@ All {nodes} nodes are ready. Try:
         }
         say("");
     }
-    for command in ["kill", "restart"] {
-        let option = directory.option();
-        say(&format!("  cargo xtask cluster {command} {last}{option}"));
-    }
+    let (kill, restart) = (format!("kill {last}"), format!("restart {last}"));
     let of_sites = description.sites.iter().flat_map(|_| ["cut", "heal"]);
-    for command in of_sites.chain(["status", "down"]) {
+    for command in [&*kill, &*restart].into_iter().chain(of_sites).chain(["status", "down"]) {
         say(&format!("  cargo xtask cluster {command}{}", directory.option()));
     }
     say(&format!("\nWatch the cluster at {first}/"));
