@@ -6,7 +6,6 @@
 //! docs/getting-started.md, docs/use/conditions.md, docs/use/keys.md and docs/use/changes.md run on
 //! the first cluster, before its node dies.
 
-mod libraries;
 mod pages;
 mod sites;
 mod tuning;
@@ -25,7 +24,6 @@ use crate::scratch_cluster::Cluster;
 use crate::sdk;
 use crate::setup::toolchain::{Need, find_program, program, provide};
 use crate::workspace::{Workspace, output_of, written};
-use pages::{CHANGES_PAGE, CONDITIONS_PAGE, KEYS_PAGE, TUTORIAL_PAGE};
 
 const NODES: [u16; 3] = [1, 2, 3];
 
@@ -52,8 +50,8 @@ struct Program {
     run: fn(&Workspace, &Path) -> Result<Command>,
     /// The variable that names a file of trusted authorities.
     trusts: &'static str,
-    /// Linters and type checkers that come with the language.
-    checks: &'static [&'static [&'static str]],
+    /// A linter or type checker that comes with the language.
+    check: Option<&'static str>,
 }
 
 const PROGRAMS: [Program; 4] = [
@@ -68,31 +66,24 @@ const PROGRAMS: [Program; 4] = [
         },
         trusts: "SSL_CERT_FILE",
         // `cargo xtask scripts` checks all Python files.
-        checks: &[],
+        check: None,
     },
     Program {
         language: "Go",
         file: "cart.go",
         needs: &["go"],
-        run: |_, source| Ok(command(&["go", "run"], source)),
+        run: |_, source| Ok(command("go run", source)),
         trusts: "SSL_CERT_FILE",
-        checks: &[&["go", "vet"]],
+        check: Some("go vet"),
     },
     Program {
         language: "Java",
         file: "Cart.java",
         needs: &["java", "javac"],
         // Programs that run once start in half the time without the optimising compiler.
-        run: |_, source| Ok(command(&["java", "-XX:TieredStopAtLevel=1"], source)),
+        run: |_, source| Ok(command("java -XX:TieredStopAtLevel=1", source)),
         trusts: "SSL_CERT_FILE",
-        checks: &[&[
-            "javac",
-            "-J-XX:TieredStopAtLevel=1",
-            "-Xlint:all",
-            "-Werror",
-            "-d",
-            "classes",
-        ]],
+        check: Some("javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -d classes"),
     },
     Program {
         language: "JavaScript",
@@ -101,11 +92,11 @@ const PROGRAMS: [Program; 4] = [
         run: |workspace, source| {
             let copy = sdk::build_typescript(workspace)?.join("build/cart.mjs");
             fs_err::copy(source, &copy)?;
-            Ok(command(&["node"], &copy))
+            Ok(command("node", &copy))
         },
         trusts: "NODE_EXTRA_CA_CERTS",
         // `cargo xtask sdk` checks its style and types.
-        checks: &[],
+        check: None,
     },
 ];
 
@@ -124,22 +115,11 @@ const RUST_PRINTED: [&[&str]; 4] = [
     &["best seller: bread, 340", r#"cart: [b"bread", b"eggs"]"#, "visits: 11"],
 ];
 
-impl Program {
-    fn is_installed(&self) -> bool {
-        self.needs.iter().all(|name| find_program(name).is_some())
-    }
-}
-
-/// The languages whose examples this machine cannot run, separated by commas.
-fn missing_languages() -> String {
-    let missing = PROGRAMS.iter().filter(|program| !program.is_installed());
-    missing.map(|program| program.language).collect::<Vec<_>>().join(", ")
-}
-
 /// Runs every example whose language is installed.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let installed: Vec<&Program> = PROGRAMS.iter().filter(|it| it.is_installed()).collect();
-    let missing = missing_languages();
+    let is_installed = |it: &&Program| it.needs.iter().all(|name| find_program(name).is_some());
+    let (installed, missing): (Vec<_>, Vec<_>) = PROGRAMS.iter().partition(is_installed);
+    let missing = Vec::from_iter(missing.iter().map(|program| program.language)).join(", ");
     if options.require_all && !missing.is_empty() {
         bail!("not installed: {missing}; install them, or omit --require-all");
     }
@@ -147,23 +127,23 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let examples = programs::build_examples(workspace, &EXAMPLES)?;
 
     Cluster::with(workspace, &programs, &["--nodes=3"], |cluster| {
-        pages::run(workspace, cluster, TUTORIAL_PAGE)?;
+        pages::run_shell(workspace, cluster, "docs/getting-started.md")?;
         say("Getting started: the requests print what the tutorial shows");
-        pages::run(workspace, cluster, CONDITIONS_PAGE)?;
+        pages::run_shell(workspace, cluster, "docs/use/conditions.md")?;
         say("Conditions: the unique name, the compare-and-set loop and the lock work");
         if find_program("python3").is_some() {
-            pages::run(workspace, cluster, CHANGES_PAGE)?;
+            pages::run_shell(workspace, cluster, "docs/use/changes.md")?;
             say("Changes: the search index follows its bucket, and begins again after 410");
-            pages::run(workspace, cluster, KEYS_PAGE)?;
+            pages::run_shell(workspace, cluster, "docs/use/keys.md")?;
             say("Keys: the time series and the secondary index work");
         }
         run_carts(workspace, cluster, &installed, Scheme::Http)?;
         if find_program("python3").is_some() {
-            libraries::run_python(workspace, cluster)?;
+            pages::run_python(workspace, cluster)?;
             say("Python: the library's page prints what it shows");
         }
         if find_program("npm").is_some() {
-            libraries::run_typescript(workspace, cluster)?;
+            pages::run_typescript(workspace, cluster)?;
             say("TypeScript: the library's page prints what it shows");
         }
         run_rust(&examples, cluster)
@@ -200,7 +180,7 @@ fn run_carts(
         run.current_dir(&cluster.directory);
         match scheme {
             Scheme::Http => {
-                for check in program.checks {
+                if let Some(check) = program.check {
                     output_of(command(check, &source).current_dir(&cluster.directory))?;
                 }
                 run.args(NODES.map(|node| cluster.http(node)));
@@ -222,7 +202,8 @@ fn run_carts(
     Ok(())
 }
 
-fn command(words: &[&str], source: &Path) -> Command {
+fn command(line: &str, source: &Path) -> Command {
+    let words: Vec<&str> = line.split(' ').collect();
     let mut command = Command::new(words[0]);
     command.args(&words[1..]).arg(source);
     command
