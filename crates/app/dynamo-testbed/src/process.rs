@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[cfg(feature = "harness")]
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 pub use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
@@ -100,6 +100,15 @@ impl Drop for Process {
         drop(self.child().kill());
         drop(self.child().wait());
     }
+}
+
+/// Runs a short command, and returns its standard output. If it fails, the error has its message.
+pub fn output_of(command: &mut Command) -> Result<String> {
+    let (output, program) = (command.output(), command.get_program().display());
+    let output = output.with_context(|| format!("cannot run {program}"))?;
+    let message = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{program} failed: {}", message.trim());
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Opens a log for appending.

@@ -35,11 +35,20 @@ impl NodeProgram {
         self
     }
 
+    /// Adds to [`Self::environment`]. If a name occurs twice, its last value counts.
+    #[must_use]
+    pub fn with_environment(
+        mut self,
+        variables: impl IntoIterator<Item = (impl Into<OsString>, impl Into<OsString>)>,
+    ) -> Self {
+        self.environment.extend(variables.into_iter().map(|(name, it)| (name.into(), it.into())));
+        self
+    }
+
     /// Passes on the environment of this process, so that a user can configure the nodes with it.
     #[must_use]
-    pub fn with_own_environment(mut self) -> Self {
-        self.environment.extend(std::env::vars_os());
-        self
+    pub fn with_own_environment(self) -> Self {
+        self.with_environment(std::env::vars_os())
     }
 
     /// Overrides the `sizing = "auto"` that `init` writes, so that a check of memory or

@@ -26,6 +26,8 @@ pub struct Usage {
     pub written_bytes: u64,
     /// Bytes passed to `write`. Unlike written blocks, they do not depend on the file system.
     pub write_call_bytes: u64,
+    /// Bytes returned by `read`, whether or not the page cache had them.
+    pub read_call_bytes: u64,
     /// All resident memory.
     pub memory_bytes: u64,
     /// The highest `memory_bytes` so far.
@@ -55,6 +57,7 @@ impl Usage {
             main_thread_cpu: main_thread.context("cannot read a thread's processor time")?,
             written_bytes: field(&io, "write_bytes")?,
             write_call_bytes: field(&io, "wchar")?,
+            read_call_bytes: field(&io, "rchar")?,
             memory_bytes: bytes("VmRSS")?,
             peak_memory_bytes: bytes("VmHWM")?,
             anonymous_bytes: bytes("RssAnon")?,
@@ -77,6 +80,11 @@ impl Process {
         let id = self.child().id();
         Usage::of(id).map_err(|error| anyhow!("{error:#}; {}", self.log_end()))
     }
+
+    /// Lowers [`Usage::peak_memory_bytes`] to the current resident memory: see proc_pid_clear_refs(5).
+    pub fn reset_peak_memory(&self) -> Result<()> {
+        Ok(fs_err::write(format!("/proc/{}/clear_refs", self.child().id()), "5")?)
+    }
 }
 
 impl Add for Usage {
@@ -88,6 +96,7 @@ impl Add for Usage {
             main_thread_cpu: self.main_thread_cpu + other.main_thread_cpu,
             written_bytes: self.written_bytes + other.written_bytes,
             write_call_bytes: self.write_call_bytes + other.write_call_bytes,
+            read_call_bytes: self.read_call_bytes + other.read_call_bytes,
             memory_bytes: self.memory_bytes + other.memory_bytes,
             peak_memory_bytes: self.peak_memory_bytes + other.peak_memory_bytes,
             anonymous_bytes: self.anonymous_bytes + other.anonymous_bytes,

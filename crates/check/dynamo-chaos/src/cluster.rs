@@ -17,7 +17,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use dynamo_checker::history::HostIndex;
 use dynamo_client::{Client, ClientConfig};
-use dynamo_testbed::process::{Signal, log_end};
+use dynamo_testbed::process::{Process, Signal, log_end};
 use dynamo_testbed::{self as testbed, Listening};
 use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
@@ -299,9 +299,9 @@ impl Cluster {
         self.node_of_id(&first.node.to_string())
     }
 
-    /// The id of a node's process; none if the node was killed or never started.
-    pub fn process_id(&self, node: HostIndex) -> Option<u32> {
-        self.nodes.process(number(node)).map(|process| process.child().id())
+    /// A node's process. Fails if the node was killed or never started.
+    pub fn process(&self, node: HostIndex) -> Result<&Process> {
+        self.nodes.process(number(node)).with_context(|| format!("{node} does not run"))
     }
 
     /// The addresses where nodes serve HTTP. A dead node keeps its last one, where no process answers.

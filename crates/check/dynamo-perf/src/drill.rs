@@ -71,12 +71,10 @@ const BYTES_SENT: &str = "dynamo_transport_bytes_sent_total";
 /// # Errors
 /// If a demand is not met, or the drill cannot go on.
 pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
-    let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
-    if options.small {
-        program.environment.extend(SMALL_SETTINGS.map(|(name, value)| (name.into(), value.into())));
-    }
-    // Variables let an operator measure the effect of a setting.
-    program.environment.extend(std::env::vars_os());
+    let program = NodeProgram::new(options.binaries.join("dynamo-node"))
+        .with_environment(SMALL_SETTINGS.into_iter().filter(|_| options.small))
+        // Variables let an operator measure the effect of a setting.
+        .with_own_environment();
     say!("{} keys, {} partitions, seed {}", options.keys(), options.partitions(), options.seed);
     let stage = Stage { options, program, directory };
     let unmet = match &options.drill {

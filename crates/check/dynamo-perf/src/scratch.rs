@@ -73,12 +73,20 @@ async fn guard(path: &Path) -> Result<()> {
     loop {
         tokio::time::sleep(GUARD_INTERVAL).await;
         ensure!(free_bytes(path)? >= DISK_BYTES_MIN, "stopped because the disk is nearly full");
-        let available = field(&fs::read_to_string("/proc/meminfo")?, "MemAvailable")? * 1024;
-        ensure!(available >= MEMORY_BYTES_MIN, "stopped because the memory is nearly full");
+        ensure!(
+            available_memory()? >= MEMORY_BYTES_MIN,
+            "stopped because the memory is nearly full"
+        );
     }
 }
 
-fn free_bytes(path: &Path) -> Result<u64> {
+/// The bytes of memory that programs can still take.
+pub(crate) fn available_memory() -> Result<u64> {
+    Ok(field(&fs::read_to_string("/proc/meminfo")?, "MemAvailable")? * 1024)
+}
+
+/// The free space of the disk that holds a path.
+pub(crate) fn free_bytes(path: &Path) -> Result<u64> {
     let disk = statvfs(path).with_context(|| format!("cannot measure {}", path.display()))?;
     Ok(disk.blocks_available() * disk.fragment_size())
 }

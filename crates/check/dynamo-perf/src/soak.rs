@@ -27,7 +27,8 @@ mod small_disk;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
+use dynamo_testbed::process::output_of;
 use futures_util::future::join_all;
 
 use crate::console::{say, table};
@@ -80,9 +81,6 @@ pub async fn run(options: &SoakOptions, directory: &Path) -> Result<()> {
 
 /// Whether a node program has the version of this crate. Only other releases may lack a metric.
 fn is_this_release(program: &Path) -> Result<bool> {
-    let output = Command::new(program).arg("--version").output();
-    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
-    ensure!(output.status.success(), "{} does not tell its version", program.display());
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = output_of(Command::new(program).arg("--version"))?;
     Ok(text.split_whitespace().any(|word| word == env!("CARGO_PKG_VERSION")))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use dynamo_checker::history::HostIndex;
 
 use super::{Cluster, SAVED_DATA, number};
@@ -30,7 +30,7 @@ impl Cluster {
 
     /// SIGSTOP is asynchronous, so threads may still write files after the signal was sent.
     fn check_stopped(&self, node: HostIndex) -> Result<()> {
-        let id = self.process_id(node).with_context(|| format!("{node} does not run"))?;
+        let id = self.process(node)?.child().id();
         for thread in fs_err::read_dir(format!("/proc/{id}/task"))? {
             let status = fs_err::read_to_string(thread?.path().join("status"))?;
             ensure!(status.contains("State:\tT"), "a thread of {node} still runs after SIGSTOP");

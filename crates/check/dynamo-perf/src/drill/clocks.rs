@@ -16,6 +16,7 @@ use dynamo_chaos::clock;
 use dynamo_chaos::cluster::{SETTINGS_WITHIN, name};
 use dynamo_chaos::http::{Change, Query};
 use dynamo_checker::history::HostIndex;
+use dynamo_testbed::process::output_of;
 use dynamo_types::ObjectName;
 use serde_json::json;
 use tokio::time::Instant;
@@ -33,11 +34,10 @@ const PATIENT: Query = Query { r: None, w: None, strict: false, timeout_ms: Some
 pub(super) async fn run(drill: &mut Drill<'_>) -> Result<()> {
     // Nodes preload the library themselves, because killing `faketime` would not kill its child.
     let found =
-        Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).output();
+        output_of(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
     let found =
-        found.context("cannot run faketime; `sudo apt-get install faketime` installs it")?;
-    ensure!(found.status.success(), "faketime fails: {}", String::from_utf8_lossy(&found.stderr));
-    let library = String::from_utf8(found.stdout)?.trim().to_owned();
+        found.context("the drill needs faketime; `sudo apt-get install faketime` installs it")?;
+    let library = found.trim().to_owned();
     let (written, process_ids) = Default::default();
     Clocks { drill, library, skipped: Duration::ZERO, written, process_ids }.play().await
 }
@@ -116,17 +116,17 @@ impl Clocks<'_, '_> {
         let (drill, began) = (&mut *self.drill, clock::now());
         for node in nodes {
             let ahead = AHEAD[node.index()] + self.skipped.as_secs_f64();
-            let mut program = drill.program.clone();
-            program.environment.extend([
-                ("LD_PRELOAD".into(), self.library.clone().into()),
-                ("FAKETIME".into(), format!("{ahead:+}").into()),
-                ("FAKETIME_DONT_FAKE_MONOTONIC".into(), "1".into()),
-                ("DYNAMO_TIMING_SETTLING_PERIOD".into(), "2s".into()),
+            let program = drill.program.clone().with_environment([
+                ("LD_PRELOAD", self.library.as_str()),
+                ("FAKETIME", &format!("{ahead:+}")),
+                ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+                ("DYNAMO_TIMING_SETTLING_PERIOD", "2s"),
             ]);
             drill.cluster.set_program(*node, &program);
         }
         let started = drill.cluster.start(nodes).await;
-        self.process_ids.extend(nodes.iter().filter_map(|node| drill.cluster.process_id(*node)));
+        let processes = nodes.iter().flat_map(|node| drill.cluster.process(*node));
+        self.process_ids.extend(processes.map(|process| process.child().id()));
         started?;
         drill.wait_ready(&drill.cluster.members()).await?;
         let is_settled = async || {

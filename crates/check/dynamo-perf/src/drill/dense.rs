@@ -24,12 +24,12 @@ use clap::value_parser;
 use dynamo_bench::{Load, Turn};
 use dynamo_chaos::clock;
 use dynamo_checker::history::HostIndex;
-use nix::sys::statvfs::statvfs;
 use serde_json::Value;
 
 use super::numbers::{number, positive, rate_or};
 use super::{Drill, DrillOptions, FIRST, PATIENCE, REQUESTS_MAX, each, say};
 use crate::console::table;
+use crate::scratch::free_bytes;
 use data::Data;
 use meter::{Meter, Phase};
 
@@ -100,8 +100,7 @@ pub(super) async fn run(drill: &mut Drill<'_>, options: &Options) -> Result<()> 
 
 /// Fails now if the disk would fill up later. Compaction needs room for a second copy of the data.
 fn check_space(drill: &Drill<'_>, bytes: f64) -> Result<()> {
-    let disk = statvfs(drill.directory).context("cannot read the free disk space")?;
-    let free = disk.blocks_available() as f64 * disk.fragment_size() as f64 / 1e9;
+    let free = free_bytes(drill.directory)? as f64 / 1e9;
     let needed = 2.0 * f64::from(NODES.0) * bytes / 1e9;
     ensure!(
         free >= needed,

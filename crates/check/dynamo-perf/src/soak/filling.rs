@@ -11,7 +11,6 @@
 //! `not checked`, or fails if `--lives` lists this life.
 
 use std::cell::{Cell, RefCell};
-use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -24,14 +23,14 @@ use dynamo_chaos::clock;
 use dynamo_chaos::cluster::{Cluster, NodeProgram};
 use dynamo_chaos::http::{Answer, Change, HttpClient, Query};
 use dynamo_checker::history::HostIndex;
-use dynamo_testbed::process::{Process, confined};
+use dynamo_testbed::process::{Process, confined, output_of};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::life::MEBIBYTE;
 use super::load::value;
 use super::options::{Choice, SoakOptions};
-use super::small_disk::{SmallDisk, succeed};
+use super::small_disk::SmallDisk;
 use crate::console::say;
 
 pub(super) const NAME: &str = "full-disk";
@@ -75,8 +74,8 @@ pub(super) async fn run(
     directory: &Path,
 ) -> Result<()> {
     let disk_bytes = options.disk_mb * MEGABYTE;
-    let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
-    program.environment = environment(disk_bytes);
+    let program = NodeProgram::new(options.binaries.join("dynamo-node"))
+        .with_environment(environment(disk_bytes));
     let cluster =
         Cluster::create_direct(&program.with_fixed_sizes(), directory, (1, 1), PARTITIONS)?;
     let disk = match SmallDisk::mount(&cluster.data(NODE), disk_bytes) {
@@ -116,18 +115,17 @@ pub(super) async fn run(
 }
 
 /// The node's settings. Below the size for the defaults, they shrink with the disk.
-fn environment(disk_bytes: u64) -> Vec<(OsString, OsString)> {
+fn environment(disk_bytes: u64) -> Vec<(&'static str, String)> {
     if disk_bytes >= DEFAULTS_FROM_BYTES {
         return Vec::new();
     }
     let buffer = (disk_bytes / 128).max(MEBIBYTE);
-    let settings = [
-        ("STORAGE_WRITE_BUFFER_BYTES", buffer.to_string()),
-        ("STORAGE_FREE_BYTES_MIN", (4 * buffer).to_string()),
+    vec![
+        ("DYNAMO_STORAGE_WRITE_BUFFER_BYTES", buffer.to_string()),
+        ("DYNAMO_STORAGE_FREE_BYTES_MIN", (4 * buffer).to_string()),
         // A stall of a busy machine must not fail a request.
-        ("TIMING_REQUEST_TIMEOUT", "20s".to_owned()),
-    ];
-    settings.map(|(key, value)| (format!("DYNAMO_{key}").into(), value.into())).into()
+        ("DYNAMO_TIMING_REQUEST_TIMEOUT", "20s".to_owned()),
+    ]
 }
 
 /// The number of the first processor that this process may use.
@@ -189,11 +187,11 @@ impl Filling {
     async fn start(&mut self) -> Result<(HttpClient, SocketAddr)> {
         self.cluster.start(&[NODE]).await?;
         self.cluster.wait_ready(&[NODE], READY_WITHIN).await?;
-        let process = self.cluster.process_id(NODE).context("the node does not run")?.to_string();
+        let process = self.cluster.process(NODE)?.child().id().to_string();
         // This fails if a thread ends meanwhile.
         let confine = async || {
             let words = ["--all-tasks", "--cpu-list", "--pid", &self.processor, &process];
-            succeed(Command::new("taskset").args(words))
+            output_of(Command::new("taskset").args(words))
         };
         self.cluster.retry(clock::now() + PATIENCE, clock::POLL_INTERVAL, confine).await?;
         Ok((HttpClient::with_patience(PATIENCE), self.cluster.address(NODE)?))
@@ -201,7 +199,7 @@ impl Filling {
 
     /// Lowers the priority of compactions until the node's next start.
     fn hold_back_compactions(&self) -> Result<()> {
-        let process = self.cluster.process_id(NODE).context("the node does not run")?;
+        let process = self.cluster.process(NODE)?.child().id();
         let mut threads = Vec::new();
         for thread in fs_err::read_dir(format!("/proc/{process}/task"))? {
             let thread = thread?;
@@ -212,7 +210,7 @@ impl Filling {
             }
         }
         ensure!(!threads.is_empty(), "the node has no thread named {COMPACTION_THREAD}");
-        succeed(Command::new("renice").args([LAGGING_NICENESS, "-p"]).args(threads))
+        output_of(Command::new("renice").args([LAGGING_NICENESS, "-p"]).args(threads)).map(drop)
     }
 
     /// The readings of the free space could miss a short overflow, but the node counts each.

@@ -3,8 +3,6 @@
 //! The shortened periods make a minute stand for two minutes to ten hours. Probes and clock readings
 //! keep their periods. The caches and the write buffer are small, so that plateaus come early.
 
-use std::ffi::OsString;
-
 pub(super) const MEBIBYTE: u64 = 1 << 20;
 
 /// A steady load, under which the live data does not grow.
@@ -56,24 +54,26 @@ impl Life {
     }
 
     /// The nodes' settings as variables: a release that lacks a setting then only warns.
-    pub(super) fn environment(self, pace: u32) -> Vec<(OsString, OsString)> {
+    pub(super) fn environment(self, pace: u32) -> Vec<(&'static str, String)> {
         let period = |milliseconds: u32| format!("{}ms", milliseconds / pace);
         let background = period(if self == Self::Idle { 100 } else { 500 });
-        let settings = [
-            ("TIMING_CHECKPOINT_INTERVAL", period(if self == Self::Trickle { 10 } else { 100 })),
-            ("TIMING_ANTI_ENTROPY_INTERVAL", background.clone()),
-            ("TIMING_SCRUB_INTERVAL", background.clone()),
-            ("TIMING_SETTLING_PERIOD", background.clone()),
-            ("TIMING_GOSSIP_PERIOD", background),
-            ("TIMING_RETRY_WINDOW", "1s".to_owned()),
+        vec![
+            (
+                "DYNAMO_TIMING_CHECKPOINT_INTERVAL",
+                period(if self == Self::Trickle { 10 } else { 100 }),
+            ),
+            ("DYNAMO_TIMING_ANTI_ENTROPY_INTERVAL", background.clone()),
+            ("DYNAMO_TIMING_SCRUB_INTERVAL", background.clone()),
+            ("DYNAMO_TIMING_SETTLING_PERIOD", background.clone()),
+            ("DYNAMO_TIMING_GOSSIP_PERIOD", background),
+            ("DYNAMO_TIMING_RETRY_WINDOW", "1s".to_owned()),
             // A stall of a busy machine must not fail a request.
-            ("TIMING_REQUEST_TIMEOUT", "20s".to_owned()),
-            ("TIMING_SUSPICION_MIN", "20s".to_owned()),
-            ("QUIC_IDLE_TIMEOUT", "20s".to_owned()),
-            ("STORAGE_WRITE_BUFFER_BYTES", self.write_buffer_bytes().to_string()),
-            ("STORAGE_CACHE_BYTES", (2 * MEBIBYTE).to_string()),
-            ("LIMITS_RETRIES_REMEMBERED_MAX", "200".to_owned()),
-        ];
-        settings.map(|(key, value)| (format!("DYNAMO_{key}").into(), value.into())).into()
+            ("DYNAMO_TIMING_REQUEST_TIMEOUT", "20s".to_owned()),
+            ("DYNAMO_TIMING_SUSPICION_MIN", "20s".to_owned()),
+            ("DYNAMO_QUIC_IDLE_TIMEOUT", "20s".to_owned()),
+            ("DYNAMO_STORAGE_WRITE_BUFFER_BYTES", self.write_buffer_bytes().to_string()),
+            ("DYNAMO_STORAGE_CACHE_BYTES", (2 * MEBIBYTE).to_string()),
+            ("DYNAMO_LIMITS_RETRIES_REMEMBERED_MAX", "200".to_owned()),
+        ]
     }
 }

@@ -56,8 +56,8 @@ pub(super) async fn run(
     directory: &Path,
     samples: &mut Samples,
 ) -> Result<()> {
-    let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
-    program.environment = life.environment(options.pace);
+    let program = NodeProgram::new(options.binaries.join("dynamo-node"))
+        .with_environment(life.environment(options.pace));
     let count = NODES.len() as u8;
     let cluster =
         Cluster::create_direct(&program.with_fixed_sizes(), directory, (count, count), PARTITIONS)?;
@@ -229,7 +229,7 @@ impl Run<'_> {
     }
 
     fn usage(&self, node: HostIndex) -> Result<Usage> {
-        let usage = Usage::of(self.cluster.process_id(node).context("the node does not run")?)?;
+        let usage = self.cluster.process(node)?.usage()?;
         ensure!(
             usage.peak_unmapped_bytes() <= MEMORY_BYTES_MAX,
             "the memory of {} reached {}; allowed: {} MiB",

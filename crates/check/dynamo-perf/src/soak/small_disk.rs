@@ -6,26 +6,17 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
-use dynamo_testbed::usage::field;
-use nix::sys::statvfs::statvfs;
+use anyhow::{Result, anyhow, ensure};
+use dynamo_testbed::process::output_of;
 
 use crate::console::say;
+use crate::scratch::{available_memory, free_bytes};
 
 /// Pause between two readings. A compaction that fails leaves the disk full for longer.
 const READING_PAUSE: Duration = Duration::from_millis(2);
 
 /// Memory that must be available beside the disk, for the node and the load.
 const SPARE_MEMORY_BYTES: u64 = 512 << 20;
-
-/// Runs a tool of the system. If it fails, the error has its message.
-pub(super) fn succeed(command: &mut Command) -> Result<()> {
-    let output = command.output();
-    let output =
-        output.with_context(|| format!("cannot run {}", command.get_program().display()))?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(())
-}
 
 /// A mounted tmpfs. Dropping it unmounts it.
 pub(super) struct SmallDisk {
@@ -38,14 +29,14 @@ impl SmallDisk {
     /// # Errors
     /// This process may not mount file systems, or the machine has too little memory.
     pub(super) fn mount(path: &Path, bytes: u64) -> Result<Self> {
-        let available = field(&fs_err::read_to_string("/proc/meminfo")?, "MemAvailable")? * 1024;
+        let available = available_memory()?;
         ensure!(
             available > bytes + SPARE_MEMORY_BYTES,
             "only {available} bytes of memory are free"
         );
         fs_err::create_dir_all(path)?;
         let limits = format!("size={bytes},mode=700");
-        succeed(Command::new("mount").args(["-t", "tmpfs", "-o", &limits, "none"]).arg(path))?;
+        output_of(Command::new("mount").args(["-t", "tmpfs", "-o", &limits, "none"]).arg(path))?;
         Ok(Self { path: path.to_owned() })
     }
 
@@ -56,8 +47,7 @@ impl SmallDisk {
         let thread = thread::spawn(move || {
             let mut least = u64::MAX;
             while stopped.recv_timeout(READING_PAUSE) == Err(RecvTimeoutError::Timeout) {
-                let status = statvfs(&path)?;
-                least = least.min(status.blocks_available() * status.fragment_size());
+                least = least.min(free_bytes(&path)?);
             }
             Ok(least)
         });
@@ -78,14 +68,13 @@ impl Drop for SmallDisk {
 /// The readings of the free space. Dropping this value ends them.
 pub(super) struct Watch {
     stop: mpsc::Sender<()>,
-    thread: JoinHandle<nix::Result<u64>>,
+    thread: JoinHandle<Result<u64>>,
 }
 
 impl Watch {
     /// Ends the readings, and returns the lowest.
     pub(super) fn least_free_bytes(self) -> Result<u64> {
         drop(self.stop);
-        let least = self.thread.join().map_err(|_| anyhow!("the watch of the disk panicked"))?;
-        least.context("cannot read the free space")
+        self.thread.join().map_err(|_| anyhow!("the watch of the disk panicked"))?
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use dynamo_chaos::clock;
 use dynamo_chaos::http::Metrics;
 use dynamo_checker::history::HostIndex;
@@ -64,7 +64,7 @@ pub(super) struct Phase {
 }
 
 async fn look_at(drill: &Drill<'_>, node: HostIndex) -> Result<(u32, Metrics)> {
-    let process = drill.cluster.process_id(node).context("a node does not run")?;
+    let process = drill.cluster.process(node)?.child().id();
     Ok((process, drill.http.metrics(drill.cluster.address(node)?).await?))
 }
 
