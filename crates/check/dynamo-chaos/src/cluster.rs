@@ -269,7 +269,7 @@ impl Cluster {
     }
 
     /// The address where other nodes and native clients reach a node.
-    pub(crate) fn advertised(&self, node: HostIndex) -> SocketAddr {
+    pub fn advertised(&self, node: HostIndex) -> SocketAddr {
         self.advertised[node.index()]
     }
 
@@ -311,7 +311,7 @@ impl Cluster {
     }
 
     /// The addresses where the living nodes serve Redis clients, if their settings say so.
-    pub(crate) fn redis(&self) -> Addresses {
+    pub fn redis(&self) -> Addresses {
         self.redis.clone()
     }
 

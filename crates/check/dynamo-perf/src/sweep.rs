@@ -39,17 +39,12 @@ use crate::console::{say, table};
 pub use options::SweepOptions;
 
 use cases::{Aftermath, Case};
+use load::Load;
 use meter::Meter;
-use options::{State, Way};
+use options::State;
 use probe::{Probe, Wait};
-use stage::{Stage, Target};
+use stage::{FIRST, Stage};
 
-/// The resident memory that a node with default settings may reach.
-const MEMORY_BYTES_MAX: u64 = 2 << 30;
-/// The parts of it that do not shrink with the values: the program, its connections, and the
-/// 119 MiB that the smallest budget for reads has.
-const FIXED_RESIDENT_BYTES: u64 = 512 << 20;
-const FIXED_HEAP_BYTES: u64 = 192 << 20;
 /// The time that the serving thread may compute while a small get waits.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The steps of commands in one turn. With more, that turn alone would take about as long.
@@ -88,7 +83,7 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
         if state == State::Versions {
             stage.make_versions(0, &cases).await?;
         }
-        say!("{name}: {} cases on {} nodes", cases.len(), stage.nodes());
+        say!("{name}: {} cases on {} nodes", cases.len(), stage.cluster.members().len());
         let mut probe = Probe::connect(&stage).await?;
         for (number, case) in cases.into_iter().enumerate() {
             // The case before it may have deleted all keys.
@@ -110,15 +105,11 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
                         stage.prepare(number, case).await.with_context(|| name.clone())?
                     }
                 };
-                let trial =
-                    Trial::run((&stage, &probe), (case, &target), way, name, options).await?;
+                let load = Load { stage: &stage, case, target: &target, way };
+                let trial = Trial::run(name, load, &probe).await?;
                 let found = trial.failures(options);
-                say!(
-                    "{}: {} MiB, {} ms",
-                    trial.name,
-                    trial.memory_bytes >> 20,
-                    trial.wait.cpu.as_millis()
-                );
+                let (mebibytes, wait_ms) = trial.figures();
+                say!("{}: {mebibytes} MiB, {wait_ms} ms", trial.name);
                 found.iter().for_each(|failure| say!("  FAILED: {failure}"));
                 // The next trials shall not fail for what this one has left behind.
                 if trial.has_spoilt_nodes(options) {
@@ -137,27 +128,14 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Small values have small budgets, but a node's fixed memory stays.
-fn memory_bytes_max(options: &SweepOptions) -> u64 {
-    let fixed =
-        if options.counted_node.is_some() { FIXED_HEAP_BYTES } else { FIXED_RESIDENT_BYTES };
-    fixed + (MEMORY_BYTES_MAX - fixed) / u64::from(options.shrink)
-}
-
 impl Trial {
-    async fn run(
-        (stage, probe): (&Stage, &Probe),
-        request: (&Case, &Target),
-        way: Way,
-        name: String,
-        options: &SweepOptions,
-    ) -> Result<Self> {
-        let (meter, bytes_max) = (Meter::start(stage)?, memory_bytes_max(options));
+    async fn run(name: String, load: Load<'_>, probe: &Probe) -> Result<Self> {
+        let meter = Meter::start(load.stage)?;
         let work = async {
-            load::send((stage, &meter), request, way, bytes_max).await?;
-            meter.finish(bytes_max).await
+            load::send(load, &meter).await?;
+            meter.finish().await
         };
-        let (turn_steps, wait) = probe.beside(stage, work).await;
+        let (turn_steps, wait) = probe.beside(load.stage, work).await;
         let mut errors = Vec::new();
         Ok(Self {
             name,
@@ -168,16 +146,17 @@ impl Trial {
         })
     }
 
+    /// The memory in MiB, and the wait in milliseconds.
+    fn figures(&self) -> (u64, u128) {
+        (self.memory_bytes >> 20, self.wait.cpu.as_millis())
+    }
+
     fn failures(&self, options: &SweepOptions) -> Vec<String> {
-        let memory = (self.memory_bytes > memory_bytes_max(options))
-            .then(|| format!("a node took {} MiB", self.memory_bytes >> 20));
-        let wait = (self.wait.cpu > WAIT_MAX && !options.no_times).then(|| {
-            format!(
-                "a small {} get waited for {} ms of CPU",
-                self.wait.protocol,
-                self.wait.cpu.as_millis()
-            )
-        });
+        let ((mebibytes, wait_ms), protocol) = (self.figures(), self.wait.protocol);
+        let memory = (self.memory_bytes > options.memory_bytes_max())
+            .then(|| format!("a node took {mebibytes} MiB"));
+        let wait = (self.wait.cpu > WAIT_MAX && !options.no_times)
+            .then(|| format!("a small {protocol} get waited for {wait_ms} ms of CPU"));
         let steps = self.turn_steps.filter(|steps| *steps > TURN_STEPS_MAX);
         let steps = steps.map(|steps| format!("a turn took {steps} steps"));
         let errors = self.errors.iter().map(|error| format!("{error:#}"));
@@ -186,7 +165,7 @@ impl Trial {
 
     fn has_spoilt_nodes(&self, options: &SweepOptions) -> bool {
         !self.errors.is_empty()
-            || self.memory_bytes > memory_bytes_max(options)
+            || self.memory_bytes > options.memory_bytes_max()
             || self.turn_steps > Some(TURN_STEPS_MAX)
     }
 }
@@ -198,11 +177,11 @@ fn or_note<T: Default>(result: Result<T>, errors: &mut Vec<anyhow::Error>) -> T 
 /// Fails if the node names a command or a route that has no case. A test does the same for native requests.
 async fn check_cases(stage: &Stage, cases: &[Case]) -> Result<()> {
     let commands: Vec<String> =
-        from_redis_value(stage.redis().await?.call(line("COMMAND LIST")).await?)?;
+        from_redis_value(stage.redis(FIRST, 0).await?.call(line("COMMAND LIST")).await?)?;
     let is_container =
         |name: &&String| commands.iter().any(|it| it.starts_with(&format!("{name}|")));
     let description: serde_json::Value =
-        stage.http.get_json(stage.http_address(), "/v1/openapi.json").await?;
+        stage.http.get_json(stage.http_address()?, "/v1/openapi.json").await?;
     let paths = description["paths"].as_object().context("the description has no paths")?;
     let methods =
         paths.values().filter_map(serde_json::Value::as_object).flat_map(|path| path.values());
@@ -219,21 +198,19 @@ async fn check_cases(stage: &Stage, cases: &[Case]) -> Result<()> {
 }
 
 fn report(trials: &mut [Trial]) {
-    let row = |trial: &Trial| {
-        let name = trial.name.replace('|', " ");
-        format!("{name}|{}|{}", trial.memory_bytes >> 20, trial.wait.cpu.as_millis())
-    };
     trials.sort_by_key(|trial| trial.memory_bytes);
-    table(
-        "most memory|MiB|wait, ms",
-        &Vec::from_iter(trials.iter().rev().take(SHOWN_MAX).map(row)),
-    );
-    trials.sort_by_key(|trial| trial.wait);
+    show_last("most memory", trials);
     if let Some(steps) = trials.iter().filter_map(|trial| trial.turn_steps).max() {
         say!("the longest turn took {steps} steps");
     }
-    table(
-        "longest wait|MiB|wait, ms",
-        &Vec::from_iter(trials.iter().rev().take(SHOWN_MAX).map(row)),
-    );
+    trials.sort_by_key(|trial| trial.wait);
+    show_last("longest wait", trials);
+}
+
+fn show_last(title: &str, trials: &[Trial]) {
+    let rows = trials.iter().rev().take(SHOWN_MAX).map(|trial| {
+        let (mebibytes, wait_ms) = trial.figures();
+        format!("{}|{mebibytes}|{wait_ms}", trial.name.replace('|', " "))
+    });
+    table(&format!("{title}|MiB|wait, ms"), &Vec::from_iter(rows));
 }

@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn every_native_request_has_a_case_of_its_name() {
-        let target = Target::new("b", "k", (1 << 10, 1), 1).unwrap();
+        let target = Target::new(dynamo_chaos::calls::object("b", "k"), 1 << 10, 1);
         for (_, name, make) in NATIVE {
             assert_eq!(Operation::of(&make(&target, RequestId(1))).name, *name);
         }

@@ -25,7 +25,7 @@ use super::cases::{Case, Form, Value};
 use super::meter::Meter;
 use super::native::{NativeLink, frame_of, reply_of};
 use super::options::Way;
-use super::stage::{Stage, Target, member};
+use super::stage::{FIRST, Stage, Target, member};
 
 const REPEATS: usize = 100;
 /// Clients that never read repeat their request, because the system's buffers hold the first replies.
@@ -61,6 +61,15 @@ const FAILURES: [&str; 11] = [
 /// Makes each native request a new one.
 static REQUESTS: AtomicU64 = AtomicU64::new(1);
 
+/// What one trial sends, and to which nodes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Load<'a> {
+    pub(super) stage: &'a Stage,
+    pub(super) case: &'a Case,
+    pub(super) target: &'a Target,
+    pub(super) way: Way,
+}
+
 /// What a client does with its replies.
 #[derive(Debug, Clone)]
 enum Role {
@@ -83,16 +92,10 @@ impl Role {
 }
 
 /// Returns when all clients that read have their replies. If that takes long, returns once one of them is
-/// answered and the nodes' memory is steady, or once that passes `bytes_max`.
-pub(super) async fn send(
-    (stage, meter): (&Stage, &Meter<'_>),
-    (case, target): (&Case, &Target),
-    way: Way,
-    bytes_max: u64,
-) -> Result<()> {
-    let clients = |role: Role, count, repeats| {
-        start_clients(stage, (case, target), way, (role, count, repeats))
-    };
+/// answered and the nodes' memory is steady, or once that passes its bound.
+pub(super) async fn send(load: Load<'_>, meter: &Meter<'_>) -> Result<()> {
+    let Load { stage, case, way, .. } = load;
+    let clients = |role, count, repeats| start_clients(load, role, count, repeats);
     if way == Way::Alone {
         let ended = timeout(ANSWER_TIME_MAX, clients(Role::Lone, 1, 1)?.join_all()).await;
         let start = ended.context("no answer")?.pop().context("no client")??;
@@ -105,9 +108,10 @@ pub(super) async fn send(
         Role::Reads { is_answered: Arc::clone(&is_answered), by_first: way == Way::Pipeline };
     let is_small = case.value.is_some_and(Value::is_small);
     let repeats = if is_small { SMALL_DEAF_REPEATS / stage.shrink } else { DEAF_REPEATS };
-    let deaf = stage.connections / 4;
+    let (crowd, bytes_max) = (stage.options.connections, stage.options.memory_bytes_max());
+    let deaf = crowd / 4;
     let _deaf = is_crowd.then(|| clients(Role::Deaf, deaf, repeats)).transpose()?;
-    let count = if is_crowd { stage.connections - deaf } else { 1 };
+    let count = if is_crowd { crowd - deaf } else { 1 };
     let repeats = if way == Way::Pipeline { REPEATS } else { 1 };
     let mut all_ended = pin!(clients(role, count, repeats)?.join_all());
     let (mut before, until) = (0, now() + ANSWER_TIME_MAX);
@@ -139,22 +143,18 @@ pub(super) async fn send(
 
 /// Starts `count` clients, each of which sends the case `repeats` times. They end with the returned set.
 fn start_clients(
-    stage: &Stage,
-    (case, target): (&Case, &Target),
-    way: Way,
-    (role, count, repeats): (Role, usize, usize),
+    load: Load<'_>,
+    role: Role,
+    count: u16,
+    repeats: usize,
 ) -> Result<JoinSet<Result<String>>> {
+    let Load { stage, case, target, .. } = load;
     let (address, requests): (_, Bytes) = match case.form {
-        Form::Redis(template) => {
-            let requests = redis_requests(stage, (case.name, template), target, (way, repeats));
-            (stage.redis_address(1)?, requests)
-        }
+        Form::Redis(words) => (stage.redis_address(FIRST)?, redis_requests(load, words, repeats)),
         Form::Http(line, body) => {
             let request = |is_last| http_request(line, body, target, is_last);
-            (
-                stage.http_address(),
-                [request(false).repeat(repeats - 1), request(true)].concat().into(),
-            )
+            let requests = [request(false).repeat(repeats - 1), request(true)].concat();
+            (stage.http_address()?, requests.into())
         }
         Form::Native(make) => {
             let (target, mut clients) = (Arc::new(target.clone()), JoinSet::new());
@@ -166,7 +166,7 @@ fn start_clients(
                 // Encoding the first requests of all clients may take this thread several seconds. That must happen
                 // before they connect, or their handshakes and links would time out meanwhile.
                 let frames = first_burst(&mut frames).into_iter().chain(frames);
-                let node = (stage.native_config()?, stage.cluster.quic(1));
+                let node = (stage.native_config()?, stage.cluster.advertised(FIRST));
                 clients.spawn(over_quic(node, frames, role.clone()));
             }
             return Ok(clients);
@@ -191,7 +191,7 @@ fn first_burst(frames: &mut impl Iterator<Item = Bytes>) -> Vec<Bytes> {
 /// that number, `NAMES` as many different keys, and `ENTRIES` as many keys with values.
 /// `VALUE` is the largest one. `MEMBERS` are many, which `FIELDS` and `SCORES` pair with a number. A number
 /// before `/SHRINK` shrinks with the values.
-fn words((name, template): (&str, &str), target: &Target, count: usize) -> Vec<Bytes> {
+fn words(Load { stage, case, target, .. }: Load<'_>, template: &str, count: usize) -> Vec<Bytes> {
     let (key, one) = (target.name.key.as_bytes().clone(), Bytes::from("1"));
     let members = target.members.iter().cloned();
     let word = |word: &str| -> Vec<Bytes> {
@@ -209,26 +209,22 @@ fn words((name, template): (&str, &str), target: &Target, count: usize) -> Vec<B
             "FIELDS" => members.clone().flat_map(|field| [field, one.clone()]).collect(),
             "SCORES" => members.clone().flat_map(|member| [one.clone(), member]).collect(),
             word if let Some(Ok(count)) = word.strip_suffix("/SHRINK").map(str::parse::<i64>) => {
-                vec![(count / target.shrink as i64).to_string().into()]
+                vec![(count / stage.shrink as i64).to_string().into()]
             }
             word => vec![word.to_owned().into()],
         }
     };
-    name.split('|').chain(template.split_whitespace()).flat_map(word).collect()
+    case.name.split('|').chain(template.split_whitespace()).flat_map(word).collect()
 }
 
-fn redis_requests(
-    stage: &Stage,
-    case: (&str, &str),
-    target: &Target,
-    (way, repeats): (Way, usize),
-) -> Bytes {
+fn redis_requests(load: Load<'_>, template: &str, repeats: usize) -> Bytes {
+    let Load { stage, target, way, .. } = load;
     let packed = |words: &[Bytes]| {
         command(Vec::from_iter(words.iter().map(|word| &word[..]))).get_packed_command()
     };
     let plain = |line: &str| dynamo_testbed::redis::line(line).get_packed_command();
     let has_keys = matches!(way, Way::Keys | Way::CrowdWithKeys);
-    let words = words(case, target, if has_keys { KEYS_MAX / stage.shrink } else { 1 });
+    let words = words(load, template, if has_keys { KEYS_MAX / stage.shrink } else { 1 });
     let requests = match way {
         Way::Alone | Way::Pipeline | Way::Keys | Way::CrowdWithKeys | Way::Crowd => {
             packed(&words).repeat(repeats)

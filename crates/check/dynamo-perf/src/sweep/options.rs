@@ -7,6 +7,13 @@ use clap::{ValueEnum, value_parser};
 
 use super::cases::{Case, Value};
 
+/// The resident memory that a node with default settings may reach.
+const MEMORY_BYTES_MAX: u64 = 2 << 30;
+/// The parts of it that do not shrink with the values: the program, its connections, and the
+/// 119 MiB that the smallest budget for reads has.
+const FIXED_RESIDENT_BYTES: u64 = 512 << 20;
+const FIXED_HEAP_BYTES: u64 = 192 << 20;
+
 /// Which trials to run.
 #[derive(Debug, Clone, clap::Args)]
 #[command(args_override_self = true)]
@@ -95,6 +102,13 @@ impl SweepOptions {
         }
         chosen.sort_by_key(|case| case.aftermath());
         Ok(chosen)
+    }
+
+    /// Small values have small budgets, but a node's fixed memory stays.
+    pub(super) fn memory_bytes_max(&self) -> u64 {
+        let fixed =
+            if self.counted_node.is_some() { FIXED_HEAP_BYTES } else { FIXED_RESIDENT_BYTES };
+        fixed + (MEMORY_BYTES_MAX - fixed) / u64::from(self.shrink)
     }
 
     pub(super) fn states(&self) -> Vec<State> {

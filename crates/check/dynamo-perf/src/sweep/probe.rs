@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Mutex, oneshot, watch};
 
 use super::native::NativeLink;
-use super::stage::{PATIENCE, Stage};
+use super::stage::{FIRST, PATIENCE, Stage};
 
 /// The pause between two gets. No stall that matters fits between them.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -54,17 +54,12 @@ impl Probe {
         let own = Builder::new_current_thread().enable_all().build()?;
         let (runtime, (_stop, stopped)) = (own.handle().clone(), oneshot::channel());
         std::thread::spawn(move || own.block_on(stopped));
-        let (config, quic) = (stage.native_config()?, stage.cluster.quic(1));
-        let (http, redis) =
-            ((HttpClient::default(), stage.http_address()), stage.redis_address(1)?);
+        let (config, quic) = (stage.native_config()?, stage.cluster.advertised(FIRST));
+        let (http, redis) = (stage.http_address()?, stage.redis_address(FIRST)?);
         let connect = async move {
             let redis = Connection::open(redis, PATIENCE).await?;
-            anyhow::Ok(Clients {
-                http,
-                redis,
-                native: NativeLink::open(config, quic).await?,
-                sent: 0,
-            })
+            let native = NativeLink::open(config, quic).await?;
+            anyhow::Ok(Clients { http: (HttpClient::default(), http), redis, native, sent: 0 })
         };
         let clients = Arc::new(Mutex::new(runtime.spawn(connect).await??));
         Ok(Self { clients, runtime, _stop })
@@ -80,10 +75,9 @@ impl Probe {
     ) -> (T, Result<Wait>) {
         let (clients, (goes_on, _)) = (Arc::clone(&self.clients), watch::channel(()));
         let (working, node) =
-            (goes_on.subscribe(), stage.cluster.process(1).map(|it| it.child().id()));
+            (goes_on.subscribe(), stage.cluster.process(FIRST).map(|it| it.child().id()));
         let gets = self.runtime.spawn(async move {
-            let (mut clients, node) =
-                (clients.lock().await, node.context("the node does not run")?);
+            let (mut clients, node) = (clients.lock().await, node?);
             let mut longest = Wait::default();
             while !goes_on.is_closed() {
                 let before = main_thread_cpu(node)?;
@@ -106,10 +100,8 @@ impl Clients {
         match self.sent % 3 {
             0 => {
                 let answer = self.http.0.get_path(self.http.1, &object_path(&name())).await;
-                ensure!(
-                    answer.as_ref().is_ok_and(|it| it.status() == 200),
-                    "over HTTP: {answer:?}"
-                );
+                let is_served = answer.as_ref().is_ok_and(|it| it.status() == 200);
+                ensure!(is_served, "over HTTP: {answer:?}");
             }
             1 => drop(self.redis.call(line("GET probe")).await?.extract_error()?),
             _ => {

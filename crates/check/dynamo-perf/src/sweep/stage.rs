@@ -4,20 +4,25 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use dynamo_chaos::clock::{now, pause};
-use dynamo_chaos::cluster::SERVE_REDIS;
-use dynamo_chaos::http::{Answer, Change, HttpClient};
+use dynamo_chaos::calls::object;
+use dynamo_chaos::clock::{POLL_INTERVAL, now, pause};
+use dynamo_chaos::cluster::{Cluster, NodeProgram, SERVE_REDIS};
+use dynamo_chaos::http::{Change, HttpClient, Query};
+use dynamo_checker::history::HostIndex;
 use dynamo_testbed::redis::{Cmd, Connection, Value as Reply, command};
-use dynamo_testbed::{Cluster, NodeProgram};
 use dynamo_transport::{EndpointConfig, HelloConfig, Limits};
-use dynamo_types::{Bucket, Format, Key, ObjectName};
+use dynamo_types::{Bucket, Format, ObjectName};
 use serde_json::json;
 
 use super::cases::{Case, Value};
 use super::options::{State, SweepOptions};
 
+/// The node that gets the requests of all trials.
+pub(super) const FIRST: HostIndex = HostIndex(0);
+/// The default of `dynamo-node init`.
+const PARTITIONS: u32 = 1024;
 /// The default limits on a value and on a collection.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 const COLLECTION_BYTES_MAX: usize = 4 << 20;
@@ -33,18 +38,17 @@ const NAMED_MAX: usize = 60_000;
 const LISTED_KEYS: usize = 20_000;
 /// The members of one command that fills a value.
 const FILLED_AT_ONCE: usize = 20_000;
-/// A start, or the filling of a value after a crowd has left, takes a few seconds.
+/// The filling of a value after a crowd has left takes a few seconds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Running nodes whose values are in one state. All requests go to the first node.
+/// Running nodes whose values are in one state.
 #[derive(Debug)]
 pub(super) struct Stage {
     pub(super) cluster: Cluster,
     pub(super) http: HttpClient,
-    pub(super) state: State,
+    pub(super) options: SweepOptions,
+    state: State,
     pub(super) shrink: usize,
-    pub(super) connections: usize,
-    pub(super) counts_heap: bool,
     /// Makes the keys new, when the shares that a deleted hash keeps would leave no room to fill it again.
     generation: usize,
     /// Whether the deleted hash is known to have its shares still.
@@ -63,29 +67,12 @@ pub(super) struct Target {
     pub(super) members: Vec<Bytes>,
     /// For a case that reads a feed: a cursor after which all keys of the bucket have changed.
     pub(super) cursor: Option<String>,
-    pub(super) shrink: usize,
 }
 
 impl Target {
-    pub(super) fn new(
-        bucket: &str,
-        key: &str,
-        (value_bytes, members): (usize, usize),
-        shrink: usize,
-    ) -> Result<Self> {
-        let name = ObjectName {
-            bucket: Bucket::parse(bucket.to_owned())?,
-            key: Key::new(key.to_owned())?,
-        };
+    pub(super) fn new(name: ObjectName, value_bytes: usize, members: usize) -> Self {
         let members = (0..members).map(|number| member(number).into()).collect();
-        Ok(Self {
-            name,
-            database: 0,
-            value: vec![b'v'; value_bytes].into(),
-            members,
-            cursor: None,
-            shrink,
-        })
+        Self { name, database: 0, value: vec![b'v'; value_bytes].into(), members, cursor: None }
     }
 }
 
@@ -111,74 +98,44 @@ impl Stage {
             .with_fixed_sizes()
             .with_settings([SERVE_REDIS, "threads=1"].into_iter().chain(settings));
         let nodes = if state == State::Versions { 3 } else { options.nodes };
-        let mut cluster =
-            Cluster::create(&program, directory, nodes.into(), &format!("--replication {nodes}"))?;
-        cluster.turn_on_ready_files()?;
+        let mut cluster = Cluster::create_direct(&program, directory, (nodes, nodes), PARTITIONS)?;
         if let Some(path) = &options.counted_node {
-            cluster.numbers().for_each(|number| cluster.program_mut(number).path.clone_from(path));
+            let counted = NodeProgram { path: path.clone(), ..program };
+            cluster.members().into_iter().for_each(|node| cluster.set_program(node, &counted));
         }
-        let (http, counts_heap) = (HttpClient::default(), options.counted_node.is_some());
-        let connections = options.connections.into();
-        let mut stage = Self {
-            cluster,
-            http,
-            state,
-            shrink,
-            connections,
-            counts_heap,
-            generation: 0,
-            deleted_at: None,
-            cursor: None,
-        };
-        stage.launch(stage.cluster.numbers()).await?;
-        stage.put(&super::probe::name(), "small".into()).await?;
+        cluster.start(&cluster.members()).await?;
+        let (http, generation, deleted_at, cursor) = Default::default();
+        let options = options.clone();
+        let stage = Self { cluster, http, options, state, shrink, generation, deleted_at, cursor };
+        stage.write(&super::probe::name(), Some("small".into())).await?;
         Ok(stage)
     }
 
-    async fn launch(&mut self, numbers: impl Iterator<Item = usize> + Clone) -> Result<()> {
-        numbers.clone().try_for_each(|number| self.cluster.launch(number))?;
-        let until = now() + PATIENCE;
-        for number in numbers {
-            while self.cluster.listening(number)?.is_none() {
-                self.cluster.check_running()?;
-                ensure!(now() < until, "node {number} does not listen");
-                pause().await;
-            }
-        }
-        Ok(())
+    /// Retries a request that a busy node may refuse.
+    async fn retry<T>(&self, attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+        self.cluster.retry(now() + PATIENCE, POLL_INTERVAL, attempt).await
     }
 
-    pub(super) fn nodes(&self) -> usize {
-        self.cluster.numbers().count()
+    pub(super) fn http_address(&self) -> Result<SocketAddr> {
+        self.cluster.address(FIRST)
     }
 
-    pub(super) fn http_address(&self) -> SocketAddr {
-        self.cluster.http(1)
+    pub(super) fn redis_address(&self, node: HostIndex) -> Result<SocketAddr> {
+        self.cluster.redis().get(node).context("the node serves no Redis clients")
     }
 
-    pub(super) fn redis_address(&self, number: usize) -> Result<SocketAddr> {
-        self.cluster
-            .listening(number)?
-            .and_then(|it| it.redis)
-            .context("the node serves no Redis clients")
-    }
-
-    fn database(&self) -> u32 {
-        if self.state == State::Linearizable { 100 } else { 0 }
-    }
-
-    pub(super) async fn redis(&self) -> Result<Connection> {
-        self.redis_at(1).await
-    }
-
-    async fn redis_at(&self, number: usize) -> Result<Connection> {
-        let mut connection = Connection::open(self.redis_address(number)?, PATIENCE).await?;
-        connection.call(command(("SELECT", self.database()))).await?.extract_error()?;
+    pub(super) async fn redis(&self, node: HostIndex, database: u32) -> Result<Connection> {
+        let mut connection = Connection::open(self.redis_address(node)?, PATIENCE).await?;
+        connection.call(command(("SELECT", database))).await?.extract_error()?;
         Ok(connection)
     }
 
     fn target(&self, number: usize, value: Option<Value>) -> Result<Target> {
-        let database = if value == Some(Value::ManyKeys) { 1 } else { self.database() };
+        let database = match (value, self.state) {
+            (Some(Value::ManyKeys), _) => 1,
+            (_, State::Linearizable) => 100,
+            _ => 0,
+        };
         let typed = Bucket::of_redis_database(database).context("no such database")?;
         let bucket = match value {
             None => "other",
@@ -195,7 +152,7 @@ impl Stage {
         };
         let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
         let value_bytes = self.size_of(value.filter(|it| it.is_small()).unwrap_or(Value::Object));
-        Ok(Target { database, ..Target::new(bucket, &key, (value_bytes, named), self.shrink)? })
+        Ok(Target { database, ..Target::new(object(bucket, key), value_bytes, named) })
     }
 
     /// The members of the largest value, or its bytes. Some room stays for the additions of a split.
@@ -226,7 +183,7 @@ impl Stage {
             (Some(Value::Object), _) => self.fill_object(&target, SIBLINGS).await?,
             (Some(value), State::Deleted) => {
                 // The shares are forgotten once the delete has settled, which takes over a minute.
-                let mut redis = self.redis().await?;
+                let mut redis = self.redis(FIRST, target.database).await?;
                 let key = target.name.key.as_bytes();
                 let is_absent = redis.call(command(("EXISTS", &key[..]))).await? == Reply::Int(0);
                 if !is_absent
@@ -254,18 +211,11 @@ impl Stage {
 
     /// Turns on the feed of the target's bucket, and changes all its keys. Returns a cursor from before that.
     async fn fill_feed(&self, target: &Target) -> Result<String> {
-        let (address, bucket) = (self.http_address(), &target.name.bucket);
+        let (address, bucket) = (self.http_address()?, &target.name.bucket);
         self.http.put_bucket(address, bucket, json!({ "changes_ms": 86_400_000 })).await?;
-        let until = now() + PATIENCE;
-        let cursor = loop {
-            match self.http.feed_cursor(address, bucket.as_str()).await {
-                Ok(cursor) => break cursor,
-                Err(error) => ensure!(now() < until, "cannot get a cursor for {bucket}: {error:#}"),
-            }
-            pause().await;
-        };
-        let mut redis = self.redis().await?;
-        redis.call(command(("SELECT", target.database))).await?.extract_error()?;
+        let cursor =
+            self.retry(async || self.http.feed_cursor(address, bucket.as_str()).await).await?;
+        let (mut redis, until) = (self.redis(FIRST, target.database).await?, now() + PATIENCE);
         let entries = Vec::from_iter(target.members.iter().map(|key| (&key[..], 2)));
         while let Err(error) = redis.call(command(("MSET", &entries))).await?.extract_error() {
             ensure!(now() < until, "cannot change the keys of {bucket}: {error}");
@@ -282,7 +232,7 @@ impl Stage {
             Value::SortedSet => "ZCARD",
             _ => "STRLEN",
         };
-        let (mut redis, until) = (self.redis().await?, now() + PATIENCE);
+        let (mut redis, until) = (self.redis(FIRST, target.database).await?, now() + PATIENCE);
         loop {
             let found = redis.call(command((length, key))).await?;
             if found == Reply::Int(size.try_into()?) {
@@ -319,8 +269,7 @@ impl Stage {
 
     /// Makes a key of each of the target's members.
     async fn fill_database(&self, target: &Target) -> Result<()> {
-        let (mut redis, until) = (self.redis().await?, now() + PATIENCE);
-        redis.call(command(("SELECT", target.database))).await?.extract_error()?;
+        let (mut redis, until) = (self.redis(FIRST, target.database).await?, now() + PATIENCE);
         let entries = Vec::from_iter(target.members.iter().map(|key| (&key[..], 1)));
         loop {
             let found = redis.call(command("DBSIZE")).await?;
@@ -332,42 +281,24 @@ impl Stage {
         }
     }
 
-    async fn fill_object(&self, target: &Target, wanted: usize) -> Result<()> {
-        let until = now() + PATIENCE;
+    async fn fill_object(&self, target: &Target, siblings: usize) -> Result<()> {
+        let address = self.http_address()?;
         loop {
-            let found = self
-                .http
-                .get(self.http_address(), &target.name, dynamo_chaos::http::Query::default())
-                .await;
-            match found {
-                Ok(Answer::Object(values, _)) if values.len() >= wanted => return Ok(()),
-                Ok(Answer::Object(values, _)) => {
-                    for _ in values.len()..wanted {
-                        self.put(&target.name, target.value.clone()).await?;
-                    }
-                }
-                other => {
-                    ensure!(now() < until, "cannot read {}: {other:?}", target.name);
-                    pause().await;
-                }
+            let get = async || self.http.must_get(address, &target.name, Query::default()).await;
+            let found = self.retry(get).await?.0.len();
+            if found >= siblings {
+                return Ok(());
+            }
+            for _ in found..siblings {
+                self.write(&target.name, Some(target.value.clone())).await?;
             }
         }
-    }
-
-    async fn put(&self, name: &ObjectName, value: Bytes) -> Result<()> {
-        self.change(name, Some(value)).await
     }
 
     /// Puts a value, or deletes the key.
-    async fn change(&self, name: &ObjectName, value: Option<Bytes>) -> Result<()> {
-        let (put, until) = (Change::new(name, value), now() + PATIENCE);
-        loop {
-            match self.http.change(self.http_address(), &put).await {
-                Ok(Answer::Stored(..)) => return Ok(()),
-                other if now() >= until => bail!("cannot put {name}: {other:?}"),
-                _ => pause().await,
-            }
-        }
+    async fn write(&self, name: &ObjectName, value: Option<Bytes>) -> Result<()> {
+        let (address, change) = (self.http_address()?, Change::new(name, value));
+        self.retry(async || self.http.must_store(address, &change).await).await.map(drop)
     }
 
     /// Gives each case a key of its own, which the first node and the others have changed apart. `first` is
@@ -380,14 +311,15 @@ impl Stage {
             self.fill(value, &target).await?;
             keys.push(target.name.key);
         }
-        for (side, lifetime) in [(2..=3, 100_000), (1..=1, 200_000)] {
-            self.cluster.kill(1..=3)?;
-            self.launch(side.clone()).await?;
-            let (mut redis, until) = (self.redis_at(*side.start()).await?, now() + PATIENCE);
+        let nodes = self.cluster.members();
+        for (side, lifetime) in [(&nodes[1..], 100_000), (&nodes[..1], 200_000)] {
+            self.cluster.kill(&nodes)?;
+            self.cluster.start(side).await?;
+            let (mut redis, until) = (self.redis(side[0], 0).await?, now() + 2 * PATIENCE);
             for key in &keys {
                 let expire = || command(("EXPIRE", &key.as_bytes()[..], lifetime));
                 while redis.call(expire()).await? != Reply::Int(1) {
-                    ensure!(now() < until + PATIENCE, "nodes {side:?} do not change {key} alone");
+                    ensure!(now() < until, "{side:?} do not change {key} alone");
                     pause().await;
                 }
             }
@@ -398,15 +330,14 @@ impl Stage {
     /// Starts all nodes anew.
     pub(super) async fn restart(&mut self) -> Result<()> {
         (self.generation, self.deleted_at) = (self.generation + 1, None);
-        self.cluster.kill(self.cluster.numbers())?;
-        self.launch(self.cluster.numbers()).await?;
+        self.cluster.kill(&self.cluster.members())?;
+        self.cluster.start(&self.cluster.members()).await?;
         // A write shows that the nodes serve. Another one of the probe's key would give that key siblings.
-        let name = ObjectName { key: Key::new("started")?, ..super::probe::name() };
-        self.change(&name, None).await
+        self.write(&object("probe", "started"), None).await
     }
 
     pub(super) fn native_config(&self) -> Result<EndpointConfig> {
-        let client = dynamo_testbed::client_config(self.cluster.directory(), [])?;
+        let client = self.cluster.client_config()?;
         let hello = HelloConfig {
             version_min: Format::FIRST.0,
             version_max: Format::NEWEST.0,
@@ -419,7 +350,7 @@ impl Stage {
             handshake_timeout: PATIENCE,
             ..Limits::default()
         };
-        let listen = SocketAddr::new(self.cluster.quic(1).ip(), 0);
+        let listen = SocketAddr::new(self.cluster.advertised(FIRST).ip(), 0);
         Ok(EndpointConfig { listen, identity: client.identity, trust: client.trust, hello, limits })
     }
 }
