@@ -82,9 +82,9 @@ pub(super) async fn run(drill: &mut Drill<'_>, options: &Options) -> Result<()> 
     check_space(drill, keys as f64 * f64::from(options.size))?;
     let data = Data::new(drill.options.seed, keys, options.size as usize);
     let patience = options.patience.unwrap_or(Duration::from_secs(drill.options.sized(3600, 120)));
-    let mut dense = Dense { drill, options, data, patience, phases: Vec::new() };
+    let mut dense = Dense { drill, options, data, patience, rows: Vec::new() };
     let outcome = Box::pin(dense.play()).await;
-    table(Phase::HEADING, &Vec::from_iter(dense.phases.iter().map(Phase::row)));
+    table(meter::HEADING, &dense.rows);
 
     // A failed drill keeps its directory for the logs, which must not include gigabytes of data.
     let (cluster, nodes) = (&mut drill.cluster, [SURVIVORS[0], SURVIVORS[1], THIRD]);
@@ -114,8 +114,8 @@ struct Dense<'a, 'b> {
     options: &'a Options,
     data: Data,
     patience: Duration,
-    /// The phases that have ended.
-    phases: Vec<Phase>,
+    /// The table rows of the phases that have ended.
+    rows: Vec<String>,
 }
 
 impl Dense<'_, '_> {
@@ -143,7 +143,7 @@ impl Dense<'_, '_> {
         self.finish("load", meter).await.map(drop)
     }
 
-    async fn overwrite(&mut self, name: &'static str) -> Result<()> {
+    async fn overwrite(&mut self, name: &str) -> Result<()> {
         let shared = self.drill.options;
         let rate = rate_or(self.options.rate, shared.sized(1000.0, 50.0));
         let window =
@@ -200,7 +200,7 @@ impl Dense<'_, '_> {
         self.repair_during(REFILL_RATE, visit).await?;
         let records = self.data.live_keys() as f64;
         let megabytes = records * f64::from(self.options.size) / 1e6;
-        let Phase { seconds, cpu_seconds, .. } = *self.finish("refill", meter).await?;
+        let Phase { seconds, cpu_seconds, .. } = self.finish("refill", meter).await?;
         say!(
             "refill: {:.1} MB/s, {:.0} records per CPU second of all nodes",
             megabytes / seconds,
@@ -257,10 +257,10 @@ impl Dense<'_, '_> {
         }
     }
 
-    async fn finish(&mut self, name: &'static str, meter: Meter) -> Result<&Phase> {
+    async fn finish(&mut self, name: &str, meter: Meter) -> Result<Phase> {
         let phase = meter.finish(self.drill, name, self.data.take_requests()).await?;
         say!("{name}: {:.1} s", phase.seconds);
-        self.phases.push(phase);
-        Ok(&self.phases[self.phases.len() - 1])
+        self.rows.push(phase.row.clone());
+        Ok(phase)
     }
 }

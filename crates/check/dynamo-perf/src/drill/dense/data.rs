@@ -12,11 +12,11 @@ use dynamo_chaos::http::{Change, Query};
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use dynamo_types::ObjectName;
-use hdrhistogram::Histogram;
 use tokio::time::Instant;
 
 use super::SURVIVORS;
 use crate::drill::{Drill, REQUESTS_MAX, blind, object};
+use crate::tally::Latencies;
 
 /// One key in this many is deleted.
 const DELETED_ONE_IN: usize = 10;
@@ -35,25 +35,11 @@ struct KeyState {
 }
 
 /// The requests of one phase.
+#[derive(Default)]
 pub(super) struct Requests {
-    /// In microseconds, including retries.
-    latencies: Histogram<u64>,
+    /// They include retries.
+    pub(super) latencies: Latencies,
     pub(super) retries: u64,
-}
-
-impl Requests {
-    fn new() -> Self {
-        let latencies = Histogram::new_with_max(3_600_000_000, 3).expect("valid bounds");
-        Self { latencies, retries: 0 }
-    }
-
-    pub(super) fn count(&self) -> u64 {
-        self.latencies.len()
-    }
-
-    pub(super) fn p99(&self) -> Duration {
-        Duration::from_micros(self.latencies.value_at_quantile(0.99))
-    }
 }
 
 pub(super) struct Data {
@@ -89,7 +75,7 @@ impl Data {
             value_bytes,
             keys: vec![KeyState::default(); keys].into(),
             random: Stream::new(seed, "keys").into(),
-            requests: Requests::new().into(),
+            requests: RefCell::default(),
             recent: RefCell::default(),
         }
     }
@@ -108,7 +94,7 @@ impl Data {
 
     /// The requests since the last call.
     pub(super) fn take_requests(&self) -> Requests {
-        self.requests.replace(Requests::new())
+        self.requests.take()
     }
 
     pub(super) async fn create_all(&self, drill: &Drill<'_>) -> Result<()> {
@@ -269,9 +255,8 @@ impl Data {
         };
         let deadline = clock::now() + RETRY_WITHIN;
         let answer = drill.cluster.retry(deadline, Duration::from_millis(100), attempt).await?;
-        let microseconds = u64::try_from((clock::now() - due).as_micros())?;
         let mut requests = self.requests.borrow_mut();
-        requests.latencies.saturating_record(microseconds);
+        requests.latencies.record(clock::now() - due);
         requests.retries += u64::from(attempts.get() - 1);
         Ok(answer)
     }

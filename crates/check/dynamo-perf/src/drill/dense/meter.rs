@@ -3,79 +3,72 @@
 //! `read MB` is `rchar` of `/proc/PID/io`, which includes compaction and the scrub. `leaves` counts the
 //! Merkle tree leaves that anti-entropy scanned. The p99 includes retries.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use dynamo_chaos::clock;
 use dynamo_chaos::http::Metrics;
-use dynamo_checker::history::HostIndex;
-use dynamo_testbed::usage::{Usage, field};
+use dynamo_testbed::usage::Usage;
 use tokio::time::Instant;
 
 use super::data::Requests;
 use crate::drill::{BYTES_SENT, Drill};
 
-/// The totals of one process since its start.
-#[derive(Clone, Copy, Default)]
-struct Totals {
-    cpu_seconds: f64,
-    /// Bytes returned by `read` calls, whether or not the page cache had them.
-    read_bytes: f64,
-    sent_bytes: f64,
-    leaves: f64,
-    scrubbed_rows: f64,
-}
-
-impl Totals {
-    fn of(process: u32, metrics: &Metrics) -> Result<Self> {
-        let io = fs_err::read_to_string(format!("/proc/{process}/io"))?;
-        Ok(Self {
-            cpu_seconds: Usage::of(process)?.cpu.as_secs_f64(),
-            read_bytes: field(&io, "rchar")? as f64,
-            sent_bytes: metrics.total(BYTES_SENT)?,
-            leaves: metrics.total("dynamo_anti_entropy_leaves_total")?,
-            scrubbed_rows: metrics.total("dynamo_rows_scrubbed_total")?,
-        })
-    }
-}
-
 /// The state at the beginning of a phase. During the phase, nodes may start but must not stop.
 pub(super) struct Meter {
     began: Instant,
-    before: BTreeMap<HostIndex, Totals>,
+    before: Readings,
 }
 
 /// The figures of one phase. Counters are summed over the nodes, and sizes are those of the largest node.
 pub(super) struct Phase {
-    name: &'static str,
     pub(super) seconds: f64,
     pub(super) cpu_seconds: f64,
-    requests: Requests,
-    read_bytes: f64,
-    sent_bytes: f64,
-    leaves: f64,
-    scrubbed_rows: f64,
-    peak_memory_bytes: u64,
-    /// The column family that holds the checkpoints and the journal.
-    meta_bytes: f64,
-    /// `None` if the nodes do not report them, as in release 0.1.4.
-    clock_intervals: Option<f64>,
-    horizon_intervals: Option<f64>,
+    /// Its row below [`HEADING`].
+    pub(super) row: String,
 }
 
-async fn look_at(drill: &Drill<'_>, node: HostIndex) -> Result<(u32, Metrics)> {
-    let process = drill.cluster.process(node)?.child().id();
-    Ok((process, drill.http.metrics(drill.cluster.address(node)?).await?))
+pub(super) const HEADING: &str = "phase|s|CPU s|requests|retries|p99 ms|peak MB|read MB|sent MB|\
+                                  leaves|rows scrubbed|meta MB|clock intervals|horizon intervals";
+
+/// What the running nodes have used since their starts.
+struct Readings {
+    usage: Vec<Usage>,
+    metrics: Vec<Metrics>,
+}
+
+impl Readings {
+    async fn take(drill: &Drill<'_>) -> Result<Self> {
+        let (mut usage, mut metrics) = (Vec::new(), Vec::new());
+        for node in drill.cluster.running() {
+            metrics.push(drill.http.metrics(drill.cluster.address(node)?).await?);
+            usage.push(drill.cluster.process(node)?.usage()?);
+        }
+        Ok(Self { usage, metrics })
+    }
+
+    fn total_usage(&self) -> Usage {
+        self.usage.iter().fold(Usage::default(), |total, usage| total + *usage)
+    }
+
+    fn total(&self, counter: &str) -> Result<f64> {
+        self.metrics.iter().map(|metrics| metrics.total(counter)).sum()
+    }
+
+    fn largest(&self, series: &str) -> Result<f64> {
+        self.metrics.iter().try_fold(0.0, |most, metrics| Ok(metrics.sample(series)?.max(most)))
+    }
+
+    /// A table cell, which is `-` if the nodes do not report the gauge, as in release 0.1.4.
+    fn largest_if_reported(&self, gauge: &str) -> Result<String> {
+        let is_reported = self.metrics.iter().all(|metrics| metrics.has(gauge));
+        Ok(if is_reported { self.largest(gauge)?.to_string() } else { "-".into() })
+    }
 }
 
 impl Meter {
     pub(super) async fn start(drill: &Drill<'_>) -> Result<Self> {
-        let mut before = BTreeMap::new();
+        let before = Readings::take(drill).await?;
         for node in drill.cluster.running() {
-            let (process, metrics) = look_at(drill, node).await?;
-            // Resets the peak of resident memory: see proc_pid_clear_refs(5).
-            fs_err::write(format!("/proc/{process}/clear_refs"), "5")?;
-            before.insert(node, Totals::of(process, &metrics)?);
+            drill.cluster.process(node)?.reset_peak_memory()?;
         }
         Ok(Self { began: clock::now(), before })
     }
@@ -83,61 +76,32 @@ impl Meter {
     pub(super) async fn finish(
         self,
         drill: &Drill<'_>,
-        name: &'static str,
+        name: &str,
         requests: Requests,
     ) -> Result<Phase> {
-        let seconds = clock::seconds_since(self.began);
-        let (mut totals, mut all_metrics, mut peak_memory_bytes) = (Vec::new(), Vec::new(), 0);
-        for node in drill.cluster.running() {
-            let (process, metrics) = look_at(drill, node).await?;
-            let before = self.before.get(&node).copied().unwrap_or_default();
-            totals.push((before, Totals::of(process, &metrics)?));
-            peak_memory_bytes = Usage::of(process)?.peak_memory_bytes.max(peak_memory_bytes);
-            all_metrics.push(metrics);
-        }
-        let used = |of: fn(&Totals) -> f64| -> f64 {
-            totals.iter().map(|(before, after)| of(after) - of(before)).sum()
-        };
-        let largest = |series: &str| {
-            all_metrics.iter().try_fold(0.0, |most, it| anyhow::Ok(it.sample(series)?.max(most)))
-        };
-        let if_reported = |gauge: &str| {
-            all_metrics.iter().all(|it| it.has(gauge)).then(|| largest(gauge)).transpose()
-        };
-        Ok(Phase {
-            name,
-            seconds,
-            cpu_seconds: used(|it| it.cpu_seconds),
-            requests,
-            read_bytes: used(|it| it.read_bytes),
-            sent_bytes: used(|it| it.sent_bytes),
-            leaves: used(|it| it.leaves),
-            scrubbed_rows: used(|it| it.scrubbed_rows),
-            peak_memory_bytes,
-            meta_bytes: largest("dynamo_storage_bytes{column=\"meta\"}")?,
-            clock_intervals: if_reported("dynamo_dot_clock_intervals")?,
-            horizon_intervals: if_reported("dynamo_horizon_intervals")?,
-        })
-    }
-}
+        let (seconds, before) = (clock::seconds_since(self.began), self.before);
+        let after = Readings::take(drill).await?;
+        let (used_before, used) = (before.total_usage(), after.total_usage());
+        let growth = |counter| anyhow::Ok(after.total(counter)? - before.total(counter)?);
 
-impl Phase {
-    pub(super) const HEADING: &str = "phase|s|CPU s|requests|retries|p99 ms|peak MB|read MB|sent MB|\
-                                      leaves|rows scrubbed|meta MB|clock intervals|horizon intervals";
-
-    pub(super) fn row(&self) -> String {
-        let Self { name, seconds, cpu_seconds, requests, leaves, scrubbed_rows, .. } = self;
-        let (count, retries) = (requests.count(), requests.retries);
-        let p99 = (count > 0).then(|| format!("{:.1}", requests.p99().as_secs_f64() * 1000.0));
-        let p99 = p99.unwrap_or_else(|| "-".into());
+        let cpu_seconds = (used.cpu - used_before.cpu).as_secs_f64();
+        let (count, retries) = (requests.latencies.count(), requests.retries);
+        let p99 = requests.latencies.quantile_ms(0.99);
+        let p99 = if count > 0 { format!("{p99:.1}") } else { "-".into() };
+        let peak = after.usage.iter().map(|usage| usage.peak_memory_bytes).fold(0, u64::max);
+        let read = used.read_call_bytes - used_before.read_call_bytes;
+        // This column family holds the checkpoints and the journal.
+        let meta = after.largest(r#"dynamo_storage_bytes{column="meta"}"#)?;
         let [peak, read, sent, meta] =
-            [self.peak_memory_bytes as f64, self.read_bytes, self.sent_bytes, self.meta_bytes]
-                .map(|bytes| bytes / 1e6);
-        let [clock, horizon] = [self.clock_intervals, self.horizon_intervals]
-            .map(|count| count.map_or_else(|| "-".into(), |count| count.to_string()));
-        format!(
+            [peak as f64, read as f64, growth(BYTES_SENT)?, meta].map(|bytes| bytes / 1e6);
+        let leaves = growth("dynamo_anti_entropy_leaves_total")?;
+        let scrubbed = growth("dynamo_rows_scrubbed_total")?;
+        let clock = after.largest_if_reported("dynamo_dot_clock_intervals")?;
+        let horizon = after.largest_if_reported("dynamo_horizon_intervals")?;
+        let row = format!(
             "{name}|{seconds:.1}|{cpu_seconds:.1}|{count}|{retries}|{p99}|{peak:.0}|{read:.1}|\
-             {sent:.1}|{leaves}|{scrubbed_rows}|{meta:.1}|{clock}|{horizon}"
-        )
+             {sent:.1}|{leaves}|{scrubbed}|{meta:.1}|{clock}|{horizon}"
+        );
+        Ok(Phase { seconds, cpu_seconds, row })
     }
 }
