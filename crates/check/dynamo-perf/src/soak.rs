@@ -35,7 +35,6 @@ use crate::console::{say, table};
 
 pub use options::SoakOptions;
 
-use options::Choice;
 use report::Samples;
 
 /// Runs the chosen lives, each on a new cluster below `directory`, and prints their tables.
@@ -67,7 +66,7 @@ pub async fn run(options: &SoakOptions, directory: &Path) -> Result<()> {
         samples.write(&directory.join(format!("{name}.csv")))?;
     }
     // It runs alone, because its busy process would distort the samples of the others.
-    if options.includes(Choice::FullDisk) {
+    if options.includes(filling::NAME) {
         let directory = directory.join(filling::NAME);
         let outcome = Box::pin(filling::run(options, is_this_release, &directory)).await;
         failures.extend(outcome.err().map(|error| format!("{}: {error:#}", filling::NAME)));

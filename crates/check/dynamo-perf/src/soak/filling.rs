@@ -29,7 +29,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::life::MEBIBYTE;
 use super::load::value;
-use super::options::{Choice, SoakOptions};
+use super::options::SoakOptions;
 use super::small_disk::SmallDisk;
 use crate::console::say;
 
@@ -80,7 +80,7 @@ pub(super) async fn run(
         Cluster::create_direct(&program.with_fixed_sizes(), directory, (1, 1), PARTITIONS)?;
     let disk = match SmallDisk::mount(&cluster.data(NODE), disk_bytes) {
         Ok(disk) => disk,
-        Err(error) if options.names(Choice::FullDisk) => {
+        Err(error) if options.names(NAME) => {
             return Err(error.context("cannot mount a small file system"));
         }
         Err(error) => {
@@ -91,16 +91,8 @@ pub(super) async fn run(
     let processor = first_processor()?;
     let mut busy = confined(Path::new("taskset"));
     let niceness = if disk_bytes < DEFAULTS_FROM_BYTES { BUSY_NICENESS } else { "0" };
-    busy.args([
-        "--cpu-list",
-        &processor,
-        "nice",
-        "-n",
-        niceness,
-        "sh",
-        "-c",
-        "while :; do :; done",
-    ]);
+    busy.args(["--cpu-list", &processor, "nice", "-n", niceness]);
+    busy.args(["sh", "-c", "while :; do :; done"]);
     let busy = Process::start(&mut busy, &directory.join("busy.log"))?;
 
     let watch = disk.watch();

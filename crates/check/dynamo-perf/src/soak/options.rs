@@ -1,10 +1,9 @@
 //! The command line of the soak.
 
 use std::path::PathBuf;
-use std::sync::LazyLock;
 use std::time::Duration;
 
-use clap::builder::PossibleValue;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{ValueEnum, value_parser};
 
 use super::filling;
@@ -23,8 +22,8 @@ pub struct SoakOptions {
     #[arg(long, default_value = "10min", value_parser = time)]
     pub(super) time: Duration,
     /// The lives to run, separated by commas; all by default.
-    #[arg(long, value_delimiter = ',')]
-    lives: Vec<Choice>,
+    #[arg(long, value_delimiter = ',', value_parser = life_names())]
+    lives: Vec<String>,
     /// Send requests this many times as often, and shorten the periods as much again.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=10))]
     pub(super) pace: u32,
@@ -50,43 +49,23 @@ impl SoakOptions {
     /// The chosen steady lives, each once.
     pub(super) fn lives(&self) -> Vec<Life> {
         let all = Life::value_variants().iter().copied();
-        all.filter(|life| self.includes(Choice::Steady(*life))).collect()
+        all.filter(|life| self.includes(life.name())).collect()
     }
 
-    pub(super) fn includes(&self, choice: Choice) -> bool {
-        self.lives.is_empty() || self.names(choice)
+    pub(super) fn includes(&self, life: &str) -> bool {
+        self.lives.is_empty() || self.names(life)
     }
 
     /// Whether the command line asks for this life by its name.
-    pub(super) fn names(&self, choice: Choice) -> bool {
-        self.lives.contains(&choice)
+    pub(super) fn names(&self, life: &str) -> bool {
+        self.lives.iter().any(|chosen| chosen == life)
     }
 }
 
-/// A value of `--lives`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Choice {
-    Steady(Life),
-    FullDisk,
-}
-
-impl ValueEnum for Choice {
-    fn value_variants<'a>() -> &'a [Self] {
-        static ALL: LazyLock<Vec<Choice>> = LazyLock::new(|| {
-            let steady = Life::value_variants().iter().copied().map(Choice::Steady);
-            steady.chain([Choice::FullDisk]).collect()
-        });
-        &ALL
-    }
-
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        match self {
-            Self::Steady(life) => life.to_possible_value(),
-            Self::FullDisk => {
-                Some(PossibleValue::new(filling::NAME).help("Puts fill a small disk, then deletes"))
-            }
-        }
-    }
+fn life_names() -> PossibleValuesParser {
+    let steady = Life::value_variants().iter().filter_map(Life::to_possible_value);
+    let filling = PossibleValue::new(filling::NAME).help("Puts fill a small disk, then deletes");
+    steady.chain([filling]).into()
 }
 
 fn time(text: &str) -> Result<Duration, String> {

@@ -58,12 +58,8 @@ impl Samples {
         }
         for (quantity, [early, late]) in &self.pairs {
             let allowed = quantity.tolerance(life, pace).above(*early);
-            report.add(
-                *quantity,
-                [Some(*early), None, Some(*late)],
-                allowed,
-                late - early > allowed,
-            );
+            let levels = [Some(*early), None, Some(*late)];
+            report.add(*quantity, levels, allowed, late - early > allowed);
         }
         report
     }
