@@ -16,6 +16,7 @@ mod numbers;
 mod options;
 mod outages;
 mod sites;
+mod timings;
 mod transfers;
 
 use std::path::Path;

@@ -26,9 +26,9 @@ use serde_json::{Value, json};
 
 use super::machine::Stalls;
 use super::numbers::{SiteLoad, rate_or};
+use super::timings::{REQUESTS, Timings};
 use super::{Drill, FIRST, PATIENCE, Stage, say};
 use crate::console::table;
-use visits::Seen;
 
 /// The bucket that is advised. It has the default settings.
 const SAMPLED: &str = "sampled";
@@ -250,16 +250,16 @@ fn judge(
     drill: &mut Drill<'_>,
     choice: &Choice,
     measured: MeasuredP99,
-    seen: &Seen,
+    seen: &Timings,
     stalls: &Stalls,
 ) -> String {
     let (name, MeasuredP99 { p99, least, most }) = (choice.name(), measured);
-    drill.demand(seen.failed == 0, &format!("{name}: {} requests failed", seen.failed));
-    let (predicted, stale) = (choice.latency_ms, seen.stale as f64 / seen.gets as f64);
+    drill.demand(seen.failed() == 0, &format!("{name}: {} requests failed", seen.failed()));
+    let (predicted, stale) = (choice.latency_ms, visits::stale_share(seen));
     let error = predicted / p99 - 1.0;
     if error.abs() > LATENCY_ERROR_MAX {
         // Between the two figures lies the step that one of them has taken.
-        say!("{name}: {}", seen.explain_slower(predicted.midpoint(p99), stalls));
+        say!("{name}: {}", visits::explain_slower(seen, predicted.midpoint(p99), stalls));
     }
     drill.demand_speed(
         measured.confirms(predicted),
@@ -270,7 +270,7 @@ fn judge(
         more <= STALE_SHARE_MIN || more <= less * STALE_FACTOR_MAX,
         &format!("{name}: the share of stale gets must be within a factor of two"),
     );
-    let at_clients = seen.milliseconds(0.99);
+    let at_clients = seen.milliseconds(REQUESTS, 0.99);
     let [error, predicted_stale, stale] = [error, choice.stale, stale].map(|share| share * 100.0);
     format!(
         "{name}|{predicted:.2}|{p99:.2}|{error:+.0} %|{least:.1} to {most:.1}|{at_clients:.2}|\

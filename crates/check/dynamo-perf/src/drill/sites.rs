@@ -31,9 +31,10 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::machine::Stalls;
-use super::numbers::{SiteLoad, rate_or};
+use super::numbers::SiteLoad;
+use super::timings::{GETS, PUTS, Timings};
 use super::{Drill, FIRST, Stage, blind, each, object, say};
-use shoppers::{Carts, Request, Shoppers, Tally};
+use shoppers::{Carts, Tally};
 
 /// The numbers of sites and of replicas.
 const LAYOUTS: [(u8, u8); 2] = [(2, 4), (3, 3)];
@@ -189,23 +190,16 @@ impl<'a> Layout<'a> {
         Ok(clock::now())
     }
 
-    /// Lets the shoppers of all sites change carts in these buckets.
-    async fn shop(&self, buckets: &[&'static str], time: Duration) -> Result<Tally> {
-        let rate = rate_or(self.options.load.rate, self.drill.options.sized(100.0, 30.0));
-        Shoppers { drill: &self.drill, carts: &self.carts, sites: self.sites }
-            .shop(buckets, rate, time)
-            .await
-    }
-
     /// Shops in one bucket for a window, and watches the machine and the nodes' counters meanwhile.
-    async fn measure(&self, bucket: &'static str) -> Result<(Tally, Stalls)> {
+    async fn measure(&self, bucket: &str) -> Result<(Tally, Stalls)> {
         let window = self.options.load.window.unwrap_or(self.drill.options.sized(10.0, 1.0));
-        let (buckets, before) = ([bucket], self.detours().await?);
-        let shop = Box::pin(self.shop(&buckets, Duration::from_secs_f64(window)));
+        let before = self.detours().await?;
+        let shop = Box::pin(self.shop([bucket], Duration::from_secs_f64(window)));
         let (tally, stalls) = Stalls::during(self.drill.directory, shop).await?;
         say!("{}: bucket `{bucket}`: {stalls}", self.name());
         self.report_detours(before).await?;
-        Ok((tally?, stalls))
+        let [tally] = tally?;
+        Ok((tally, stalls))
     }
 
     fn cut_time(&self) -> Duration {
@@ -214,19 +208,18 @@ impl<'a> Layout<'a> {
 
     async fn local_quorums(&mut self) -> Result<()> {
         let (tally, stalls) = self.measure(LOCAL).await?;
-        for request in [Request::Get, Request::Put] {
-            let [median, p99] = [0.5, 0.99].map(|share| tally.milliseconds(request, share));
+        for (request, kinds) in [("get", GETS), ("put", PUTS)] {
+            let [median, p99] = [0.5, 0.99].map(|share| tally.timings.milliseconds(kinds, share));
             let figure = format!("local {request}: median {median:.1} ms, p99 {p99:.1} ms");
             self.report_speed(&figure, p99 < LOCAL_P99_MS_MAX, "the p99 must be under 20 ms");
-            slow_requests::explain(&tally, request, LOCAL_P99_MS_MAX, &stalls);
+            slow_requests::explain(&tally, kinds, LOCAL_P99_MS_MAX, &stalls);
         }
-        self.report_local(&tally, "with a local quorum");
+        self.report_local(&tally.timings, "with a local quorum");
         Ok(())
     }
 
-    fn report_local(&mut self, tally: &Tally, when: &str) {
-        let (all, failed) = (tally.requests(LOCAL), tally.failed(LOCAL, Duration::ZERO));
-        let missed = tally.missed(LOCAL);
+    fn report_local(&mut self, timings: &Timings, when: &str) {
+        let (all, failed, missed) = (timings.count(), timings.failed(), timings.stale.get());
         let figure =
             format!("{when}: {failed} of {all} requests failed, {missed} own writes missed");
         self.report(&figure, all > 0 && failed + missed == 0, "none may fail, and none be missed");
@@ -234,15 +227,15 @@ impl<'a> Layout<'a> {
 
     async fn one_trip(&mut self) -> Result<()> {
         let (tally, stalls) = self.measure(PLAIN).await?;
-        let [median, p95] = [0.5, 0.95].map(|share| tally.milliseconds(Request::Put, share));
-        let failed = tally.failed(PLAIN, Duration::ZERO);
+        let [median, p95] = [0.5, 0.95].map(|share| tally.timings.milliseconds(PUTS, share));
+        let failed = tally.timings.failed();
         let figure = format!(
             "put with the default quorum: median {median:.1} ms, p95 {p95:.1} ms, {failed} failed"
         );
         // A put that takes two trips cannot end before two round trips have passed.
         let two_trips = 2000.0 * self.network.round_trip.as_secs_f64();
         self.report_speed(&figure, p95 < two_trips, "it must take one trip between sites");
-        slow_requests::explain(&tally, Request::Put, two_trips, &stalls);
+        slow_requests::explain(&tally, PUTS, two_trips, &stalls);
         self.drill.demand(failed == 0, "no request with the default quorum may fail");
         Ok(())
     }
@@ -251,17 +244,16 @@ impl<'a> Layout<'a> {
         let (proxy, time) = (self.drill.cluster.proxy(), self.cut_time());
         Sites { cut: [0].into(), ..self.network.clone() }.apply(&proxy);
         say!("{} sites: the first is cut off for {}", self.sites, humantime::format_duration(time));
-        let tally = self.shop(&[LOCAL, DEGRADED], time).await?;
+        let [local, degraded] = self.shop([LOCAL, DEGRADED], time).await?.map(|it| it.timings);
         self.network.apply(&proxy);
         let healed = clock::now();
         let names = self.carts.names(&[LOCAL, DEGRADED]);
         let ((differed, agreed), waited) =
             tokio::try_join!(self.wait_for_agreement(&names), self.cluster_wait())?;
 
-        self.report_local(&tally, "cut, with a local quorum");
-        let [failed, late] =
-            [Duration::ZERO, NOTICE_CUT_WITHIN].map(|from| tally.failed(DEGRADED, from));
-        let all = tally.requests(DEGRADED);
+        self.report_local(&local, "cut, with a local quorum");
+        let (all, failed) = (degraded.count(), degraded.failed());
+        let late = degraded.failed_from(NOTICE_CUT_WITHIN);
         let figure =
             format!("cut, served degraded: {failed} of {all} requests failed, {late} after 3 s");
         self.report(&figure, all > 0 && late == 0, "no request may fail after the first 3 s");

@@ -1,11 +1,10 @@
 //! The load of the drill `sites`: shoppers in every site add items to the same carts.
 //!
 //! A shopper reads a cart, merges its siblings, adds an item and puts it back. It then reads the cart
-//! at the other node of its site. No request is retried, so every failure shows.
+//! at the other node of its site.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -19,17 +18,10 @@ use dynamo_types::ObjectName;
 use dynamo_versioning::ClientContext;
 use tokio::time::Instant;
 
-use crate::drill::machine::{Span, milliseconds};
-use crate::drill::{Drill, object, percentile};
-
-const REQUESTS_PER_VISIT: f64 = 3.0;
-
-/// The shoppers of all sites. Nodes are dealt out to the sites in turn.
-pub(super) struct Shoppers<'a> {
-    pub(super) drill: &'a Drill<'a>,
-    pub(super) carts: &'a Carts,
-    pub(super) sites: u8,
-}
+use super::Layout;
+use crate::drill::numbers::rate_or;
+use crate::drill::timings::{REQUESTS, Request, Timings};
+use crate::drill::{Drill, object};
 
 /// The carts, and the items whose puts were acknowledged. A cart's value is its items' numbers.
 pub(super) struct Carts {
@@ -38,64 +30,24 @@ pub(super) struct Carts {
     last_item: Cell<u64>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Request {
-    Get,
-    Put,
-}
-
-impl fmt::Display for Request {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Get => "get",
-            Self::Put => "put",
-        })
-    }
-}
-
-/// What the shoppers of one trial have seen.
+/// What the shoppers of one trial have seen in one bucket.
 pub(super) struct Tally {
-    began: Instant,
-    samples: RefCell<Vec<Sample>>,
+    pub(super) timings: Timings,
     /// When each put was due that a node of another site coordinated.
-    sent_far: RefCell<BTreeSet<Instant>>,
-    /// The bucket of each get that missed the shopper's own put.
-    missed: RefCell<Vec<&'static str>>,
-}
-
-struct Sample {
-    bucket: &'static str,
-    request: Request,
-    /// From the moment when the request was due until its answer.
-    span: Span,
-    has_failed: bool,
-}
-
-/// One shopper's change of one cart.
-struct Visit {
-    bucket: &'static str,
-    cart: ObjectName,
-    /// The node of the change, and the node of the check.
-    nodes: [HostIndex; 2],
-    due: Instant,
+    pub(super) sent_far: RefCell<BTreeSet<Instant>>,
 }
 
 impl Carts {
     /// Half of the keys are in each of the two buckets of a cut.
     pub(super) fn new(keys: usize) -> Self {
-        Self {
-            per_bucket: keys.div_ceil(2),
-            acknowledged: RefCell::default(),
-            last_item: Cell::new(0),
-        }
+        let (acknowledged, last_item) = Default::default();
+        Self { per_bucket: keys.div_ceil(2), acknowledged, last_item }
     }
 
-    pub(super) fn names(&self, buckets: &[&'static str]) -> Vec<ObjectName> {
-        let carts = |bucket: &&'static str| {
-            let bucket = *bucket;
-            (0..self.per_bucket).map(move |cart| object(bucket, cart))
-        };
-        buckets.iter().flat_map(carts).collect()
+    pub(super) fn names(&self, buckets: &[&str]) -> Vec<ObjectName> {
+        let carts =
+            buckets.iter().flat_map(|bucket| (0..self.per_bucket).map(|it| object(bucket, it)));
+        carts.collect()
     }
 
     /// How many items were acknowledged in these carts.
@@ -110,16 +62,17 @@ impl Carts {
     }
 }
 
-impl Shoppers<'_> {
-    /// Sends `rate` requests a second to each site, however slow the answers are.
-    pub(super) async fn shop(
+impl Layout<'_> {
+    /// Lets the shoppers of all sites change carts in these buckets. Each site gets its rate of requests,
+    /// however slow the answers are. Nodes are dealt out to the sites in turn.
+    pub(super) async fn shop<const N: usize>(
         &self,
-        buckets: &[&'static str],
-        rate: f64,
+        buckets: [&str; N],
         time: Duration,
-    ) -> Result<Tally> {
-        let (samples, sent_far, missed) = Default::default();
-        let tally = Tally { began: clock::now(), samples, sent_far, missed };
+    ) -> Result<[Tally; N]> {
+        let rate = rate_or(self.options.load.rate, self.drill.options.sized(100.0, 30.0));
+        let tallies =
+            buckets.map(|_| Tally { timings: Timings::start(), sent_far: RefCell::default() });
         let mut random = Stream::new(self.drill.options.seed, &buckets.concat());
         let sites = u64::from(self.sites);
         let visit = |turn: Turn| {
@@ -128,23 +81,31 @@ impl Shoppers<'_> {
             if random.chance(500) {
                 nodes.reverse();
             }
-            let bucket = buckets[(turn.number / sites) as usize % buckets.len()];
-            let cart = object(bucket, random.below(self.carts.per_bucket as u64));
-            self.visit(&tally, Visit { bucket, cart, nodes, due: turn.due.into() })
+            let bucket = (turn.number / sites) as usize % N;
+            let cart = object(buckets[bucket], random.below(self.carts.per_bucket as u64));
+            self.visit(&tallies[bucket], cart, nodes, turn.due.into())
         };
-        let load = Load::even(rate * sites as f64 / REQUESTS_PER_VISIT, self.drill.visits_max());
+        let load = Load::even(rate * sites as f64 / REQUESTS.len() as f64, self.drill.visits_max());
         load.play(|turn| turn.offset < time, visit).await?;
-        Ok(tally)
+        Ok(tallies)
     }
 
-    /// A failed request ends the visit. It goes into the tally, and is no error.
-    async fn visit(&self, tally: &Tally, visit: Visit) -> Result<()> {
-        let (Visit { bucket, cart, nodes, due }, Drill { http, cluster, .. }) = (visit, self.drill);
+    /// Changes a cart at the first node, and checks it at the second. A failed request is no error.
+    async fn visit(
+        &self,
+        tally: &Tally,
+        cart: ObjectName,
+        nodes: [HostIndex; 2],
+        due: Instant,
+    ) -> Result<()> {
+        let (Tally { timings, sent_far }, Drill { http, cluster, .. }) = (tally, &self.drill);
         let (first, second) = (cluster.address(nodes[0])?, cluster.address(nodes[1])?);
-        let get = |node, due| {
-            tally.time(bucket, Request::Get, due, http.must_get(node, &cart, Query::default()))
+        let get = |request, node, due| {
+            timings.time(request, due, http.must_get(node, &cart, Query::default()))
         };
-        let Some((values, context)) = get(first, due).await else { return Ok(()) };
+        let Some((values, context)) = get(Request::FirstGet, first, due).await else {
+            return Ok(());
+        };
 
         let item = self.carts.last_item.get() + 1;
         self.carts.last_item.set(item);
@@ -157,15 +118,15 @@ impl Shoppers<'_> {
             ..Change::new(&cart, Some(items.join(" ").into()))
         };
         let (due, put) = (clock::now(), http.must_store(first, &change));
-        let Some(context) = tally.time(bucket, Request::Put, due, put).await else { return Ok(()) };
+        let Some(context) = timings.time(Request::Put, due, put).await else { return Ok(()) };
         self.carts.acknowledged.borrow_mut().entry(cart.clone()).or_default().insert(item);
         if self.coordinator(&cart, &context)?.is_some_and(|node| !nodes.contains(&node)) {
-            tally.sent_far.borrow_mut().insert(due);
+            sent_far.borrow_mut().insert(due);
         }
 
-        let checked = get(second, clock::now()).await;
+        let checked = get(Request::SecondGet, second, clock::now()).await;
         if checked.is_some_and(|(values, _)| !items_of(&values).contains(&item)) {
-            tally.missed.borrow_mut().push(bucket);
+            timings.stale.update(|count| count + 1);
         }
         Ok(())
     }
@@ -183,60 +144,6 @@ impl Shoppers<'_> {
 fn items_of(values: &[Bytes]) -> BTreeSet<u64> {
     let words = values.iter().flat_map(|value| value.split(|byte| *byte == b' '));
     words.filter_map(|word| str::from_utf8(word).ok()?.parse().ok()).collect()
-}
-
-impl Tally {
-    /// Runs a request, and notes how it went.
-    async fn time<T>(
-        &self,
-        bucket: &'static str,
-        request: Request,
-        due: Instant,
-        answer: impl Future<Output = Result<T>>,
-    ) -> Option<T> {
-        let answer = answer.await;
-        let (span, has_failed) = (due..clock::now(), answer.is_err());
-        let mut samples = self.samples.borrow_mut();
-        if let Err(error) = &answer
-            && !samples.iter().any(|sample| sample.has_failed && sample.bucket == bucket)
-        {
-            crate::drill::say!("the first failure, due after {:.1?}: {error:#}", due - self.began);
-        }
-        samples.push(Sample { bucket, request, span, has_failed });
-        answer.ok()
-    }
-
-    /// The latency within which this share of the requests ended.
-    pub(super) fn milliseconds(&self, request: Request, share: f64) -> f64 {
-        let spans = self.spans(request);
-        percentile(spans.iter().map(milliseconds), share)
-    }
-
-    pub(super) fn spans(&self, request: Request) -> Vec<Span> {
-        let samples = self.samples.borrow();
-        let of_kind = samples.iter().filter(|sample| sample.request == request);
-        of_kind.map(|sample| sample.span.clone()).collect()
-    }
-
-    /// Whether a node of another site coordinated the request.
-    pub(super) fn was_sent_far(&self, request: &Span) -> bool {
-        self.sent_far.borrow().contains(&request.start)
-    }
-
-    pub(super) fn requests(&self, bucket: &str) -> usize {
-        self.samples.borrow().iter().filter(|sample| sample.bucket == bucket).count()
-    }
-
-    /// The failed requests that were due at this time of the trial or later.
-    pub(super) fn failed(&self, bucket: &str, from: Duration) -> usize {
-        let counts =
-            |s: &&Sample| s.bucket == bucket && s.has_failed && s.span.start >= self.began + from;
-        self.samples.borrow().iter().filter(counts).count()
-    }
-
-    pub(super) fn missed(&self, bucket: &str) -> usize {
-        self.missed.borrow().iter().filter(|of| **of == bucket).count()
-    }
 }
 
 #[cfg(test)]

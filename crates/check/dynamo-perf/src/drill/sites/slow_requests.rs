@@ -3,13 +3,12 @@
 //! A first attempt of a put crosses sites once for its copies, or never with a local quorum. A
 //! coordinator in another site adds one trip. No path has more, so a longer put has waited.
 
-use std::time::Duration;
-
 use anyhow::Result;
 
 use super::Layout;
-use super::shoppers::{Request, Tally};
-use crate::drill::machine::{Span, Stalls, milliseconds};
+use super::shoppers::Tally;
+use crate::drill::machine::{Span, Stalls};
+use crate::drill::timings::Request;
 use crate::drill::{Drill, say};
 
 /// The nodes' counters of everything that adds a step to a request.
@@ -46,31 +45,28 @@ impl Layout<'_> {
 }
 
 /// Prints what the requests of one kind that took at least `bound_ms` have in common.
-pub(super) fn explain(tally: &Tally, request: Request, bound_ms: f64, stalls: &Stalls) {
-    let all = tally.spans(request);
-    let is_slow = |span: &&Span| milliseconds(span) >= bound_ms;
-    let mut slow: Vec<&Span> = all.iter().filter(is_slow).collect();
+pub(super) fn explain(tally: &Tally, kinds: &[Request], bound_ms: f64, stalls: &Stalls) {
+    let Tally { timings, sent_far } = tally;
+    let slow = timings.slow(kinds, bound_ms);
     if slow.is_empty() {
         return;
     }
-    slow.sort_by_key(|span| span.start);
-    let usual = Duration::from_secs_f64(tally.milliseconds(request, 0.5) / 1000.0);
     say!(
         "  {} of {} took {bound_ms:.0} ms or more, in {} bursts; {} had a coordinator in another \
          site; {}",
         slow.len(),
-        all.len(),
+        timings.spans(kinds).len(),
         bursts(&slow),
-        slow.iter().filter(|span| tally.was_sent_far(span)).count(),
-        stalls.explain(slow.iter().copied(), usual)
+        slow.iter().filter(|span| sent_far.borrow().contains(&span.start)).count(),
+        stalls.explain(slow.iter(), timings.usual(kinds))
     );
 }
 
 /// Counts the groups of overlapping requests, which must be sorted by their start. A stall makes one
 /// large group, and detours make many small ones.
-fn bursts(requests: &[&Span]) -> usize {
+fn bursts(requests: &[Span]) -> usize {
     let mut ended = None;
-    let begins_burst = |request: &&&Span| {
+    let begins_burst = |request: &&Span| {
         let is_first = ended < Some(request.start);
         ended = ended.max(Some(request.end));
         is_first
@@ -84,9 +80,9 @@ mod tests {
 
     #[test]
     fn requests_that_overlap_are_one_burst() {
-        let (began, ms) = (dynamo_chaos::clock::now(), Duration::from_millis);
+        let (began, ms) = (dynamo_chaos::clock::now(), std::time::Duration::from_millis);
         let spans = [(0, 90), (10, 20), (80, 100), (200, 210)];
         let spans = spans.map(|(from, to)| began + ms(from)..began + ms(to));
-        assert_eq!(bursts(&spans.each_ref()), 2);
+        assert_eq!(bursts(&spans), 2);
     }
 }
