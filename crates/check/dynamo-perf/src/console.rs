@@ -1,4 +1,4 @@
-//! What the drills, the soak, the sweep and the paper's experiments print.
+//! What the drills, the soak and the sweep print.
 #![expect(clippy::print_stdout, reason = "a drill takes minutes, so it reports as it goes")]
 
 /// Prints a formatted line after the time of day.
@@ -11,16 +11,13 @@ pub(crate) fn line(text: std::fmt::Arguments<'_>) {
     println!("{} {text}", dynamo_chaos::clock::time_of_day());
 }
 
-/// Prints a table whose cells are separated by `|`. All columns but the first are aligned right.
+/// Prints a table whose cells are separated by `|`, between empty lines.
 pub(crate) fn table(heading: &str, rows: &[String]) {
-    let rows = || [heading].into_iter().chain(rows.iter().map(String::as_str));
-    let width = |column| rows().filter_map(|row| row.split('|').nth(column)).map(str::len).max();
-    for row in rows() {
-        for (column, cell) in row.split('|').enumerate() {
-            let width = width(column).unwrap_or(0);
-            if column == 0 { print!("  {cell:<width$}") } else { print!("  {cell:>width$}") }
-        }
-        println!();
-    }
+    crate::table::print(&[&[heading.to_owned()], rows].concat());
     println!();
+}
+
+/// A value's name on the command line, which reports and directories use too.
+pub(crate) fn name_of(value: impl clap::ValueEnum) -> String {
+    value.to_possible_value().expect("no value is hidden").get_name().to_owned()
 }

@@ -31,7 +31,7 @@ use anyhow::{Result, ensure};
 use dynamo_testbed::process::output_of;
 use futures_util::future::join_all;
 
-use crate::console::{say, table};
+use crate::console::{name_of, say, table};
 
 pub use options::SoakOptions;
 
@@ -51,13 +51,13 @@ pub async fn run(options: &SoakOptions, directory: &Path) -> Result<()> {
     }
     let running = lives.iter().map(async |life| {
         let mut samples = Samples::default();
-        let directory = directory.join(life.name());
+        let directory = directory.join(name_of(*life));
         let outcome = rounds::run(*life, options, is_this_release, &directory, &mut samples).await;
         (life, samples, outcome)
     });
     let mut failures = Vec::new();
     for (life, samples, outcome) in join_all(running).await {
-        let name = life.name();
+        let name = name_of(*life);
         say!("{name}: {}", samples.summary());
         let report = samples.judge(*life, options.pace);
         table(report::HEADING, &report.rows);

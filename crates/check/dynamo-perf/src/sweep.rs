@@ -31,10 +31,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use clap::ValueEnum as _;
 use dynamo_testbed::redis::{from_redis_value, line};
 
-use crate::console::{say, table};
+use crate::console::{name_of, say, table};
 
 pub use options::SweepOptions;
 
@@ -73,7 +72,7 @@ pub async fn run(options: &SweepOptions, directory: &Path) -> Result<()> {
     let chosen = options.cases(&all)?;
     let (mut trials, mut failures) = (Vec::new(), Vec::new());
     for state in options.states() {
-        let name = state.to_possible_value().expect("none is hidden").get_name().to_owned();
+        let name = name_of(state);
         let cases: Vec<&Case> = chosen.iter().copied().filter(|case| state.suits(case)).collect();
         if cases.is_empty() {
             continue;

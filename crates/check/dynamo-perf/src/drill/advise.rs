@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use clap::ValueEnum as _;
 use dynamo_chaos::cluster::Cluster;
 use dynamo_chaos::proxy::{Rule, Sites};
 use dynamo_checker::history::HostIndex;
@@ -28,7 +29,7 @@ use super::machine::Stalls;
 use super::numbers::{SiteLoad, rate_or};
 use super::timings::{REQUESTS, Timings};
 use super::{Drill, FIRST, PATIENCE, Stage, say};
-use crate::console::table;
+use crate::console::{name_of, table};
 
 /// The bucket that is advised. It has the default settings.
 const SAMPLED: &str = "sampled";
@@ -66,16 +67,6 @@ enum Shape {
 }
 
 impl Shape {
-    const ALL: [Self; 3] = [Self::OneSite, Self::ThreeSites, Self::SlowNode];
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::OneSite => "one-site",
-            Self::ThreeSites => "three-sites",
-            Self::SlowNode => "slow-node",
-        }
-    }
-
     /// The SLA of all buckets. Between sites, it rules out every quorum that crosses them.
     fn sla(self) -> Value {
         json!({ "percentile": 99, "within_ms": if self == Self::SlowNode { 100 } else { 30 } })
@@ -83,7 +74,7 @@ impl Shape {
 
     async fn create(self, stage: &Stage<'_>, round_trip: Duration) -> Result<Cluster> {
         let Stage { options, program, .. } = stage;
-        let (directory, partitions) = (&stage.directory.join(self.name()), options.partitions());
+        let (directory, partitions) = (&stage.directory.join(name_of(self)), options.partitions());
         match self {
             Self::OneSite => Cluster::create_direct(program, directory, (4, 4), partitions),
             Self::ThreeSites => {
@@ -137,7 +128,7 @@ impl Choice {
 pub(super) async fn run(stage: &Stage<'_>, options: &Options) -> Result<u32> {
     let only = options.cluster.or(stage.options.small.then_some(Shape::OneSite));
     let mut unmet = 0;
-    for shape in Shape::ALL.into_iter().filter(|shape| only.is_none_or(|only| only == *shape)) {
+    for shape in only.map_or_else(|| Shape::value_variants().to_vec(), |only| vec![only]) {
         let cluster = shape.create(stage, options.load.round_trip).await?;
         unmet += stage.play_on(cluster, async |drill| play(drill, options, shape).await).await?;
     }
@@ -170,16 +161,16 @@ async fn play(drill: &mut Drill<'_>, options: &Options, shape: Shape) -> Result<
     let rate = rate_or(options.load.rate, drill.options.sized(90.0, 45.0));
     let window =
         Duration::from_secs_f64(options.load.window.unwrap_or(drill.options.sized(70.0, 8.0)));
-    say!("{}: {} buckets get {rate} requests a second each", shape.name(), buckets.len());
+    say!("{}: {} buckets get {rate} requests a second each", name_of(shape), buckets.len());
     let load = Box::pin(visits::run(drill, &buckets, rate, window));
     let (seen, stalls) = Stalls::during(drill.directory, load).await?;
     let seen = seen?;
-    say!("{}: {stalls}", shape.name());
+    say!("{}: {stalls}", name_of(shape));
 
     let advice = advise(drill, SAMPLED).await?;
     ensure!(!runs_all || advice.choices.len() == choices.len(), "the choices have changed");
     let recommended = advice.recommended.name();
-    say!("{}: {} samples recommend {recommended} for {sla}", shape.name(), advice.samples);
+    say!("{}: {} samples recommend {recommended} for {sla}", name_of(shape), advice.samples);
     if advice.choices.iter().any(|choice| choice.current && choice.meets_sla) {
         let Choice { r, w, quorum, durability, .. } = &advice.recommended;
         let is_as_safe = *r >= 2 && *w >= 2 && quorum == "any" && durability == "synced";

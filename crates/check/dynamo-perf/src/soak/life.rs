@@ -25,18 +25,6 @@ pub(super) enum Life {
 }
 
 impl Life {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Idle => "idle",
-            Self::Trickle => "trickle",
-            Self::Sessions => "sessions",
-            Self::Overwrites => "overwrites",
-            Self::Large => "large",
-            Self::Collections => "collections",
-            Self::Restarts => "restarts",
-        }
-    }
-
     /// Steps of the load in a second. At pace 1, two cores carry all lives with unoptimised programs.
     pub(super) fn steps_per_second(self, pace: u32) -> u32 {
         pace * match self {

@@ -13,6 +13,7 @@ use dynamo_chaos::http::{Change, HttpClient, Query};
 use dynamo_types::{Bucket, BucketSettings, Profile, Replication};
 
 use super::life::Life;
+use crate::console::name_of;
 
 /// Longer than the nodes' own timeout, so that their answer explains a failure.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -50,7 +51,7 @@ impl Load {
         Self {
             life,
             http: HttpClient::with_patience(PATIENCE),
-            bucket: Bucket::new(life.name()).expect("the name of a life is a valid bucket"),
+            bucket: Bucket::new(name_of(life)).expect("the name of a life is a valid bucket"),
             steps: 0,
             written: BTreeMap::new(),
             large: VecDeque::new(),
@@ -151,7 +152,7 @@ impl Load {
     }
 
     async fn read(&mut self, node: SocketAddr, key: u64) -> Result<String> {
-        let name = object(self.life.name(), key);
+        let name = object(self.bucket.as_str(), key);
         let (values, context) = self.http.must_get(node, &name, Query::default()).await?;
         let is_last = values.iter().eq(self.written.get(&key));
         ensure!(is_last, "{node} returns {} values of {name}, not the last", values.len());
@@ -165,7 +166,7 @@ impl Load {
         value: Option<Bytes>,
         contexts: &[String],
     ) -> Result<String> {
-        let name = object(self.life.name(), key);
+        let name = object(self.bucket.as_str(), key);
         let change = Change { contexts, ..Change::new(&name, value) };
         let context = self.http.must_store(node, &change).await?;
         Ok(self.note(context))

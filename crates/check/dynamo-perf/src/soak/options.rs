@@ -8,6 +8,7 @@ use clap::{ValueEnum, value_parser};
 
 use super::filling;
 use super::life::Life;
+use crate::console::name_of;
 
 /// In a shorter run, the nodes are still warming up when they are judged.
 const TIME_MIN: Duration = Duration::from_secs(60);
@@ -49,7 +50,7 @@ impl SoakOptions {
     /// The chosen steady lives, each once.
     pub(super) fn lives(&self) -> Vec<Life> {
         let all = Life::value_variants().iter().copied();
-        all.filter(|life| self.includes(life.name())).collect()
+        all.filter(|life| self.includes(&name_of(*life))).collect()
     }
 
     pub(super) fn includes(&self, life: &str) -> bool {
