@@ -64,7 +64,6 @@ pub(super) async fn play(run: &mut Run) -> Result<()> {
     let mut schedule = Box::pin(Schedule::start(run)).await?;
     let played = timeout(RUN_WITHIN, Box::pin(schedule.play(episodes))).await;
     let played = schedule.target.cluster.conclude(played.context("the run timed out").flatten());
-    let histories = schedule.source.writer.history.to_string();
-    run.histories = histories;
+    schedule.source.run.histories = schedule.source.history.to_string();
     played
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_checker::history::HostIndex;
-use dynamo_types::{Bucket, ObjectName};
+use dynamo_types::ObjectName;
 use futures_util::future::try_join_all;
 use hyper::StatusCode;
 use serde_json::{Value, json};
@@ -39,10 +39,6 @@ pub(super) struct Object {
     /// The value, content type and expiry time of each sibling, sorted by value.
     pub(super) siblings: Vec<Value>,
     pub(super) context: String,
-}
-
-pub(super) fn bucket(name: &str) -> Bucket {
-    Bucket::new(name.to_owned()).expect("the scenario's bucket names are valid")
 }
 
 /// The options of a write that must reach this many replicas.
@@ -80,11 +76,9 @@ pub(super) async fn get(
             let body: Value = serde_json::from_slice(answer.body())?;
             for it in body["siblings"].as_array().context("a 300 response has no siblings")? {
                 let value = STANDARD.decode(it["value"].as_str().context("no sibling value")?)?;
-                siblings.push(sibling(
-                    &value,
-                    it["content_type"].as_str(),
-                    it["expires_at"].as_str(),
-                ));
+                let [content_type, expiry] =
+                    ["content_type", "expires_at"].map(|at| it[at].as_str());
+                siblings.push(sibling(&value, content_type, expiry));
             }
         }
         status => bail!("GET {path} returned {status}: {:?}", answer.body()),

@@ -1,6 +1,7 @@
 //! The names of the checks and counts, and the minimums without which a run has tested too little.
 
-use super::plan::{BACKUPS, Timing};
+use super::plan::BACKUPS;
+use super::plan::Timing::{Between, During};
 
 pub(super) const OBJECTS: &str = "objects_are_restored";
 pub(super) const SETTINGS: &str = "settings_are_restored";
@@ -13,33 +14,17 @@ pub(super) const PRUNED: &str = "pruned_backups";
 pub(super) const RESTORED_AGAIN: &str = "restores_after_pruning";
 pub(super) const CONCURRENT: &str = "concurrent_changes";
 
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Fault {
-    Settings,
-    Partition,
-    RevertOne,
-    RevertAll,
-    Kill,
-    Pause,
-}
-
-impl Fault {
-    /// The name under which the journal counts the fault.
-    pub(super) const fn name(self, timing: Timing) -> &'static str {
-        match (self, timing) {
-            (Self::Settings, Timing::Between) => "settings change",
-            (Self::Settings, Timing::During) => "settings change during a backup",
-            (Self::Partition, Timing::Between) => "partition",
-            (Self::Partition, Timing::During) => "partition during a backup",
-            (Self::RevertOne, Timing::Between) => "revert of one node",
-            (Self::RevertOne, Timing::During) => "revert of one node during a backup",
-            (Self::RevertAll, Timing::Between) => "revert of all nodes",
-            (Self::RevertAll, Timing::During) => "revert of all nodes during a backup",
-            (Self::Kill, _) => "killed backup",
-            (Self::Pause, _) => "schedule pause",
-        }
-    }
-}
+/// The names under which the journal counts a fault, for each [`Timing`](super::plan::Timing).
+pub(super) type FaultNames = [&'static str; 2];
+pub(super) const SETTINGS_CHANGE: FaultNames =
+    ["settings change", "settings change during a backup"];
+pub(super) const PARTITION: FaultNames = ["partition", "partition during a backup"];
+pub(super) const REVERT_ONE: FaultNames =
+    ["revert of one node", "revert of one node during a backup"];
+pub(super) const REVERT_ALL: FaultNames =
+    ["revert of all nodes", "revert of all nodes during a backup"];
+pub(super) const KILL: &str = "killed backup";
+pub(super) const PAUSE: &str = "schedule pause";
 
 /// The minimums that depend on timing are well below the usual values.
 pub(crate) const CHECKS: &[(&str, u64)] = &[
@@ -51,16 +36,16 @@ pub(crate) const CHECKS: &[(&str, u64)] = &[
     (PRUNED, 20),
     (RESTORED_AGAIN, 3),
     (CONCURRENT, 20),
-    (Fault::Settings.name(Timing::Between), 3),
-    (Fault::Settings.name(Timing::During), 3),
-    (Fault::Partition.name(Timing::Between), 2),
-    (Fault::Partition.name(Timing::During), 2),
-    (Fault::RevertOne.name(Timing::Between), 1),
-    (Fault::RevertOne.name(Timing::During), 1),
-    (Fault::RevertAll.name(Timing::Between), 4),
-    (Fault::RevertAll.name(Timing::During), 1),
-    (Fault::Kill.name(Timing::During), 4),
-    (Fault::Pause.name(Timing::Between), 1),
+    (SETTINGS_CHANGE[Between as usize], 3),
+    (SETTINGS_CHANGE[During as usize], 3),
+    (PARTITION[Between as usize], 2),
+    (PARTITION[During as usize], 2),
+    (REVERT_ONE[Between as usize], 1),
+    (REVERT_ONE[During as usize], 1),
+    (REVERT_ALL[Between as usize], 4),
+    (REVERT_ALL[During as usize], 1),
+    (KILL, 4),
+    (PAUSE, 1),
 ];
 
 #[cfg(test)]

@@ -14,14 +14,13 @@ use dynamo_testbed::process::{Process, Signal};
 use super::STEP_WITHIN;
 use super::history::{Item, Span};
 use super::plan::{Episode, Revert, Timing};
-use super::results::{self, Fault};
+use super::results::{self, FaultNames};
 use super::retention::{KEEP, Retention};
 use super::series::Series;
 use super::source::Source;
 use super::target::Target;
 use super::writer::Siblings;
-use crate::clock::{self, RunClock};
-use crate::nemesis::Journal;
+use crate::clock;
 use crate::run::Run;
 use crate::verdict::Judgement;
 
@@ -43,16 +42,26 @@ enum Action {
     Kill { lines: usize },
 }
 
+impl Action {
+    /// None for a kill, which counts only if it ends the backup.
+    fn fault(self) -> Option<FaultNames> {
+        match self {
+            Self::ChangeSettings => Some(results::SETTINGS_CHANGE),
+            Self::Partition(_) => Some(results::PARTITION),
+            Self::RevertOne(_) => Some(results::REVERT_ONE),
+            Self::RevertAll => Some(results::REVERT_ALL),
+            Self::Write | Self::Kill { .. } => None,
+        }
+    }
+}
+
 pub(super) struct Schedule<'a> {
     pub(super) source: Source<'a>,
     pub(super) target: Target,
-    results: &'a mut Judgement,
     series: Series,
     retention: Retention,
     /// The successful backups that have not been pruned, by folder.
     successful: BTreeMap<String, Span>,
-    journal: &'a Journal,
-    clock: RunClock,
     random: Stream,
 }
 
@@ -61,34 +70,31 @@ impl<'a> Schedule<'a> {
         Ok(Self {
             random: run.stream("schedule"),
             target: Target::start(&run.options).await?,
-            source: Source::start(&mut run.cluster, &run.options, &run.history).await?,
-            results: &mut run.judgement,
             series: Series::create(&run.options)?,
+            source: Source::start(run).await?,
             retention: Retention::default(),
             successful: BTreeMap::new(),
-            journal: &run.journal,
-            clock: run.clock,
         })
     }
 
     pub(super) async fn play(&mut self, episodes: Vec<Episode>) -> Result<()> {
         for (number, episode) in (1..).zip(episodes) {
             let name = format!("episode {number}, {episode:?}");
-            self.journal.note(&name);
+            self.note(&name);
             Box::pin(self.play_episode(episode)).await.context(name)?;
         }
         Ok(())
     }
 
     async fn play_episode(&mut self, episode: Episode) -> Result<()> {
-        let nodes = self.source.cluster.members();
+        let nodes = self.source.run.cluster.members();
         let node = *self.random.pick(&nodes);
         self.write().await?;
         match episode {
             Episode::Calm => self.back_up(Action::Write, false).await,
             Episode::NewChain => self.back_up(Action::Write, true).await,
             Episode::Pause => {
-                self.journal.fault(Fault::Pause.name(Timing::Between), "the schedule pauses");
+                self.source.run.journal.fault(results::PAUSE, "the schedule pauses");
                 clock::pass(KEEP).await;
                 self.back_up(Action::Write, true).await
             }
@@ -121,12 +127,12 @@ impl<'a> Schedule<'a> {
         self.write().await?;
         self.back_up_with(Action::ChangeSettings, Timing::Between).await?;
         self.source.heal().await?;
-        self.journal.note("the partition is healed");
+        self.note("the partition is healed");
         self.back_up(Action::Write, false).await
     }
 
     async fn play_revert(&mut self, Revert { timing, restart, many_writes }: Revert) -> Result<()> {
-        self.source.snapshot_and_diverge(&self.source.cluster.members()).await?;
+        self.source.snapshot_and_diverge(&self.source.run.cluster.members()).await?;
         if restart {
             self.source.restart_all().await?;
             self.write().await?;
@@ -145,7 +151,7 @@ impl<'a> Schedule<'a> {
 
     async fn write(&mut self) -> Result<()> {
         for _ in 0..WRITES {
-            self.source.writer.write_random(self.source.cluster, Siblings::Add).await?;
+            self.source.write_random(Siblings::Add).await?;
         }
         Ok(())
     }
@@ -171,9 +177,9 @@ impl<'a> Schedule<'a> {
 
     /// Runs `dynamo backup` once, and verifies the series afterwards.
     async fn run(&mut self, action: Action, new_chain: bool) -> Result<ExitStatus> {
-        let (clock, earlier) = (self.clock, self.series.newest_manifest()?);
+        let (clock, earlier) = (self.source.run.clock, self.series.newest_manifest()?);
         let began = clock.elapsed();
-        let process = self.series.start_backup(self.source.cluster, new_chain)?;
+        let process = self.series.start_backup(&self.source.run.cluster, new_chain)?;
         let wait = async { anyhow::Ok((process.end_within(STEP_WITHIN).await?, clock.elapsed())) };
         let disturb = async {
             let lines = match action {
@@ -194,10 +200,10 @@ impl<'a> Schedule<'a> {
         let ((status, ended), ()) = tokio::try_join!(wait, disturb)?;
 
         if status.signal() == Some(Signal::SIGKILL as i32) {
-            self.journal.fault(Fault::Kill.name(Timing::During), "the backup is killed");
+            self.source.run.journal.fault(results::KILL, "the backup is killed");
         } else if !status.success() {
-            self.results.count(results::FAILED, 1);
-            self.journal.note(&format!("the backup ended with {status}; {}", process.log_end()));
+            self.judgement().count(results::FAILED, 1);
+            self.note(&format!("the backup ended with {status}; {}", process.log_end()));
         }
         Box::pin(self.verify(Span { began, ended }, status.success())).await?;
         Ok(status)
@@ -207,35 +213,23 @@ impl<'a> Schedule<'a> {
     async fn act(&mut self, action: Action, backup: Option<&Process>) -> Result<()> {
         let backup_runs = || backup.map_or(Ok(false), is_running);
         let timing = if backup_runs()? { Timing::During } else { Timing::Between };
-        let note = |fault: Fault| {
-            self.journal.fault(fault.name(timing), &format!("{}: {action:?}", fault.name(timing)));
-        };
         let source = &mut self.source;
+        if let Some(name) = action.fault().map(|names| names[timing as usize]) {
+            source.run.journal.fault(name, &format!("{name}: {action:?}"));
+        }
         match action {
             Action::Write => {
                 for _ in 0..WRITES {
                     if backup_runs()? {
-                        source.writer.write_random(source.cluster, Siblings::Avoid).await?;
+                        source.write_random(Siblings::Avoid).await?;
                     }
                 }
                 Ok(())
             }
-            Action::ChangeSettings => {
-                note(Fault::Settings);
-                source.change_settings().await
-            }
-            Action::Partition(node) => {
-                note(Fault::Partition);
-                source.partition(node).await
-            }
-            Action::RevertOne(node) => {
-                note(Fault::RevertOne);
-                source.revert_one(node).await
-            }
-            Action::RevertAll => {
-                note(Fault::RevertAll);
-                source.revert_all().await
-            }
+            Action::ChangeSettings => source.change_settings().await,
+            Action::Partition(node) => source.partition(node).await,
+            Action::RevertOne(node) => source.revert_one(node).await,
+            Action::RevertAll => source.revert_all().await,
             Action::Kill { .. } => {
                 let backup = backup.expect("a kill is planned only during a backup");
                 backup.child().kill().context("cannot kill the backup")
@@ -245,37 +239,37 @@ impl<'a> Schedule<'a> {
 
     /// Restores the backup of a successful run, and checks what the run has pruned.
     async fn verify(&mut self, run: Span, is_success: bool) -> Result<()> {
-        let finished = self.series.finished(self.source.cluster).await?;
+        let finished = self.series.finished(&self.source.run.cluster).await?;
         if is_success {
             let folder = finished.last().filter(|folder| !self.retention.contains(folder));
             let folder = folder.context("the command exited with 0, but finished no backup")?;
             let is_increment = self.series.is_real_increment(folder)?;
             let (took, kind) =
                 (run.ended - run.began, if is_increment { "changed" } else { "all" });
-            self.journal.note(&format!("backup {folder} saved {kind} keys in {took:.1?}"));
+            self.note(&format!("backup {folder} saved {kind} keys in {took:.1?}"));
             let concurrent = self.restore(&self.series.directory.clone(), folder, run).await?;
             self.successful.insert(folder.clone(), run);
-            self.results.count(results::SUCCESSFUL, 1);
-            self.results.count(results::INCREMENTS, is_increment.into());
-            self.results.count(results::CONCURRENT, concurrent);
+            self.judgement().count(results::SUCCESSFUL, 1);
+            self.judgement().count(results::INCREMENTS, is_increment.into());
+            self.judgement().count(results::CONCURRENT, concurrent);
         }
 
         let removed = self.retention.update(run, &finished);
         self.successful.retain(|folder, _| finished.contains(folder));
-        self.results.count(results::RETENTION, finished.len() as u64);
-        self.results.count(results::PRUNED, removed.expired.len() as u64);
+        self.judgement().count(results::RETENTION, finished.len() as u64);
+        self.judgement().count(results::PRUNED, removed.expired.len() as u64);
         if !removed.too_early.is_empty() {
             let text = format!("{:?} were removed or damaged too early", removed.too_early);
-            self.journal.note(&format!("BROKEN: {text}"));
-            self.results.violation(results::RETENTION, text, "");
+            self.note(&format!("BROKEN: {text}"));
+            self.judgement().violation(results::RETENTION, text, "");
         }
         if !removed.expired.is_empty()
             && let Some((folder, span)) = self.successful.first_key_value()
         {
             let (folder, span) = (folder.clone(), *span);
-            self.journal.note(&format!("{} backups were pruned", removed.expired.len()));
+            self.note(&format!("{} backups were pruned", removed.expired.len()));
             self.restore(&self.series.directory.join(&folder), &folder, span).await?;
-            self.results.count(results::RESTORED_AGAIN, 1);
+            self.judgement().count(results::RESTORED_AGAIN, 1);
         }
         Ok(())
     }
@@ -290,17 +284,25 @@ impl<'a> Schedule<'a> {
             Item::Object(..) => results::OBJECTS,
         };
         for item in restored.keys() {
-            self.results.count(check_of(item), 1);
+            self.judgement().count(check_of(item), 1);
         }
-        let comparison = self.source.writer.history.compare(span, &restored);
+        let comparison = self.source.history.compare(span, &restored);
         if !comparison.wrong.is_empty() {
             let items = Vec::from_iter(comparison.wrong.iter().map(|(item, _)| item.to_string()));
-            self.journal.note(&format!("BROKEN: backup {folder} has wrong {}", items.join(", ")));
+            self.note(&format!("BROKEN: backup {folder} has wrong {}", items.join(", ")));
         }
         for (item, text) in comparison.wrong {
-            self.results.violation(check_of(&item), format!("backup {folder}, {text}"), "");
+            self.judgement().violation(check_of(&item), format!("backup {folder}, {text}"), "");
         }
         Ok(comparison.concurrent)
+    }
+
+    fn judgement(&mut self) -> &mut Judgement {
+        &mut self.source.run.judgement
+    }
+
+    fn note(&self, what: &str) {
+        self.source.run.journal.note(what);
     }
 }
 

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use dynamo_types::Bucket;
 use futures_util::future::try_join_all;
 use serde_json::json;
 
@@ -65,10 +66,8 @@ impl Target {
         });
         try_join_all(deletes).await?;
         for name in BUCKETS {
-            let (bucket, defaults) =
-                (contents::bucket(name), json!({ "sla": null, "changes_ms": null }));
-            retry(cluster, async || http.put_bucket(address, &bucket, defaults.clone()).await)
-                .await?;
+            let (bucket, unset) = (Bucket::new(name)?, json!({ "sla": null, "changes_ms": null }));
+            retry(cluster, async || http.put_bucket(address, &bucket, unset.clone()).await).await?;
             let held = contents::agreed_settings(http, cluster, &nodes, name).await?;
             ensure!(held["sla"].is_null(), "{name} still has the settings {held}");
         }

@@ -8,15 +8,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynamo_checker::history::HostIndex;
-use dynamo_checker::random::Stream;
+use dynamo_types::Bucket;
 use serde_json::{Value, json};
 
 use super::contents::{self, BUCKETS, CARTS, KEYS, NOTES, SESSIONS, retry};
-use super::history::{History, Item, Span};
+use super::history::{Item, Span};
+use super::source::Source;
 use crate::calls::object;
-use crate::cluster::{Cluster, REPLICATION};
-use crate::http::{Answer, Change, HttpClient};
+use crate::cluster::REPLICATION;
+use crate::http::{Answer, Change};
+use crate::run::Run;
 
 pub(super) const MAJORITY: u8 = REPLICATION / 2 + 1;
 /// The minimum of all expiry times and feed retentions, so that nothing expires during a run.
@@ -32,37 +33,11 @@ pub(super) enum Siblings {
     Avoid,
 }
 
-pub(super) struct Writer {
-    pub(super) history: History,
-    /// The nodes that receive requests.
-    pub(super) nodes: Vec<HostIndex>,
-    /// The `w` of each write.
-    pub(super) copies: u8,
-    http: HttpClient,
-    /// The run's clock, and its counts of requests.
-    calls: crate::history::History,
-    random: Stream,
-    /// Makes each value and each bucket configuration unique.
-    serial: u64,
-}
-
-impl Writer {
-    pub(super) fn new(cluster: &Cluster, calls: &crate::history::History, seed: u64) -> Self {
-        Self {
-            history: History::default(),
-            nodes: cluster.members(),
-            copies: MAJORITY,
-            http: HttpClient::default(),
-            calls: calls.clone(),
-            random: Stream::new(seed, "writer"),
-            serial: 0,
-        }
-    }
-
+impl Source<'_> {
     /// Reads the whole cluster, and records each difference from the history as a change that
     /// happened after `began`. Returns the number of changed objects.
-    pub(super) async fn observe(&mut self, cluster: &Cluster, began: Duration) -> Result<usize> {
-        let mut contents = contents::read_all(&self.http, cluster).await?;
+    pub(super) async fn observe(&mut self, began: Duration) -> Result<usize> {
+        let mut contents = contents::read_all(&self.run.http, &self.run.cluster).await?;
         contents.retain(|item, state| self.history.current(*item) != Some(state));
         let objects = contents.keys().filter(|item| matches!(item, Item::Object(..))).count();
         let span = self.span_since(began);
@@ -73,14 +48,14 @@ impl Writer {
     }
 
     /// Gives every bucket settings that it has never had.
-    pub(super) async fn change_settings(&mut self, cluster: &Cluster) -> Result<()> {
+    pub(super) async fn change_settings(&mut self) -> Result<()> {
         for name in BUCKETS {
-            let (body, address) = (self.draw_settings(name), self.draw_address(cluster)?);
-            let (bucket, began) = (contents::bucket(name), self.calls.clock.elapsed());
-            retry(cluster, async || self.http.put_bucket(address, &bucket, body.clone()).await)
-                .await?;
+            let (body, address) = (self.draw_settings(name), self.draw_address()?);
+            let (bucket, began) = (Bucket::new(name)?, self.run.clock.elapsed());
+            let Run { http, cluster, .. } = &*self.run;
+            retry(cluster, async || http.put_bucket(address, &bucket, body.clone()).await).await?;
             let span = self.span_since(began);
-            let held = contents::agreed_settings(&self.http, cluster, &self.nodes, name).await?;
+            let held = contents::agreed_settings(http, cluster, &self.nodes, name).await?;
             let is_applied = held["sla"]["within_ms"] == body["sla"]["within_ms"];
             ensure!(is_applied, "{name} has the settings {held} after a PUT of {body}");
             self.history.record(Item::Settings(name), span, held);
@@ -104,38 +79,26 @@ impl Writer {
     }
 
     /// Writes these keys once in every bucket.
-    pub(super) async fn write_keys(&mut self, cluster: &Cluster, keys: Range<usize>) -> Result<()> {
+    pub(super) async fn write_keys(&mut self, keys: Range<usize>) -> Result<()> {
         for key in keys {
             for bucket in BUCKETS {
-                self.write(cluster, bucket, key, Siblings::Add).await?;
+                self.write(bucket, key, Siblings::Add).await?;
             }
         }
         Ok(())
     }
 
-    pub(super) async fn write_random(
-        &mut self,
-        cluster: &Cluster,
-        siblings: Siblings,
-    ) -> Result<()> {
+    pub(super) async fn write_random(&mut self, siblings: Siblings) -> Result<()> {
         let (bucket, key) = (*self.random.pick(&BUCKETS), self.random.index(KEYS));
-        self.write(cluster, bucket, key, siblings).await
+        self.write(bucket, key, siblings).await
     }
 
     /// Creates, replaces or deletes an object, or adds a sibling to it.
-    async fn write(
-        &mut self,
-        cluster: &Cluster,
-        bucket: &'static str,
-        key: usize,
-        siblings: Siblings,
-    ) -> Result<()> {
+    async fn write(&mut self, bucket: &'static str, key: usize, siblings: Siblings) -> Result<()> {
         let (item, name) = (Item::Object(bucket, key), object(bucket, key));
-        let (http, address) = (self.http.clone(), self.draw_address(cluster)?);
-        let read = async || {
-            retry(cluster, async || contents::get(&http, address, &name, MAJORITY).await).await
-        };
-        let before = read().await?;
+        let (address, run) = (self.draw_address()?, &*self.run);
+        let get = async || contents::get(&run.http, address, &name, MAJORITY).await;
+        let before = retry(&run.cluster, &get).await?;
         let state = Value::from(before.siblings.clone());
         ensure!(self.history.current(item) == Some(&state), "{item} changed to {state} by itself");
 
@@ -145,18 +108,28 @@ impl Writer {
         let adds =
             !deletes && siblings == Siblings::Add && bucket == CARTS && self.random.chance(400);
         let contexts = Vec::from_iter((!adds).then_some(before.context));
-        let change = Change {
+        let mut change = Change {
             contexts: &contexts,
             idempotency_key: Some(&value),
             query: contents::write_query(self.copies),
             ..Change::new(&name, (!deletes).then(|| value.clone().into()))
         };
-        let began = self.calls.clock.elapsed();
-        self.send(cluster, address, change).await?;
+        let began = self.run.clock.elapsed();
+        let attempt = async || {
+            change.attempt = Some(change.attempt.unwrap_or(0) + 1);
+            let outcome = match run.http.change(address, &change).await {
+                Ok(Answer::Stored(..)) => Ok(()),
+                Ok(other) => Err(other.into_failure()),
+                Err(failure) => Err(failure),
+            };
+            run.history.count(&outcome);
+            outcome.with_context(|| format!("cannot write {name}"))
+        };
+        retry(&run.cluster, attempt).await?;
         let span = self.span_since(began);
 
         // The node chooses the expiry time, so only a read shows the complete state.
-        let after = read().await?.siblings;
+        let after = retry(&run.cluster, &get).await?.siblings;
         let kept = before.siblings.iter().filter(|_| adds).map(|it| it["value"].clone());
         let expected = Vec::from_iter(kept.chain((!deletes).then(|| json!(value))));
         let is_applied = after.iter().map(|sibling| &sibling["value"]).eq(&expected);
@@ -165,30 +138,11 @@ impl Writer {
         Ok(())
     }
 
-    async fn send(
-        &mut self,
-        cluster: &Cluster,
-        address: SocketAddr,
-        mut change: Change<'_>,
-    ) -> Result<()> {
-        retry(cluster, async || {
-            change.attempt = Some(change.attempt.unwrap_or(0) + 1);
-            let outcome =
-                self.http.change(address, &change).await.and_then(|answer| match answer {
-                    Answer::Stored(..) => Ok(()),
-                    other => Err(other.into_failure()),
-                });
-            self.calls.count(&outcome);
-            outcome.with_context(|| format!("cannot write {}", change.name))
-        })
-        .await
-    }
-
-    fn draw_address(&mut self, cluster: &Cluster) -> Result<SocketAddr> {
-        cluster.address(*self.random.pick(&self.nodes))
+    fn draw_address(&mut self) -> Result<SocketAddr> {
+        self.run.cluster.address(*self.random.pick(&self.nodes))
     }
 
     fn span_since(&self, began: Duration) -> Span {
-        Span { began, ended: self.calls.clock.elapsed() }
+        Span { began, ended: self.run.clock.elapsed() }
     }
 }
