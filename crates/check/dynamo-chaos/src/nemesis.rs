@@ -1,9 +1,8 @@
 //! Causes the faults that the seed and the scenario decide.
 
-mod lost_disks;
-mod network;
-mod processes;
-mod resize;
+pub(crate) mod network;
+pub(crate) mod processes;
+pub(crate) mod resize;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,13 +13,11 @@ use dynamo_types::Instant;
 use tokio::time::Instant as Deadline;
 
 use crate::clock::{self, RunClock};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, nodes};
 use crate::shared::Shared;
 
-pub use lost_disks::lose_disks;
-pub use network::{NetworkFault, NetworkNemesis};
-pub use processes::{ProcessFault, ProcessNemesis};
-pub use resize::ResizeNemesis;
+pub use network::NetworkFault;
+pub use processes::ProcessFault;
 
 /// The shortest and the longest pause between two faults.
 const CALM: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
@@ -60,15 +57,12 @@ impl Journal {
     /// Kills nodes. The kill is recorded both before and after, since it may destroy writes that
     /// were sent meanwhile.
     pub(crate) fn kill(&self, cluster: &mut Cluster, nodes: &[HostIndex]) -> anyhow::Result<()> {
-        self.killed(nodes);
-        cluster.kill(nodes)?;
-        self.killed(nodes);
-        Ok(())
-    }
-
-    fn killed(&self, nodes: &[HostIndex]) {
-        let at = self.clock.moment();
-        self.entries.lock().kills.extend(nodes.iter().map(|node| (at, *node)));
+        let record = || {
+            let at = self.clock.moment();
+            self.entries.lock().kills.extend(nodes.iter().map(|node| (at, *node)));
+        };
+        record();
+        cluster.kill(nodes).inspect(|()| record())
     }
 
     /// All lines so far.
@@ -92,23 +86,21 @@ impl Journal {
 
 /// Waits between two faults. Returns false if the time is up.
 async fn calm(random: &mut Stream, until: Deadline) -> bool {
-    let calm = random.duration_by_magnitude(CALM.0, CALM.1);
-    last(calm, until).await;
-    clock::now() < until
+    last(random.duration_by_magnitude(CALM.0, CALM.1), until).await
 }
 
-/// Waits for the duration of a fault, or until the time is up.
-async fn last(time: Duration, until: Deadline) {
+/// Waits for the duration of a fault. Returns false as soon as the time is up.
+async fn last(time: Duration, until: Deadline) -> bool {
     clock::pass(time.min(until.saturating_duration_since(clock::now()))).await;
+    clock::now() < until
 }
 
 /// Draws this many different nodes.
 pub(crate) fn draw_nodes(random: &mut Stream, count: usize) -> Vec<HostIndex> {
-    let mut all: Vec<HostIndex> = crate::cluster::nodes().collect();
-    let mut drawn = Vec::new();
-    while drawn.len() < count && !all.is_empty() {
-        let place = random.index(all.len());
-        drawn.push(all.swap_remove(place));
-    }
-    drawn
+    draw_some(random, nodes().collect(), count)
+}
+
+/// Draws this many different items, or all of them if there are fewer.
+pub(crate) fn draw_some<T>(random: &mut Stream, mut items: Vec<T>, count: usize) -> Vec<T> {
+    (0..count.min(items.len())).map(|_| items.swap_remove(random.index(items.len()))).collect()
 }

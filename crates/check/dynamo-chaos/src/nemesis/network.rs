@@ -1,6 +1,5 @@
 //! Faults of the network: cuts, splits, loss and delay.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
@@ -8,7 +7,6 @@ use dynamo_checker::random::Stream;
 use tokio::time::Instant as Deadline;
 
 use super::{Journal, calm, draw_nodes, last};
-use crate::clock;
 use crate::cluster::nodes;
 use crate::proxy::{Proxy, Rule};
 
@@ -37,129 +35,105 @@ pub enum NetworkFault {
     Muddle,
 }
 
-/// Causes faults in the network.
-#[derive(Debug)]
-pub struct NetworkNemesis {
-    proxy: Arc<Proxy>,
-    random: Stream,
-    journal: Journal,
+/// Causes one fault after the other until the time is up. The last one stays.
+pub(crate) async fn cause_until(
+    (proxy, journal): (&Proxy, &Journal),
+    seed: u64,
+    faults: &[NetworkFault],
+    until: Deadline,
+) {
+    let mut random = stream(seed);
+    while !faults.is_empty() && calm(&mut random, until).await {
+        let (name, what) = begin(proxy, *random.pick(faults), &mut random);
+        let time = random.duration_by_magnitude(LASTS.0, LASTS.1);
+        journal.fault(name, &format!("{what} for {time:?}"));
+        if last(time, until).await {
+            proxy.heal();
+            journal.note("the network is healed");
+        }
+    }
 }
 
-impl NetworkNemesis {
-    /// A nemesis without any fault under way.
-    #[must_use]
-    pub fn new(proxy: Arc<Proxy>, seed: u64, journal: Journal) -> Self {
-        Self { proxy, random: Stream::new(seed, "network faults"), journal }
-    }
+pub(crate) fn stream(seed: u64) -> Stream {
+    Stream::new(seed, "network faults")
+}
 
-    /// Causes one fault after the other until the time is up. The last one stays.
-    pub async fn run(mut self, faults: &[NetworkFault], until: Deadline) {
-        while !faults.is_empty() && calm(&mut self.random, until).await {
-            let fault = *self.random.pick(faults);
-            let (name, what) = self.begin(fault);
-            let time = self.random.duration_by_magnitude(LASTS.0, LASTS.1);
-            self.journal.fault(name, &format!("{what} for {time:?}"));
-            last(time, until).await;
-            if clock::now() < until {
-                self.proxy.heal();
-                self.journal.note("the network is healed");
-            }
+/// Causes a fault, which stays until the network is healed. Returns its name and a description.
+pub(crate) fn begin(
+    proxy: &Proxy,
+    fault: NetworkFault,
+    random: &mut Stream,
+) -> (&'static str, String) {
+    match fault {
+        NetworkFault::CutOneWay => {
+            let (from, to) = draw_two(random);
+            proxy.set_rule(from, to, Rule::CUT);
+            ("cut one way", format!("nothing passes from {from} to {to}"))
+        }
+        NetworkFault::CutPair => {
+            let (one, other) = draw_two(random);
+            proxy.set_rule(one, other, Rule::CUT);
+            proxy.set_rule(other, one, Rule::CUT);
+            ("cut pair", format!("nothing passes between {one} and {other}"))
+        }
+        NetworkFault::Mute => {
+            let (node, _) = draw_two(random);
+            set_links(proxy, Rule::CUT, |from, _| from == node);
+            ("mute", format!("nothing passes from {node}"))
+        }
+        NetworkFault::Deafen => {
+            let (node, _) = draw_two(random);
+            set_links(proxy, Rule::CUT, |_, to| to == node);
+            ("deafen", format!("nothing passes to {node}"))
+        }
+        NetworkFault::Split => {
+            let size = usize::try_from(random.between(1, 2)).expect("one or two");
+            let few = draw_nodes(random, size);
+            set_links(proxy, Rule::CUT, |from, to| few.contains(&from) != few.contains(&to));
+            ("split", format!("{few:?} cut off from the others"))
+        }
+        NetworkFault::Lose => ("loss", somewhere(proxy, draw_loss(random), random)),
+        NetworkFault::Delay => ("delay", somewhere(proxy, add_delay(Rule::CLEAR, random), random)),
+        NetworkFault::Muddle => {
+            ("muddle", somewhere(proxy, add_delay(draw_loss(random), random), random))
         }
     }
+}
 
-    /// Causes one fault, which stays until the caller heals the network.
-    pub(crate) fn cause(mut self, fault: NetworkFault) {
-        let (name, what) = self.begin(fault);
-        self.journal.fault(name, &what);
-    }
+fn draw_two(random: &mut Stream) -> (HostIndex, HostIndex) {
+    let drawn = draw_nodes(random, 2);
+    (drawn[0], drawn[1])
+}
 
-    fn begin(&mut self, fault: NetworkFault) -> (&'static str, String) {
-        match fault {
-            NetworkFault::CutOneWay => {
-                let (from, to) = self.two();
-                self.proxy.set_rule(from, to, Rule::CUT);
-                ("cut one way", format!("nothing passes from {from} to {to}"))
-            }
-            NetworkFault::CutPair => {
-                let (one, other) = self.two();
-                self.proxy.set_rule(one, other, Rule::CUT);
-                self.proxy.set_rule(other, one, Rule::CUT);
-                ("cut pair", format!("nothing passes between {one} and {other}"))
-            }
-            NetworkFault::Mute => {
-                let (node, _) = self.two();
-                self.set(Rule::CUT, |from, _| from == node);
-                ("mute", format!("nothing passes from {node}"))
-            }
-            NetworkFault::Deafen => {
-                let (node, _) = self.two();
-                self.set(Rule::CUT, |_, to| to == node);
-                ("deafen", format!("nothing passes to {node}"))
-            }
-            NetworkFault::Split => {
-                let size = usize::try_from(self.random.between(1, 2)).expect("one or two");
-                let minority = draw_nodes(&mut self.random, size);
-                self.set(Rule::CUT, |from, to| minority.contains(&from) != minority.contains(&to));
-                ("split", format!("{minority:?} cut off from the others"))
-            }
-            NetworkFault::Lose => {
-                let rule = Rule { loss_per_mille: self.draw_loss(), ..Rule::CLEAR };
-                ("loss", self.somewhere(rule))
-            }
-            NetworkFault::Delay => {
-                let rule = self.draw_delay();
-                ("delay", self.somewhere(rule))
-            }
-            NetworkFault::Muddle => {
-                let loss_per_mille = self.draw_loss();
-                let rule = Rule { loss_per_mille, ..self.draw_delay() };
-                ("muddle", self.somewhere(rule))
-            }
-        }
-    }
+fn draw_loss(random: &mut Stream) -> Rule {
+    let loss_per_mille = u32::try_from(random.between(50, 300)).expect("per mille");
+    Rule { loss_per_mille, ..Rule::CLEAR }
+}
 
-    fn two(&mut self) -> (HostIndex, HostIndex) {
-        let drawn = draw_nodes(&mut self.random, 2);
-        (drawn[0], drawn[1])
-    }
+fn add_delay(rule: Rule, random: &mut Stream) -> Rule {
+    let most = random.between(50, 500);
+    let delay = (Duration::from_millis(random.between(0, most)), Duration::from_millis(most));
+    let mut per_mille = || u32::try_from(random.below(200)).expect("per mille");
+    Rule { delay, reorder_per_mille: per_mille(), duplicate_per_mille: per_mille(), ..rule }
+}
 
-    fn draw_loss(&mut self) -> u32 {
-        u32::try_from(self.random.between(50, 300)).expect("per mille")
-    }
+/// Applies a rule to all links, or to those of one node. Returns a description.
+fn somewhere(proxy: &Proxy, rule: Rule, random: &mut Stream) -> String {
+    let Rule { loss_per_mille, delay, reorder_per_mille, duplicate_per_mille, .. } = rule;
+    let around = (!random.chance(500)).then(|| draw_two(random).0);
+    set_links(proxy, rule, |from, to| around.is_none_or(|node| from == node || to == node));
+    let place = around.map_or("everywhere".to_owned(), |node| format!("around {node}"));
+    format!(
+        "of a thousand packets {loss_per_mille} lost, {reorder_per_mille} overtaken, \
+         {duplicate_per_mille} doubled, all {delay:?} late, {place}"
+    )
+}
 
-    fn draw_delay(&mut self) -> Rule {
-        let most = self.random.between(50, 500);
-        let least = self.random.between(0, most);
-        let per_mille = |random: &mut Stream| u32::try_from(random.below(200)).expect("per mille");
-        Rule {
-            delay: (Duration::from_millis(least), Duration::from_millis(most)),
-            reorder_per_mille: per_mille(&mut self.random),
-            duplicate_per_mille: per_mille(&mut self.random),
-            ..Rule::CLEAR
-        }
-    }
-
-    /// Applies a rule to all links, or to those of one node. Returns a description.
-    fn somewhere(&mut self, rule: Rule) -> String {
-        let Rule { loss_per_mille, delay, reorder_per_mille, duplicate_per_mille, .. } = rule;
-        let what = format!(
-            "of a thousand packets {loss_per_mille} lost, {reorder_per_mille} overtaken, \
-             {duplicate_per_mille} doubled, all {delay:?} late"
-        );
-        if self.random.chance(500) {
-            self.set(rule, |_, _| true);
-            return format!("{what}, everywhere");
-        }
-        let (node, _) = self.two();
-        self.set(rule, |from, to| from == node || to == node);
-        format!("{what}, around {node}")
-    }
-
-    fn set(&self, rule: Rule, affects: impl Fn(HostIndex, HostIndex) -> bool) {
-        for from in nodes() {
-            for to in nodes().filter(|to| *to != from && affects(from, *to)) {
-                self.proxy.set_rule(from, to, rule);
-            }
+/// Applies a rule to the affected links between the five nodes.
+pub(super) fn set_links(proxy: &Proxy, rule: Rule, affects: impl Fn(HostIndex, HostIndex) -> bool) {
+    for from in nodes() {
+        for to in nodes().filter(|to| *to != from && affects(from, *to)) {
+            proxy.set_rule(from, to, rule);
         }
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant as Deadline;
 
 use super::{Journal, calm, draw_nodes, last};
 use crate::clock;
-use crate::cluster::{Cluster, nodes};
+use crate::cluster::{Cluster, NODES, nodes};
 
 /// How long a killed node stays down.
 const DOWN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
@@ -38,131 +38,74 @@ pub enum ProcessFault {
     Wipe,
 }
 
-/// Causes faults of processes.
-#[derive(Debug)]
-pub struct ProcessNemesis<'a> {
-    cluster: &'a mut Cluster,
-    random: Stream,
-    journal: Journal,
-    /// The only node whose disk may be destroyed, any number of times. Every acknowledged write has
-    /// two synced copies, so it survives.
-    victim: HostIndex,
+impl ProcessFault {
+    fn is_pause(self) -> bool {
+        matches!(self, Self::Pause | Self::PauseTwo)
+    }
 }
 
-impl<'a> ProcessNemesis<'a> {
-    /// A nemesis without any fault under way.
-    #[must_use]
-    pub fn new(cluster: &'a mut Cluster, seed: u64, journal: Journal) -> Self {
-        let mut random = Stream::new(seed, "process faults");
-        let victim = draw_nodes(&mut random, 1)[0];
-        Self { cluster, random, journal, victim }
+/// Causes one fault after the other until the time is up. The last one stays. Without faults, it only
+/// checks that all nodes run. Fails if a node ends by itself, or does not start.
+pub(crate) async fn cause_until(
+    (cluster, journal): (&mut Cluster, &Journal),
+    seed: u64,
+    faults: &[ProcessFault],
+    until: Deadline,
+) -> Result<()> {
+    while faults.is_empty() && clock::now() < until {
+        cluster.check_running()?;
+        last(Duration::from_millis(500), until).await;
     }
-
-    /// Causes one fault after the other until the time is up. The last one stays. Without faults,
-    /// it only checks that all nodes run.
-    ///
-    /// # Errors
-    /// If a node ended by itself, or does not start.
-    pub async fn run(mut self, faults: &[ProcessFault], until: Deadline) -> Result<()> {
-        if faults.is_empty() {
-            while clock::now() < until {
-                self.cluster.check_running()?;
-                last(Duration::from_millis(500), until).await;
+    let mut random = Stream::new(seed, "process faults");
+    // The only node whose disk may be destroyed, any number of times. Every acknowledged write has
+    // two synced copies, so it survives.
+    let victim = draw_nodes(&mut random, 1);
+    while !faults.is_empty() && calm(&mut random, until).await {
+        let fault = *random.pick(faults);
+        let (name, which, lasts) = match fault {
+            ProcessFault::Kill => ("kill", draw_nodes(&mut random, 1), DOWN),
+            ProcessFault::KillTwo => ("kill", draw_nodes(&mut random, 2), DOWN),
+            ProcessFault::Pause => ("pause", draw_nodes(&mut random, 1), PAUSE),
+            ProcessFault::PauseTwo => ("pause", draw_nodes(&mut random, 2), PAUSE),
+            ProcessFault::KillAll => ("kill all", nodes().collect(), DOWN_IN_STORM),
+            ProcessFault::Roll => ("roll", draw_nodes(&mut random, NODES.into()), DOWN_IN_STORM),
+            ProcessFault::Wipe => ("wipe", victim.clone(), DOWN),
+        };
+        for group in which.chunks(if fault == ProcessFault::Roll { 1 } else { which.len() }) {
+            let time = random.duration_by_magnitude(lasts.0, lasts.1);
+            journal.fault(name, &format!("{name}: {group:?} for {time:?}"));
+            begin(cluster, journal, fault, group)?;
+            if !last(time, until).await {
+                break;
             }
-        }
-        while !faults.is_empty() && calm(&mut self.random, until).await {
-            let fault = *self.random.pick(faults);
-            self.perform(fault, until).await?;
-            self.cluster.check_running()?;
-        }
-        Ok(())
-    }
-
-    async fn perform(&mut self, fault: ProcessFault, until: Deadline) -> Result<()> {
-        match fault {
-            ProcessFault::Kill => self.kill_some(1, until).await,
-            ProcessFault::KillTwo => self.kill_some(2, until).await,
-            ProcessFault::Pause => self.pause_some(1, until).await,
-            ProcessFault::PauseTwo => self.pause_some(2, until).await,
-            ProcessFault::KillAll => {
-                let down = self.random.duration_by_magnitude(DOWN_IN_STORM.0, DOWN_IN_STORM.1);
-                let all: Vec<HostIndex> = nodes().collect();
-                self.kill("kill all", &all, down, until).await
+            if fault.is_pause() {
+                group.iter().try_for_each(|node| cluster.set_paused(*node, false))?;
+            } else {
+                cluster.start(group).await?;
             }
-            ProcessFault::Roll => self.roll(until).await,
-            ProcessFault::Wipe => self.wipe(until).await,
-        }
-    }
-
-    async fn kill_some(&mut self, count: usize, until: Deadline) -> Result<()> {
-        let which = draw_nodes(&mut self.random, count);
-        let down = self.random.duration_by_magnitude(DOWN.0, DOWN.1);
-        self.kill("kill", &which, down, until).await
-    }
-
-    async fn kill(
-        &mut self,
-        name: &'static str,
-        which: &[HostIndex],
-        down: Duration,
-        until: Deadline,
-    ) -> Result<()> {
-        self.journal.fault(name, &format!("{which:?} killed for {down:?}"));
-        self.journal.kill(self.cluster, which)?;
-        self.start_after(which, down, until).await
-    }
-
-    /// Starts nodes again after a while. If the time is up by then, they stay down until all faults
-    /// heal.
-    async fn start_after(
-        &mut self,
-        which: &[HostIndex],
-        down: Duration,
-        until: Deadline,
-    ) -> Result<()> {
-        last(down, until).await;
-        if clock::now() < until {
-            self.cluster.start(which).await?;
-            self.journal.note(&format!("{which:?} listening again"));
-        }
-        Ok(())
-    }
-
-    async fn pause_some(&mut self, count: usize, until: Deadline) -> Result<()> {
-        let which = draw_nodes(&mut self.random, count);
-        let time = self.random.duration_by_magnitude(PAUSE.0, PAUSE.1);
-        self.journal.fault("pause", &format!("{which:?} paused for {time:?}"));
-        for node in &which {
-            self.cluster.set_paused(*node, true)?;
-        }
-        last(time, until).await;
-        if clock::now() < until {
-            for node in &which {
-                self.cluster.set_paused(*node, false)?;
-            }
-            self.journal.note(&format!("{which:?} resumed"));
-        }
-        Ok(())
-    }
-
-    async fn roll(&mut self, until: Deadline) -> Result<()> {
-        let order = draw_nodes(&mut self.random, nodes().count());
-        for node in order {
+            journal.note(&format!("{group:?} running again"));
             if clock::now() >= until {
                 break;
             }
-            let down = self.random.duration_by_magnitude(DOWN_IN_STORM.0, DOWN_IN_STORM.1);
-            self.kill("roll", &[node], down, until).await?;
         }
-        Ok(())
+        cluster.check_running()?;
     }
+    Ok(())
+}
 
-    async fn wipe(&mut self, until: Deadline) -> Result<()> {
-        let which = [self.victim];
-        let down = self.random.duration_by_magnitude(DOWN.0, DOWN.1);
-        self.journal.fault("wipe", &format!("{which:?} killed and wiped"));
-        self.journal.kill(self.cluster, &which)?;
-        self.cluster.wipe(self.victim)?;
-        self.start_after(&which, down, until).await
+/// Pauses or kills nodes, and empties their disks if the fault is a wipe.
+pub(crate) fn begin(
+    cluster: &mut Cluster,
+    journal: &Journal,
+    fault: ProcessFault,
+    which: &[HostIndex],
+) -> Result<()> {
+    if fault.is_pause() {
+        return which.iter().try_for_each(|node| cluster.set_paused(*node, true));
     }
+    journal.kill(cluster, which)?;
+    if fault == ProcessFault::Wipe {
+        which.iter().try_for_each(|node| cluster.wipe(*node))?;
+    }
+    Ok(())
 }

@@ -8,11 +8,13 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use serde_json::json;
 
-use super::{Journal, last};
+use super::last;
+use super::network::set_links;
 use crate::clock;
-use crate::cluster::{Cluster, SPARE, name, nodes};
+use crate::cluster::{SPARE, name, nodes};
 use crate::http::HttpClient;
 use crate::proxy::Rule;
+use crate::run::Run;
 
 /// The node at which the operator commits and watches. It never leaves.
 const OPERATED: HostIndex = HostIndex(0);
@@ -25,12 +27,9 @@ const DOWN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_se
 const STEP_WITHIN: Duration = Duration::from_secs(120);
 
 /// Changes the members, and kills nodes half way.
-#[derive(Debug)]
-pub struct ResizeNemesis<'a> {
-    cluster: &'a mut Cluster,
-    http: HttpClient,
+pub(crate) struct ResizeNemesis<'a> {
+    run: &'a mut Run,
     random: Stream,
-    journal: Journal,
     leaver: HostIndex,
 }
 
@@ -43,19 +42,18 @@ enum Side {
 
 impl<'a> ResizeNemesis<'a> {
     /// A nemesis for a cluster whose spare node runs.
-    #[must_use]
-    pub fn new(cluster: &'a mut Cluster, seed: u64, journal: Journal) -> Self {
+    pub(crate) fn new(seed: u64, run: &'a mut Run) -> Self {
         let mut random = Stream::new(seed, "resize");
         let founders: Vec<_> = nodes().filter(|node| ![OPERATED, SPARE].contains(node)).collect();
         let leaver = *random.pick(&founders);
-        Self { cluster, http: HttpClient::default(), random, journal, leaver }
+        Self { run, random, leaver }
     }
 
     /// Makes both changes, even if they take longer than `time`.
     ///
     /// # Errors
     /// If a node ends by itself, or a change is refused or does not end.
-    pub async fn run(mut self, time: Duration) -> Result<()> {
+    pub(crate) async fn run(mut self, time: Duration) -> Result<()> {
         let until = clock::now() + time;
         // Clients first write and delete something that can be lost.
         last(time / 10, until).await;
@@ -74,29 +72,25 @@ impl<'a> ResizeNemesis<'a> {
     pub(crate) async fn leave(&mut self) -> Result<()> {
         let leaver = self.leaver;
         self.change("leave", leaver, nodes().filter(|node| *node != leaver).collect()).await?;
-        self.cluster.kill(&[leaver])
+        self.run.cluster.kill(&[leaver])
     }
 
     async fn change(&mut self, kind: &str, node: HostIndex, members: Vec<HostIndex>) -> Result<()> {
         let slow = Rule { delay: (DELAY, DELAY), ..Rule::CLEAR };
-        for from in nodes() {
-            for to in nodes().filter(|to| *to != from) {
-                self.cluster.proxy().set_rule(from, to, slow);
-            }
-        }
+        set_links(&self.run.cluster.proxy(), slow, |_, _| true);
         let change = json!([{ kind: name(node) }]);
         self.retry_at(OPERATED, async |http, address| http.commit(address, &change).await).await?;
-        self.journal.note(&format!("{change} committed"));
+        self.run.journal.note(&format!("{change} committed"));
         for side in [Side::Receiver, Side::Sender] {
             self.kill_half_way(side).await?;
         }
-        self.cluster.proxy().heal();
+        self.run.cluster.proxy().heal();
         for member in &members {
             let settled = self.retry_at(*member, HttpClient::check_settled).await;
             settled.with_context(|| format!("{change} does not end"))?;
         }
-        self.cluster.set_members(members);
-        self.journal.note(&format!("{change} settled"));
+        self.run.cluster.set_members(members);
+        self.run.journal.note(&format!("{change} settled"));
         Ok(())
     }
 
@@ -119,13 +113,13 @@ impl<'a> ResizeNemesis<'a> {
             Side::Sender => ("kill sender", transfer.current.first()),
         };
         let id = id.with_context(|| format!("{transfer:?} has no {side:?}"))?;
-        let which = [self.cluster.node_of_id(id)?];
+        let which = [self.run.cluster.node_of_id(id)?];
         // An exchange takes about four round trips. Strike anywhere in them.
         clock::pass(self.random.duration_by_magnitude(DELAY, DELAY * 8)).await;
-        self.journal.fault(fault, &format!("{fault} {which:?}"));
-        self.journal.kill(self.cluster, &which)?;
+        self.run.journal.fault(fault, &format!("{fault} {which:?}"));
+        self.run.journal.kill(&mut self.run.cluster, &which)?;
         clock::pass(self.random.duration_by_magnitude(DOWN.0, DOWN.1)).await;
-        self.cluster.start(&which).await
+        self.run.cluster.start(&which).await
     }
 
     /// Asks a node until it gives the wanted answer. Returns the last error if the time runs out.
@@ -134,8 +128,9 @@ impl<'a> ResizeNemesis<'a> {
         node: HostIndex,
         ask: impl AsyncFn(&HttpClient, SocketAddr) -> Result<T>,
     ) -> Result<T> {
-        let (address, deadline) = (self.cluster.address(node)?, clock::now() + STEP_WITHIN);
-        let attempt = async || ask(&self.http, address).await.with_context(|| format!("at {node}"));
-        self.cluster.retry(deadline, clock::POLL_INTERVAL, attempt).await
+        let (address, deadline) = (self.run.cluster.address(node)?, clock::now() + STEP_WITHIN);
+        let attempt =
+            async || ask(&self.run.http, address).await.with_context(|| format!("at {node}"));
+        self.run.cluster.retry(deadline, clock::POLL_INTERVAL, attempt).await
     }
 }

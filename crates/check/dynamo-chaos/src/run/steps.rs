@@ -14,7 +14,7 @@ use crate::calls::Key;
 use crate::clock;
 use crate::cluster::SETTINGS_WITHIN;
 use crate::http::{self, Explained};
-use crate::nemesis::{NetworkFault, NetworkNemesis, ProcessFault, ProcessNemesis};
+use crate::nemesis::{NetworkFault, ProcessFault, network, processes};
 
 /// Longer than a node's timeout of two seconds, so that callers see the nodes' errors.
 const HTTP_PATIENCE: Duration = Duration::from_secs(3);
@@ -50,16 +50,17 @@ impl Run {
         if self.options.wipes && !process_faults.is_empty() {
             process_faults.push(ProcessFault::Wipe);
         }
-        let network = NetworkNemesis::new(self.cluster.proxy(), seed, self.journal.clone());
-        let processes = ProcessNemesis::new(&mut self.cluster, seed, self.journal.clone());
-        let network = network.run(scenario.network, until);
-        tokio::join!(network, processes.run(&process_faults, until)).1
+        let (proxy, journal) = (self.cluster.proxy(), &self.journal);
+        let network = network::cause_until((&proxy, journal), seed, scenario.network, until);
+        let nodes = (&mut self.cluster, journal);
+        tokio::join!(network, processes::cause_until(nodes, seed, &process_faults, until)).1
     }
 
     /// Disturbs the network at random nodes, until [`Self::heal`].
     pub(crate) fn disturb(&mut self, fault: NetworkFault) {
-        let seed = self.random.bits();
-        NetworkNemesis::new(self.cluster.proxy(), seed, self.journal.clone()).cause(fault);
+        let mut random = network::stream(self.random.bits());
+        let (name, what) = network::begin(&self.cluster.proxy(), fault, &mut random);
+        self.journal.fault(name, &what);
     }
 
     pub(crate) fn kill(&mut self, node: HostIndex) -> Result<()> {

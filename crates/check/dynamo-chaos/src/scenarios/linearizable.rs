@@ -31,7 +31,8 @@ use futures_util::future::try_join_all;
 use crate::calls::{Key, Kind, Operation};
 use crate::clock;
 use crate::cluster::PARTITIONS;
-use crate::nemesis::{NetworkFault, ResizeNemesis};
+use crate::nemesis::NetworkFault;
+use crate::nemesis::resize::ResizeNemesis;
 use crate::run::Run;
 use judgement::{LINEARIZABLE, NO_MAJORITY};
 
@@ -91,7 +92,7 @@ impl Script<'_> {
     }
 
     fn resizer(&mut self) -> ResizeNemesis<'_> {
-        ResizeNemesis::new(&mut self.run.cluster, self.run.random.bits(), self.run.journal.clone())
+        ResizeNemesis::new(self.run.random.bits(), self.run)
     }
 
     async fn split(&mut self) -> Result<()> {

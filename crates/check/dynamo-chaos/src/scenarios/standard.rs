@@ -7,8 +7,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::history::HostIndex;
 use dynamo_client::Client;
@@ -19,9 +20,11 @@ use crate::audit::{AuditError, Auditor};
 use crate::bridge::{self, Audit};
 use crate::calls::Protocol;
 use crate::cluster::{Cluster, SETTINGS_WITHIN, nodes};
+use crate::health::judgement::has_lasting_failure;
 use crate::health::watch::Watch;
 use crate::http::{Explained, HttpClient, settings_body};
-use crate::nemesis::{self, ResizeNemesis};
+use crate::nemesis::resize::ResizeNemesis;
+use crate::nemesis::{ProcessFault, processes};
 use crate::observations::Recorder;
 use crate::run::Run;
 use crate::session::{Session, Way};
@@ -30,6 +33,8 @@ use crate::{clock, health, verdict};
 
 const HTTP_CLIENTS: u16 = 6;
 const NATIVE_CLIENTS: u16 = 2;
+/// How long the probes may take to meet the loss of two disks. An idle machine needs about ten seconds.
+const MET_WITHIN: Duration = Duration::from_secs(120);
 
 /// Causes the scenario's faults for the time of the run.
 pub(super) async fn play(run: &mut Run) -> Result<()> {
@@ -41,8 +46,8 @@ pub(super) async fn play(run: &mut Run) -> Result<()> {
 /// One node joins and another leaves. Nodes are killed during the transfers.
 pub(super) async fn resize(run: &mut Run) -> Result<()> {
     let load = Load::start(run, nodes()).await?;
-    let nemesis = ResizeNemesis::new(&mut run.cluster, run.options.seed, run.journal.clone());
-    let faults = nemesis.run(run.options.time).await;
+    let time = run.options.time;
+    let faults = ResizeNemesis::new(run.options.seed, run).run(time).await;
     load.stop_and_heal(run, faults).await?.audit(run, Change::Members).await
 }
 
@@ -50,9 +55,31 @@ pub(super) async fn resize(run: &mut Run) -> Result<()> {
 pub(super) async fn lose_disks(run: &mut Run) -> Result<()> {
     let load = Load::start(run, nodes()).await?;
     let replicas = load.seen.recorder.lock().history.keys[0].replicas.clone();
-    let (cluster, seed) = (&mut run.cluster, run.options.seed);
-    let faults = nemesis::lose_disks(cluster, &replicas, seed, &load.health, &run.journal).await;
+    let faults = wipe_two(run, replicas, &load.health).await;
     load.stop_and_heal(run, faults).await.map(drop)
+}
+
+/// Empties the disks of two of these replicas. Returns once gets have failed at every node for so
+/// long that its overview must show it.
+async fn wipe_two(run: &mut Run, mut victims: Vec<HostIndex>, watch: &Watch) -> Result<()> {
+    victims.swap_remove(run.stream("lost disks").index(victims.len()));
+    run.journal.fault("lost disks", &format!("{victims:?} killed and wiped"));
+    processes::begin(&mut run.cluster, &run.journal, ProcessFault::Wipe, &victims)?;
+    run.cluster.start(&victims).await?;
+    run.cluster.wait_ready(&run.cluster.members(), MET_WITHIN).await?;
+    run.journal.note("all nodes ready again");
+    // Failures while the nodes were down do not count: any overview shows a missing node.
+    let earlier = watch.samples();
+    let is_met = async || {
+        let samples = watch.samples();
+        for node in nodes() {
+            let all = samples.get(&node).map_or(&[][..], Vec::as_slice);
+            let later = &all[earlier.get(&node).map_or(0, Vec::len)..];
+            ensure!(has_lasting_failure(later), "gets at {node} do not keep failing");
+        }
+        Ok(())
+    };
+    run.cluster.retry(clock::now() + MET_WITHIN, Duration::from_millis(250), is_met).await
 }
 
 /// The running clients and probes.
