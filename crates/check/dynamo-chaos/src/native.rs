@@ -83,7 +83,7 @@ fn with_quorum<T>(reply: Reply, answer: &Answer<T>) -> Reply {
     Reply { is_degraded: answer.quorum == QuorumMet::Degraded, ..reply }
 }
 
-fn of_get(error: &GetError) -> Failure {
+pub(crate) fn of_get(error: &GetError) -> Failure {
     match error {
         GetError::Invalid { .. } | GetError::Unexpected => Failure::Odd(error.to_string()),
         _ => Failure::Refused(error.to_string()),

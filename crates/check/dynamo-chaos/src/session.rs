@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use dynamo_checker::history::{HostIndex, KeyIndex, Read, WriteId, WriteKind};
+use dynamo_checker::history::{HostIndex, KeyIndex, Read, WriteKind};
 use dynamo_checker::random::Stream;
 use dynamo_checker::workload::{Intent, KeyMemory, Known, Then, draw_intent};
 use dynamo_client::Client;
@@ -20,9 +19,9 @@ use dynamo_types::NodeId;
 
 use crate::clients::Stop;
 use crate::clock;
-use crate::cluster::{Addresses, NativeTarget, REPLICATION};
-use crate::http::{HttpClient, Query};
-use crate::observations::{BegunWrite, Recorder, Shown};
+use crate::cluster::{Addresses, NativeTarget, REPLICATION, nodes};
+use crate::http::{Change, HttpClient, Query};
+use crate::observations::{BegunWrite, Recorder};
 use crate::starts::{EARLY_OPERATIONS, Follower};
 use crate::workload::{Workload, sees_unseen_deletes, uses_any_quorum};
 
@@ -69,16 +68,6 @@ enum Sent {
     Failed,
     /// Applied or not: the client cannot tell.
     Unknown,
-}
-
-/// What all attempts at a write send.
-#[derive(Debug)]
-struct Writing {
-    id: WriteId,
-    key: KeyIndex,
-    value: Option<Bytes>,
-    contexts: Vec<String>,
-    query: Query,
 }
 
 impl Session {
@@ -214,7 +203,7 @@ impl Session {
         self.change_favourite();
         let padding = self.random.chance(20).then(|| self.random.below(20_000));
         let padding = padding.unwrap_or_else(|| self.random.below(64));
-        let contexts = known.iter().map(|known| known.context.clone()).collect();
+        let contexts = &Vec::from_iter(known.iter().map(|known| known.context.clone()));
         let (id, value) = self.recorder.begin_write(BegunWrite {
             key,
             client: self.number,
@@ -223,8 +212,8 @@ impl Session {
             w: query.w.unwrap_or(self.workload.bucket_of(key).settings.w),
             padding: usize::try_from(padding).expect("small"),
         });
-        let writing = Writing { id, key, value, contexts, query };
-        match self.send(&writing).await {
+        let name = self.workload.name(key).clone();
+        match self.send((id, key), Change { contexts, query, ..Change::new(&name, value) }).await {
             Sent::Stored(host, stored) => {
                 let known = self.recorder.stored(id, host, stored);
                 self.memory.entry(key).or_default().put = known;
@@ -242,7 +231,6 @@ impl Session {
     }
 
     fn draw_host(&mut self) -> HostIndex {
-        let nodes: Vec<HostIndex> = crate::cluster::nodes().collect();
-        self.only.unwrap_or_else(|| *self.random.pick(&nodes))
+        self.only.unwrap_or_else(|| *self.random.pick(&Vec::from_iter(nodes())))
     }
 }

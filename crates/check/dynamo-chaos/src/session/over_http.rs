@@ -1,11 +1,11 @@
 //! A session's requests over HTTP. Sessions of the client library pass theirs on from here.
 
-use dynamo_checker::history::{HostIndex, KeyIndex};
+use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 
-use super::{ATTEMPTS_MAX, Sent, Session, Shown, Way, Writing};
+use super::{ATTEMPTS_MAX, Sent, Session, Way, over_native};
 use crate::calls::Failure;
 use crate::http::{Answer, Change, Query};
-use crate::observations::NATIVE;
+use crate::observations::{NATIVE, Shown};
 use crate::workload::sees_unseen_deletes;
 
 /// Problems that any valid request may get during the faults.
@@ -28,81 +28,75 @@ impl Session {
     }
 
     pub(super) async fn get(&mut self, key: KeyIndex, query: Query) -> Option<Shown> {
-        let (http, addresses) = match &self.way {
-            Way::Http(http, addresses) => (http, addresses),
-            Way::Native(client) => return self.get_native(client, key, query).await,
-        };
-        let address = addresses.get(self.favourite)?;
         let name = self.workload.name(key);
-        let answer = http.get(address, name, query).await;
-        match answer {
-            Ok(Answer::Object(values, context)) => return Some((values, context)),
-            Err(_) => {}
-            Ok(Answer::Problem(kind)) if REFUSALS.contains(&kind.as_str()) => {}
-            Ok(other) => {
-                let host = self.favourite;
-                self.recorder.odd(format!("{host} answers a get of {name} with {other:?}"));
-            }
+        let answer = match &self.way {
+            Way::Http(http, nodes) => http.get(nodes.get(self.favourite)?, name, query).await,
+            Way::Native(client) => self.get_native(client, name, query).await,
+        };
+        if let Ok(Answer::Object(values, context)) = answer {
+            return Some((values, context));
         }
-        // Ask another node next time.
-        self.favourite = self.draw_host();
+        self.note_if_odd(&format!("a get of {name}"), answer);
+        if let Way::Http(..) = self.way {
+            // Ask another node next time.
+            self.favourite = self.draw_host();
+        }
         None
     }
 
     pub(super) async fn list(&mut self, key: KeyIndex) {
         let bucket = &self.workload.bucket_of(key).bucket;
-        let Way::Http(http, addresses) = &self.way else {
-            let page = self.list_native(bucket).await;
-            return self.recorder.count(page);
-        };
-        let Some(address) = addresses.get(self.favourite) else { return };
-        let host = self.favourite;
-        let answer = http.list(address, bucket).await;
-        self.recorder.count(matches!(answer, Ok(Answer::Page(_))));
-        match answer {
-            Ok(Answer::Page(keys)) => {
-                if let Some(key) = keys.iter().find(|key| !self.workload.has_key(key)) {
-                    self.recorder.odd(format!("{host} lists {key}, which nobody wrote"));
-                }
+        let answer = match &self.way {
+            Way::Http(http, nodes) => {
+                let Some(address) = nodes.get(self.favourite) else { return };
+                http.list(address, bucket).await
             }
+            Way::Native(client) => over_native::list(client, bucket).await,
+        };
+        self.recorder.count(matches!(answer, Ok(Answer::Page(_))));
+        let Ok(Answer::Page(keys)) = answer else {
+            return self.note_if_odd(&format!("a list of {bucket}"), answer);
+        };
+        if let Some(key) = keys.iter().find(|key| !self.workload.has_key(key)) {
+            self.recorder.odd(format!("{} lists {key}, which nobody wrote", self.host()));
+        }
+    }
+
+    /// Records the answer to a failed get or listing, unless the faults can explain it.
+    fn note_if_odd(&self, request: &str, answer: Result<Answer, Failure>) {
+        match answer {
             Ok(Answer::Problem(kind)) if REFUSALS.contains(&kind.as_str()) => {}
-            Ok(other) => self.recorder.odd(format!("{host} answers a list with {other:?}")),
-            Err(_) => {}
+            Err(Failure::Refused(_) | Failure::Unknown(_) | Failure::Lost(_)) => {}
+            odd => self.recorder.odd(format!("{} answers {request} with {odd:?}", self.host())),
         }
     }
 
     /// Sends a write until it is stored or the session gives up.
-    pub(super) async fn send(&mut self, writing: &Writing) -> Sent {
+    pub(super) async fn send(
+        &mut self,
+        (id, key): (WriteId, KeyIndex),
+        change: Change<'_>,
+    ) -> Sent {
         let (http, addresses) = match &self.way {
             Way::Http(http, addresses) => (http.clone(), addresses.clone()),
             Way::Native(client) => {
-                let client = client.clone();
-                return self.send_native(&client, writing).await;
+                return self.judge((NATIVE, self.send_native(client, id, change).await));
             }
         };
         // Without an idempotency key, there is only one attempt, and no request id identifies the
         // version. Then its value must do so, which works only if replies show all siblings.
-        let may_go_without = writing.value.is_some()
-            && !self.workload.last_write_wins(writing.key)
-            && !sees_unseen_deletes(writing.key);
+        let may_go_without = change.value.is_some()
+            && !self.workload.last_write_wins(key)
+            && !sees_unseen_deletes(key);
         let with_key = !(may_go_without && self.random.chance(300));
-        let idempotency_key = with_key.then(|| {
-            self.recorder.idempotency_key(writing.id, writing.value.clone(), &writing.contexts)
-        });
+        let idempotency_key = with_key
+            .then(|| self.recorder.idempotency_key(id, change.value.clone(), change.contexts));
         let attempts_max = if with_key { self.random.between(1, ATTEMPTS_MAX) } else { 1 };
         let doubles = with_key && self.random.chance(30);
-        let workload = self.workload.clone();
-        let change = Change {
-            name: workload.name(writing.key),
-            value: writing.value.clone(),
-            contexts: &writing.contexts,
-            idempotency_key: idempotency_key.as_deref(),
-            attempt: None,
-            query: writing.query,
-        };
+        let change = Change { idempotency_key: idempotency_key.as_deref(), ..change };
         let recorder = self.recorder.clone();
         let attempt = async |host| {
-            recorder.attempt(writing.id, host);
+            recorder.attempt(id, host);
             let Some(address) = addresses.get(host) else {
                 return (host, Err(Failure::Refused("no address".into())));
             };
@@ -144,6 +138,11 @@ impl Session {
             Ok(other) => {
                 self.recorder.odd(format!("{host} answers a write with {other:?}"));
                 Sent::Unknown
+            }
+            // Only the client library reports this, for a write that it considers invalid.
+            Err(Failure::Odd(what)) => {
+                self.recorder.odd(format!("a native write is refused: {what}"));
+                Sent::Failed
             }
             Err(Failure::Refused(_)) => Sent::Failed,
             Err(_) => Sent::Unknown,

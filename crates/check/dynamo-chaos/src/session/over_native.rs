@@ -1,110 +1,71 @@
-//! A session's requests through the client library.
+//! A session's requests through the client library, with their results as HTTP would report them.
 
-use dynamo_checker::history::KeyIndex;
-use dynamo_client::operation::{Context, Stored};
-use dynamo_client::{Bucket, Client, GetError, ListError};
+use dynamo_checker::history::WriteId;
+use dynamo_client::operation::Context;
+use dynamo_client::{Bucket, Client, Delete, Get, ListError, Put};
+use dynamo_types::ObjectName;
 
-use super::{Sent, Session, Shown, Writing};
+use super::Session;
 use crate::calls::Failure;
-use crate::http::{Query, ShownValue};
-use crate::native::{of_delete, of_put};
+use crate::http::{Answer, Change, Query, ShownValue};
+use crate::native::{of_delete, of_get, of_put};
 use crate::observations::NATIVE;
 
 impl Session {
     pub(super) async fn get_native(
         &self,
         client: &Client,
-        key: KeyIndex,
+        name: &ObjectName,
         query: Query,
-    ) -> Option<Shown> {
-        let name = self.workload.name(key);
+    ) -> Result<Answer, Failure> {
         let mut get = client.get(&name.bucket, &name.key).timeout(self.patience);
-        if let Some(r) = query.r {
-            get = get.r(r);
-        }
+        get = query.r.into_iter().fold(get, Get::r);
+        get = self.only_id.into_iter().fold(get, Get::only_at);
         if query.strict {
             get = get.strict();
         }
-        if let Some(node) = self.only_id {
-            get = get.only_at(node);
-        }
-        match get.send().await {
-            Ok(object) => {
-                let values = object.siblings.into_iter().map(|sibling| ShownValue {
-                    bytes: sibling.value,
-                    version: Some((sibling.dot, sibling.written_at)),
-                });
-                Some((values.collect(), object.context.as_str().to_owned()))
-            }
-            Err(error @ (GetError::Invalid { .. } | GetError::Unexpected)) => {
-                self.recorder.odd(format!("a native get of {name}: {error}"));
-                None
-            }
-            Err(_) => None,
-        }
+        let object = get.send().await.map_err(|error| of_get(&error))?;
+        let values = object.siblings.into_iter().map(|sibling| ShownValue {
+            bytes: sibling.value,
+            version: Some((sibling.dot, sibling.written_at)),
+        });
+        Ok(Answer::Object(values.collect(), object.context.as_str().to_owned()))
     }
 
-    pub(super) async fn list_native(&self, bucket: &Bucket) -> bool {
-        let super::Way::Native(client) = &self.way else { return false };
-        match client.list(bucket).next_page().await {
-            Ok(keys) => {
-                let known = |key: &dynamo_client::Key| {
-                    str::from_utf8(key.as_bytes()).is_ok_and(|key| self.workload.has_key(key))
-                };
-                if let Some(key) = keys.iter().flatten().find(|key| !known(key)) {
-                    self.recorder.odd(format!("a native list has {key}, which nobody wrote"));
-                }
-                true
-            }
-            Err(error @ (ListError::Invalid { .. } | ListError::Unexpected)) => {
-                self.recorder.odd(format!("a native list of {bucket}: {error}"));
-                false
-            }
-            Err(_) => false,
-        }
-    }
-
-    pub(super) async fn send_native(&self, client: &Client, writing: &Writing) -> Sent {
-        let name = self.workload.name(writing.key);
-        let request = self.recorder.request_id(writing.id);
+    pub(super) async fn send_native(
+        &self,
+        client: &Client,
+        id: WriteId,
+        Change { name, value, contexts, query, .. }: Change<'_>,
+    ) -> Result<Answer, Failure> {
+        let request = self.recorder.request_id(id);
         // The library retries by itself and does not report its attempts, so record two for any
         // number.
-        self.recorder.attempt(writing.id, NATIVE);
-        self.recorder.attempt(writing.id, NATIVE);
-        let contexts = || writing.contexts.iter().cloned().map(Context::from);
-        let outcome = if let Some(value) = &writing.value {
-            let mut put = client.put(&name.bucket, &name.key, value.clone());
-            put = put.content_type("text/plain").request_id(request).timeout(self.patience);
-            put = contexts().fold(put, dynamo_client::Put::context);
-            if let Some(w) = writing.query.w {
-                put = put.w(w);
-            }
-            if let Some(node) = self.only_id {
-                put = put.only_at(node);
-            }
-            put.send().await.map_err(|error| of_put(&error))
+        self.recorder.attempt(id, NATIVE);
+        self.recorder.attempt(id, NATIVE);
+        let contexts = contexts.iter().cloned().map(Context::from);
+        let stored = if let Some(value) = value {
+            let mut put = client.put(&name.bucket, &name.key, value).content_type("text/plain");
+            put = contexts.fold(put.request_id(request).timeout(self.patience), Put::context);
+            put = query.w.into_iter().fold(put, Put::w);
+            put = self.only_id.into_iter().fold(put, Put::only_at);
+            put.send().await.map_err(|error| of_put(&error))?
         } else {
-            let mut delete = client.delete(&name.bucket, &name.key);
-            delete = delete.request_id(request).timeout(self.patience);
-            delete = contexts().fold(delete, dynamo_client::Delete::context);
-            if let Some(w) = writing.query.w {
-                delete = delete.w(w);
-            }
-            if let Some(node) = self.only_id {
-                delete = delete.only_at(node);
-            }
-            delete.send().await.map_err(|error| of_delete(&error))
+            let mut delete = client.delete(&name.bucket, &name.key).request_id(request);
+            delete = contexts.fold(delete.timeout(self.patience), Delete::context);
+            delete = query.w.into_iter().fold(delete, Delete::w);
+            delete = self.only_id.into_iter().fold(delete, Delete::only_at);
+            delete.send().await.map_err(|error| of_delete(&error))?
         };
-        match outcome {
-            Ok(Stored { context, receipt }) => {
-                Sent::Stored(NATIVE, (context.as_str().to_owned(), receipt))
-            }
-            Err(Failure::Unknown(_) | Failure::Lost(_)) => Sent::Unknown,
-            Err(Failure::Refused(_)) => Sent::Failed,
-            Err(Failure::Odd(what)) => {
-                self.recorder.odd(format!("a native write to {name}: {what}"));
-                Sent::Failed
-            }
-        }
+        Ok(Answer::Stored(stored.context.as_str().to_owned(), stored.receipt))
     }
+}
+
+pub(super) async fn list(client: &Client, bucket: &Bucket) -> Result<Answer, Failure> {
+    let page = client.list(bucket).next_page().await.map_err(|error| match error {
+        ListError::Invalid { .. } | ListError::Unexpected => Failure::Odd(error.to_string()),
+        _ => Failure::Refused(error.to_string()),
+    })?;
+    let keys = page.iter().flatten().map(|key| String::from_utf8_lossy(key.as_bytes()).into());
+    Ok(Answer::Page(keys.collect()))
 }
