@@ -13,16 +13,16 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use bytes::Bytes;
-use dynamo_checker::evidence::KnownOfCluster;
+use dynamo_checker::evidence::{KnownOfCluster, Quiet};
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, Read, WriteId, WriteKind};
 use dynamo_checker::random::Stream;
-use dynamo_types::Instant;
 
 use crate::bridge;
 use crate::calls::Failure;
 use crate::clock;
 use crate::cluster::{Cluster, REPLICATION};
 use crate::http::{Answer, Change, Explained, HttpClient, Query, SeenMember};
+use crate::nemesis::draw_some;
 use crate::observations::{Recorder, SentWrite};
 use crate::workload::Workload;
 
@@ -194,8 +194,7 @@ impl<'a> Auditor<'a> {
             }
         }
         let details: Vec<String> = members.iter().map(SeenMember::details).collect();
-        let members = digest(&details.join("\n"));
-        let buckets = digest(&buckets);
+        let (members, buckets) = (digest(&details.join("\n")), digest(&buckets));
         Ok(KnownOfCluster { members, buckets, mistakes, ..KnownOfCluster::default() })
     }
 
@@ -212,22 +211,16 @@ impl<'a> Auditor<'a> {
         let mut unsettled: Vec<KeyIndex> = self.workload.key_indices().collect();
         let mut last_error = None;
         loop {
-            let mut left = Vec::new();
-            for key in unsettled {
-                match self.explain(key).await {
-                    Ok(explained) => {
-                        if !explained.is_settled() {
-                            left.push(key);
-                        }
-                        self.audit.explained.insert(key, explained);
-                    }
-                    Err(error) => {
-                        last_error = Some(error);
-                        left.push(key);
-                    }
+            for key in std::mem::take(&mut unsettled) {
+                let explained = self.explain(key).await;
+                if !explained.as_ref().is_ok_and(Explained::is_settled) {
+                    unsettled.push(key);
+                }
+                match explained {
+                    Ok(explained) => self.audit.explained.extend([(key, explained)]),
+                    Err(error) => last_error = Some(error),
                 }
             }
-            unsettled = left;
             if unsettled.is_empty() {
                 return Ok(());
             }
@@ -281,11 +274,8 @@ impl<'a> Auditor<'a> {
             }
             return Ok(());
         };
-        match self.recorder.open(&context, name) {
-            Ok(opened) => {
-                self.audit.covered.entry(key).or_default().union_with(&opened.dots);
-            }
-            Err(error) => self.recorder.odd(error),
+        if let Some(opened) = self.recorder.open(key, &context) {
+            self.audit.covered.entry(key).or_default().union_with(&opened.dots);
         }
         let begun = Read { strict: true, after_convergence: counts, ..begun };
         self.recorder.read(begun, host, (values, context));
@@ -294,14 +284,13 @@ impl<'a> Auditor<'a> {
 
     /// Reads every key from every node until a round of reads causes no writes.
     async fn read_until_silent(&mut self) -> Result<(), AuditError> {
-        let keys: Vec<KeyIndex> = self.workload.key_indices().collect();
-        for round in 1..=ROUNDS_MAX {
+        for rounds in 1..=ROUNDS_MAX {
             let before = self.replica_writes().await?;
             for host in self.cluster.members() {
-                for key in &keys {
+                for key in self.workload.key_indices() {
                     self.audit.requests += 1;
-                    if let Err(error) = self.read(*key, host, true).await {
-                        let name = self.workload.name(*key);
+                    if let Err(error) = self.read(key, host, true).await {
+                        let name = self.workload.name(key);
                         let failure = format!("{host} does not answer a get of {name}: {error:?}");
                         self.audit.failures.push(failure);
                     }
@@ -309,10 +298,9 @@ impl<'a> Auditor<'a> {
             }
             clock::pass(REPAIR_BEGINS_WITHIN).await;
             let written = self.replica_writes().await?.saturating_sub(before);
-            self.audit.quiet.rounds = round;
-            self.audit.quiet.writes_in_last_round = written;
+            self.audit.quiet =
+                Quiet { rounds, reached: written == 0, writes_in_last_round: written };
             if written == 0 {
-                self.audit.quiet.reached = true;
                 break;
             }
         }
@@ -338,19 +326,18 @@ impl<'a> Auditor<'a> {
             let host = self.draw_host();
             let address = self.address(host)?;
             let key = self.recorder.lock().history.write(id).key;
-            let change = Change {
-                name: self.workload.name(key),
-                value: sent.value,
-                contexts: &sent.contexts,
-                idempotency_key: Some(&sent.idempotency_key),
-                attempt: None,
-                query: Query::default(),
-            };
+            let (contexts, idempotency_key) = (&sent.contexts, Some(&*sent.idempotency_key));
+            let name = self.workload.name(key);
+            let change = Change { contexts, idempotency_key, ..Change::new(name, sent.value) };
             let asked = self.recorder.now();
             self.recorder.attempt(id, host);
             self.audit.requests += 1;
             match self.http.change(address, &change).await {
-                Ok(Answer::Stored(context, _)) => self.note_retry(id, key, asked, &context),
+                Ok(Answer::Stored(context, _)) => {
+                    let Some(mut named) = self.recorder.open(key, &context) else { continue };
+                    named.dots.subtract(&self.recorder.lock().contexts[&id]);
+                    self.audit.retried.push((id, asked, named.dots));
+                }
                 // The node may remember only a second version, minted during the faults, replaced
                 // and forgotten since. Then it cannot confirm the write.
                 Ok(Answer::Problem(kind)) if kind == "outcome-unknown" => unknown += 1,
@@ -383,54 +370,28 @@ impl<'a> Auditor<'a> {
         self.audit.explained = before;
     }
 
-    fn note_retry(&mut self, id: WriteId, key: KeyIndex, asked: Instant, context: &str) {
-        match self.recorder.open(context, self.workload.name(key)) {
-            Ok(opened) => {
-                let mut named = opened.dots;
-                if let Some(before) = self.recorder.lock().contexts.get(&id) {
-                    named.subtract(before);
-                }
-                self.audit.retried.push((id, asked, named));
-            }
-            Err(error) => self.recorder.odd(error),
-        }
-    }
-
     /// Draws acknowledged values that every replica holds.
     fn writes_held_everywhere(&mut self) -> Vec<(WriteId, SentWrite)> {
         let observations = self.recorder.lock();
-        let held: BTreeMap<WriteId, usize> = self
-            .audit
-            .explained
-            .values()
-            .flat_map(Explained::siblings)
-            .filter_map(|sibling| observations.requests.get(&sibling.request))
-            .fold(BTreeMap::new(), |mut held, write| {
-                *held.entry(*write).or_default() += 1;
-                held
-            });
-        let everywhere = held.into_iter().filter(|(_, copies)| *copies == usize::from(REPLICATION));
-        let mut candidates: Vec<(WriteId, SentWrite)> = everywhere
-            .filter(|(id, _)| {
-                let write = observations.history.write(*id);
-                write.kind == WriteKind::Value && matches!(write.outcome, Outcome::Acknowledged(_))
-            })
-            .filter_map(|(id, _)| Some((id, observations.sent.get(&id)?.clone())))
-            .collect();
-        drop(observations);
-        let mut chosen = Vec::new();
-        while !candidates.is_empty() && chosen.len() < RETRIES_MAX {
-            let place = self.random.index(candidates.len());
-            chosen.push(candidates.swap_remove(place));
+        let mut held = BTreeMap::<WriteId, usize>::new();
+        let versions = self.audit.explained.values().flat_map(Explained::siblings);
+        for write in versions.filter_map(|version| observations.requests.get(&version.request)) {
+            *held.entry(*write).or_default() += 1;
         }
-        chosen
+        held.retain(|id, copies| {
+            let write = observations.history.write(*id);
+            let is_acknowledged = matches!(write.outcome, Outcome::Acknowledged(_));
+            *copies == usize::from(REPLICATION) && write.kind == WriteKind::Value && is_acknowledged
+        });
+        let sent =
+            held.into_keys().filter_map(|id| Some((id, observations.sent.get(&id)?.clone())));
+        draw_some(&mut self.random, sent.collect(), RETRIES_MAX)
     }
 
     /// Checks that a healed cluster accepts a write to each key, over the present value, and
     /// returns it to a read.
     async fn write_everywhere(&mut self) -> Result<(), AuditError> {
-        let keys: Vec<KeyIndex> = self.workload.key_indices().collect();
-        for key in keys {
+        for key in self.workload.key_indices() {
             let host = self.draw_host();
             self.audit.requests += 3;
             if let Err(failure) = self.write_over(key, self.address(host)?).await {

@@ -1,6 +1,6 @@
 //! Records what clients ask and what they are told.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
@@ -145,25 +145,25 @@ impl Recorder {
         self.lock().odd.push(what);
     }
 
-    /// Opens a context, to learn what it covers.
-    ///
-    /// # Errors
-    /// If the cluster did not make the context for this object.
-    pub fn open(&self, text: &str, name: &ObjectName) -> Result<ClientContext, String> {
-        ClientContext::open(text, &self.secrets.context_key, self.secrets.cluster, name)
-            .map_err(|error| format!("a context of {name}: {error}"))
+    /// Opens a context, to learn what it covers. Records it as odd if the cluster did not make it for
+    /// this key.
+    pub(crate) fn open(&self, key: KeyIndex, text: &str) -> Option<ClientContext> {
+        let name = self.lock().history.key(key).name.clone();
+        ClientContext::open(text, &self.secrets.context_key, self.secrets.cluster, &name)
+            .map_err(|error| self.odd(format!("a context of {name}: {error}")))
+            .ok()
     }
 
     /// Records a write before it is sent. Returns its id, and its value unless it is a delete.
     pub fn begin_write(&self, begun: BegunWrite) -> (WriteId, Option<Bytes>) {
         let BegunWrite { key, client, kind, known, w, padding } = begun;
-        let mut parents: Vec<WriteId> =
-            known.iter().flat_map(|known| known.parents.iter().copied()).collect();
-        parents.sort_unstable();
-        parents.dedup();
+        let parents = BTreeSet::from_iter(known.iter().flat_map(|known| known.parents.clone()));
+        let (parents, mut covered) = (Vec::from_iter(parents), DotSet::new());
+        for context in known.iter().filter_map(|known| self.open(key, &known.context)) {
+            covered.union_with(&context.dots);
+        }
         let invoked = self.now();
         let mut observations = self.lock();
-        let name = observations.history.key(key).name.clone();
         let id = observations.history.begin_write(Write {
             key,
             client,
@@ -175,13 +175,6 @@ impl Recorder {
             attempts: Vec::new(),
             outcome: Outcome::Pending,
         });
-        let mut covered = DotSet::new();
-        for known in &known {
-            match self.open(&known.context, &name) {
-                Ok(context) => covered.union_with(&context.dots),
-                Err(error) => observations.odd.push(error),
-            }
-        }
         observations.contexts.insert(id, covered);
         let value = (kind == WriteKind::Value)
             .then(|| value::encode(&Provenance { write: id, key, parents }, padding));
@@ -229,29 +222,20 @@ impl Recorder {
         host: HostIndex,
         (context, receipt): (String, Receipt),
     ) -> Option<Known> {
-        let ended = self.now();
+        let (ended, key) = (self.now(), self.lock().history.write(write).key);
+        let opened = self.open(key, &context);
         let mut observations = self.lock();
         let of = &mut observations.history.writes[write.index()];
-        of.outcome = Outcome::Acknowledged(receipt);
-        of.ended = Some(ended);
-        let (key, w, mut parents) = (of.key, of.w, of.parents.clone());
+        (of.outcome, of.ended) = (Outcome::Acknowledged(receipt), Some(ended));
+        let (w, mut parents) = (of.w, of.parents.clone());
         parents.push(write);
         observations.counts[0] += 1;
         if receipt.copies < w {
             let odd = format!("{host} acknowledges {write} with {receipt:?} and not w={w}");
             observations.odd.push(odd);
         }
-        let name = observations.history.key(key).name.clone();
-        match self.open(&context, &name) {
-            Ok(opened) => {
-                observations.acknowledged.insert(write, (opened.dots, opened.hlc_max));
-                Some(Known { context, parents })
-            }
-            Err(error) => {
-                observations.odd.push(error);
-                None
-            }
-        }
+        observations.acknowledged.insert(write, opened.map(|it| (it.dots, it.hlc_max))?);
+        Some(Known { context, parents })
     }
 
     /// Records that a client gave up a write.
@@ -260,8 +244,7 @@ impl Recorder {
         let mut observations = self.lock();
         let outcome = if certainly_failed { Outcome::Failed } else { Outcome::Unknown };
         let of = &mut observations.history.writes[write.index()];
-        of.outcome = outcome;
-        of.ended = Some(ended);
+        (of.outcome, of.ended) = (outcome, Some(ended));
         observations.counts[if certainly_failed { 1 } else { 2 }] += 1;
     }
 
@@ -282,13 +265,11 @@ impl Recorder {
     /// Records the answer to a read, and returns what its client knows from now on.
     pub fn read(&self, begun: Read, host: HostIndex, (values, context): Shown) -> Known {
         let (key, ended) = (begun.key, self.now());
+        let opened = if values.is_empty() { None } else { self.open(key, &context) };
         let mut observations = self.lock();
         let seen: Vec<Seen> = values.iter().map(|shown| see(key, &shown.bytes)).collect();
-        if !values.is_empty() {
-            match self.open(&context, &observations.history.key(key).name) {
-                Ok(opened) => observations.note_versions(key, &values, &seen, opened),
-                Err(error) => observations.odd.push(error),
-            }
+        if let Some(opened) = opened {
+            observations.note_versions(key, &values, &seen, opened);
         }
         let read = Read { host, ended, values: seen, ..begun };
         let parents = read.writes().collect();
