@@ -66,29 +66,6 @@ pub struct Said {
 /// The samples of each node, in order.
 pub type Samples = BTreeMap<HostIndex, Vec<Sample>>;
 
-/// One way in which a sample contradicts its overview.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Disagreement {
-    OkButGetsFail(PartitionId),
-    OkButPutsFail,
-    /// Another finding may spoil the verdict, and still hide that keys cannot be read.
-    ReadableButGetsFail(PartitionId),
-    UnreadableButServed,
-}
-
-impl Disagreement {
-    fn describe(self) -> String {
-        match self {
-            Self::OkButGetsFail(id) => format!("says ok while gets of partition {id} fail"),
-            Self::OkButPutsFail => "says ok while puts fail".to_owned(),
-            Self::ReadableButGetsFail(id) => {
-                format!("says that all keys can be read while gets of partition {id} fail")
-            }
-            Self::UnreadableButServed => "says that keys cannot be read while they can".to_owned(),
-        }
-    }
-}
-
 impl Sample {
     fn partitions(&self, outcome: Probed) -> impl Iterator<Item = PartitionId> {
         self.gets.iter().filter(move |(_, probed)| **probed == outcome).map(|(id, _)| *id)
@@ -98,18 +75,24 @@ impl Sample {
         self.put == Probed::Failed || self.partitions(Probed::Failed).next().is_some()
     }
 
-    fn disagreements(&self) -> BTreeSet<Disagreement> {
+    /// Describes each way in which the sample contradicts its overview.
+    fn disagreements(&self) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
         let Some(said) = &self.said else { return found };
+        let but_gets_fail = |claim: &'static str| {
+            let failed = self.partitions(Probed::Failed);
+            failed.map(move |id| format!("says {claim} while gets of partition {id} fail"))
+        };
         if said.is_ok {
-            found.extend(self.partitions(Probed::Failed).map(Disagreement::OkButGetsFail));
-            found.extend((self.put == Probed::Failed).then_some(Disagreement::OkButPutsFail));
+            found.extend(but_gets_fail("ok"));
+            found.extend((self.put == Probed::Failed).then(|| "says ok while puts fail".into()));
         }
+        // Another finding may spoil the verdict, and still hide that keys cannot be read.
         if said.unreadable_partitions == 0 {
-            found.extend(self.partitions(Probed::Failed).map(Disagreement::ReadableButGetsFail));
+            found.extend(but_gets_fail("that all keys can be read"));
         }
         if said.unreadable_partitions + self.partitions(Probed::Served).count() > self.gets.len() {
-            found.insert(Disagreement::UnreadableButServed);
+            found.insert("says that keys cannot be read while they can".into());
         }
         found
     }
@@ -123,7 +106,7 @@ pub fn judge(samples: &Samples, judgement: &mut Judgement) {
     for (node, samples) in samples {
         if let Some((disagreement, streak)) = first_lasting(samples, Sample::disagreements) {
             let history: String = streak.iter().map(describe).collect();
-            judgement.violation(NAME, format!("{node} {}", disagreement.describe()), history);
+            judgement.violation(NAME, format!("{node} {disagreement}"), history);
         }
     }
     if compared().next().is_none() {
@@ -142,20 +125,20 @@ pub fn has_lasting_failure(samples: &[Sample]) -> bool {
 }
 
 /// The first fact that holds in consecutive samples beyond the tolerance, and these samples.
-fn first_lasting<Fact: Ord + Copy>(
+fn first_lasting<Fact: Ord + Clone>(
     samples: &[Sample],
     facts_of: impl Fn(&Sample) -> BTreeSet<Fact>,
 ) -> Option<(Fact, &[Sample])> {
     let mut since: BTreeMap<Fact, usize> = BTreeMap::new();
     for (last, sample) in samples.iter().enumerate() {
-        let first_of = |fact| (fact, since.get(&fact).copied().unwrap_or(last));
+        let first_of = |fact: Fact| (fact.clone(), since.get(&fact).copied().unwrap_or(last));
         since = facts_of(sample).into_iter().map(first_of).collect();
         for (fact, first) in &since {
             let streak = &samples[*first..=last];
             // Only the time between the first and the last sample is certain.
             let lasted = sample.began.saturating_since(streak[0].ended);
             if streak.len() >= SAMPLES_MIN && lasted > TOLERANCE {
-                return Some((*fact, streak));
+                return Some((fact.clone(), streak));
             }
         }
     }

@@ -37,11 +37,9 @@ impl Watch {
     #[must_use]
     pub fn start(nodes: &[HostIndex], addresses: &Addresses, clock: RunClock) -> Self {
         let samples = Shared::default();
-        let mut tasks = JoinSet::new();
-        for node in nodes {
-            let prober = Prober::new(*node, clock);
-            tasks.spawn(prober.run(addresses.clone(), samples.clone()));
-        }
+        let probe =
+            |node: &HostIndex| Prober::new(*node, clock).run(addresses.clone(), samples.clone());
+        let tasks = nodes.iter().map(probe).collect();
         Self { samples, tasks }
     }
 
