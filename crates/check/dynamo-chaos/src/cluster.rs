@@ -11,7 +11,7 @@ mod snapshots;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use crate::clock;
 use crate::http::{Explained, HttpClient};
 use crate::proxy::Proxy;
+use crate::shared::Shared;
 use crate::starts::{self, Starts};
 
 pub use buckets::SETTINGS_WITHIN;
@@ -68,23 +69,13 @@ pub fn name(node: HostIndex) -> String {
 
 /// The addresses where nodes currently serve one protocol, shared with all clients.
 #[derive(Debug, Clone, Default)]
-pub struct Addresses(Arc<Mutex<BTreeMap<HostIndex, SocketAddr>>>);
+pub struct Addresses(Shared<BTreeMap<HostIndex, SocketAddr>>);
 
 impl Addresses {
     /// Where a node listens, if that is known.
     #[must_use]
     pub fn get(&self, node: HostIndex) -> Option<SocketAddr> {
-        let addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        addresses.get(&node).copied()
-    }
-
-    fn set(&self, node: HostIndex, address: SocketAddr) {
-        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        addresses.insert(node, address);
-    }
-
-    fn forget(&self, node: HostIndex) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.0.lock().get(&node).copied()
     }
 }
 
@@ -122,7 +113,6 @@ pub struct Cluster {
     nodes: testbed::Cluster,
     secrets: Secrets,
     members: Vec<HostIndex>,
-    paused: Vec<bool>,
     /// Most drills have no proxy, because it would distort what they measure.
     proxy: Option<Arc<Proxy>>,
     advertised: Vec<SocketAddr>,
@@ -227,7 +217,6 @@ impl Cluster {
         Ok(Self {
             secrets: files::read_secrets(&nodes)?,
             members: indexes(&nodes).collect(),
-            paused: vec![false; advertised.len()],
             nodes,
             proxy,
             advertised,
@@ -372,7 +361,6 @@ impl Cluster {
 
     /// Starts a node's process without waiting for it.
     pub fn launch(&mut self, node: HostIndex) -> Result<()> {
-        self.paused[node.index()] = false;
         self.nodes.launch(number(node))
     }
 
@@ -385,10 +373,8 @@ impl Cluster {
         if let Some(proxy) = &self.proxy {
             proxy.set_address(node, quic);
         }
-        self.http.set(node, http);
-        if let Some(redis) = redis {
-            self.redis.set(node, redis);
-        }
+        self.http.0.lock().insert(node, http);
+        self.redis.0.lock().extend(redis.map(|redis| (node, redis)));
         self.starts.announce(node, clock::moment_of(since));
         Ok(true)
     }
@@ -398,7 +384,7 @@ impl Cluster {
     /// # Errors
     /// If a process cannot be killed.
     pub fn kill(&mut self, which: &[HostIndex]) -> Result<()> {
-        which.iter().for_each(|node| self.redis.forget(*node));
+        self.redis.0.lock().retain(|node, _| !which.contains(node));
         self.nodes.kill(which.iter().copied().map(number))
     }
 
@@ -410,7 +396,6 @@ impl Cluster {
         if self.is_up(node) {
             let signal = if paused { Signal::SIGSTOP } else { Signal::SIGCONT };
             self.nodes.signal(number(node), signal)?;
-            self.paused[node.index()] = paused;
         }
         Ok(())
     }
@@ -444,12 +429,6 @@ impl Cluster {
     #[must_use]
     pub fn is_up(&self, node: HostIndex) -> bool {
         self.nodes.process(number(node)).is_some()
-    }
-
-    /// Whether the node is paused by SIGSTOP.
-    #[must_use]
-    pub fn is_paused(&self, node: HostIndex) -> bool {
-        self.paused[node.index()]
     }
 
     /// Checks that no node has ended by itself.
@@ -507,7 +486,12 @@ impl Cluster {
     /// A node that has ended comes first, because it explains any other failure.
     pub fn conclude(&self, outcome: Result<()>) -> Result<()> {
         self.check_running().and(outcome)?;
-        let panics = self.panics()?;
+        let mut panics = Vec::new();
+        for node in self.all().filter(|node| self.http.get(*node).is_some()) {
+            let text = self.log(node)?;
+            let lines = text.lines().filter(|line| line.contains("panicked at"));
+            panics.extend(lines.map(|line| format!("{node}: {line}")));
+        }
         ensure!(panics.is_empty(), "{}", panics.join("\n"));
         Ok(())
     }
@@ -522,19 +506,5 @@ impl Cluster {
     #[must_use]
     pub fn log_end(&self, node: HostIndex) -> String {
         log_end(&self.nodes.log(number(node)))
-    }
-
-    /// The lines in all logs that report a panic.
-    ///
-    /// # Errors
-    /// If a log cannot be read.
-    pub fn panics(&self) -> Result<Vec<String>> {
-        let mut found = Vec::new();
-        for node in self.all().filter(|node| self.http.get(*node).is_some()) {
-            let text = self.log(node)?;
-            let lines = text.lines().filter(|line| line.contains("panicked at"));
-            found.extend(lines.map(|line| format!("{node}: {line}")));
-        }
-        Ok(found)
     }
 }

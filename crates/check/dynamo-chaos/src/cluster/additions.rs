@@ -28,7 +28,6 @@ impl Cluster {
             *advertised = address;
         } else {
             self.advertised.push(address);
-            self.paused.push(false);
         }
         Ok(())
     }

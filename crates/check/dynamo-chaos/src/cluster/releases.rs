@@ -33,7 +33,7 @@ impl Cluster {
         if !self.is_up(node) {
             return Ok(());
         }
-        self.redis.forget(node);
+        self.redis.0.lock().remove(&node);
         let process = self.nodes.terminate(number(node))?;
         let status = process.end_within(STOP_WITHIN).await;
         let status = status.with_context(|| format!("{node} does not stop after SIGTERM"))?;
