@@ -18,9 +18,9 @@ pub(crate) struct Caller {
     pub(crate) history: History,
     /// What the next requests for objects send in addition to their operations.
     pub(crate) options: Options,
-    route: Route,
-    http: HttpClient,
-    http_addresses: Addresses,
+    pub(crate) route: Route,
+    pub(crate) http: HttpClient,
+    pub(crate) http_addresses: Addresses,
     redis_addresses: Addresses,
     /// At most one for each node and database.
     connections: BTreeMap<(HostIndex, u32), Connection>,
@@ -61,14 +61,18 @@ impl Caller {
         key: &Key,
         operation: Operation,
     ) -> Outcome {
-        let via = match self.route {
+        let (history, via) = (self.history.clone(), self.via(node, key));
+        history.record(via, (key, operation), Box::pin(self.send(node, key, operation))).await
+    }
+
+    /// The protocol and the node that the history records for a call.
+    pub(crate) fn via(&self, node: HostIndex, key: &Key) -> (Protocol, HostIndex) {
+        match self.route {
             Route::Direct if key.kind == Kind::Object => (Protocol::Http, node),
             Route::Direct => (Protocol::Redis, node),
             Route::Library(_) => (Protocol::Native, crate::observations::NATIVE),
             Route::NewClient(_) => (Protocol::Native, node),
-        };
-        let history = self.history.clone();
-        history.record(via, (key, operation), Box::pin(self.send(node, key, operation))).await
+        }
     }
 
     /// Sends an operation without recording it.

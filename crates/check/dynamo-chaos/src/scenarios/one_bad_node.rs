@@ -25,7 +25,6 @@ use crate::cluster::{Cluster, SERVE_REDIS};
 use crate::proxy::{Proxy, Rule};
 use crate::run::Run;
 use crate::scenario::RunOptions;
-use clients::Workload;
 use results::{AVAILABILITY, MODEL};
 
 /// Wrong replies come first, because a busy machine cannot explain them.
@@ -47,7 +46,6 @@ pub(super) const FAULTS: &[&str] = &[
 ];
 
 const BAD_NODE: HostIndex = HostIndex(0);
-const CLIENTS_PER_WORKLOAD: usize = 3;
 const BEFORE_FAULT: Duration = Duration::from_secs(2);
 /// Three seconds for detection, and four under the stricter latency bound.
 const FAULT_TIME: Duration = Duration::from_secs(7);
@@ -76,10 +74,7 @@ async fn measure(run: &mut Run, fault: &'static str) -> Result<()> {
     let mut entry_nodes = run.cluster.members();
     // A node with a bad disk must still serve its own clients through the other replicas.
     entry_nodes.retain(|node| *node != BAD_NODE || is_disk_fault);
-    for (number, workload) in Workload::ALL.repeat(CLIENTS_PER_WORKLOAD).into_iter().enumerate() {
-        let client = clients::Client::new(run, workload, number, &native, &entry_nodes);
-        run.clients.spawn(|stop| client.work(stop));
-    }
+    clients::start(run, &native, &entry_nodes);
     clock::pass(BEFORE_FAULT).await;
 
     run.journal.fault(fault, &format!("{fault} begins at {BAD_NODE}"));

@@ -6,13 +6,13 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use dynamo_checker::sequential::UNKNOWN_WRITES_MAX;
 
-use super::pages::Reader;
 use crate::caller::{Caller, Route};
 use crate::calls::{Key, Kind, Operation, Precondition};
 use crate::clients::Stop;
 use crate::clock;
 use crate::run::Run;
 
+const CLIENTS_PER_WORKLOAD: usize = 3;
 /// Enough keys that the bad node is usually the primary replica for some keys of each workload.
 const KEYS_PER_CLIENT: usize = 5;
 /// The pause between a client's requests. All clients together send about 250 requests per second.
@@ -107,33 +107,29 @@ impl Workload {
 }
 
 pub(super) struct Client {
-    workload: Workload,
-    number: usize,
-    caller: Caller,
-    reader: Reader,
+    pub(super) workload: Workload,
+    pub(super) caller: Caller,
+    pub(super) feed_cursor: Option<String>,
     nodes: Vec<HostIndex>,
     random: Stream,
 }
 
-impl Client {
-    pub(super) fn new(
-        run: &Run,
-        workload: Workload,
-        number: usize,
-        native: &dynamo_client::Client,
-        nodes: &[HostIndex],
-    ) -> Self {
-        let native = (workload.0 == Way::Native).then(|| native.clone());
-        let route = native.clone().map_or(Route::Direct, Route::Library);
+/// Starts the clients of all workloads. Unless they use `native`, they send to these nodes.
+pub(super) fn start(run: &mut Run, native: &dynamo_client::Client, nodes: &[HostIndex]) {
+    for (number, workload) in Workload::ALL.repeat(CLIENTS_PER_WORKLOAD).into_iter().enumerate() {
+        let route =
+            if workload.0 == Way::Native { Route::Library(native.clone()) } else { Route::Direct };
         let caller = Caller::new(&run.cluster, &run.history, HTTP_PATIENCE).through(route);
-        let reader = Reader::new(run, workload.1, native);
         let random = run.stream(format!("client {number}"));
-        Self { workload, number, caller, reader, nodes: nodes.to_vec(), random }
+        let client = Client { workload, caller, feed_cursor: None, nodes: nodes.to_vec(), random };
+        run.clients.spawn(|stop| client.work(number, stop));
     }
+}
 
+impl Client {
     /// Sends requests until told to stop, and then reads each key once more.
-    pub(super) async fn work(mut self, mut stop: Stop) {
-        let Self { workload, number, .. } = self;
+    async fn work(mut self, number: usize, mut stop: Stop) {
+        let workload = self.workload;
         let new = |index| workload.1.key(format!("{}{number}-{index}", workload.prefix()));
         let mut keys = Vec::from_iter((0..KEYS_PER_CLIENT).map(new));
         while stop.goes_on_after(self.random.duration(PAUSE.0, PAUSE.1)).await {
@@ -161,7 +157,7 @@ impl Client {
     async fn send(&mut self, key: &Key, operation: Operation) {
         let node = *self.random.pick(&self.nodes);
         let _recorded = match self.workload.1.is_page() {
-            true => self.reader.read(node, key).await,
+            true => self.read_page(node, key).await,
             false => self.caller.call(node, key, operation).await,
         };
     }

@@ -2,24 +2,21 @@
 
 use anyhow::{Result, ensure};
 use dynamo_checker::history::HostIndex;
-use dynamo_client::Client;
 use dynamo_types::Bucket;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::clients::Subject;
-use crate::calls::{Failure, Key, Operation, Outcome, Protocol, Reply};
-use crate::cluster::Addresses;
-use crate::history::History;
-use crate::http::{HttpClient, Options};
-use crate::observations::NATIVE;
+use super::clients::{Client, Subject};
+use crate::caller::Route;
+use crate::calls::{Failure, Key, Operation, Outcome, Reply};
+use crate::http::Options;
 use crate::run::Run;
 
 /// The keys in the listed bucket, which never change.
 const LISTED_KEYS: usize = 20;
 
 /// Configures and fills the buckets, and waits until every node serves them.
-pub(super) async fn prepare_buckets(run: &Run, native: &Client) -> Result<()> {
+pub(super) async fn prepare_buckets(run: &Run, native: &dynamo_client::Client) -> Result<()> {
     let (feed, linearizable) =
         (Subject::Feed.key("k").name.bucket, Subject::Linearizable.key("k").name);
     run.configure(feed.as_str(), json!({ "profile": "timestamp", "changes_ms": 3_600_000 }))
@@ -38,36 +35,20 @@ pub(super) async fn prepare_buckets(run: &Run, native: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Reads over HTTP, unless it has a native client.
-pub(super) struct Reader {
-    history: History,
-    is_listing: bool,
-    http: (HttpClient, Addresses),
-    native: Option<Client>,
-    feed_cursor: Option<String>,
-}
-
 #[derive(Deserialize)]
 struct Page {
     keys: Vec<String>,
     cursor: Option<String>,
 }
 
-impl Reader {
-    pub(super) fn new(run: &Run, subject: Subject, native: Option<Client>) -> Self {
-        let (history, http) = (run.history.clone(), (HttpClient::default(), run.cluster.http()));
-        Self { history, is_listing: subject == Subject::Listing, http, native, feed_cursor: None }
-    }
-
+impl Client {
     /// Reads a page of the key's bucket, and records that as a get of the key.
-    pub(super) async fn read(&mut self, node: HostIndex, key: &Key) -> Outcome {
-        let via =
-            if self.native.is_some() { (Protocol::Native, NATIVE) } else { (Protocol::Http, node) };
-        let history = self.history.clone();
+    pub(super) async fn read_page(&mut self, node: HostIndex, key: &Key) -> Outcome {
+        let (history, via) = (self.caller.history.clone(), self.caller.via(node, key));
         let read = async {
             let page = Box::pin(self.page(node, &key.name.bucket)).await;
             let (count, cursor) = page.map_err(|error| Failure::Refused(format!("{error:#}")))?;
-            if self.is_listing && count != LISTED_KEYS {
+            if self.workload.1 == Subject::Listing && count != LISTED_KEYS {
                 return Err(Failure::Odd(format!("a listing has {count} of {LISTED_KEYS} keys")));
             }
             self.feed_cursor = cursor;
@@ -77,18 +58,18 @@ impl Reader {
     }
 
     /// The number of keys in the next page, and its cursor.
-    async fn page(&self, node: HostIndex, bucket: &Bucket) -> Result<(usize, Option<String>)> {
-        let Some(native) = &self.native else {
+    async fn page(&mut self, node: HostIndex, bucket: &Bucket) -> Result<(usize, Option<String>)> {
+        let Route::Library(native) = &self.caller.route else {
             let path = match &self.feed_cursor {
-                _ if self.is_listing => format!("/v1/kv/{bucket}"),
+                _ if self.workload.1 == Subject::Listing => format!("/v1/kv/{bucket}"),
                 Some(cursor) => format!("/v1/changes/{bucket}?cursor={cursor}"),
                 None => format!("/v1/changes/{bucket}"),
             };
-            let address = self.http.1.get(node).expect("entry nodes keep running");
-            let page: Page = self.http.0.get_json(address, &path).await?;
+            let address = self.caller.http_addresses.get(node).expect("entry nodes keep running");
+            let page: Page = self.caller.http.get_json(address, &path).await?;
             return Ok((page.keys.len(), page.cursor));
         };
-        if self.is_listing {
+        if self.workload.1 == Subject::Listing {
             return Ok((native.list(bucket).next_page().await?.map_or(0, |keys| keys.len()), None));
         }
         let mut changes = native.changes(bucket);
