@@ -124,35 +124,19 @@ impl Arguments {
 
     /// The command that runs one of these scenarios again.
     pub(crate) fn again(&self, scenario: &Scenario) -> String {
-        let mut command =
-            format!("cargo xtask chaos --scenario {} --seed {}", scenario.name, self.seed);
-        if let Some(binaries) = &self.binaries {
-            command.push_str(&format!(" --binaries {}", binaries.display()));
-        }
-        if let Some(seconds) = self.seconds {
-            command.push_str(&format!(" --seconds {seconds}"));
-        }
-        if self.full {
-            command.push_str(" --full");
-        }
-        if self.wipe {
-            command.push_str(" --wipe");
-        }
-        if self.converge == Convergence::Alone {
-            command.push_str(" --converge alone");
-        }
-        if self.restarts != RESTARTS {
-            command.push_str(&format!(" --restarts {}", self.restarts));
-        }
-        if self.redis_database != REDIS_DATABASE {
-            command.push_str(&format!(" --redis-database {}", self.redis_database));
-        }
-        if self.nodes != NODES {
-            command.push_str(&format!(" --nodes {}", self.nodes));
-        }
-        if !self.faults.is_empty() {
-            command.push_str(&format!(" --faults {}", self.faults.join(",")));
-        }
-        command
+        let options = [
+            Some(format!("--scenario {} --seed {}", scenario.name, self.seed)),
+            self.binaries.as_ref().map(|binaries| format!("--binaries {}", binaries.display())),
+            self.seconds.map(|seconds| format!("--seconds {seconds}")),
+            self.full.then(|| "--full".to_owned()),
+            self.wipe.then(|| "--wipe".to_owned()),
+            (self.converge == Convergence::Alone).then(|| "--converge alone".to_owned()),
+            (self.restarts != RESTARTS).then(|| format!("--restarts {}", self.restarts)),
+            (self.redis_database != REDIS_DATABASE)
+                .then(|| format!("--redis-database {}", self.redis_database)),
+            (self.nodes != NODES).then(|| format!("--nodes {}", self.nodes)),
+            (!self.faults.is_empty()).then(|| format!("--faults {}", self.faults.join(","))),
+        ];
+        format!("cargo xtask chaos {}", Vec::from_iter(options.into_iter().flatten()).join(" "))
     }
 }
