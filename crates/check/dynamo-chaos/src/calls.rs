@@ -2,12 +2,15 @@
 //!
 //! Values are integers, so that a history can show them and any value can be incremented.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_types::{Bucket, ObjectName};
+use dynamo_types::{Bucket, ObjectName, PartitionCount, PartitionId, Position};
 use dynamo_versioning::Dot;
+
+use crate::cluster::PARTITIONS;
 
 /// How a client reaches a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +56,18 @@ impl Key {
     pub(crate) fn typed(database: u32, kind: Kind, key: impl ToString) -> Self {
         let bucket = Bucket::of_redis_database(database).expect("scenarios use valid databases");
         Self { kind, database, ..Self::object(bucket.as_str(), key) }
+    }
+
+    /// For each partition of a scenario's cluster, its first object among `prefix-0`, `prefix-1` and so on.
+    pub(crate) fn of_each_partition(bucket: &str, prefix: &str) -> BTreeMap<PartitionId, Self> {
+        let count = PartitionCount::new(PARTITIONS).expect("a power of two");
+        let key_in = |partition| {
+            let mut keys = (0..u32::MAX).map(|it| Self::object(bucket, format!("{prefix}-{it}")));
+            let found =
+                keys.find(|key| count.partition_of(Position::of_object(&key.name)) == partition);
+            (partition, found.expect("every partition has keys"))
+        };
+        count.partitions().map(key_in).collect()
     }
 }
 

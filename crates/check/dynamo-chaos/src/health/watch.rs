@@ -7,16 +7,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
-use dynamo_types::{ObjectName, PartitionCount, PartitionId, Position};
+use dynamo_types::{ObjectName, PartitionId};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
 use super::judgement::{Probed, Said, Sample, Samples};
-use crate::calls::{Failure, object};
+use crate::calls::{Failure, Key, object};
 use crate::clock::{self, RunClock};
-use crate::cluster::{Addresses, PARTITIONS};
+use crate::cluster::Addresses;
 use crate::http::{Answer, Change, HttpClient, Query};
 use crate::shared::Shared;
 
@@ -53,7 +53,7 @@ impl Watch {
     ///
     /// # Errors
     /// If a node gave an overview that lacks a field.
-    pub async fn stop(mut self) -> Result<Samples> {
+    pub async fn stop(&mut self) -> Result<Samples> {
         self.tasks.abort_all();
         while let Some(ended) = self.tasks.join_next().await {
             match ended {
@@ -70,7 +70,7 @@ struct Prober {
     clock: RunClock,
     http: HttpClient,
     /// A key in each partition. Nobody writes these, so no fallback can answer for them from a hint.
-    read: BTreeMap<PartitionId, ObjectName>,
+    read: BTreeMap<PartitionId, Key>,
     written: ObjectName,
     /// The context of the last put, if any.
     contexts: Vec<String>,
@@ -78,14 +78,7 @@ struct Prober {
 
 impl Prober {
     fn new(node: HostIndex, clock: RunClock) -> Self {
-        let count = PartitionCount::new(PARTITIONS).expect("a power of two");
-        let key_in = |partition| {
-            let mut names = (0..u32::MAX).map(|number| object(BUCKET, format!("read-{number}")));
-            let found =
-                names.find(|name| count.partition_of(Position::of_object(name)) == partition);
-            (partition, found.expect("every partition has keys"))
-        };
-        let read = count.partitions().map(key_in).collect();
+        let read = Key::of_each_partition(BUCKET, "read");
         let written = object(BUCKET, format!("written-{}", node.0));
         Self { node, clock, http: HttpClient::default(), read, written, contexts: Vec::new() }
     }
@@ -105,7 +98,7 @@ impl Prober {
         let began = self.clock.moment();
         let value = Some(Bytes::from_static(b"probe"));
         let change = Change { contexts: &self.contexts, ..Change::new(&self.written, value) };
-        let gets = self.read.values().map(|name| self.http.get(address, name, Query::default()));
+        let gets = self.read.values().map(|it| self.http.get(address, &it.name, Query::default()));
         let (gets, stored) = tokio::join!(join_all(gets), self.http.change(address, &change));
         let gets = self.read.keys().copied().zip(gets.iter().map(probed)).collect();
         let put = probed(&stored);

@@ -3,17 +3,18 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::Run;
 use crate::caller::Caller;
 use crate::calls::Key;
 use crate::clock;
 use crate::cluster::SETTINGS_WITHIN;
-use crate::http::{self, Explained};
+use crate::http::{self, Explained, Query};
 use crate::nemesis::{NetworkFault, ProcessFault, network, processes};
 
 /// Longer than a node's timeout of two seconds, so that callers see the nodes' errors.
@@ -29,8 +30,10 @@ impl Run {
 
     /// Like [`Self::caller`], but it also gets the HTTP response of a starting node, which may wait three
     /// seconds for its peers before the request's own timeout begins.
-    pub(crate) fn patient_caller(&self) -> Caller {
-        Caller::new(&self.cluster, &self.history, http::PATIENCE)
+    pub(crate) fn patient_caller(&self, query: Query) -> Caller {
+        let mut caller = Caller::new(&self.cluster, &self.history, http::PATIENCE);
+        caller.options.query = query;
+        caller
     }
 
     /// The random numbers with this name under the run's seed.
@@ -93,9 +96,19 @@ impl Run {
         self.cluster.kill(&self.cluster.running())
     }
 
+    /// When a wait that begins now must end.
+    pub(crate) fn deadline(&self) -> Instant {
+        clock::now() + self.options.scenario.patience
+    }
+
     /// Repeats an attempt until it succeeds, or the scenario's patience ends.
     pub(crate) async fn wait<T>(&self, attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-        self.cluster.retry(clock::now() + self.options.scenario.patience, ASK_EVERY, attempt).await
+        self.cluster.retry(self.deadline(), ASK_EVERY, attempt).await
+    }
+
+    /// Waits for a condition of the clients. `otherwise` is the error after the timeout.
+    pub(crate) async fn wait_until(&self, holds: impl Fn() -> bool, otherwise: &str) -> Result<()> {
+        self.wait(async || holds().then_some(()).with_context(|| otherwise.to_owned())).await
     }
 
     /// Waits until each member passes a check, which gets the member's HTTP address.
@@ -141,7 +154,7 @@ impl Run {
         keys: impl IntoIterator<Item = &Key>,
         holds: fn(&Explained) -> bool,
     ) -> Result<()> {
-        let deadline = clock::now() + self.options.scenario.patience;
+        let deadline = self.deadline();
         let members = self.cluster.members().into_iter().cycle();
         for (Key { name, .. }, node) in keys.into_iter().zip(members) {
             let attempt = async || {

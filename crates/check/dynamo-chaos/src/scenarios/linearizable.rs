@@ -23,7 +23,7 @@ pub(super) mod judgement;
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use futures_util::future::try_join_all;
@@ -54,7 +54,7 @@ const DEATHS_IN_SHORT_RUN_MAX: usize = 4;
 
 /// Plays all steps, even if they take longer than the time of the options.
 pub(super) async fn play(run: &mut Run) -> Result<()> {
-    let keys = clients::keys(run.options.redis_database, PARTITIONS as usize)?;
+    let keys = clients::keys(run.options.redis_database, PARTITIONS as usize);
     clients::start(run, &keys);
     let played = Script { run, keys: &keys }.play().await;
     let played = played.and(run.shut_down().await);
@@ -100,11 +100,8 @@ impl Script<'_> {
         let before = refusals(self.run);
         self.run.disturb(NetworkFault::Split);
         clock::pass(SPLIT_LASTS).await;
-        let has_refused = async || {
-            ensure!(refusals(self.run) > before, "no side of a split refuses requests");
-            Ok(())
-        };
-        self.run.wait(has_refused).await?;
+        let has_refused = || refusals(self.run) > before;
+        self.run.wait_until(has_refused, "no side of a split refuses requests").await?;
         self.run.heal().await
     }
 

@@ -89,7 +89,7 @@ pub(super) fn cluster(options: &RunOptions) -> Result<Cluster> {
 pub(super) async fn play(run: &mut Run) -> Result<()> {
     let size = size(&run.options);
     let episodes = episodes::plan(size.generations, &mut run.stream("episodes"));
-    let keys = Keys::new(size.quiet_keys.0 + size.quiet_keys.1 * episodes.len())?;
+    let keys = Keys::new(size.quiet_keys.0 + size.quiet_keys.1 * episodes.len());
     let quiet = QuietKeys::new(run.options.seed);
     let mut life = Life { operator: Operator::new(run), size, keys, quiet, healed: Vec::new() };
     let played = life.play(&episodes).await;
@@ -170,20 +170,14 @@ impl Life<'_> {
         let mut of_quiet = Judgement::default();
         self.keys.judge_quiet(&run.history, &mut of_quiet);
         ensure!(of_quiet.verdict() == Verdict::Held, "a quiet key is wrong");
-        let are_served = async || {
+        let is_served = |keys: &[Key]| {
             let all = run.history.calls.lock();
-            let is_served = |keys: &[Key]| {
-                let mut calls =
-                    keys.iter().filter_map(|key| all.get(key)).flat_map(|it| it.iter().rev());
-                calls.any(|call| call.is_acknowledged() && call.ended > healed)
-            };
-            ensure!(
-                is_served(&self.keys.busy) && is_served(&self.keys.busy_plain),
-                "no busy key is served"
-            );
-            Ok(())
+            let mut calls =
+                keys.iter().filter_map(|key| all.get(key)).flat_map(|it| it.iter().rev());
+            calls.any(|call| call.is_acknowledged() && call.ended > healed)
         };
-        run.wait(are_served).await?;
+        let are_served = || is_served(&self.keys.busy) && is_served(&self.keys.busy_plain);
+        run.wait_until(are_served, "no busy key is served").await?;
         Ok(took)
     }
 }

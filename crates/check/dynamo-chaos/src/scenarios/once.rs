@@ -101,7 +101,7 @@ async fn audit(run: &mut Run) -> Result<()> {
     let calls = run.history.calls.lock().clone();
     let visits = Vec::from_iter(calls.iter().map(|(key, calls)| Visit { key, calls }));
     visits.iter().for_each(|visit| visit.judge_replies(&mut run.judgement));
-    let deadline = clock::now() + run.options.scenario.patience;
+    let deadline = run.deadline();
     let read = async |(key, node)| {
         run.cluster.retry(deadline, ASK_EVERY, async || count_values(run, node, key).await).await
     };

@@ -171,11 +171,8 @@ impl Script<'_> {
         self.run.http.put_bucket(other, &bucket, json!({ "w": REPLICATION })).await?;
         self.wait_pipelines(&running, PIPELINES_MISSED).await?;
         // The node's client must have noticed its broken connection.
-        let has_noticed = async || {
-            ensure!(!self.work.state.lock().connected.contains(&node), "{node} has a client");
-            Ok(())
-        };
-        self.run.wait(has_noticed).await?;
+        let has_noticed = || !self.work.state.lock().connected.contains(&node);
+        self.run.wait_until(has_noticed, &format!("{node} has a client")).await?;
         self.work.state.lock().first_additions.insert(node, sets.to_vec());
 
         let run = &mut *self.run;
@@ -190,12 +187,10 @@ impl Script<'_> {
             ensure!(!is_waiting, "the Redis client of {node} has not connected");
             Ok(())
         };
-        run.cluster
-            .retry(clock::now() + run.options.scenario.patience, CHECK_EVERY, has_sent)
-            .await?;
+        run.cluster.retry(run.deadline(), CHECK_EVERY, has_sent).await?;
         // Both callers are new, so each begins with a connection to the node.
         let put = async |route| {
-            let mut caller = self.run.patient_caller().through(route);
+            let mut caller = self.run.patient_caller(Query::default()).through(route);
             let attempt = async || {
                 let value = self.work.state.lock().new_element();
                 let key = Key::object(bucket.as_str(), value);
@@ -221,9 +216,9 @@ impl Script<'_> {
             run.cluster.stop(member).await?;
         }
         run.cluster.start(&[node]).await?;
-        let (began, mut caller) = (clock::now(), run.patient_caller());
+        let one_copy = Query { w: Some(1), ..Query::default() };
+        let (began, mut caller) = (clock::now(), run.patient_caller(one_copy));
         run.journal.fault("start alone", &format!("{node} listens alone"));
-        caller.options.query.w = Some(1);
         let key = Key::object("alone", "key");
         run.wait(async || Ok(caller.send(node, &key, Operation::Put(1)).await?)).await?;
         let took = clock::now() - began;
@@ -237,12 +232,9 @@ impl Script<'_> {
     async fn read_all(&self) -> Result<()> {
         let (objects, others): (Vec<Key>, Vec<Key>) =
             self.run.history.calls.lock().keys().cloned().partition(|key| key.kind == Kind::Object);
-        let mut caller = self.run.patient_caller();
-        caller.options.query = Query::ALL_REPLICAS;
+        let (run, mut caller) = (&*self.run, self.run.patient_caller(Query::ALL_REPLICAS));
         for key in objects {
-            self.run
-                .wait(async || Ok(caller.call(MEMBERS[0], &key, Operation::Get).await?))
-                .await?;
+            run.wait(async || Ok(caller.call(MEMBERS[0], &key, Operation::Get).await?)).await?;
         }
         self.command_all(&others, Operation::Get).await
     }
@@ -266,13 +258,9 @@ impl Script<'_> {
             let state = self.work.state.lock();
             nodes.iter().filter_map(|node| state.pipelines.get(node)).sum()
         };
-        let wanted = ended() + more;
-        self.run
-            .wait(async || {
-                ensure!(ended() >= wanted, "the clients of {nodes:?} make no progress");
-                Ok(())
-            })
-            .await
+        let (wanted, stuck) =
+            (ended() + more, format!("the clients of {nodes:?} make no progress"));
+        self.run.wait_until(|| ended() >= wanted, &stuck).await
     }
 }
 

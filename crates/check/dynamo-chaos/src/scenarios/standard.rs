@@ -38,25 +38,25 @@ const MET_WITHIN: Duration = Duration::from_secs(120);
 
 /// Causes the scenario's faults for the time of the run.
 pub(super) async fn play(run: &mut Run) -> Result<()> {
-    let load = Load::start(run, nodes()).await?;
+    let mut load = Load::start(run, nodes()).await?;
     let faults = run.cause_faults(run.options.seed, run.options.time).await;
-    load.stop_and_heal(run, faults).await?.audit(run, Change::None).await
+    load.conclude(run, faults, Change::None).await
 }
 
 /// One node joins and another leaves. Nodes are killed during the transfers.
 pub(super) async fn resize(run: &mut Run) -> Result<()> {
-    let load = Load::start(run, nodes()).await?;
+    let mut load = Load::start(run, nodes()).await?;
     let time = run.options.time;
     let faults = ResizeNemesis::new(run.options.seed, run).run(time).await;
-    load.stop_and_heal(run, faults).await?.audit(run, Change::Members).await
+    load.conclude(run, faults, Change::Members).await
 }
 
 /// Two replicas of a key return with empty disks. That loses writes, so only the overviews are judged.
 pub(super) async fn lose_disks(run: &mut Run) -> Result<()> {
-    let load = Load::start(run, nodes()).await?;
-    let replicas = load.seen.recorder.lock().history.keys[0].replicas.clone();
+    let mut load = Load::start(run, nodes()).await?;
+    let replicas = load.recorder.lock().history.keys[0].replicas.clone();
     let faults = wipe_two(run, replicas, &load.health).await;
-    load.stop_and_heal(run, faults).await.map(drop)
+    load.stop_and_heal(run, faults).await
 }
 
 /// Empties the disks of two of these replicas. Returns once gets have failed at every node for so
@@ -82,16 +82,11 @@ async fn wipe_two(run: &mut Run, mut victims: Vec<HostIndex>, watch: &Watch) -> 
     run.cluster.retry(clock::now() + MET_WITHIN, Duration::from_millis(250), is_met).await
 }
 
-/// The running clients and probes.
+/// The running clients and probes, the clients' keys, and what the clients have seen of them.
 pub(super) struct Load {
-    pub(super) seen: Seen,
-    health: Watch,
-}
-
-/// The clients' keys, and what the clients have seen of them.
-pub(super) struct Seen {
     workload: Arc<Workload>,
     pub(super) recorder: Recorder,
+    health: Watch,
 }
 
 /// What a script has changed, as far as the checker must know it.
@@ -117,9 +112,8 @@ impl Load {
         }
         prepare(cluster, &workload, &recorder).await?;
 
-        let mut ways = Vec::new();
         let http = || Way::Http(HttpClient::default(), cluster.http());
-        ways.extend((0..HTTP_CLIENTS).map(|_| http()));
+        let mut ways = Vec::from_iter((0..HTTP_CLIENTS).map(|_| http()));
         for _ in 0..NATIVE_CLIENTS {
             let client = Client::connect(cluster.client_config()?).await;
             ways.push(Way::Native(client.context("a native client does not connect")?));
@@ -139,27 +133,30 @@ impl Load {
             }
         }
         let health = Watch::start(&Vec::from_iter(nodes()), &cluster.http(), run.clock);
-        Ok(Self { seen: Seen { workload, recorder }, health })
+        Ok(Self { workload, recorder, health })
     }
 
     /// Stops the clients while the last faults are still active. Otherwise their reads would repair
     /// replicas that the nodes have to repair. Then heals the cluster, unless `faults` is an error.
-    pub(super) async fn stop_and_heal(self, run: &mut Run, faults: Result<()>) -> Result<Seen> {
+    async fn stop_and_heal(&mut self, run: &mut Run, faults: Result<()>) -> Result<()> {
         let (samples, ()) = tokio::try_join!(self.health.stop(), run.clients.stop())?;
         health::judgement::judge(&samples, &mut run.judgement);
         run.judgement.checked.extend(run.cluster.starts().early_requests());
-        let counts = self.seen.recorder.lock().counts;
+        let counts = self.recorder.lock().counts;
         run.history.requests.lock().iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         run.journal.note("clients ended");
         faults?;
-        run.heal().await?;
-        Ok(self.seen)
+        run.heal().await
     }
-}
 
-impl Seen {
-    /// Audits the healed cluster, kills its nodes, and judges the evidence.
-    pub(super) async fn audit(&self, run: &mut Run, change: Change) -> Result<()> {
+    /// Stops the clients, heals and audits the cluster, kills its nodes, and judges the evidence.
+    pub(super) async fn conclude(
+        &mut self,
+        run: &mut Run,
+        faults: Result<()>,
+        change: Change,
+    ) -> Result<()> {
+        self.stop_and_heal(run, faults).await?;
         let (healed, seed) = (clock::now(), run.options.seed);
         let mut auditor = Auditor::new(&mut run.cluster, &self.workload, &self.recorder, seed);
         let mut audited = auditor.wait_ready().await;
@@ -211,11 +208,8 @@ pub async fn prepare(cluster: &Cluster, workload: &Workload, recorder: &Recorder
 fn replicas_of(cluster: &Cluster, explained: &Explained) -> Result<Vec<HostIndex>> {
     let ids = cluster.secrets().nodes;
     let host = |id| cluster.members().into_iter().find(|host| ids[host.index()] == id);
-    explained
-        .replicas
-        .iter()
-        .map(|replica| host(replica.node).context("a replica is a member"))
-        .collect()
+    let hosts = explained.replicas.iter().map(|replica| host(replica.node));
+    hosts.collect::<Option<_>>().context("a replica is a member")
 }
 
 /// Empties the recorder, and joins its observations with the audit's.

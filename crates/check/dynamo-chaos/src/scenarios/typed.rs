@@ -109,8 +109,7 @@ async fn play_round(run: &mut Run, keys: &mut [Held]) -> Result<()> {
 }
 
 async fn await_advances(run: &Run) -> Result<()> {
-    let deadline = clock::now() + run.options.scenario.patience;
-    let mut before = Vec::new();
+    let (deadline, mut before) = (run.deadline(), Vec::new());
     for node in nodes() {
         let advances = async || run.metric(node, ADVANCES).await;
         before.push(run.cluster.retry(deadline, ASK_EVERY, advances).await?);

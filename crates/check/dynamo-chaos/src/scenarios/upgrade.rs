@@ -28,7 +28,6 @@ use dynamo_checker::random::Stream;
 use dynamo_types::{Format, Instant};
 
 use super::standard::{Change, Load};
-use crate::caller::Caller;
 use crate::calls::{Key, Operation};
 use crate::clock;
 use crate::cluster::{Cluster, NODES, NodeProgram, REPLICATION, SERVE_REDIS, nodes};
@@ -75,13 +74,13 @@ pub(super) async fn cluster(options: &RunOptions) -> Result<Cluster> {
 
 pub(super) async fn play(run: &mut Run) -> Result<()> {
     // Early clients would distort the shares of failed requests.
-    let load = Load::start(run, []).await?;
+    let mut load = Load::start(run, []).await?;
     let (old, new) = (of_last_release(&run.options)?, run.options.node_program());
     let (sets, lasting, feed, sorted, upgraded_at) = Default::default();
     let mut upgrade = Upgrade {
         old: old.node_program().with_settings([SERVE_REDIS]),
         old_command: old.dynamo(),
-        recorder: load.seen.recorder.clone(),
+        recorder: load.recorder.clone(),
         random: run.stream("upgrade"),
         restarts: 0,
         upgraded_at,
@@ -93,7 +92,7 @@ pub(super) async fn play(run: &mut Run) -> Result<()> {
     };
     let upgraded = Box::pin(upgrade.play(new.with_settings([SERVE_REDIS]))).await;
     let change = Change::Upgrade(upgrade.upgraded_at);
-    load.stop_and_heal(run, upgraded).await?.audit(run, change).await
+    load.conclude(run, upgraded, change).await
 }
 
 struct Upgrade<'a> {
@@ -212,13 +211,6 @@ impl Upgrade<'_> {
         self.run.wait_until_up_and_zero("dynamo_hint_space_bytes").await
     }
 
-    /// A caller whose requests have these options.
-    fn caller(&self, query: Query) -> Caller {
-        let mut caller = self.run.patient_caller();
-        caller.options.query = query;
-        caller
-    }
-
     /// Waits until every node gets the activity reports of all others.
     async fn check_activity(&self) -> Result<()> {
         let has_all = async |address| {
@@ -233,7 +225,7 @@ impl Upgrade<'_> {
     /// Puts an object through each node and gets it through the next one. Both requests need all
     /// replicas, so old and new nodes must understand each other in every role.
     async fn ask_every_node(&self) -> Result<()> {
-        let mut caller = self.caller(ALL_REPLICAS);
+        let mut caller = self.run.patient_caller(ALL_REPLICAS);
         for node in nodes() {
             let next = HostIndex((node.0 + 1) % NODES);
             let key = Key::object(BUCKET, format!("{}-{node}", self.restarts));

@@ -9,7 +9,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
-use dynamo_types::{PartitionCount, Position};
 use dynamo_versioning::Dot;
 
 use crate::caller::Caller;
@@ -17,7 +16,7 @@ use crate::calls::Operation::{Claim, Delete, DeleteIf, Get, Increment, Put, PutI
 use crate::calls::Precondition::{Absent, Present, Version};
 use crate::calls::{Key, Kind, Operation, Protocol};
 use crate::clients::Stop;
-use crate::cluster::{PARTITIONS, nodes};
+use crate::cluster::nodes;
 use crate::run::Run;
 use crate::starts::{EARLY_OPERATIONS, Follower};
 
@@ -46,19 +45,12 @@ struct Client {
 }
 
 /// Some locks and counters in a Redis database, and then objects in this many different partitions.
-pub(crate) fn keys(database: u32, objects: usize) -> Result<Vec<Key>> {
-    let count = PartitionCount::new(PARTITIONS)?;
-    let object_in = |partition| {
-        let mut keys = (0..usize::MAX).map(|number| Key::object(":x", format!("object-{number}")));
-        keys.find(|key| count.partition_of(Position::of_object(&key.name)) == partition)
-    };
+pub(crate) fn keys(database: u32, objects: usize) -> Vec<Key> {
     let locks = (0..LOCKS).map(|it| Key::typed(database, Kind::String, format!("lock-{it}")));
     let counters =
         (0..COUNTERS).map(|it| Key::typed(database, Kind::Counter, format!("counter-{it}")));
-    Ok(locks
-        .chain(counters)
-        .chain(count.partitions().filter_map(object_in).take(objects))
-        .collect())
+    let objects = Key::of_each_partition(":x", "object").into_values().take(objects);
+    locks.chain(counters).chain(objects).collect()
 }
 
 pub(crate) fn start(run: &mut Run, keys: &[Key]) {

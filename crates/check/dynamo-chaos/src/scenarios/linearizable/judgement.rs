@@ -127,7 +127,7 @@ fn missing_fact(history: &History, keys: &[Key]) -> Option<&'static str> {
 
 /// Lets the clients go on while a fact is missing. On a slow machine, they need longer to meet all.
 pub(crate) async fn await_facts(run: &Run, keys: &[Key]) {
-    let deadline = clock::now() + run.options.scenario.patience;
+    let deadline = run.deadline();
     while missing_fact(&run.history, keys).is_some() && clock::now() < deadline {
         clock::pass(Duration::from_millis(100)).await;
     }

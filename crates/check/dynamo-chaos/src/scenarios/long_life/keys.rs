@@ -1,6 +1,5 @@
 //! The four kinds of keys, each with a check of its own.
 
-use anyhow::Result;
 use dynamo_types::limits::LINEARIZABLE_REDIS_DATABASES_FROM as DATABASE;
 
 use super::plain::BUCKET;
@@ -30,7 +29,7 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Keys with this many held locks, and as many quiet plain keys.
-    pub(super) fn new(quiet: usize) -> Result<Self> {
+    pub(super) fn new(quiet: usize) -> Self {
         let plain = |count, prefix: &str| {
             (0..count).map(|number| Key::object(BUCKET, format!("{prefix}-{number}"))).collect()
         };
@@ -38,12 +37,12 @@ impl Keys {
             0 => Key::object(":locks", format!("held-{number}")),
             _ => Key::typed(DATABASE, Kind::String, format!("held-{number}")),
         };
-        Ok(Self {
-            busy: clients::keys(DATABASE, BUSY_OBJECTS)?,
+        Self {
+            busy: clients::keys(DATABASE, BUSY_OBJECTS),
             busy_plain: plain(BUSY_OBJECTS, "busy"),
             held_locks: (0..quiet).map(lock).collect(),
             quiet_plain: plain(quiet, "quiet"),
-        })
+        }
     }
 
     /// Judges the quiet keys, which is cheap enough for the end of each episode.
@@ -71,7 +70,7 @@ mod tests {
 
     /// The check that these successive calls break, at a key of the kind that has this check.
     fn broken(check: usize, steps: &[Step]) -> Option<&'static str> {
-        let (keys, history) = (Keys::new(1).unwrap(), History::new(RunClock::start()));
+        let (keys, history) = (Keys::new(1), History::new(RunClock::start()));
         let key = &[&keys.held_locks, &keys.quiet_plain, &keys.busy_plain, &keys.busy][check][0];
         history.calls.lock().insert(key.clone(), calls(Protocol::Http, steps));
         let mut judgement = Judgement::default();
@@ -98,7 +97,7 @@ mod tests {
     #[test]
     fn histories_without_answers_get_no_verdict() {
         let (history, mut judgement) = (History::new(RunClock::start()), Judgement::default());
-        Keys::new(1).unwrap().judge_quiet(&history, &mut judgement);
+        Keys::new(1).judge_quiet(&history, &mut judgement);
         judgement.require(CHECKS, &[].into());
         assert!(matches!(judgement.verdict(), Verdict::Unknown(why) if why.contains(LOCKS_STAY)));
     }

@@ -14,6 +14,7 @@ use crate::calls::{Failure, Key, Operation, Protocol};
 use crate::clients::Stop;
 use crate::clock;
 use crate::cluster::nodes;
+use crate::http::Query;
 use crate::run::Run;
 
 pub(super) const BUCKET: &str = "plain";
@@ -30,8 +31,7 @@ pub(super) struct PlainClient {
 
 impl PlainClient {
     pub(super) fn new(run: &Run, key: &Key) -> Self {
-        let mut caller = run.patient_caller();
-        caller.options.query.strict = true;
+        let caller = run.patient_caller(Query { strict: true, ..Query::default() });
         Self { key: key.clone(), caller, random: run.stream(&key.name), writes: 0 }
     }
 

@@ -79,7 +79,8 @@ impl Upgrade<'_> {
     /// Writes a new key to a majority of its replicas, which obliges the feed to report it.
     async fn write_feed_key(&mut self, node: HostIndex) -> Result<()> {
         let key = format!("key-{}", self.feed.written.len());
-        self.caller(STRICT).call(node, &Key::object(BUCKET, &key), Operation::Put(1)).await?;
+        let mut caller = self.run.patient_caller(STRICT);
+        caller.call(node, &Key::object(BUCKET, &key), Operation::Put(1)).await?;
         self.feed.written.insert(key);
         Ok(())
     }

@@ -32,7 +32,8 @@ impl Upgrade<'_> {
     /// Replaces one key through every node, each time on the condition of the last version, and counts
     /// with a script. So every program continues what the other one has decided.
     pub(super) async fn continue_lasting_keys(&mut self) -> Result<()> {
-        let (mut caller, baton) = (self.caller(Query::default()), Key::object(OBJECTS, "baton"));
+        let mut caller = self.run.patient_caller(Query::default());
+        let baton = Key::object(OBJECTS, "baton");
         for node in nodes() {
             let last = self.lasting.baton.map_or(Precondition::Absent, Precondition::Version);
             let reply = caller.call(node, &baton, PutIf(1, last)).await?;
@@ -63,8 +64,8 @@ impl Upgrade<'_> {
 
     /// Fails unless the node creates a new key exactly once, in every protocol.
     pub(super) async fn serves_linearizable(&self, node: HostIndex, key: &str) -> Result<()> {
-        let (mut caller, object) = (self.caller(Query::default()), Key::object(OBJECTS, key));
-        let create = PutIf(1, Precondition::Absent);
+        let mut caller = self.run.patient_caller(Query::default());
+        let (object, create) = (Key::object(OBJECTS, key), PutIf(1, Precondition::Absent));
         let (first, second) =
             (caller.call(node, &object, create).await?, caller.call(node, &object, create).await?);
         let is_created_once =
