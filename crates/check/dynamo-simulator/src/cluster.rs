@@ -43,7 +43,9 @@ use dynamo_checker::history::{History, HostIndex, KeyIndex, WriteId};
 use dynamo_checker::random::Stream;
 use dynamo_checker::workload::WorkloadBucket;
 use dynamo_messages::{ClusterChange, Reply, Request};
-use dynamo_protocol::{Column, Effect, Event, LoadId, MemberInfo, Node, NodeConfig, ScanId};
+use dynamo_protocol::{
+    Column, Effect, Event, LoadId, MemberInfo, Node, NodeConfig, ScanId, StoreId,
+};
 use dynamo_register::Epoch;
 use dynamo_ring::ReplicaSet;
 use dynamo_types::{ClusterId, Format, Instant, NodeId, Now, ObjectName, PartitionId, Replication};
@@ -82,66 +84,14 @@ pub enum Answer {
 pub enum Happening {
     /// An event of the network.
     Network(NetworkEvent),
-    /// A node takes a turn: it handles the events in its inbox.
-    Turn {
+    /// An event of a node's process. It is ignored if that process has ended.
+    InProcess {
         /// The node.
         host: HostIndex,
-        /// The node's process; the event is ignored if another one runs now.
+        /// The process's number.
         process: u64,
-    },
-    /// A node's timer is due.
-    Timer {
-        /// The node.
-        host: HostIndex,
-        /// The node's process; the event is ignored if another one runs now.
-        process: u64,
-    },
-    /// A group of stores has ended.
-    Committed {
-        /// The node.
-        host: HostIndex,
-        /// The node's process; the event is ignored if another one runs now.
-        process: u64,
-    },
-    /// Long work has ended.
-    Worked {
-        /// The node.
-        host: HostIndex,
-        /// The node's process; the event is ignored if another one runs now.
-        process: u64,
-        /// The result.
-        work: dynamo_protocol::FinishedWork,
-    },
-    /// A late sync has ended.
-    Synced {
-        /// The node.
-        host: HostIndex,
-        /// The node's process; the event is ignored if another one runs now.
-        process: u64,
-        /// The store that asked for the sync.
-        store: dynamo_protocol::StoreId,
-    },
-    /// A read of the disk has ended.
-    Loaded {
-        /// The node.
-        host: HostIndex,
-        /// The node's process; the event is ignored if another one runs now.
-        process: u64,
-        /// The load's id.
-        load: LoadId,
-        /// The column to read from.
-        column: Column,
-        /// The row's key.
-        key: Bytes,
-    },
-    /// A scan of the disk has ended.
-    Scanned {
-        /// The node.
-        host: HostIndex,
-        /// The node's process; the event is ignored if another one runs now.
-        process: u64,
-        /// The scan that the node asked for.
-        scan: PendingScan,
+        /// What happens.
+        event: ProcessEvent,
     },
     /// A client begins its next operation.
     ClientWakes(usize),
@@ -198,17 +148,31 @@ pub enum Happening {
         /// The event is ignored if the follower has planned another step since.
         serial: u64,
     },
-    /// A node's shell asks which nodes listen at its `seeds`.
-    SeedsAsked {
-        /// The node.
-        host: HostIndex,
-        /// The node's process; the event is ignored if another one runs now.
-        process: u64,
-    },
     /// The next fault strikes.
     Fault,
     /// A fault ends.
     FaultEnds(FaultEnd),
+}
+
+/// A scheduled event of a node's process.
+#[derive(Debug)]
+pub enum ProcessEvent {
+    /// The node takes a turn: it handles the events in its inbox.
+    Turn,
+    /// Its timer is due.
+    Timer,
+    /// A group of stores has ended.
+    Committed,
+    /// Long work has ended with this result.
+    Worked(dynamo_protocol::FinishedWork),
+    /// The late sync that this store asked for has ended.
+    Synced(StoreId),
+    /// A read of the row with this column and key has ended.
+    Loaded(LoadId, Column, Bytes),
+    /// A scan of the disk has ended.
+    Scanned(PendingScan),
+    /// The node's shell asks which nodes listen at its `seeds`.
+    SeedsAsked,
 }
 
 /// A scan that is under way.
@@ -411,6 +375,15 @@ impl Cluster {
         self.queue.push(self.now + after, happening);
     }
 
+    /// Schedules an event for the process that runs on a node now.
+    fn schedule_in_process(&mut self, after: Duration, host: HostIndex, event: ProcessEvent) {
+        self.schedule(after, self.in_process(host, event));
+    }
+
+    fn in_process(&self, host: HostIndex, event: ProcessEvent) -> Happening {
+        Happening::InProcess { host, process: self.hosts[host.index()].process, event }
+    }
+
     /// Runs all events that are due by then.
     pub(crate) fn advance_to(&mut self, until: Instant) {
         while self.queue.next_at().is_some_and(|at| at <= until) {
@@ -431,44 +404,9 @@ impl Cluster {
     fn dispatch(&mut self, happening: Happening) {
         match happening {
             Happening::Network(event) => self.handle_network_event(event),
-            Happening::Turn { host, process } => {
+            Happening::InProcess { host, process, event } => {
                 if self.is_current(host, process) {
-                    self.turn(host);
-                }
-            }
-            Happening::Timer { host, process } => {
-                if self.is_current(host, process) {
-                    let now = self.now;
-                    let host_state = self.host(host);
-                    // The timer may have been armed again for a later time, with an event of its
-                    // own.
-                    if host_state.armed.is_some_and(|at| at <= now) {
-                        host_state.armed = None;
-                        self.turn(host);
-                    }
-                }
-            }
-            Happening::Committed { host, process } => {
-                if self.is_current(host, process) {
-                    self.commit(host);
-                }
-            }
-            Happening::Worked { host, process, work } => self.end_long_work(host, process, work),
-            Happening::Synced { host, process, store } => {
-                if !self.holds_late_sync(host, process, store) {
-                    self.end_late_sync(host, process, store);
-                }
-            }
-            Happening::Loaded { host, process, load, column, key } => {
-                if self.is_current(host, process) {
-                    let row = self.load(host, column, &key);
-                    self.deliver(host, Event::Loaded { load, row });
-                }
-            }
-            Happening::Scanned { host, process, scan } => {
-                if self.is_current(host, process) {
-                    let event = self.scan(host, &scan);
-                    self.deliver_page(host, process, event);
+                    self.dispatch_in_process(host, event);
                 }
             }
             Happening::ClientWakes(client) => self.client_wakes(client),
@@ -486,13 +424,35 @@ impl Cluster {
                 self.linearizable_client_wakes(client, after);
             }
             Happening::FollowerWakes { follower, serial } => self.follower_wakes(follower, serial),
-            Happening::SeedsAsked { host, process } => {
-                if self.is_current(host, process) {
-                    self.ask_seeds(host, process);
-                }
-            }
             Happening::Fault => self.fault(),
             Happening::FaultEnds(end) => self.fault_ends(end),
+        }
+    }
+
+    fn dispatch_in_process(&mut self, host: HostIndex, event: ProcessEvent) {
+        match event {
+            ProcessEvent::Turn => self.turn(host),
+            ProcessEvent::Timer => {
+                // The timer may have been armed again for a later time, with an event of its own.
+                if self.hosts[host.index()].armed.take_if(|at| *at <= self.now).is_some() {
+                    self.turn(host);
+                }
+            }
+            ProcessEvent::Committed => self.commit(host),
+            ProcessEvent::Worked(work) => {
+                self.host(host).finished_work = Some(work);
+                self.schedule_turn(host);
+            }
+            ProcessEvent::Synced(store) => self.end_or_hold_late_sync(host, store),
+            ProcessEvent::Loaded(load, column, key) => {
+                let row = self.load(host, column, &key);
+                self.deliver(host, Event::Loaded { load, row });
+            }
+            ProcessEvent::Scanned(scan) => {
+                let page = self.scan(host, &scan);
+                self.deliver_or_hold_page(host, page);
+            }
+            ProcessEvent::SeedsAsked => self.ask_seeds(host),
         }
     }
 

@@ -139,31 +139,28 @@ impl Cluster {
         Some((host, self.index_of(*to)?, Traffic::of(&envelope.message)?))
     }
 
-    /// Keeps a late sync from ending, if the script says so.
-    pub(super) fn holds_late_sync(
-        &mut self,
-        host: HostIndex,
-        process: u64,
-        store: StoreId,
-    ) -> bool {
-        let is_held = self.lockstep.faults.held_late_syncs.contains(&host);
-        if is_held {
-            self.lockstep.late_syncs.push((host, process, store));
+    /// Ends a late sync, unless the script holds it.
+    pub(super) fn end_or_hold_late_sync(&mut self, host: HostIndex, store: StoreId) {
+        if self.lockstep.faults.held_late_syncs.contains(&host) {
+            self.lockstep.late_syncs.push((host, self.hosts[host.index()].process, store));
+        } else {
+            self.end_late_sync(host, store);
         }
-        is_held
     }
 
     pub(crate) fn end_held_late_syncs(&mut self) {
         for (host, process, store) in core::mem::take(&mut self.lockstep.late_syncs) {
-            self.end_late_sync(host, process, store);
+            if self.is_current(host, process) {
+                self.end_late_sync(host, store);
+            }
         }
         self.run_until_idle();
     }
 
     /// Hands a node the result of a scan, unless the script holds it.
-    pub(super) fn deliver_page(&mut self, host: HostIndex, process: u64, page: Event) {
+    pub(super) fn deliver_or_hold_page(&mut self, host: HostIndex, page: Event) {
         if self.lockstep.faults.held_pages.contains(&host) {
-            self.lockstep.pages.push((host, process, page));
+            self.lockstep.pages.push((host, self.hosts[host.index()].process, page));
         } else {
             self.deliver(host, page);
         }

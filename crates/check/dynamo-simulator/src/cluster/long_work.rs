@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_datatypes::Outcome;
-use dynamo_protocol::{FinishedWork, LongWorkSettings, ResultMemory};
+use dynamo_protocol::{LongWorkSettings, ResultMemory};
 
-use super::{Cluster, Happening};
+use super::{Cluster, ProcessEvent};
 use crate::markers::Marker;
 
 /// One in so many lists of members finds no room.
@@ -42,21 +42,12 @@ impl Cluster {
         let state = &mut self.hosts[host.index()];
         let work = state.machine.as_mut().and_then(|machine| machine.poll_long_work());
         let (Some(work), Some(longest)) = (work, self.options.long_work_time) else { return };
-        let process = state.process;
         self.markers.hit(Marker::LongWorkRan);
         let time = match self.options.lockstep {
             true => longest,
             false => self.random.duration(Duration::from_micros(1), longest),
         };
         // Unlike disks and links, the worker takes its time in lockstep too.
-        self.queue.push(self.now + time, Happening::Worked { host, process, work: work.run() });
-    }
-
-    /// Keeps the result for the node's next turn.
-    pub(super) fn end_long_work(&mut self, host: HostIndex, process: u64, work: FinishedWork) {
-        if self.is_current(host, process) {
-            self.host(host).finished_work = Some(work);
-            self.schedule_turn(host);
-        }
+        self.queue.push(self.now + time, self.in_process(host, ProcessEvent::Worked(work.run())));
     }
 }

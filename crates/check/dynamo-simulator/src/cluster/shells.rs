@@ -12,7 +12,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_membership::{Member, MemberStatus};
 use dynamo_types::NodeId;
 
-use super::{Cluster, Happening};
+use super::{Cluster, ProcessEvent};
 
 /// The pause before each question to the seeds, as in `dynamo-runtime`.
 pub(super) const SEEDS_PAUSE: Duration = Duration::from_secs(2);
@@ -51,8 +51,7 @@ impl Cluster {
         for peer in self.host_indices().filter(|peer| *peer != host) {
             self.update_dialling(host, peer);
         }
-        let process = self.host(host).process;
-        self.schedule(SEEDS_PAUSE, Happening::SeedsAsked { host, process });
+        self.schedule_in_process(SEEDS_PAUSE, host, ProcessEvent::SeedsAsked);
     }
 
     pub(super) fn shell_learns_member(&mut self, host: HostIndex, node: NodeId, member: &Member) {
@@ -68,7 +67,7 @@ impl Cluster {
         self.update_dialling(host, peer);
     }
 
-    pub(super) fn ask_seeds(&mut self, host: HostIndex, process: u64) {
+    pub(super) fn ask_seeds(&mut self, host: HostIndex) {
         let mut asked = self.shells[host.index()].seeds.clone();
         let known = self.hosts[host.index()].addresses.clone();
         let mut members: Vec<HostIndex> =
@@ -89,7 +88,7 @@ impl Cluster {
                 self.update_dialling(host, peer);
             }
         }
-        self.schedule(SEEDS_PAUSE, Happening::SeedsAsked { host, process });
+        self.schedule_in_process(SEEDS_PAUSE, host, ProcessEvent::SeedsAsked);
     }
 
     /// Closes and refuses the links of the nodes that the state machine has newly revoked.

@@ -14,7 +14,7 @@ use dynamo_versioning::{Record, StoredRecord};
 
 use super::admission::Gate;
 use super::lockstep::without_batch;
-use super::{Answer, Cluster, Happening, PendingScan};
+use super::{Answer, Cluster, Happening, PendingScan, ProcessEvent};
 use crate::disk::{Committed, Crash, Disk};
 use crate::markers::Marker;
 use crate::wire;
@@ -39,9 +39,8 @@ impl Cluster {
             return;
         }
         state.turn_pending = true;
-        let process = state.process;
         let lag = self.random.duration(Duration::from_micros(1), Duration::from_micros(60));
-        self.schedule(lag, Happening::Turn { host, process });
+        self.schedule_in_process(lag, host, ProcessEvent::Turn);
     }
 
     /// Hands the inbox to the state machine and carries out its effects.
@@ -156,7 +155,6 @@ impl Cluster {
 
     pub(super) fn do_effect(&mut self, host: HostIndex, effect: Effect, at_once: &mut Vec<Event>) {
         self.trace.note_effect(self.now, host, &effect);
-        let process = self.host(host).process;
         match effect {
             Effect::Send { to, lane, envelope } => self.send(host, to, lane, envelope),
             Effect::Datagram { to, bytes } => {
@@ -178,7 +176,7 @@ impl Cluster {
                     at_once.push(Event::Loaded { load, row });
                 }
                 Some(delay) => {
-                    self.schedule(delay, Happening::Loaded { host, process, load, column, key });
+                    self.schedule_in_process(delay, host, ProcessEvent::Loaded(load, column, key));
                 }
             },
             Effect::FormatRaised { format } => self.format_raised(host, format),
@@ -190,12 +188,12 @@ impl Cluster {
                     .is_some_and(|node| node.is_late_sync(store)) =>
             {
                 let delay = self.host(host).disk.begin_late_sync();
-                self.schedule(delay, Happening::Synced { host, process, store });
+                self.schedule_in_process(delay, host, ProcessEvent::Synced(store));
             }
             Effect::Store { store, writes, durability } => {
                 self.check_stored_format(host, &writes);
                 if let Some(delay) = self.host(host).disk.submit(store, writes, durability) {
-                    self.schedule(delay, Happening::Committed { host, process });
+                    self.schedule_in_process(delay, host, ProcessEvent::Committed);
                 }
             }
             Effect::IncompletenessRecorded => self.host(host).disk_lost = false,
@@ -206,7 +204,7 @@ impl Cluster {
                 let node = self.host(host).machine.as_ref();
                 let is_backward = node.is_some_and(|node| node.is_backward_scan(scan));
                 let scan = PendingScan { scan, column, from, to, limits, is_backward };
-                self.schedule(delay, Happening::Scanned { host, process, scan });
+                self.schedule_in_process(delay, host, ProcessEvent::Scanned(scan));
             }
         }
     }
@@ -298,24 +296,25 @@ impl Cluster {
         Event::Scanned { scan, rows, end, failed: None }
     }
 
-    pub(super) fn end_late_sync(&mut self, host: HostIndex, process: u64, store: StoreId) {
-        if self.is_current(host, process) {
-            let result = self.host(host).disk.end_late_sync();
-            self.trace.note(self.now, 4, [u64::from(host.0), store.0]);
-            self.deliver(host, Event::Stored { store, result });
-        }
+    pub(super) fn end_late_sync(&mut self, host: HostIndex, store: StoreId) {
+        let result = self.host(host).disk.end_late_sync();
+        self.report_store(host, store, result);
+    }
+
+    fn report_store(&mut self, host: HostIndex, store: StoreId, result: StoreResult) {
+        self.trace.note(self.now, 4, [u64::from(host.0), store.0]);
+        self.deliver(host, Event::Stored { store, result });
     }
 
     /// A group of stores has ended: observes what was stored, and tells the node.
     pub(super) fn commit(&mut self, host: HostIndex) {
-        let process = self.host(host).process;
         let (committed, next) = self.host(host).disk.commit();
         let Committed { results, applied, unreported, has_left_tails } = committed;
         if has_left_tails {
             self.report_anomaly(format!("{host} replaces a row and leaves its tails"));
         }
         if let Some(delay) = next {
-            self.schedule(delay, Happening::Committed { host, process });
+            self.schedule_in_process(delay, host, ProcessEvent::Committed);
         }
         self.check_index(host, &applied);
         for write in applied {
@@ -358,8 +357,7 @@ impl Cluster {
             if result == StoreResult::Refused {
                 self.markers.hit(Marker::StoreRefused);
             }
-            self.trace.note(self.now, 4, [u64::from(host.0), store.0]);
-            self.deliver(host, Event::Stored { store, result });
+            self.report_store(host, store, result);
         }
     }
 
@@ -504,8 +502,7 @@ impl Cluster {
         let due = due.max(now + Duration::from_micros(1));
         if state.armed.is_none_or(|armed| due < armed) {
             state.armed = Some(due);
-            let process = state.process;
-            self.queue.push(due, Happening::Timer { host, process });
+            self.queue.push(due, self.in_process(host, ProcessEvent::Timer));
         }
     }
 
