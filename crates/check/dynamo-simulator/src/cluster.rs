@@ -53,7 +53,7 @@ use dynamo_versioning::{Content, ContextKey, Dot, DotSet, Hlc};
 
 use crate::disk::Disk;
 use crate::markers::Markers;
-use crate::network::{Network, NetworkEvent};
+use crate::network::{Links, Network, NetworkEvent};
 use crate::observer::Observer;
 use crate::options::SeedOptions;
 use crate::queue::EventQueue;
@@ -366,6 +366,11 @@ impl Cluster {
         &mut self.hosts[host.index()]
     }
 
+    pub(crate) fn links(&mut self) -> Links<'_> {
+        let (state, queue, markers) = (&mut self.network, &mut self.queue, &mut self.markers);
+        Links { state, now: self.now, queue, markers }
+    }
+
     pub(crate) fn host_indices(&self) -> impl Iterator<Item = HostIndex> + use<> {
         (0..self.options.nodes).map(HostIndex)
     }
@@ -403,7 +408,10 @@ impl Cluster {
 
     fn dispatch(&mut self, happening: Happening) {
         match happening {
-            Happening::Network(event) => self.handle_network_event(event),
+            Happening::Network(event) => {
+                let events = self.links().handle(event);
+                self.deliver_all(events);
+            }
             Happening::InProcess { host, process, event } => {
                 if self.is_current(host, process) {
                     self.dispatch_in_process(host, event);
@@ -459,12 +467,5 @@ impl Cluster {
     fn is_current(&self, host: HostIndex, process: u64) -> bool {
         let host = &self.hosts[host.index()];
         host.machine.is_some() && host.process == process
-    }
-
-    fn handle_network_event(&mut self, event: NetworkEvent) {
-        let events = self.network.handle(self.now, event, &mut self.markers);
-        for (host, event) in events {
-            self.deliver(host, event);
-        }
     }
 }

@@ -86,7 +86,7 @@ impl Sites {
 /// A scheduled event of the network.
 #[derive(Debug)]
 pub enum NetworkEvent {
-    /// A message reaches its receiver.
+    /// A message or a datagram reaches its receiver.
     Arrives {
         /// The sender.
         from: HostIndex,
@@ -94,19 +94,8 @@ pub enum NetworkEvent {
         to: HostIndex,
         /// The connection it travels on.
         connection: u64,
-        /// The content.
-        envelope: Box<Envelope>,
-    },
-    /// A datagram reaches its receiver.
-    DatagramArrives {
-        /// The sender.
-        from: HostIndex,
-        /// The receiver.
-        to: HostIndex,
-        /// The connection it travels on.
-        connection: u64,
-        /// The content.
-        bytes: Bytes,
+        /// What the receiver learns, if it still has that connection.
+        event: Box<Event>,
     },
     /// One side may have heard nothing for the idle timeout.
     IdleTimeout {
@@ -132,11 +121,11 @@ pub enum NetworkEvent {
 #[derive(Debug, Clone)]
 struct Frame {
     lane: Lane,
-    envelope: Box<Envelope>,
+    envelope: Envelope,
     bytes: usize,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct Link {
     cut: bool,
     extra_delay: Duration,
@@ -153,19 +142,6 @@ struct Link {
 }
 
 impl Link {
-    fn new() -> Self {
-        Self {
-            cut: false,
-            extra_delay: Duration::ZERO,
-            open: false,
-            last_arrival: [Instant::ZERO; 4],
-            written_at: [Instant::ZERO; 4],
-            held: Vec::new(),
-            clogged: false,
-            stuck: Vec::new(),
-        }
-    }
-
     /// The connection is gone, and with it all messages that waited for it.
     fn close(&mut self) {
         self.open = false;
@@ -242,7 +218,7 @@ impl Network {
             random,
             up: vec![false; count],
             paused: vec![false; count],
-            links: vec![Link::new(); count * count],
+            links: vec![Link::default(); count * count],
             pairs: vec![Pair::new(); count * count],
             formats: vec![Formats { in_use: Format::FIRST, newest: Format::FIRST }; count],
             nodes,
@@ -284,124 +260,15 @@ impl Network {
         self.passable(a, b) && self.passable(b, a)
     }
 
-    /// Sends a message, or loses it. Returns whether it will arrive twice. A forwarded put never
-    /// does: no shell sends one twice, and two of them would be two puts.
-    pub fn send(
-        &mut self,
-        now: Instant,
-        (from, to, lane): (HostIndex, HostIndex, Lane),
-        envelope: Box<Envelope>,
-        queue: &mut EventQueue<Happening>,
-        markers: &mut Markers,
-    ) -> bool {
-        if !self.link(from, to).open {
-            markers.hit(Marker::SentWithoutConnection);
-            return false;
-        }
-        let mut frame = Frame { lane, envelope, bytes: 0 };
-        if let Some(rate) = self.knobs.lane_bytes_per_second {
-            frame.bytes = encode_peer(&frame.envelope).len();
-            assert!(frame.bytes <= FRAME_BYTES_MAX, "no frame holds {} bytes", frame.bytes);
-            if self.knobs.sites.is_some_and(|sites| sites.of(from) != sites.of(to)) {
-                self.bytes_across_sites += frame.bytes;
-            }
-            if !self.link(from, to).has_room(now, &frame, rate) {
-                markers.hit(Marker::LaneFull);
-                return false;
-            }
-        }
-        if self.link(from, to).clogged {
-            let link = self.link(from, to);
-            if link.stuck.len() < HELD_MAX {
-                link.stuck.push(frame);
-                markers.hit(Marker::MessageClogged);
-            }
-            return false;
-        }
-        if !self.passable(from, to) {
-            let link = self.link(from, to);
-            if link.held.len() < HELD_MAX {
-                link.held.push(frame);
-            }
-            return false;
-        }
-        if self.storm && self.random.chance(self.knobs.loss_per_mille) {
-            markers.hit(Marker::MessageLost);
-            return false;
-        }
-        let doubled = self.storm
-            && self.random.chance(self.knobs.duplicate_per_mille)
-            && frame.envelope.message.forwarded().is_none();
-        if doubled {
-            markers.hit(Marker::MessageDoubled);
-            let delay = self.draw_delay(from, to);
-            self.schedule_arrival(now, (from, to), delay, frame.clone(), queue);
-        }
-        let delay = self.draw_delay(from, to);
-        self.schedule_arrival(now, (from, to), delay, frame, queue);
-        doubled
-    }
-
-    /// Sends a datagram, or loses it. A datagram never waits: if no message could pass at this
-    /// moment, it is lost.
-    pub fn send_datagram(
-        &mut self,
-        now: Instant,
-        (from, to): (HostIndex, HostIndex),
-        bytes: Bytes,
-        queue: &mut EventQueue<Happening>,
-        markers: &mut Markers,
-    ) {
-        let lost = self.storm && self.random.chance(self.knobs.datagram_loss_per_mille);
-        if lost || !self.link(from, to).open || !self.passable(from, to) {
-            markers.hit(Marker::DatagramLost);
-            return;
-        }
-        let doubled = self.storm && self.random.chance(self.knobs.duplicate_per_mille);
-        for _ in 0..=u8::from(doubled) {
-            let delay = self.draw_delay(from, to);
-            let connection = self.pair(from, to).connection;
-            let bytes = bytes.clone();
-            let event = NetworkEvent::DatagramArrives { from, to, connection, bytes };
-            queue.push(now + delay, Happening::Network(event));
-        }
-    }
-
     fn draw_delay(&mut self, from: HostIndex, to: HostIndex) -> Duration {
         let mut delay = self.random.duration(self.knobs.delay_min, self.knobs.delay_max);
         if let Some(sites) = self.knobs.sites.filter(|sites| sites.of(from) != sites.of(to)) {
             delay += sites.round_trip / 2;
         }
-        if self.storm && self.random.chance(self.knobs.straggling_per_mille) {
+        if self.strikes(self.knobs.straggling_per_mille) {
             delay += self.random.duration(Duration::ZERO, Duration::from_millis(500));
         }
         delay + self.link(from, to).extra_delay
-    }
-
-    fn schedule_arrival(
-        &mut self,
-        now: Instant,
-        (from, to): (HostIndex, HostIndex),
-        delay: Duration,
-        Frame { lane, envelope, bytes }: Frame,
-        queue: &mut EventQueue<Happening>,
-    ) {
-        let slot = slot_of(lane);
-        let mut at = now + delay;
-        if let Some(rate) = self.knobs.lane_bytes_per_second {
-            let took = u64::try_from(bytes).expect("a bounded frame") * 1_000_000_000 / rate;
-            let written = &mut self.link(from, to).written_at[slot];
-            *written = now.max(*written) + Duration::from_nanos(took);
-            at = *written + delay;
-        }
-        if !self.storm || !self.knobs.reorder {
-            let last = &mut self.link(from, to).last_arrival[slot];
-            at = at.max(*last);
-            *last = at;
-        }
-        let connection = self.pair(from, to).connection;
-        let event = NetworkEvent::Arrives { from, to, connection, envelope };
-        queue.push(at, Happening::Network(event));
     }
 
     /// The formats of the process that a node is about to start.
@@ -431,48 +298,6 @@ impl Network {
         events
     }
 
-    /// A process started (`true`) or ended.
-    pub fn set_up(
-        &mut self,
-        now: Instant,
-        host: HostIndex,
-        up: bool,
-        queue: &mut EventQueue<Happening>,
-    ) {
-        self.up[host.index()] = up;
-        self.paused[host.index()] = false;
-        for peer in self.peers(host) {
-            self.link(host, peer).close();
-            self.react(now, (host, peer), FIRST_CONNECT_MAX, queue);
-        }
-    }
-
-    /// A machine is paused (`true`) or continues.
-    pub fn set_paused(
-        &mut self,
-        now: Instant,
-        host: HostIndex,
-        paused: bool,
-        queue: &mut EventQueue<Happening>,
-    ) {
-        self.paused[host.index()] = paused;
-        for peer in self.peers(host) {
-            self.update_reachability(now, host, peer, queue);
-        }
-    }
-
-    /// One direction of a link is cut (`true`) or restored.
-    pub fn set_cut(
-        &mut self,
-        now: Instant,
-        (from, to): (HostIndex, HostIndex),
-        cut: bool,
-        queue: &mut EventQueue<Happening>,
-    ) {
-        self.link(from, to).cut = cut;
-        self.update_reachability(now, from, to, queue);
-    }
-
     /// Delays all further messages and datagrams in one direction of a link by this much.
     pub fn set_extra_delay(&mut self, (from, to): (HostIndex, HostIndex), delay: Duration) {
         self.link(from, to).extra_delay = delay;
@@ -483,55 +308,9 @@ impl Network {
         self.link(a, b).open && self.link(b, a).open
     }
 
-    /// Says whether two nodes try to connect, as all do at first. A connection that stands is kept.
-    pub fn set_dialled(
-        &mut self,
-        now: Instant,
-        (a, b): (HostIndex, HostIndex),
-        is_dialled: bool,
-        queue: &mut EventQueue<Happening>,
-    ) {
-        if !core::mem::replace(&mut self.pair(a, b).is_dialled, is_dialled) && is_dialled {
-            self.react(now, (a, b), FIRST_CONNECT_MAX, queue);
-        }
-    }
-
-    /// Closes a connection at both ends, and returns the events for them.
-    pub fn hang_up(
-        &mut self,
-        now: Instant,
-        (a, b): (HostIndex, HostIndex),
-        queue: &mut EventQueue<Happening>,
-    ) -> Vec<(HostIndex, Event)> {
-        let events = self.close_both(a, b);
-        if !events.is_empty() {
-            self.update_reachability(now, a, b, queue);
-        }
-        events
-    }
-
     /// Makes a link hold back all further messages.
     pub fn clog(&mut self, (from, to): (HostIndex, HostIndex)) {
         self.link(from, to).clogged = true;
-    }
-
-    /// Sends on everything that a link held back, at once and in order.
-    pub fn unclog(
-        &mut self,
-        now: Instant,
-        (from, to): (HostIndex, HostIndex),
-        queue: &mut EventQueue<Happening>,
-    ) {
-        let link = self.link(from, to);
-        link.clogged = false;
-        let stuck = core::mem::take(&mut link.stuck);
-        if !self.passable(from, to) {
-            return self.link(from, to).held.extend(stuck);
-        }
-        let delay = self.knobs.delay_min;
-        for frame in stuck {
-            self.schedule_arrival(now, (from, to), delay, frame, queue);
-        }
     }
 
     /// Allows the loss, duplication and reordering of single messages.
@@ -539,142 +318,15 @@ impl Network {
         self.storm = true;
     }
 
-    /// Restores all links, and ends the loss, duplication and reordering of messages.
-    pub fn heal(&mut self, now: Instant, queue: &mut EventQueue<Happening>) {
-        self.storm = false;
-        for from in (0..self.count()).map(HostIndex) {
-            for to in self.peers(from) {
-                self.link(from, to).cut = false;
-                self.update_reachability(now, from, to, queue);
-                self.unclog(now, (from, to), queue);
-            }
-        }
-    }
-
-    /// Reacts to a change of whether two nodes reach each other.
-    fn update_reachability(
-        &mut self,
-        now: Instant,
-        a: HostIndex,
-        b: HostIndex,
-        queue: &mut EventQueue<Happening>,
-    ) {
-        self.react(now, (a, b), RECONNECT_MAX, queue);
-    }
-
-    /// Like [`Network::update_reachability`], with the longest pause before a new connection.
-    fn react(
-        &mut self,
-        now: Instant,
-        (a, b): (HostIndex, HostIndex),
-        pause_max: Duration,
-        queue: &mut EventQueue<Happening>,
-    ) {
-        let reachable = self.reachable(a, b);
-        let connected = self.is_connected(a, b);
-        let pair = self.pair(a, b);
-        if pair.reachable == reachable && (connected || !reachable) {
-            return;
-        }
-        pair.reachable = reachable;
-        pair.change += 1;
-        let change = pair.change;
-        if !reachable {
-            for (host, peer) in [(a, b), (b, a)] {
-                // A side that still hears its peer gives up later: first the peer has to time out
-                // and fall silent.
-                let hears = self.passable(peer, host);
-                let patience = if hears { IDLE_TIMEOUT * 2 } else { IDLE_TIMEOUT };
-                let event = NetworkEvent::IdleTimeout { host, peer, change };
-                queue.push(now + self.unless_instant(patience), Happening::Network(event));
-            }
-            return;
-        }
-        if connected {
-            for (from, to) in [(a, b), (b, a)] {
-                for frame in core::mem::take(&mut self.link(from, to).held) {
-                    let delay = self.draw_delay(from, to);
-                    self.schedule_arrival(now, (from, to), delay, frame, queue);
-                }
-            }
-        } else {
-            let wait = self.random.duration(Duration::from_millis(1), pause_max);
-            let event = NetworkEvent::Reconnect { host: a, peer: b, change };
-            queue.push(now + self.unless_instant(wait), Happening::Network(event));
-        }
-    }
-
-    fn unless_instant(&self, wait: Duration) -> Duration {
-        if self.knobs.delay_max.is_zero() { Duration::ZERO } else { wait }
+    /// Whether a fault of single messages strikes. Outside the storm, this draws no number.
+    fn strikes(&mut self, per_mille: u32) -> bool {
+        self.storm && self.random.chance(per_mille)
     }
 
     /// When all lanes will have written what they were given; none if they have.
     #[must_use]
     pub fn writes_until(&self, now: Instant) -> Option<Instant> {
         self.links.iter().flat_map(|link| link.written_at).max().filter(|until| *until > now)
-    }
-
-    /// Handles an event of the network, and returns the resulting events of nodes.
-    pub fn handle(
-        &mut self,
-        now: Instant,
-        event: NetworkEvent,
-        markers: &mut Markers,
-    ) -> Vec<(HostIndex, Event)> {
-        match event {
-            NetworkEvent::Arrives { from, to, connection, envelope } => {
-                if self.passes(from, to, connection) {
-                    let from = self.nodes[from.index()];
-                    vec![(to, Event::Received { from, envelope: *envelope })]
-                } else {
-                    markers.hit(Marker::LostWithConnection);
-                    Vec::new()
-                }
-            }
-            NetworkEvent::DatagramArrives { from, to, connection, bytes } => {
-                if !self.passes(from, to, connection) {
-                    markers.hit(Marker::DatagramLost);
-                    return Vec::new();
-                }
-                let from = self.nodes[from.index()];
-                vec![(to, Event::Datagram { from, bytes })]
-            }
-            NetworkEvent::IdleTimeout { host, peer, change } => {
-                if self.pair(host, peer).change != change || !self.link(host, peer).open {
-                    return Vec::new();
-                }
-                markers.hit(Marker::ConnectionTimedOut);
-                self.close(host, peer)
-            }
-            NetworkEvent::Reconnect { host, peer, change } => {
-                if self.pair(host, peer).change != change {
-                    return Vec::new();
-                }
-                let [one, other] = [host, peer].map(|node| self.formats[node.index()]);
-                let format = one.newest.min(other.newest);
-                // An earlier connection ends even if the new one is refused: its process is gone.
-                let mut events = self.close_both(host, peer);
-                if !self.pair(host, peer).is_dialled {
-                    return events;
-                }
-                if one.in_use.max(other.in_use) > format {
-                    markers.hit(Marker::ProgramRefused);
-                    return events;
-                }
-                let pair = self.pair(host, peer);
-                pair.connection += 1;
-                pair.agreed = format;
-                for (one, other) in [(host, peer), (peer, host)] {
-                    let link = self.link(one, other);
-                    link.open = true;
-                    link.last_arrival = [now; 4];
-                    link.written_at = [now; 4];
-                    events
-                        .push((one, Event::Connected { node: self.nodes[other.index()], format }));
-                }
-                events
-            }
-        }
     }
 
     /// Whether the receiver still has the connection that a message was sent on.
@@ -696,5 +348,283 @@ impl Network {
     fn close(&mut self, host: HostIndex, peer: HostIndex) -> Vec<(HostIndex, Event)> {
         self.link(host, peer).close();
         vec![(host, Event::Disconnected { node: self.nodes[peer.index()] })]
+    }
+}
+
+/// The network at one instant, for the operations that schedule events or count markers.
+#[derive(Debug)]
+pub struct Links<'a> {
+    pub(crate) state: &'a mut Network,
+    pub(crate) now: Instant,
+    pub(crate) queue: &'a mut EventQueue<Happening>,
+    pub(crate) markers: &'a mut Markers,
+}
+
+impl Links<'_> {
+    /// Sends a message, or loses it. Returns whether it will arrive twice. A forwarded put never
+    /// does: no shell sends one twice, and two of them would be two puts.
+    pub fn send(
+        &mut self,
+        (from, to, lane): (HostIndex, HostIndex, Lane),
+        envelope: Envelope,
+    ) -> bool {
+        if !self.state.link(from, to).open {
+            self.markers.hit(Marker::SentWithoutConnection);
+            return false;
+        }
+        let mut frame = Frame { lane, envelope, bytes: 0 };
+        if let Some(rate) = self.state.knobs.lane_bytes_per_second {
+            frame.bytes = encode_peer(&frame.envelope).len();
+            assert!(frame.bytes <= FRAME_BYTES_MAX, "no frame holds {} bytes", frame.bytes);
+            if self.state.knobs.sites.is_some_and(|sites| sites.of(from) != sites.of(to)) {
+                self.state.bytes_across_sites += frame.bytes;
+            }
+            if !self.state.link(from, to).has_room(self.now, &frame, rate) {
+                self.markers.hit(Marker::LaneFull);
+                return false;
+            }
+        }
+        if self.state.link(from, to).clogged {
+            let link = self.state.link(from, to);
+            if link.stuck.len() < HELD_MAX {
+                link.stuck.push(frame);
+                self.markers.hit(Marker::MessageClogged);
+            }
+            return false;
+        }
+        if !self.state.passable(from, to) {
+            let link = self.state.link(from, to);
+            if link.held.len() < HELD_MAX {
+                link.held.push(frame);
+            }
+            return false;
+        }
+        if self.state.strikes(self.state.knobs.loss_per_mille) {
+            self.markers.hit(Marker::MessageLost);
+            return false;
+        }
+        let doubled = self.state.strikes(self.state.knobs.duplicate_per_mille)
+            && frame.envelope.message.forwarded().is_none();
+        if doubled {
+            self.markers.hit(Marker::MessageDoubled);
+            let delay = self.state.draw_delay(from, to);
+            self.schedule_arrival((from, to), delay, frame.clone());
+        }
+        let delay = self.state.draw_delay(from, to);
+        self.schedule_arrival((from, to), delay, frame);
+        doubled
+    }
+
+    /// Sends a datagram, or loses it. A datagram never waits: if no message could pass at this
+    /// moment, it is lost.
+    pub fn send_datagram(&mut self, (from, to): (HostIndex, HostIndex), bytes: Bytes) {
+        let lost = self.state.strikes(self.state.knobs.datagram_loss_per_mille);
+        if lost || !self.state.link(from, to).open || !self.state.passable(from, to) {
+            self.markers.hit(Marker::DatagramLost);
+            return;
+        }
+        let doubled = self.state.strikes(self.state.knobs.duplicate_per_mille);
+        for _ in 0..=u8::from(doubled) {
+            let delay = self.state.draw_delay(from, to);
+            let event =
+                Event::Datagram { from: self.state.nodes[from.index()], bytes: bytes.clone() };
+            self.push_arrival(self.now + delay, (from, to), event);
+        }
+    }
+
+    fn schedule_arrival(
+        &mut self,
+        (from, to): (HostIndex, HostIndex),
+        delay: Duration,
+        Frame { lane, envelope, bytes }: Frame,
+    ) {
+        let slot = slot_of(lane);
+        let mut at = self.now + delay;
+        if let Some(rate) = self.state.knobs.lane_bytes_per_second {
+            let took = u64::try_from(bytes).expect("a bounded frame") * 1_000_000_000 / rate;
+            let written = &mut self.state.link(from, to).written_at[slot];
+            *written = self.now.max(*written) + Duration::from_nanos(took);
+            at = *written + delay;
+        }
+        if !self.state.storm || !self.state.knobs.reorder {
+            let last = &mut self.state.link(from, to).last_arrival[slot];
+            at = at.max(*last);
+            *last = at;
+        }
+        let event = Event::Received { from: self.state.nodes[from.index()], envelope };
+        self.push_arrival(at, (from, to), event);
+    }
+
+    fn push_arrival(&mut self, at: Instant, (from, to): (HostIndex, HostIndex), event: Event) {
+        let (connection, event) = (self.state.pair(from, to).connection, Box::new(event));
+        let arrival = NetworkEvent::Arrives { from, to, connection, event };
+        self.queue.push(at, Happening::Network(arrival));
+    }
+
+    /// A process started (`true`) or ended.
+    pub fn set_up(&mut self, host: HostIndex, up: bool) {
+        self.state.up[host.index()] = up;
+        self.state.paused[host.index()] = false;
+        for peer in self.state.peers(host) {
+            self.state.link(host, peer).close();
+            self.react((host, peer), FIRST_CONNECT_MAX);
+        }
+    }
+
+    /// A machine is paused (`true`) or continues.
+    pub fn set_paused(&mut self, host: HostIndex, paused: bool) {
+        self.state.paused[host.index()] = paused;
+        for peer in self.state.peers(host) {
+            self.react((host, peer), RECONNECT_MAX);
+        }
+    }
+
+    /// One direction of a link is cut (`true`) or restored.
+    pub fn set_cut(&mut self, (from, to): (HostIndex, HostIndex), cut: bool) {
+        self.state.link(from, to).cut = cut;
+        self.react((from, to), RECONNECT_MAX);
+    }
+
+    /// Cuts (`true`) or restores both directions of a link.
+    pub fn set_cut_both_ways(&mut self, (a, b): (HostIndex, HostIndex), cut: bool) {
+        self.set_cut((a, b), cut);
+        self.set_cut((b, a), cut);
+    }
+
+    /// Says whether two nodes try to connect, as all do at first. A connection that stands is kept.
+    pub fn set_dialled(&mut self, (a, b): (HostIndex, HostIndex), is_dialled: bool) {
+        if !core::mem::replace(&mut self.state.pair(a, b).is_dialled, is_dialled) && is_dialled {
+            self.react((a, b), FIRST_CONNECT_MAX);
+        }
+    }
+
+    /// Closes a connection at both ends, and returns the events for them.
+    pub fn hang_up(&mut self, (a, b): (HostIndex, HostIndex)) -> Vec<(HostIndex, Event)> {
+        let events = self.state.close_both(a, b);
+        if !events.is_empty() {
+            self.react((a, b), RECONNECT_MAX);
+        }
+        events
+    }
+
+    /// Sends on everything that a link held back, at once and in order.
+    pub fn unclog(&mut self, (from, to): (HostIndex, HostIndex)) {
+        let link = self.state.link(from, to);
+        link.clogged = false;
+        let stuck = core::mem::take(&mut link.stuck);
+        if !self.state.passable(from, to) {
+            return self.state.link(from, to).held.extend(stuck);
+        }
+        let delay = self.state.knobs.delay_min;
+        for frame in stuck {
+            self.schedule_arrival((from, to), delay, frame);
+        }
+    }
+
+    /// Restores all links, and ends the loss, duplication and reordering of messages.
+    pub fn heal(&mut self) {
+        self.state.storm = false;
+        for from in (0..self.state.count()).map(HostIndex) {
+            for to in self.state.peers(from) {
+                self.state.link(from, to).cut = false;
+                self.react((from, to), RECONNECT_MAX);
+                self.unclog((from, to));
+            }
+        }
+    }
+
+    /// Reacts to a change of whether two nodes reach each other. `pause_max` is the longest pause before a
+    /// new connection.
+    fn react(&mut self, (a, b): (HostIndex, HostIndex), pause_max: Duration) {
+        let reachable = self.state.reachable(a, b);
+        let connected = self.state.is_connected(a, b);
+        let pair = self.state.pair(a, b);
+        if pair.reachable == reachable && (connected || !reachable) {
+            return;
+        }
+        pair.reachable = reachable;
+        pair.change += 1;
+        let change = pair.change;
+        if !reachable {
+            for (host, peer) in [(a, b), (b, a)] {
+                // A side that still hears its peer gives up later: first the peer has to time out
+                // and fall silent.
+                let hears = self.state.passable(peer, host);
+                let patience = if hears { IDLE_TIMEOUT * 2 } else { IDLE_TIMEOUT };
+                let event = NetworkEvent::IdleTimeout { host, peer, change };
+                self.schedule(patience, event);
+            }
+            return;
+        }
+        if connected {
+            for (from, to) in [(a, b), (b, a)] {
+                for frame in core::mem::take(&mut self.state.link(from, to).held) {
+                    let delay = self.state.draw_delay(from, to);
+                    self.schedule_arrival((from, to), delay, frame);
+                }
+            }
+        } else {
+            let wait = self.state.random.duration(Duration::from_millis(1), pause_max);
+            let event = NetworkEvent::Reconnect { host: a, peer: b, change };
+            self.schedule(wait, event);
+        }
+    }
+
+    /// Schedules the end or the return of a connection. Without delays, it happens immediately.
+    fn schedule(&mut self, after: Duration, event: NetworkEvent) {
+        let after = if self.state.knobs.delay_max.is_zero() { Duration::ZERO } else { after };
+        self.queue.push(self.now + after, Happening::Network(event));
+    }
+
+    /// Handles an event of the network, and returns the resulting events of nodes.
+    pub fn handle(&mut self, event: NetworkEvent) -> Vec<(HostIndex, Event)> {
+        match event {
+            NetworkEvent::Arrives { from, to, connection, event } => {
+                if self.state.passes(from, to, connection) {
+                    return vec![(to, *event)];
+                }
+                self.markers.hit(match *event {
+                    Event::Datagram { .. } => Marker::DatagramLost,
+                    _ => Marker::LostWithConnection,
+                });
+                Vec::new()
+            }
+            NetworkEvent::IdleTimeout { host, peer, change } => {
+                if self.state.pair(host, peer).change != change || !self.state.link(host, peer).open
+                {
+                    return Vec::new();
+                }
+                self.markers.hit(Marker::ConnectionTimedOut);
+                self.state.close(host, peer)
+            }
+            NetworkEvent::Reconnect { host, peer, change } => {
+                if self.state.pair(host, peer).change != change {
+                    return Vec::new();
+                }
+                let [one, other] = [host, peer].map(|node| self.state.formats[node.index()]);
+                let format = one.newest.min(other.newest);
+                // An earlier connection ends even if the new one is refused: its process is gone.
+                let mut events = self.state.close_both(host, peer);
+                if !self.state.pair(host, peer).is_dialled {
+                    return events;
+                }
+                if one.in_use.max(other.in_use) > format {
+                    self.markers.hit(Marker::ProgramRefused);
+                    return events;
+                }
+                let pair = self.state.pair(host, peer);
+                pair.connection += 1;
+                pair.agreed = format;
+                for (one, other) in [(host, peer), (peer, host)] {
+                    let link = self.state.link(one, other);
+                    link.open = true;
+                    link.last_arrival = [self.now; 4];
+                    link.written_at = [self.now; 4];
+                    let node = self.state.nodes[other.index()];
+                    events.push((one, Event::Connected { node, format }));
+                }
+                events
+            }
+        }
     }
 }

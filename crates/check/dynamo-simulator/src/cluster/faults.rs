@@ -123,7 +123,7 @@ impl Cluster {
                     self.crash(host, Crash::Power);
                 }
             }
-            FaultClass::Pause => self.pause(host),
+            FaultClass::Pause => self.pause_for_a_while(host),
             FaultClass::ClockJump => {
                 self.markers.hit(Marker::ClockJumped);
                 let hour = 3_600_000_000;
@@ -276,20 +276,23 @@ impl Cluster {
     }
 
     fn cut(&mut self, from: HostIndex, to: HostIndex, duration: Duration) {
-        self.network.set_cut(self.now, (from, to), true, &mut self.queue);
+        self.links().set_cut((from, to), true);
         self.end_after(duration, FaultEnd::Mend(from, to));
     }
 
-    fn pause(&mut self, host: HostIndex) {
+    fn pause_for_a_while(&mut self, host: HostIndex) {
         let state = self.host(host);
-        if state.machine.is_none() || state.paused {
-            return;
+        if state.machine.is_some() && !state.paused {
+            self.markers.hit(Marker::Paused);
+            self.pause(host);
+            let duration = self.draw_fault_duration();
+            self.end_after(duration, FaultEnd::Resume(host));
         }
-        state.paused = true;
-        self.markers.hit(Marker::Paused);
-        self.network.set_paused(self.now, host, true, &mut self.queue);
-        let duration = self.draw_fault_duration();
-        self.end_after(duration, FaultEnd::Resume(host));
+    }
+
+    pub(crate) fn pause(&mut self, host: HostIndex) {
+        self.host(host).paused = true;
+        self.links().set_paused(host, true);
     }
 
     pub(super) fn fault_ends(&mut self, end: FaultEnd) {
@@ -297,12 +300,8 @@ impl Cluster {
         match end {
             FaultEnd::Restart(host) => self.restart(host),
             FaultEnd::Resume(host) => self.resume(host),
-            FaultEnd::Mend(from, to) => {
-                self.network.set_cut(self.now, (from, to), false, &mut self.queue);
-            }
-            FaultEnd::Unclog(from, to) => {
-                self.network.unclog(self.now, (from, to), &mut self.queue);
-            }
+            FaultEnd::Mend(from, to) => self.links().set_cut((from, to), false),
+            FaultEnd::Unclog(from, to) => self.links().unclog((from, to)),
             FaultEnd::DiskFast(host) => self.host(host).disk.slowness = 1,
             FaultEnd::DiskRoomy(host) => self.host(host).disk.full = false,
             FaultEnd::ReadsFine(host) => self.host(host).disk.read_failures_per_mille = 0,
@@ -315,7 +314,7 @@ impl Cluster {
         }
         self.host(host).paused = false;
         self.host(host).turn_pending = false;
-        self.network.set_paused(self.now, host, false, &mut self.queue);
+        self.links().set_paused(host, false);
         self.schedule_turn(host);
     }
 
@@ -360,7 +359,7 @@ impl Cluster {
         if crash != Crash::Process {
             self.evidence.power_losses.push((now, host));
         }
-        self.network.set_up(now, host, false, &mut self.queue);
+        self.links().set_up(host, false);
         self.break_attempts(host, process);
         true
     }
@@ -465,7 +464,7 @@ impl Cluster {
         self.note_lost_clocks(host);
         self.trace.note(now, 7, [u64::from(host.0), process]);
         self.trace.line(now, || format!("{host} STARTS as process {process}"));
-        self.network.set_up(now, host, true, &mut self.queue);
+        self.links().set_up(host, true);
         self.start_shell(host);
         self.schedule_turn(host);
         self.rush_to(host);
@@ -498,7 +497,7 @@ impl Cluster {
             self.end_old_program(host);
             self.restart(host);
         }
-        self.network.heal(self.now, &mut self.queue);
+        self.links().heal();
         let settled: Instant = self.now + SETTLING;
         self.advance_to(settled);
         // A sync that was under way may have stopped a disk only after the first restart.

@@ -80,9 +80,8 @@ impl Cluster {
             }
         }
         self.host(host).disk.format = format;
-        for (peer, event) in self.network.raise(host, format) {
-            self.deliver(peer, event);
-        }
+        let events = self.network.raise(host, format);
+        self.deliver_all(events);
     }
 
     /// The first node to use a format cuts off all programs that do not know it. That is a mistake

@@ -288,7 +288,7 @@ impl Life<'_> {
         self.crash_under_load(host)?;
         self.start(host);
         self.pass_up_to(Duration::from_secs(1));
-        self.cluster.network.heal(self.cluster.now, &mut self.cluster.queue);
+        self.cluster.links().heal();
         Ok(true)
     }
 
@@ -351,11 +351,8 @@ impl Life<'_> {
 
     fn isolate(&mut self, host: HostIndex, is_cut: bool) {
         self.tell(format!("{host} is cut off: {is_cut}"));
-        let cluster = &mut *self.cluster;
-        for peer in cluster.host_indices().filter(|peer| *peer != host) {
-            for link in [(host, peer), (peer, host)] {
-                cluster.network.set_cut(cluster.now, link, is_cut, &mut cluster.queue);
-            }
+        for peer in self.cluster.host_indices().filter(|peer| *peer != host) {
+            self.cluster.links().set_cut_both_ways((host, peer), is_cut);
         }
     }
 

@@ -112,9 +112,8 @@ impl Cluster {
 
     /// Closes a link, so that both ends notice at once.
     pub(super) fn hang_up(&mut self, host: HostIndex, peer: HostIndex) {
-        for (at, event) in self.network.hang_up(self.now, (host, peer), &mut self.queue) {
-            self.deliver(at, event);
-        }
+        let events = self.links().hang_up((host, peer));
+        self.deliver_all(events);
     }
 
     fn update_dialling(&mut self, a: HostIndex, b: HostIndex) {
@@ -123,6 +122,6 @@ impl Cluster {
         let finds = one.dialled.get(&b) == Some(&other.address)
             || other.dialled.get(&a) == Some(&one.address);
         let refuses = one.refused.contains(&b) || other.refused.contains(&a);
-        self.network.set_dialled(self.now, (a, b), finds && !refuses, &mut self.queue);
+        self.links().set_dialled((a, b), finds && !refuses);
     }
 }

@@ -33,6 +33,10 @@ impl Cluster {
         self.schedule_turn(host);
     }
 
+    pub(super) fn deliver_all(&mut self, events: Vec<(HostIndex, Event)>) {
+        events.into_iter().for_each(|(host, event)| self.deliver(host, event));
+    }
+
     pub(super) fn schedule_turn(&mut self, host: HostIndex) {
         let state = self.host(host);
         if state.turn_pending || state.paused {
@@ -164,8 +168,7 @@ impl Cluster {
                     ));
                     return;
                 };
-                let (now, route) = (self.now, (host, to));
-                self.network.send_datagram(now, route, bytes, &mut self.queue, &mut self.markers);
+                self.links().send_datagram((host, to), bytes);
             }
             Effect::MemberChanged { node, member } => self.record_address(host, node, &member),
             Effect::LivenessChanged { .. } => {}
@@ -229,8 +232,7 @@ impl Cluster {
         } else {
             envelope
         };
-        let (route, envelope) = ((host, to, lane), Box::new(envelope));
-        if self.network.send(self.now, route, envelope, &mut self.queue, &mut self.markers) {
+        if self.links().send((host, to, lane), envelope) {
             self.evidence.doubled.extend(carried);
         }
     }

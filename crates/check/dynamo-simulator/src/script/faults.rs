@@ -29,10 +29,9 @@ impl Script {
     }
 
     fn cut_between(&mut self, group: &[HostIndex], others: &[HostIndex], cut: bool) {
-        let cluster = &mut self.cluster;
         for other in others {
-            for link in group.iter().flat_map(|host| [(*host, *other), (*other, *host)]) {
-                cluster.network.set_cut(cluster.now, link, cut, &mut cluster.queue);
+            for host in group {
+                self.cluster.links().set_cut_both_ways((*host, *other), cut);
             }
         }
         self.finish_step();
@@ -40,9 +39,7 @@ impl Script {
 
     /// Pauses a node: it handles nothing, and sends and receives nothing.
     pub fn pause(&mut self, host: HostIndex) {
-        let cluster = &mut self.cluster;
-        cluster.host(host).paused = true;
-        cluster.network.set_paused(cluster.now, host, true, &mut cluster.queue);
+        self.cluster.pause(host);
     }
 
     /// Resumes a paused node.

@@ -38,10 +38,7 @@ impl Run<'_> {
                 self.schedule(STOP_CHECK, Task::ExitIfIdle);
             }
             Fault::Kill => _ = cluster.end_process(bad, Crash::Process),
-            Fault::Pause | Fault::ShortPause => {
-                cluster.host(bad).paused = true;
-                cluster.network.set_paused(cluster.now, bad, true, &mut cluster.queue);
-            }
+            Fault::Pause | Fault::ShortPause => cluster.pause(bad),
             Fault::SlowDisk => cluster.host(bad).disk.sync_delay = self.scenario.delay,
             Fault::HungDisk => cluster.host(bad).disk.sync_delay = self.scenario.duration,
             Fault::SlowLink => self.delay_links(self.scenario.delay),
@@ -73,7 +70,7 @@ impl Run<'_> {
 
     fn cut_links(&mut self, cut: bool) {
         for link in self.affected_links() {
-            self.cluster.network.set_cut(self.cluster.now, link, cut, &mut self.cluster.queue);
+            self.cluster.links().set_cut(link, cut);
         }
     }
 
