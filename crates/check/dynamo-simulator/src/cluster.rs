@@ -5,6 +5,7 @@
 //! effects and arms its timer again.
 
 mod admission;
+mod attempts;
 mod audit;
 mod changes;
 mod changing;
@@ -186,16 +187,6 @@ pub struct PendingScan {
     is_backward: bool,
 }
 
-/// A request that a client, an operator or the audit has sent to a node.
-#[derive(Debug, Clone, Copy)]
-struct Attempt {
-    /// The client's index and its operation. None for operators and for the audit after healing.
-    client: Option<(usize, u64)>,
-    host: HostIndex,
-    /// The process that handles the request; none before it arrives and after it is answered.
-    process: Option<u64>,
-}
-
 /// One machine of the cluster.
 #[derive(Debug)]
 pub(crate) struct Host {
@@ -275,10 +266,11 @@ pub struct Cluster {
     /// Each key with the index of its bucket, and its partition.
     keys: Vec<(ObjectName, usize, PartitionId)>,
     key_of_row: BTreeMap<Bytes, KeyIndex>,
-    attempts: BTreeMap<u64, Attempt>,
-    attempt_counter: u64,
+    /// All attempts of the run, numbered from 1.
+    attempts: BTreeMap<u64, attempts::Attempt>,
     process_counter: u64,
-    audit_answers: BTreeMap<u64, Answer>,
+    /// The answers that nobody has taken yet, except those of ordinary clients.
+    answers: BTreeMap<u64, Answer>,
     random: Stream,
     fault_random: Stream,
     format_random: Stream,
@@ -296,7 +288,7 @@ pub struct Cluster {
     changing: Option<changing::Changing>,
     linearizable: linearizable::Linearizable,
     followers: followers::Followers,
-    range_reader: ranges::RangeReader,
+    range_random: Stream,
     node_clocks: time_limits::NodeClocks,
     healed_at: Instant,
     /// The node whose `meta` rows were damaged.

@@ -69,9 +69,7 @@ impl Cluster {
         let Some(gate) = &mut self.hosts[host.index()].gate else { return Some(event) };
         match event {
             Event::Requested { client, request }
-                if self.attempts.get(&client.0).is_some_and(|attempt| attempt.client.is_some())
-                    || self.has_plain_admission
-                    || self.linearizable.is_of_client(client.0) =>
+                if self.has_plain_admission || self.attempts[&client.0].sender.is_client() =>
             {
                 if !self.has_plain_admission {
                     self.tell_disk_delays(host);

@@ -13,7 +13,7 @@ use dynamo_protocol::{Column, Node, rows};
 use dynamo_types::{PartitionId, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::{Content, Dot, DotSet, Sibling, StoredRecord};
 
-use super::{Answer, Attempt, Cluster, Happening};
+use super::Cluster;
 use crate::markers::Marker;
 use crate::theme::Theme;
 use crate::wall_clock::WallClock;
@@ -23,8 +23,6 @@ use crate::wall_clock::WallClock;
 const WINDOWS_MAX: u32 = 24;
 /// How many gets the audit sends to one node at a time: fewer than any seed's limit.
 const GETS_AT_ONCE: usize = 2;
-/// How long the audit waits for an answer. Nodes give up long before.
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// How long a node may take for a get of the largest key.
 const GET_TIMEOUT_MS: u32 = 5_000;
 /// How long a leaving node may take to see its clients off: far above four request timeouts.
@@ -33,52 +31,6 @@ const DEPARTURE_WITHIN: Duration = Duration::from_secs(120);
 const AUDITOR: usize = 999;
 
 impl Cluster {
-    /// Sends a request of an operator, a script or the audit. Returns the number of the attempt.
-    pub(crate) fn send_request(&mut self, host: HostIndex, request: Request) -> u64 {
-        self.attempt_counter += 1;
-        let attempt = self.attempt_counter;
-        self.attempts.insert(attempt, Attempt { client: None, host, process: None });
-        let request = Box::new(request);
-        self.schedule(Duration::ZERO, Happening::RequestArrives { attempt, request });
-        attempt
-    }
-
-    /// The reply to an attempt of [`Cluster::send_request`], if it has arrived.
-    pub(crate) fn reply_to(&self, attempt: u64) -> Option<&Reply> {
-        match self.audit_answers.get(&attempt)? {
-            Answer::Reply(reply) => Some(reply),
-            Answer::Refused | Answer::Broken => None,
-        }
-    }
-
-    /// Sends requests to nodes, all at the same time, and runs the cluster until all have answered.
-    pub(super) fn ask(&mut self, questions: Vec<(HostIndex, Request)>) -> Vec<Option<Reply>> {
-        let sent = questions.into_iter().map(|(host, request)| self.send_request(host, request));
-        let attempts = sent.collect();
-        self.await_replies(attempts)
-    }
-
-    /// Runs the cluster until all these attempts of [`Cluster::send_request`] have their answers.
-    pub(super) fn await_replies(&mut self, attempts: Vec<u64>) -> Vec<Option<Reply>> {
-        let until = self.now + ANSWER_WITHIN;
-        while !attempts.iter().all(|attempt| self.audit_answers.contains_key(attempt))
-            && self.queue.next_at().is_some_and(|at| at <= until)
-        {
-            self.step();
-        }
-        attempts
-            .into_iter()
-            .map(|attempt| match self.audit_answers.remove(&attempt) {
-                Some(Answer::Reply(reply)) => Some(reply),
-                Some(Answer::Refused | Answer::Broken) | None => None,
-            })
-            .collect()
-    }
-
-    pub(crate) fn ask_one(&mut self, host: HostIndex, request: Request) -> Option<Reply> {
-        self.ask(vec![(host, request)]).pop().flatten()
-    }
-
     pub(super) fn audit(&mut self) {
         self.await_agreement();
         self.audit_linearizable_keys();

@@ -74,7 +74,7 @@ impl Cluster {
         host: HostIndex,
         (changes, n): (Vec<ClusterChange>, Option<Replication>),
     ) {
-        if let Some(Answer::Reply(Reply::Plan(view))) = self.audit_answers.remove(&attempt) {
+        if let Some(Answer::Reply(Reply::Plan(view))) = self.answers.remove(&attempt) {
             self.markers.hit(Marker::ChangeCommitted);
             let is_departure = |change: &ClusterChange| {
                 matches!(change, ClusterChange::Leave { .. } | ClusterChange::Remove { .. })

@@ -20,6 +20,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::{Content, Dot, Record};
 
+use super::attempts::Sender;
 use super::resizes::least_of;
 use super::{Answer, Cluster, Happening};
 use crate::markers::Marker;
@@ -40,8 +41,6 @@ pub(super) struct Changing {
     sizes: Vec<Replication>,
     settings: Vec<Settings>,
     puts: Vec<Put>,
-    /// The put of each attempt, with the version of the settings that its entry node must apply.
-    attempts: BTreeMap<u64, (usize, u64)>,
 }
 
 #[derive(Debug, Default)]
@@ -59,8 +58,8 @@ struct Put {
 impl Changing {
     pub(super) fn new(seed: u64, sizes: Vec<Replication>) -> Self {
         let bucket = Bucket::new("changing").expect("a good name");
-        let (settings, puts, attempts) = Default::default();
-        Self { bucket, random: Stream::new(seed, "changing"), sizes, settings, puts, attempts }
+        let (settings, puts) = Default::default();
+        Self { bucket, random: Stream::new(seed, "changing"), sizes, settings, puts }
     }
 
     pub(super) fn owns(&self, name: &ObjectName) -> bool {
@@ -117,7 +116,7 @@ impl Cluster {
     }
 
     fn attempt_changing_put(&mut self, number: usize, entry: HostIndex, retry: bool) {
-        let must_apply = self.version_to_apply(entry);
+        let entry_knew = self.version_to_apply(entry);
         self.note_holder(number, entry);
         let Some(changing) = &mut self.changing else { return };
         changing.puts[number].is_repeated |= retry;
@@ -126,10 +125,7 @@ impl Cluster {
         let content = Content::Value { bytes: "value".into(), content_type: "text/plain".into() };
         let request = RequestId(REQUEST_PREFIX | number as u128);
         let put = Mutation { retry, ..Mutation::new(name, content, request) };
-        let attempt = self.send_request(entry, Request::Mutate(put));
-        if let Some(changing) = &mut self.changing {
-            changing.attempts.insert(attempt, (number, must_apply));
-        }
+        self.send_as(Sender::ChangingPut { number, entry_knew }, entry, Request::Mutate(put));
     }
 
     /// The oldest settings under which a put that enters at this node may be acknowledged.
@@ -206,10 +202,15 @@ impl Cluster {
     }
 
     /// Hands an acknowledged put to the checker. After an unknown outcome, the client retries once.
-    pub(super) fn changing_put_answered(&mut self, attempt: u64, answer: &Answer) {
+    pub(super) fn changing_put_answered(
+        &mut self,
+        attempt: u64,
+        number: usize,
+        entry_knew: u64,
+        answer: &Answer,
+    ) {
         let hosts: Vec<HostIndex> = self.host_indices().collect();
         let Some(changing) = &mut self.changing else { return };
-        let Some((number, entry_knew)) = changing.attempts.remove(&attempt) else { return };
         let (Answer::Reply(reply), put) = (answer, &changing.puts[number]) else { return };
         match reply.clone().into_parts() {
             (Reply::Stored { receipt, .. }, extras) => {

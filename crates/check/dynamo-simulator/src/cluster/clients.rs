@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use dynamo_checker::evidence::RefusedRetry;
 use dynamo_checker::history::{
-    HostIndex, KeyIndex, Outcome, Read, Seen, Write, WriteId, WriteKind, seconds,
+    Attempt, HostIndex, KeyIndex, Outcome, Read, Seen, Write, WriteId, WriteKind, seconds,
 };
 use dynamo_checker::random::nanoseconds;
 use dynamo_checker::typed::End;
@@ -14,11 +14,11 @@ use dynamo_messages::{
     ATTEMPTS_FROM, Attempt as NamedAttempt, Failure, Invalid, Mutation, ObjectReply, Options,
     Reply, Request, RequestExtras, TIME_LIMITS_FROM, TimeLimit,
 };
-use dynamo_protocol::{ClientId, Event};
-use dynamo_types::{Bucket, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
+use dynamo_types::{Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
 use dynamo_versioning::{ClientContext, Content};
 
-use super::{Answer, Attempt, Cluster, Happening};
+use super::attempts::Sender;
+use super::{Answer, Cluster, Happening};
 use crate::markers::Marker;
 use crate::theme::Theme;
 use crate::workload::{Goal, Operation, Standing};
@@ -41,10 +41,6 @@ impl Cluster {
 
     pub(crate) fn index_of(&self, node: NodeId) -> Option<HostIndex> {
         self.host_indices().find(|host| self.hosts[host.index()].id == node)
-    }
-
-    pub(super) fn client_latency(&mut self) -> Duration {
-        self.random.duration(Duration::from_micros(30), Duration::from_millis(2))
     }
 
     pub(super) fn uses_any_quorum(key: KeyIndex) -> bool {
@@ -275,31 +271,24 @@ impl Cluster {
     }
 
     fn attempt(&mut self, client: usize, host: HostIndex) {
-        self.attempt_counter += 1;
-        let attempt = self.attempt_counter;
+        let serial = self.clients[client].serial;
+        let attempt = self.open_attempt(Sender::Client { client, serial }, host);
         let now = self.now;
         let Some(operation) = self.clients[client].current.as_mut() else { return };
-        let mut request = operation.request.clone();
+        let (mut request, is_retry) = (operation.request.clone(), !operation.certainly_failed());
         if let Request::Mutate(mutation) = &mut request {
-            mutation.retry = !operation.certainly_failed();
-            operation.retries.extend(mutation.retry.then_some((attempt, now)));
+            mutation.retry = is_retry;
+            operation.retries.extend(is_retry.then_some((attempt, now)));
             if now >= operation.began + self.options.timing.retry_window {
                 self.markers.hit(Marker::RetriedLate);
             }
-        }
-        let is_retry = !operation.certainly_failed();
-        if let Request::Update(update) = &mut request {
+        } else if let Request::Update(update) = &mut request {
             update.retry = is_retry;
         }
-        let goal = operation.goal.clone();
         operation.attempts.insert(attempt, Standing::Open);
-        let (serial, age) = (operation.serial, now.saturating_since(operation.began));
-        if let Goal::Write(id) = operation.goal {
-            self.history.writes[id.index()]
-                .attempts
-                .push(dynamo_checker::history::Attempt { host, sent: now });
-        }
-        if let Goal::Write(id) = operation.goal {
+        let (goal, age) = (operation.goal.clone(), now.saturating_since(operation.began));
+        if let Goal::Write(id) = goal {
+            self.history.writes[id.index()].attempts.push(Attempt { host, sent: now });
             self.observer.asked(now, id, host);
         }
         let is_native =
@@ -316,8 +305,6 @@ impl Cluster {
             (extras.time_limit, wait) = self.limit_attempt(client, host, is_retry);
         }
         let request = request.with(extras);
-        let waiting = Attempt { client: Some((client, serial)), host, process: None };
-        self.attempts.insert(attempt, waiting);
         self.trace
             .line(now, || format!("client {client} asks {host}, attempt {attempt}: {request:?}"));
         let (mut latency, patience) = (self.client_latency(), self.options.workload.patience);
@@ -327,8 +314,7 @@ impl Cluster {
             self.markers.hit(Marker::RequestDelayed);
             latency += self.random.duration(patience / 2, 4 * patience);
         }
-        let request = Box::new(request);
-        self.schedule(wait + latency, Happening::RequestArrives { attempt, request });
+        self.send_attempt(wait + latency, attempt, request);
         self.schedule(wait + patience, Happening::AttemptTimesOut { attempt });
     }
 
@@ -362,63 +348,25 @@ impl Cluster {
         request.with(extras)
     }
 
-    pub(super) fn request_arrives(&mut self, attempt: u64, request: Request) {
-        let Some(waiting) = self.attempts.get(&attempt) else { return };
-        let host = waiting.host;
-        let state = self.host(host);
-        if state.machine.is_none() {
-            let answer = Box::new(Answer::Refused);
-            let latency = self.client_latency();
-            self.schedule(latency, Happening::AnswerArrives { attempt, answer });
-            return;
-        }
-        let process = state.process;
-        if let Some(waiting) = self.attempts.get_mut(&attempt) {
-            waiting.process = Some(process);
-        }
-        if let Request::Get { name, .. } = request.plain()
-            && self.has_lost_settings(host, &name.bucket)
+    /// Notes a get at a node that has lost the bucket's settings with its disk, and can answer without
+    /// hearing from a node that has them. That takes N = 1: else its empty copy would not count.
+    pub(super) fn note_get_without_settings(&mut self, host: HostIndex, request: &Request) {
+        let Request::Get { name: ObjectName { bucket, .. }, .. } = request.plain() else { return };
+        let state = &mut self.hosts[host.index()];
+        if self.options.replication.get() == 1
+            && self.evidence.lost_disks.iter().any(|(_, of)| *of == host)
+            && self.buckets.iter().any(|of| of.declared && of.bucket == *bucket)
+            && state.machine.as_ref().is_some_and(|node| node.buckets().get(bucket).version == 0)
         {
             // Every get at this node that has begun by now loses its `strict` mark.
             let until = self.now + Duration::from_nanos(1);
-            let state = self.host(host);
             state.settings_unknown_until = state.settings_unknown_until.max(until);
-        }
-        self.note_request_at_start(host);
-        self.deliver(host, Event::Requested { client: ClientId(attempt), request });
-    }
-
-    /// Whether a node has lost a bucket's settings with its disk, and can answer a get without
-    /// hearing from a node that has them. That takes N = 1: else its empty copy would not count.
-    fn has_lost_settings(&self, host: HostIndex, bucket: &Bucket) -> bool {
-        let machine = self.hosts[host.index()].machine.as_ref();
-        self.options.replication.get() == 1
-            && self.evidence.lost_disks.iter().any(|(_, of)| *of == host)
-            && self.buckets.iter().any(|of| of.declared && of.bucket == *bucket)
-            && machine.is_some_and(|machine| machine.buckets().get(bucket).version == 0)
-    }
-
-    /// Breaks all requests that a process was handling.
-    pub(super) fn break_attempts(&mut self, host: HostIndex, process: u64) {
-        let broken: Vec<u64> = self
-            .attempts
-            .iter()
-            .filter(|(_, waiting)| waiting.host == host && waiting.process == Some(process))
-            .map(|(attempt, _)| *attempt)
-            .collect();
-        for attempt in broken {
-            if let Some(waiting) = self.attempts.get_mut(&attempt) {
-                waiting.process = None;
-            }
-            let latency = self.client_latency();
-            let answer = Box::new(Answer::Broken);
-            self.schedule(latency, Happening::AnswerArrives { attempt, answer });
         }
     }
 
     /// The client whose current operation the attempt belongs to; none if that operation has ended.
     fn operation_of(&mut self, attempt: u64) -> Option<usize> {
-        let (client, serial) = self.attempts.get(&attempt)?.client?;
+        let Sender::Client { client, serial } = self.attempts[&attempt].sender else { return None };
         let current = self.clients[client].current.as_ref()?;
         (current.serial == serial).then_some(client)
     }
@@ -449,19 +397,8 @@ impl Cluster {
         drawn
     }
 
-    pub(super) fn answer_arrives(&mut self, attempt: u64, answer: Answer) {
-        if self.attempts.get(&attempt).is_some_and(|waiting| waiting.client.is_none()) {
-            self.changing_put_answered(attempt, &answer);
-            self.linearizable_call_answered(attempt, &answer);
-            self.follower_answered(attempt, &answer);
-            self.page_answered(attempt, &answer);
-            self.time_answered(attempt, &answer);
-            self.audit_answers.insert(attempt, answer);
-            return;
-        }
-        self.trace.line(self.now, || format!("attempt {attempt} gets {answer:?}"));
-        let host = self.attempts.get(&attempt).map(|waiting| waiting.host);
-        let (Some(client), Some(host)) = (self.operation_of(attempt), host) else { return };
+    pub(super) fn client_answered(&mut self, attempt: u64, host: HostIndex, answer: Answer) {
+        let Some(client) = self.operation_of(attempt) else { return };
         match answer {
             Answer::Refused => self.settle(client, attempt, Standing::Failed),
             Answer::Broken => self.settle(client, attempt, Standing::Unknown),

@@ -360,7 +360,7 @@ impl Cluster {
             self.evidence.power_losses.push((now, host));
         }
         self.links().set_up(host, false);
-        self.break_attempts(host, process);
+        self.break_attempts(process);
         true
     }
 

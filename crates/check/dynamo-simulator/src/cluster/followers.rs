@@ -18,6 +18,7 @@ use dynamo_protocol::{Column, rows};
 use dynamo_types::{Bucket, Instant, Key, ObjectName, Replication, RequestId, Retention, WallTime};
 use dynamo_versioning::{ClientContext, Dot, DotSet, StoredRecord};
 
+use super::attempts::Sender;
 use super::{Answer, Cluster, Happening};
 use crate::options::Programs;
 use crate::run::Failure;
@@ -184,7 +185,7 @@ impl Cluster {
                 (limit, if of.cursor.is_some() { wait_ms } else { 0 });
             Request::Changes(request)
         };
-        let (attempt, at) = (self.send_request(host, request), self.now);
+        let (attempt, at) = (self.send_as(Sender::Follower(follower), host, request), self.now);
         self.followers.all[follower].asked = Some(Asked { attempt, at, host, n, key });
         attempt
     }
@@ -196,15 +197,9 @@ impl Cluster {
             .map_or(self.options.replication, |it| it.replication())
     }
 
-    pub(super) fn follower_answered(&mut self, attempt: u64, answer: &Answer) {
-        let is_asked = |asked: &mut Asked| asked.attempt == attempt;
-        let mut all = self.followers.all.iter_mut().enumerate();
-        let Some((follower, asked)) =
-            all.find_map(|(index, of)| Some((index, of.asked.take_if(is_asked)?)))
-        else {
-            return;
-        };
-        let bucket = &self.followers.all[follower].bucket;
+    pub(super) fn follower_answered(&mut self, follower: usize, attempt: u64, answer: &Answer) {
+        let Follower { bucket, asked, .. } = &mut self.followers.all[follower];
+        let Some(asked) = asked.take_if(|asked| asked.attempt == attempt) else { return };
         self.trace.line(self.now, || format!("follower of {bucket}, {asked:?}: {answer:?}"));
         let has_succeeded = matches!(answer, Answer::Reply(reply) if self.take_reply(follower, asked, reply.plain()));
         let of = &mut self.followers.all[follower];

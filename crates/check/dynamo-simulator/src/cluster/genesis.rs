@@ -16,7 +16,6 @@ use dynamo_versioning::ContextKey;
 
 use super::changing::Changing;
 use super::lockstep::Lockstep;
-use super::ranges::RangeReader;
 use super::{Cluster, Host, OperationCounts};
 use crate::disk::Disk;
 use crate::markers::{Marker, Markers};
@@ -89,9 +88,8 @@ impl Cluster {
             keys,
             attempts: BTreeMap::new(),
             turn_buffers: Default::default(),
-            attempt_counter: 0,
             process_counter: 0,
-            audit_answers: BTreeMap::new(),
+            answers: BTreeMap::new(),
             fault_random: Stream::new(seed, "faults"),
             format_random: Stream::new(seed, "formats"),
             context_key: ContextKey::derive(&config.cluster_secret),
@@ -106,7 +104,7 @@ impl Cluster {
                 .then(|| Changing::new(seed, options.possible_sizes())),
             linearizable: Default::default(),
             followers: Default::default(),
-            range_reader: RangeReader::new(seed),
+            range_random: Stream::new(seed, "ranges"),
             node_clocks: Default::default(),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,

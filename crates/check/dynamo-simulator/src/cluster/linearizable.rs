@@ -31,6 +31,7 @@ use dynamo_messages::LINEARIZABLE_FROM;
 use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionId, Position};
 use dynamo_versioning::{Dot, Sibling};
 
+use super::attempts::Sender;
 use super::{Cluster, Happening};
 use crate::markers::Marker;
 use crate::theme::Theme;
@@ -50,8 +51,6 @@ const SORTS: [Sort; 6] =
 pub(super) struct Linearizable {
     keys: Vec<KeyHistory>,
     clients: Vec<Client>,
-    /// The attempts without an answer.
-    pending: BTreeMap<u64, Pending>,
     /// The version that each dot named first, in a row or in a write to a replica.
     versions: BTreeMap<(PartitionId, Dot), (ObjectName, Sibling)>,
     /// The nodes whose disks a fault may have harmed.
@@ -84,9 +83,9 @@ struct Client {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Pending {
+pub(super) struct Pending {
     /// `None` for the audit.
-    client: Option<usize>,
+    pub(super) client: Option<usize>,
     key: usize,
     call: usize,
     /// Whether any node used a format without these buckets when the attempt began.
@@ -100,10 +99,6 @@ impl Linearizable {
 
     pub(super) fn take_histories(&mut self) -> Vec<(ObjectName, Vec<Call>)> {
         self.keys.drain(..).map(|key| (key.name, key.calls)).collect()
-    }
-
-    pub(super) fn is_of_client(&self, attempt: u64) -> bool {
-        self.pending.get(&attempt).is_some_and(|pending| pending.client.is_some())
     }
 
     pub(super) fn note_force(&mut self, now: Instant) {
@@ -192,16 +187,16 @@ impl Cluster {
     /// Sends a request, enters it into its key's history, and returns the number of the attempt.
     fn begin_call(&mut self, client: Option<usize>, host: HostIndex, key: usize, ask: &Ask) -> u64 {
         let (met_old_format, clocks_are_right) = (self.has_old_format(), self.clocks_are_right());
+        let call = self.linearizable.keys[key].calls.len();
+        let pending = Pending { client, key, call, met_old_format };
         // This number also names the client in the history, and makes the value and the request id.
-        let attempt = self.attempt_counter + 1;
+        let attempt = self.open_attempt(Sender::Linearizable(pending), host);
         let history = &mut self.linearizable.keys[key];
         let request = ask.request(history.name.clone(), attempt);
-        let pending = Pending { client, key, call: history.calls.len(), met_old_format };
         history.calls.push(ask.call(attempt, self.now, clocks_are_right));
-        self.linearizable.pending.insert(attempt, pending);
         self.trace
             .line(self.now, || format!("a client asks {host}, attempt {attempt}: {request:?}"));
-        assert_eq!(self.send_request(host, request), attempt);
+        self.send_attempt(Duration::ZERO, attempt, request);
         attempt
     }
 

@@ -166,7 +166,7 @@ impl Run<'_> {
             if self.cluster.queue.next_at().is_some_and(|at| at <= due) {
                 self.cluster.step();
                 self.watch_disk();
-                while let Some((attempt, answer)) = self.cluster.audit_answers.pop_first() {
+                while let Some((attempt, answer)) = self.cluster.answers.pop_first() {
                     self.conclude(attempt, Some(answer));
                 }
                 continue;

@@ -2,8 +2,6 @@
 //!
 //! Many listings start right after an acknowledged write, when some replica is most likely to lack it.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::pages::{Page, Query};
@@ -13,41 +11,29 @@ use dynamo_messages::{Failure, Invalid, Options, Reply, Request};
 use dynamo_protocol::{Column, rows};
 use dynamo_types::{Key, ObjectName};
 
+use super::attempts::Sender;
 use super::{Answer, Cluster};
 use crate::markers::Marker;
 
 /// The client number of all listings.
 const CLIENT: u16 = 998;
 
-/// The client's state.
-#[derive(Debug)]
-pub(super) struct RangeReader {
-    random: Stream,
-    /// The unanswered requests by attempt number. The length of a run bounds them.
-    pending: BTreeMap<u64, Pending>,
-}
-
-#[derive(Debug)]
-struct Pending {
+/// An unanswered request for a page.
+#[derive(Debug, Clone)]
+pub(super) struct Pending {
     query: Query,
     /// Whether the node used a format without ranges when the request was sent.
     met_old_format: bool,
 }
 
-impl RangeReader {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { random: Stream::new(seed, "ranges"), pending: BTreeMap::new() }
-    }
-}
-
 impl Cluster {
     /// With this probability, starts to list a range that usually includes the object.
     pub(super) fn maybe_list_around(&mut self, name: &ObjectName, per_mille: u32) {
-        if !self.options.workload.reads_ranges || !self.range_reader.random.chance(per_mille) {
+        if !self.options.workload.reads_ranges || !self.range_random.chance(per_mille) {
             return;
         }
         let is_supported = self.host_indices().any(|host| self.supports_ranges(host));
-        let random = &mut self.range_reader.random;
+        let random = &mut self.range_random;
         let is_ring_order = random.chance(if is_supported { 250 } else { 900 });
         let range = draw_range(random, &name.key, is_ring_order);
         let (bucket, limit) = (name.bucket.clone(), *random.pick(&[1, 2, 3, 100, 100]));
@@ -75,7 +61,7 @@ impl Cluster {
             return;
         }
         let (hosts, n) = (Vec::from_iter(self.host_indices()), self.shown_replication());
-        let random = &mut self.range_reader.random;
+        let random = &mut self.range_random;
         (query.host, query.r, query.invoked) = (*random.pick(&hosts), n.majority(), self.now);
         let timeout_ms = u32::try_from(random.magnitude(10, 4_000)).expect("small");
         let mut options =
@@ -87,16 +73,15 @@ impl Cluster {
             query.r = options.r.unwrap_or(self.settings_in_force(bucket).r);
             self.note_read_begun(CLIENT.into(), bucket, &options);
         }
-        let attempt = self.send_request(query.host, request_of(&query, options));
+        let pending =
+            Pending { query: query.clone(), met_old_format: !self.supports_ranges(query.host) };
+        let sender = Sender::RangeReader(Box::new(pending));
+        let attempt = self.send_as(sender, query.host, request_of(&query, options));
         self.trace.line(self.now, || format!("a client lists, attempt {attempt}: {query:?}"));
-        let met_old_format = !self.supports_ranges(query.host);
-        self.range_reader.pending.insert(attempt, Pending { query, met_old_format });
     }
 
-    /// Records the page and requests the next one, if the attempt belongs to this client.
-    pub(super) fn page_answered(&mut self, attempt: u64, answer: &Answer) {
-        let Some(pending) = self.range_reader.pending.remove(&attempt) else { return };
-        self.trace.line(self.now, || format!("attempt {attempt} gets {answer:?}"));
+    /// Records the page and requests the next one.
+    pub(super) fn page_answered(&mut self, pending: Pending, answer: &Answer) {
         if let Answer::Reply(reply) = answer {
             if let Some((keys, next)) = contents_of(&pending.query, reply) {
                 return self.record_page(pending.query, keys, next);
@@ -107,7 +92,7 @@ impl Cluster {
             let is_building = matches!(reply, Reply::RangeRefused { .. });
             self.markers.hit_times(Marker::IndexBuilding, is_building.into());
         }
-        if self.range_reader.random.chance(300) {
+        if self.range_random.chance(300) {
             self.request_page(pending.query);
         }
     }
@@ -160,7 +145,7 @@ impl Cluster {
 
     /// Sometimes damages a row of a node's sorted index. No data is lost, so no limit on faults applies.
     pub(super) fn maybe_damage_sorted_index(&mut self, host: HostIndex) {
-        let (disk, random) = (&mut self.hosts[host.index()].disk, &mut self.range_reader.random);
+        let (disk, random) = (&mut self.hosts[host.index()].disk, &mut self.range_random);
         if !self.options.workload.reads_ranges || !random.chance(300) {
             return;
         }

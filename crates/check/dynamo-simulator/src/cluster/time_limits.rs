@@ -7,6 +7,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_messages::{ClockReading, Reply, Request, TIME_LIMITS_FROM, TimeLimit};
 use dynamo_types::{Instant, WallTime};
 
+use super::attempts::Sender;
 use super::{Answer, Cluster};
 use crate::wall_clock::WallClock;
 
@@ -17,8 +18,8 @@ const READ_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct NodeClocks {
     readings: BTreeMap<HostIndex, ClockReading>,
-    /// The attempt number and the time of the last question to each node.
-    questions: BTreeMap<HostIndex, (u64, Instant)>,
+    /// The time of the last question to each node.
+    questions: BTreeMap<HostIndex, Instant>,
     /// The least and the greatest error so far in microseconds, of the wall clocks and of the nodes' cluster times.
     errors: [Option<(i64, i64)>; 2],
 }
@@ -28,19 +29,20 @@ impl Cluster {
     pub(super) fn refresh_clock(&mut self, host: HostIndex) {
         let asked = self.node_clocks.questions.get(&host);
         if self.hosts[host.index()].newest >= TIME_LIMITS_FROM
-            && asked.is_none_or(|(_, at)| self.now >= *at + READ_INTERVAL)
+            && asked.is_none_or(|at| self.now >= *at + READ_INTERVAL)
         {
-            let attempt = self.send_request(host, Request::Time);
-            self.node_clocks.questions.insert(host, (attempt, self.now));
+            self.send_as(Sender::ClockReader(self.now), host, Request::Time);
+            self.node_clocks.questions.insert(host, self.now);
         }
     }
 
-    pub(super) fn time_answered(&mut self, attempt: u64, answer: &Answer) {
-        let Answer::Reply(Reply::Time(time)) = answer else { return };
+    pub(super) fn time_answered(&mut self, host: HostIndex, asked: Instant, answer: &Answer) {
         let NodeClocks { readings, questions, .. } = &mut self.node_clocks;
-        if let Some((host, (_, asked))) = questions.iter().find(|(_, (id, _))| *id == attempt) {
-            let new = ClockReading::new(*asked, *time, self.now);
-            readings.entry(*host).and_modify(|old| *old = old.updated(new)).or_insert(new);
+        if let Answer::Reply(Reply::Time(time)) = answer
+            && questions[&host] == asked
+        {
+            let new = ClockReading::new(asked, *time, self.now);
+            readings.entry(host).and_modify(|old| *old = old.updated(new)).or_insert(new);
         }
     }
 

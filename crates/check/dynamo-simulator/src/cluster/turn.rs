@@ -5,16 +5,16 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_checker::evidence::{RemovedHint, ReroutableHint};
 use dynamo_checker::history::{HostIndex, WriteId};
-use dynamo_messages::{Envelope, Forwarded, PeerMessage, Reply, Request};
+use dynamo_messages::{Envelope, Forwarded, PeerMessage, Request};
 use dynamo_protocol::{
-    ClientId, Column, Effect, Event, Lane, LoadedRow, StoreId, StoreResult, StoreWrite, rows,
+    Column, Effect, Event, Lane, LoadedRow, StoreId, StoreResult, StoreWrite, rows,
 };
 use dynamo_types::{NodeId, ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
 use super::admission::Gate;
 use super::lockstep::without_batch;
-use super::{Answer, Cluster, Happening, PendingScan, ProcessEvent};
+use super::{Cluster, PendingScan, ProcessEvent};
 use crate::disk::{Committed, Crash, Disk};
 use crate::markers::Marker;
 use crate::wire;
@@ -257,26 +257,6 @@ impl Cluster {
         }
         self.mark_patches(message);
         self.observe_changing(host, to, message);
-    }
-
-    pub(super) fn reply(&mut self, host: HostIndex, client: ClientId, reply: Reply) {
-        let attempt = client.0;
-        let process = self.host(host).process;
-        match self.attempts.get_mut(&attempt) {
-            Some(waiting) if waiting.process == Some(process) => waiting.process = None,
-            Some(_) | None => {
-                self.report_anomaly(format!("{host} answers attempt {attempt} twice: {reply:?}"));
-                return;
-            }
-        }
-        let lost = self.storm && self.random.chance(self.options.workload.reply_loss_per_mille);
-        if lost {
-            self.markers.hit(Marker::ReplyLost);
-            return;
-        }
-        let latency = self.client_latency();
-        let answer = Box::new(Answer::Reply(reply));
-        self.schedule(latency, Happening::AnswerArrives { attempt, answer });
     }
 
     pub(super) fn load(&mut self, host: HostIndex, column: Column, key: &Bytes) -> LoadedRow {

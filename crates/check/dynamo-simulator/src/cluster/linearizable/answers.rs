@@ -24,10 +24,13 @@ struct Said {
 }
 
 impl Cluster {
-    /// Ends the call of this attempt, if it is one for a linearizable key.
-    pub(in crate::cluster) fn linearizable_call_answered(&mut self, attempt: u64, answer: &Answer) {
-        let Some(pending) = self.linearizable.pending.remove(&attempt) else { return };
-        self.trace.line(self.now, || format!("attempt {attempt} gets {answer:?}"));
+    /// Ends the call of this attempt.
+    pub(in crate::cluster) fn call_answered(
+        &mut self,
+        attempt: u64,
+        pending: Pending,
+        answer: &Answer,
+    ) {
         let mut call = self.linearizable.keys[pending.key].calls[pending.call];
         let end = match answer {
             Answer::Refused => Some(End::Refused),

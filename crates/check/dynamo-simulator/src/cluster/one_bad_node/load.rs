@@ -228,7 +228,7 @@ impl Run<'_> {
         let key = match action {
             // Puts without a context would fill a hot key with siblings.
             Action::Object { target, .. } if target == Siblings || self.random.chance(300) => {
-                let prefix = format!("new{}", self.cluster.attempt_counter);
+                let prefix = format!("new{}", self.cluster.attempts.len());
                 self.draw_key(target, &prefix)
             }
             Action::Object { target, .. } => {
