@@ -7,12 +7,12 @@ use core::fmt;
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::cluster::OperationCounts;
-use crate::markers::{Marker, Markers};
+use crate::markers::Marker;
 use crate::options::SeedOptions;
-use crate::run::{SeedReport, run_seed};
+use crate::run::{Failure, SeedReport, Totals, run_seed};
 use crate::theme::Theme;
 
 /// The percentage of operations that must succeed in the median seed. Faults so heavy that nothing
@@ -46,6 +46,21 @@ impl BatchPlan {
     pub fn options(&self, seed: u64) -> SeedOptions {
         SeedOptions::with_theme(seed, self.duration, self.theme.or(Theme::of_seed(seed)))
     }
+
+    /// Calls `run` for each seed, on the plan's threads. No further seed starts once a call has returned false.
+    pub fn for_each_seed(&self, run: impl Fn(u64) -> bool + Sync) {
+        let next = AtomicU64::new(0);
+        let work = || {
+            let indices = core::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+            if !indices
+                .take_while(|index| *index < self.runs)
+                .all(|index| run(self.first_seed + index))
+            {
+                next.store(self.runs, Ordering::Relaxed);
+            }
+        };
+        std::thread::scope(|scope| (0..self.jobs.max(1)).for_each(|_| _ = scope.spawn(work)));
+    }
 }
 
 /// The result of a batch.
@@ -58,21 +73,11 @@ pub struct BatchReport {
     /// How many seeds broke each promise.
     pub failures_by_invariant: BTreeMap<&'static str, u64>,
     /// The first failures of each promise, by seed.
-    pub failures: BTreeMap<u64, crate::run::Failure>,
+    pub failures: BTreeMap<u64, Failure>,
     /// Seeds whose second run differed from the first.
     pub unrepeatable: Vec<u64>,
-    /// The steps of all runs together.
-    pub steps: u64,
-    /// The simulated time of all runs together.
-    pub simulated: Duration,
-    /// How the clients' operations ended.
-    pub operations: OperationCounts,
-    /// How often each marker was hit.
-    pub markers: Markers,
-    /// The sums of the state machines' counters.
-    pub machine_counters: BTreeMap<&'static str, u64>,
-    /// How many facts each check looked at.
-    pub checked: BTreeMap<&'static str, u64>,
+    /// What all runs have counted together.
+    pub totals: Totals,
     has_one_theme: bool,
     success_percents: Vec<u64>,
     /// The first eight bytes of each seed's trace hash, combined by XOR, so that the order in which
@@ -83,22 +88,10 @@ pub struct BatchReport {
 impl BatchReport {
     fn add(&mut self, report: SeedReport, repeats: bool) {
         self.runs += 1;
-        self.steps += report.steps;
         self.trace ^= u64::from_be_bytes(core::array::from_fn(|at| report.trace_hash[at]));
-        self.simulated += report.simulated;
-        let counts = report.operations;
-        self.operations.ok += counts.ok;
-        self.operations.failed += counts.failed;
-        self.operations.unknown += counts.unknown;
-        let all = counts.ok + counts.failed + counts.unknown;
-        self.success_percents.push((counts.ok * 100).checked_div(all).unwrap_or(0));
-        self.markers.add(&report.markers);
-        for (name, count) in report.machine_counters {
-            *self.machine_counters.entry(name).or_default() += count;
-        }
-        for (name, count) in report.checked {
-            *self.checked.entry(name).or_default() += count;
-        }
+        let OperationCounts { ok, failed, unknown } = report.totals.operations;
+        self.success_percents.push((ok * 100).checked_div(ok + failed + unknown).unwrap_or(0));
+        self.totals.add(report.totals);
         if !repeats {
             self.unrepeatable.push(report.seed);
         }
@@ -110,10 +103,10 @@ impl BatchReport {
     }
 
     /// Keeps a failure, unless enough earlier seeds broke the same promise.
-    fn keep(&mut self, seed: u64, failure: crate::run::Failure) {
+    fn keep(&mut self, seed: u64, failure: Failure) {
         let invariant = failure.invariant;
         self.failures.insert(seed, failure);
-        let of_kind = |(_, kept): &(&u64, &crate::run::Failure)| kept.invariant == invariant;
+        let of_kind = |(_, kept): &(&u64, &Failure)| kept.invariant == invariant;
         if self.failures.iter().filter(of_kind).count() > FAILURES_KEPT {
             let last = self.failures.iter().filter(of_kind).map(|(seed, _)| *seed).next_back();
             last.and_then(|last| self.failures.remove(&last));
@@ -143,15 +136,13 @@ impl BatchReport {
             found.push(format!("only {median} % of operations succeed in the median seed"));
         }
         // A batch of one theme owes only the markers of that theme, and so does a long life.
-        let usual_runs = self.runs - self.markers.count(Marker::LongLifeSeed);
+        let usual_runs = self.runs - self.totals.markers.count(Marker::LongLifeSeed);
         let mixed_runs = if self.has_one_theme { 0 } else { usual_runs };
-        for (marker, count, least) in self.markers.too_rare(mixed_runs) {
+        for (marker, count, least) in self.totals.markers.too_rare(mixed_runs) {
             found.push(format!("`{}` happened {count} times, not {least}", marker.name()));
         }
         if mixed_runs >= 20 {
-            let idle = invariants::ALL
-                .iter()
-                .filter(|i| self.checked.get(i.name).is_none_or(|count| *count == 0));
+            let idle = invariants::ALL.iter().filter(|i| self.totals.checked.get(i.name) == 0);
             found.extend(idle.map(|i| format!("{} never looked at anything", i.name)));
         }
         found
@@ -160,35 +151,28 @@ impl BatchReport {
 
 impl fmt::Display for BatchReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hours = self.simulated.as_secs() / 36;
-        writeln!(
-            f,
-            "{} seeds, {}.{:02} simulated hours, {} steps, trace {:016x}",
-            self.runs,
-            hours / 100,
-            hours % 100,
-            self.steps,
-            self.trace
-        )?;
-        let OperationCounts { ok, failed, unknown } = self.operations;
+        let Totals { steps, simulated, operations, markers, machine_counters, checked } =
+            &self.totals;
+        let (runs, trace, hundredths) = (self.runs, self.trace, simulated.as_secs() / 36);
+        let hours = format!("{}.{:02}", hundredths / 100, hundredths % 100);
+        writeln!(f, "{runs} seeds, {hours} simulated hours, {steps} steps, trace {trace:016x}")?;
+        let OperationCounts { ok, failed, unknown } = operations;
         writeln!(
             f,
             "operations: {ok} ok, {failed} failed, {unknown} unknown; {} % ok in the median seed",
             self.median_success_percent()
         )?;
         writeln!(f, "checked:")?;
-        for (name, count) in self.checked.iter().filter(|it| !it.0.starts_with(excuses::PREFIX)) {
+        for (name, count) in checked.0.iter().filter(|it| !it.0.starts_with(excuses::PREFIX)) {
             writeln!(f, "  {count:>12}  {name}")?;
         }
         writeln!(f, "findings that docs/use/guarantees.md allows:")?;
         for Excuse { name, sentence } in excuses::ALL {
-            let count = self.checked.get(name).copied().unwrap_or(0);
+            let count = checked.get(name);
             writeln!(f, "  {count:>12}  {name}: \"{sentence}\"")?;
         }
-        writeln!(f, "happened:")?;
-        write!(f, "{}", self.markers)?;
-        writeln!(f, "the machines counted:")?;
-        for (name, count) in &self.machine_counters {
+        writeln!(f, "happened:\n{markers}the machines counted:")?;
+        for (name, count) in &machine_counters.0 {
             writeln!(f, "  {count:>12}  {name}")?;
         }
         Ok(())
@@ -196,33 +180,18 @@ impl fmt::Display for BatchReport {
 }
 
 /// Runs a batch. Calls `on_failure` for each seed that breaks a promise, as soon as that seed ends.
-pub fn run_batch(plan: BatchPlan, on_failure: impl Fn(&SeedReport) + Sync) -> BatchReport {
-    let next = AtomicU64::new(0);
-    let stop = AtomicBool::new(false);
+pub fn run_batch(plan: BatchPlan, on_failure: impl Fn(u64, &Failure) + Sync) -> BatchReport {
     let total =
         Mutex::new(BatchReport { has_one_theme: plan.theme.is_some(), ..BatchReport::default() });
-    std::thread::scope(|scope| {
-        for _ in 0..plan.jobs.max(1) {
-            scope.spawn(|| {
-                while !stop.load(Ordering::Relaxed) {
-                    let index = next.fetch_add(1, Ordering::Relaxed);
-                    if index >= plan.runs {
-                        break;
-                    }
-                    let seed = plan.first_seed + index;
-                    let run = || run_seed(plan.options(seed), false);
-                    let report = run();
-                    let twice = index.is_multiple_of(TWICE_EVERY);
-                    let repeats = !twice || run().trace_hash == report.trace_hash;
-                    if report.failure.is_some() {
-                        on_failure(&report);
-                        stop.store(plan.stop_at_failure, Ordering::Relaxed);
-                    }
-                    let mut total = total.lock().expect("no thread panics while it adds up");
-                    total.add(report, repeats);
-                }
-            });
-        }
+    plan.for_each_seed(|seed| {
+        let run = || run_seed(plan.options(seed), false);
+        let report = run();
+        let twice = (seed - plan.first_seed).is_multiple_of(TWICE_EVERY);
+        let repeats = !twice || run().trace_hash == report.trace_hash;
+        let has_failed =
+            report.failure.as_ref().inspect(|failure| on_failure(seed, failure)).is_some();
+        total.lock().expect("no thread panics while it adds up").add(report, repeats);
+        !(has_failed && plan.stop_at_failure)
     });
     total.into_inner().expect("no thread panics while it adds up")
 }

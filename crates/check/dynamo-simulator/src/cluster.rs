@@ -58,6 +58,7 @@ use crate::network::{Links, Network, NetworkEvent};
 use crate::observer::Observer;
 use crate::options::SeedOptions;
 use crate::queue::EventQueue;
+use crate::run::Counts;
 use crate::trace::Trace;
 use crate::wall_clock::WallClock;
 use crate::workload::Client;
@@ -313,13 +314,15 @@ pub struct Cluster {
     /// The replica set of each epoch of each partition, as the nodes stored it.
     epochs: BTreeMap<(PartitionId, Epoch), ReplicaSet>,
     history: History,
-    evidence: Evidence,
+    pub(crate) evidence: Evidence,
+    /// How many facts the checks during the run have looked at.
+    pub(crate) checked: Counts,
     /// How often each marker was hit.
     pub markers: Markers,
     /// How the clients' operations ended.
     pub operations: OperationCounts,
     /// The sums of the state machines' counters, over all processes.
-    pub machine_counters: BTreeMap<&'static str, u64>,
+    pub machine_counters: Counts,
     /// The steps of the run.
     pub trace: Trace,
 }
@@ -339,13 +342,6 @@ impl Cluster {
         self.followers.are_working = false;
         self.heal();
         self.audit();
-    }
-
-    /// Returns the evidence for the checks after a run, and all counts.
-    #[must_use]
-    pub fn into_evidence(mut self) -> (Evidence, Markers, BTreeMap<&'static str, u64>) {
-        self.collect_evidence();
-        (self.evidence, self.markers, self.machine_counters)
     }
 
     /// The virtual time since the run began.

@@ -45,11 +45,7 @@ struct History {
 /// # Errors
 /// The mirror differs from the bucket at the end, or the cluster stops answering.
 pub fn play(seed: u64) -> Result<bool, Failure> {
-    History::new(seed).play().map_err(|detail| Failure {
-        invariant: MIRRORS_FOLLOW_REVERTS,
-        detail,
-        history: String::new(),
-    })
+    History::new(seed).play().map_err(|detail| Failure::new(MIRRORS_FOLLOW_REVERTS, detail))
 }
 
 impl History {

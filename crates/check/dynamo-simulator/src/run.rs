@@ -26,7 +26,16 @@ pub struct SeedReport {
     pub failure: Option<Failure>,
     /// A hash of all steps in order. Equal seeds have equal hashes.
     pub trace_hash: [u8; 32],
-    /// How many steps the run took.
+    /// What the run has counted.
+    pub totals: Totals,
+    /// The trace as text; empty unless the caller asked for it.
+    pub lines: Vec<String>,
+}
+
+/// What one run has counted, or the sum of many.
+#[derive(Debug, Clone, Default)]
+pub struct Totals {
+    /// How many steps the runs took.
     pub steps: u64,
     /// Simulated time.
     pub simulated: Duration,
@@ -34,12 +43,41 @@ pub struct SeedReport {
     pub operations: OperationCounts,
     /// How often each marker was hit.
     pub markers: Markers,
-    /// The sums of the state machines' counters.
-    pub machine_counters: BTreeMap<&'static str, u64>,
+    /// The sums of the state machines' counters, over all processes.
+    pub machine_counters: Counts,
     /// How many facts each check looked at, and how often each excuse was used.
-    pub checked: BTreeMap<&'static str, u64>,
-    /// The trace as text; empty unless the caller asked for it.
-    pub lines: Vec<String>,
+    pub checked: Counts,
+}
+
+impl Totals {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.steps += other.steps;
+        self.simulated += other.simulated;
+        self.operations.ok += other.operations.ok;
+        self.operations.failed += other.operations.failed;
+        self.operations.unknown += other.operations.unknown;
+        self.markers.add(&other.markers);
+        self.machine_counters.add_all(other.machine_counters.0);
+        self.checked.add_all(other.checked.0);
+    }
+}
+
+/// Counts by name.
+#[derive(Debug, Clone, Default)]
+pub struct Counts(pub BTreeMap<&'static str, u64>);
+
+impl Counts {
+    pub(crate) fn add(&mut self, name: &'static str, count: u64) {
+        *self.0.entry(name).or_default() += count;
+    }
+
+    pub(crate) fn add_all(&mut self, counts: impl IntoIterator<Item = (&'static str, u64)>) {
+        counts.into_iter().for_each(|(name, count)| self.add(name, count));
+    }
+
+    pub(crate) fn get(&self, name: &str) -> u64 {
+        self.0.get(name).copied().unwrap_or(0)
+    }
 }
 
 /// A broken promise, described for people.
@@ -53,6 +91,12 @@ pub struct Failure {
     pub history: String,
 }
 
+impl Failure {
+    pub(crate) fn new(invariant: &'static str, detail: String) -> Self {
+        Self { invariant, detail, history: String::new() }
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}\n{}", self.invariant, self.detail, self.history)
@@ -63,102 +107,77 @@ impl fmt::Display for Failure {
 #[must_use]
 pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
     let (seed, has_followers) = (options.seed, options.has_followers());
+    // A long life is judged as it goes, and the usual invariants do not apply to it.
+    let is_long_life = options.theme == Some(Theme::LongLife);
     let mut cluster = Cluster::new(options, readable);
-    let outcome = catch_unwind(AssertUnwindSafe(|| {
-        // A long life is judged as it goes.
-        if cluster.options.theme == Some(Theme::LongLife) {
-            return Some(cluster.live_long());
+    let outcome = catch_panic(|| {
+        if is_long_life {
+            return cluster.live_long();
         }
         cluster.run();
-        None
-    }));
-    let simulated = cluster.now().saturating_since(Instant::ZERO);
-    let mut report = SeedReport {
-        seed,
-        failure: None,
-        trace_hash: cluster.trace.hash(),
-        steps: cluster.trace.events(),
-        simulated,
-        operations: cluster.operations,
-        markers: Markers::default(),
-        machine_counters: BTreeMap::new(),
-        checked: BTreeMap::new(),
-        lines: cluster.trace.take_lines(),
-    };
-    let verdict = match outcome {
-        Ok(verdict) => verdict,
-        Err(panic) => {
-            let detail = panic_text(panic.as_ref());
-            report.failure = Some(Failure { invariant: "panic", detail, history: String::new() });
-            return report;
-        }
-    };
-    let invariants = if verdict.is_some() { &[][..] } else { &invariants::ALL[..] };
-    let verdict = verdict.unwrap_or_else(|| cluster.judge_linearizable_keys());
-    let verdict = verdict.and_then(|mut checked| {
-        checked.extend(cluster.judge_followers()?);
-        Ok(checked)
+        Ok(())
     });
-    let (evidence, markers, machine_counters) = cluster.into_evidence();
-    report.trace_hash = with_counters(report.trace_hash, &machine_counters);
-    report.markers = markers;
-    report.machine_counters = machine_counters;
-    match verdict {
-        Ok(checked) => report.checked = checked,
-        Err(failure) => return SeedReport { failure: Some(failure), ..report },
-    }
-    if let Err(violation) = check(invariants, &evidence, &mut report) {
-        let mut history = violation.describe(&evidence.history);
-        for stray in &evidence.strays {
-            history.push_str(&format!("\n  at the end: {stray}"));
-        }
-        let Violation { invariant, detail, .. } = violation;
-        report.failure = Some(Failure { invariant, detail, history });
-    }
-    report.checked.extend(evidence.excuses.counts());
-    if has_followers && report.failure.is_none() {
-        revert_all_disks(&mut report);
-    }
-    report
+    let (mut trace_hash, lines) = (cluster.trace.hash(), cluster.trace.take_lines());
+    let mut totals = Totals {
+        steps: cluster.trace.events(),
+        simulated: cluster.now.saturating_since(Instant::ZERO),
+        operations: cluster.operations,
+        ..Totals::default()
+    };
+    let verdict = outcome.map_err(|panic| Failure::new("panic", panic)).and_then(|verdict| {
+        let verdict = verdict
+            .and_then(|()| cluster.judge_linearizable_keys())
+            .and_then(|()| cluster.judge_followers());
+        let Cluster { evidence, markers, machine_counters, checked, .. } = cluster.with_evidence();
+        trace_hash = with_counters(trace_hash, &machine_counters);
+        (totals.markers, totals.machine_counters) = (markers, machine_counters);
+        verdict?;
+        totals.checked = checked;
+        let invariants = if is_long_life { &[][..] } else { &invariants::ALL[..] };
+        let verdict = check(invariants, &evidence, &mut totals);
+        totals.checked.add_all(evidence.excuses.counts());
+        verdict.map_err(|violation| describe(violation, &evidence))?;
+        if has_followers { revert_all_disks(seed, &mut totals.checked) } else { Ok(()) }
+    });
+    SeedReport { seed, failure: verdict.err(), trace_hash, totals, lines }
 }
 
-/// Checks the invariants and the pages, and adds their counts to the report.
+fn describe(violation: Violation, evidence: &Evidence) -> Failure {
+    let mut history = violation.describe(&evidence.history);
+    history.extend(evidence.strays.iter().map(|stray| format!("\n  at the end: {stray}")));
+    Failure { invariant: violation.invariant, detail: violation.detail, history }
+}
+
+/// Checks the invariants and the pages, and adds their counts to the totals.
 fn check(
     invariants: &[Invariant],
     evidence: &Evidence,
-    report: &mut SeedReport,
+    totals: &mut Totals,
 ) -> Result<(), Violation> {
     for invariant in invariants {
-        *report.checked.entry(invariant.name).or_default() += (invariant.check)(evidence)?;
+        totals.checked.add(invariant.name, (invariant.check)(evidence)?);
     }
     if !evidence.pages.is_empty() {
         let keys = pages::check(evidence)?;
-        report.checked.insert(pages::NAME, evidence.pages.len() as u64);
-        report.markers.hit_times(Marker::PlainKeyPaged, keys.plain);
-        report.markers.hit_times(Marker::TypedKeyPaged, keys.typed);
-        report.markers.hit_times(Marker::LinearizableKeyPaged, keys.linearizable);
+        totals.checked.add(pages::NAME, evidence.pages.len() as u64);
+        totals.markers.hit_times(Marker::PlainKeyPaged, keys.plain);
+        totals.markers.hit_times(Marker::TypedKeyPaged, keys.typed);
+        totals.markers.hit_times(Marker::LinearizableKeyPaged, keys.linearizable);
     }
     Ok(())
 }
 
-fn revert_all_disks(report: &mut SeedReport) {
-    let seed = report.seed;
-    let played = catch_unwind(|| reverts::play(seed)).unwrap_or_else(|panic| {
-        let detail = panic_text(panic.as_ref());
-        Err(Failure { invariant: reverts::MIRRORS_FOLLOW_REVERTS, detail, history: String::new() })
-    });
-    match played {
-        Ok(has_started_over) => report.checked.extend([
-            (reverts::MIRRORS_FOLLOW_REVERTS, 1),
-            ("consumers that got 410 after such a revert", has_started_over.into()),
-        ]),
-        Err(failure) => report.failure = Some(failure),
-    }
+fn revert_all_disks(seed: u64, checked: &mut Counts) -> Result<(), Failure> {
+    let has_started_over = catch_panic(|| reverts::play(seed))
+        .map_err(|panic| Failure::new(reverts::MIRRORS_FOLLOW_REVERTS, panic))??;
+    checked.add(reverts::MIRRORS_FOLLOW_REVERTS, 1);
+    checked.add("consumers that got 410 after such a revert", has_started_over.into());
+    Ok(())
 }
 
 /// Extends the hash of a run's steps by the counters of its nodes.
-fn with_counters(steps: [u8; 32], counters: &BTreeMap<&'static str, u64>) -> [u8; 32] {
-    let counts: Vec<u8> = counters.values().flat_map(|count| count.to_le_bytes()).collect();
+fn with_counters(steps: [u8; 32], counters: &Counts) -> [u8; 32] {
+    let counts: Vec<u8> = counters.0.values().flat_map(|count| count.to_le_bytes()).collect();
     blake3::keyed_hash(&steps, &counts).into()
 }
 
@@ -174,7 +193,12 @@ pub fn capture_panics() {
     }));
 }
 
-pub(crate) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
+/// Runs `work`, and turns its panic into a text.
+pub(crate) fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_text(panic.as_ref()))
+}
+
+fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let captured = LAST_PANIC.with(|last| core::mem::take(&mut *last.borrow_mut()));
     if !captured.is_empty() {
         return captured;

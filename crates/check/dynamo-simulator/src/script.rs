@@ -51,9 +51,9 @@ impl Script {
         step: Duration,
         condition: impl Fn(&Self) -> bool,
     ) -> bool {
-        let until = self.cluster.now() + within;
+        let until = self.cluster.now + within;
         while !condition(self) {
-            if self.cluster.now() >= until {
+            if self.cluster.now >= until {
                 return false;
             }
             self.wait(step);
@@ -64,7 +64,7 @@ impl Script {
     /// How long the script has run in virtual time.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        self.cluster.now().saturating_since(Instant::ZERO)
+        self.cluster.now.saturating_since(Instant::ZERO)
     }
 
     /// Lets time pass until this long after the beginning.
@@ -74,7 +74,7 @@ impl Script {
 
     /// Lets time pass.
     pub fn wait(&mut self, time: Duration) {
-        self.cluster.advance_to(self.cluster.now() + time);
+        self.cluster.advance_to(self.cluster.now + time);
         self.finish_step();
     }
 

@@ -366,7 +366,7 @@ impl Cluster {
     }
 
     /// Gathers the evidence that was not recorded during the run.
-    pub(super) fn collect_evidence(&mut self) {
+    pub(crate) fn with_evidence(mut self) -> Self {
         for host in self.host_indices() {
             if let Some(machine) = self.host(host).machine.take() {
                 self.add_counters(&machine);
@@ -405,6 +405,7 @@ impl Cluster {
         self.evidence.ended = Some(WallClock::default().at(self.now));
         self.evidence.dot_conflicts = observer.conflicts;
         self.evidence.history = core::mem::take(&mut self.history);
+        self
     }
 
     /// Parents that clients cannot name: tombstones that their contexts cover, and what deletes

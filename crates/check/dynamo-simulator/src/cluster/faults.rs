@@ -369,9 +369,7 @@ impl Cluster {
         self.markers.hit_times(Marker::EntryAnswer, machine.counters().updates_with_entry_answer);
         self.markers.hit_times(Marker::Outbid, machine.counters().ledger_ballots_outbid);
         self.markers.hit_times(Marker::HomeReadOthers, machine.counters().ledger_quorum_reads);
-        for (name, count) in machine.counters().each() {
-            *self.machine_counters.entry(name).or_default() += count;
-        }
+        self.machine_counters.add_all(machine.counters().each());
     }
 
     /// Starts a node that is down, or restarts one whose disk stopped after a failed sync.

@@ -39,7 +39,6 @@ pub(super) struct Followers {
     /// The pages after which some follower had to begin anew.
     pub(super) losses: Vec<String>,
     failure: Option<Failure>,
-    checked: BTreeMap<&'static str, u64>,
 }
 
 #[derive(Debug)]

@@ -86,14 +86,11 @@ struct Life<'a> {
     keys: keys::Keys,
     /// The episodes so far, for a finding.
     story: Vec<String>,
-    /// How many facts each check has looked at.
-    checked: BTreeMap<&'static str, u64>,
 }
 
 impl Cluster {
-    /// Runs a whole seed of this theme. Returns the first broken promise, or how many facts each check
-    /// has looked at.
-    pub(crate) fn live_long(&mut self) -> Result<BTreeMap<&'static str, u64>, Failure> {
+    /// Runs a whole seed of this theme. Fails with the first broken promise.
+    pub(crate) fn live_long(&mut self) -> Result<(), Failure> {
         self.shells = self.host_indices().map(|_| Shell::default()).collect();
         for (shell, founder) in self.shells.iter_mut().zip(&self.config.members) {
             shell.address.clone_from(&founder.address);
@@ -109,17 +106,13 @@ impl Cluster {
             settings: BTreeMap::new(),
             keys: keys::Keys::declare(self),
             story: Vec::new(),
-            checked: BTreeMap::new(),
             cluster: self,
         };
-        let outcome = life.live();
-        let Life { story, checked, .. } = life;
+        let outcome = life.live().map_err(|it| Failure { history: life.story.join("\n"), ..it });
         // The usual markers measure what the other seeds cover.
         self.markers.keep_from(Marker::LongLifeSeed);
         self.markers.hit(Marker::LongLifeSeed);
         outcome
-            .map(|()| checked)
-            .map_err(|failure| Failure { history: story.join("\n"), ..failure })
     }
 }
 
@@ -170,7 +163,7 @@ impl Life<'_> {
             }
         }
         let answers = self.cluster.judge_locks()?;
-        self.count(super::linearizable::HISTORIES, answers);
+        self.cluster.checked.add(super::linearizable::HISTORIES, answers);
         Ok(())
     }
 
@@ -258,17 +251,13 @@ impl Life<'_> {
     fn audit_followers(&mut self, must_continue: bool) -> Result<(), Failure> {
         self.cluster.followers.hosts = Some(self.members.clone());
         self.cluster.audit_followers();
-        for (check, facts) in self.cluster.judge_followers()? {
-            self.count(check, facts);
-        }
+        self.cluster.judge_followers()?;
         let losses = core::mem::take(&mut self.cluster.followers.losses);
         if let Some(loss) = losses.into_iter().next().filter(|_| must_continue) {
-            return Err(failure(FEEDS_CONTINUE, loss));
+            return Err(Failure::new(FEEDS_CONTINUE, loss));
         }
-        self.count(
-            FEEDS_CONTINUE,
-            u64::from(must_continue && self.cluster.options.has_followers()),
-        );
+        let is_judged = must_continue && self.cluster.options.has_followers();
+        self.cluster.checked.add(FEEDS_CONTINUE, is_judged.into());
         self.cluster.resume_followers();
         Ok(())
     }
@@ -297,10 +286,6 @@ impl Life<'_> {
         self.cluster.followers.hosts = Some(self.members.clone());
         self.story.push(format!("  {} {what}", dynamo_checker::history::seconds(now)));
         self.cluster.trace.line(now, || what);
-    }
-
-    fn count(&mut self, check: &'static str, facts: u64) {
-        *self.checked.entry(check).or_default() += facts;
     }
 
     fn can_spare_a_copy(&self) -> bool {
@@ -377,12 +362,12 @@ impl Life<'_> {
             if let Some(anomaly) =
                 cluster.anomalies().iter().chain(&cluster.observer.conflicts).next()
             {
-                return Err(failure(healed_cluster_serves::NAME, anomaly.clone()));
+                return Err(Failure::new(healed_cluster_serves::NAME, anomaly.clone()));
             }
             match found {
                 None => return Ok(()),
                 Some(why) if cluster.now >= until => {
-                    return Err(failure(rest::HEALS, format!("after {WAIT_MAX:?}, {why}")));
+                    return Err(Failure::new(rest::HEALS, format!("after {WAIT_MAX:?}, {why}")));
                 }
                 Some(_) => self.pass(POLL_INTERVAL),
             }
@@ -394,8 +379,4 @@ impl Life<'_> {
             life.machine(host).is_none_or(Node::is_starting).then(|| format!("{host} still starts"))
         })
     }
-}
-
-fn failure(invariant: &'static str, detail: String) -> Failure {
-    Failure { invariant, detail, history: String::new() }
 }

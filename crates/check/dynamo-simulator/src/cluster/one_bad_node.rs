@@ -17,7 +17,6 @@ mod scenario;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use dynamo_checker::availability::FaultWindow;
 use dynamo_checker::history::HostIndex;
@@ -65,8 +64,8 @@ impl Scenario {
             cursor: None,
             report: Report::default(),
         };
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run.execute())) {
-            run.report.add(Check::Anomaly, crate::run::panic_text(panic.as_ref()));
+        if let Err(panic) = crate::run::catch_panic(|| run.execute()) {
+            run.report.add(Check::Anomaly, panic);
         }
         for anomaly in run.cluster.anomalies() {
             run.report.add(Check::Anomaly, anomaly.clone());

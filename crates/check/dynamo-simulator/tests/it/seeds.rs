@@ -21,11 +21,11 @@ fn every_promise_holds_in_twenty_seeds() {
         stop_at_failure: false,
         theme: None,
     };
-    let report = run_batch(plan, |_| {});
+    let report = run_batch(plan, |_, _| {});
     assert!(report.failures.is_empty(), "{:#?}", report.failures);
     assert_eq!(report.runs, 20);
     assert!(report.median_success_percent() >= 30, "{report}");
-    assert!(report.checked.values().all(|checked| *checked > 0), "{report}");
+    assert!(report.totals.checked.0.values().all(|checked| *checked > 0), "{report}");
 }
 
 #[test]

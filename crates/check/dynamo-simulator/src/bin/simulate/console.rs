@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use dynamo_simulator::batch::{BatchReport, run_batch};
-use dynamo_simulator::run::SeedReport;
+use dynamo_simulator::run::{SeedReport, Totals};
 
 use crate::arguments::Arguments;
 use crate::clock::Stopwatch;
@@ -18,13 +18,9 @@ pub(crate) fn say(text: &str) {
 pub(crate) fn batch(arguments: &Arguments) -> ExitCode {
     let plan = arguments.plan();
     let watch = Stopwatch::start();
-    let report = run_batch(plan, |failed| {
+    let report = run_batch(plan, |seed, failure| {
         if arguments.verbose {
-            say(&format!(
-                "seed {} breaks {}",
-                failed.seed,
-                failed.failure.as_ref().map_or("", |f| f.invariant)
-            ));
+            say(&format!("seed {seed} breaks {}", failure.invariant));
         }
     });
     let took = watch.elapsed();
@@ -83,16 +79,14 @@ pub(crate) fn reproduce(seed: u64, arguments: &Arguments) -> String {
 /// Prints a seed's outcome.
 pub(crate) fn outcome(report: &SeedReport, arguments: &Arguments) -> ExitCode {
     let hash: String = report.trace_hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    let Totals { steps, simulated, operations, markers, machine_counters, .. } = &report.totals;
+    let (seed, seconds) = (report.seed, simulated.as_secs());
     say(&format!(
-        "seed {}: {} steps, {} simulated seconds, trace {hash}, {:?}",
-        report.seed,
-        report.steps,
-        report.simulated.as_secs(),
-        report.operations
+        "seed {seed}: {steps} steps, {seconds} simulated seconds, trace {hash}, {operations:?}"
     ));
     if arguments.verbose {
-        say(&format!("{}", report.markers));
-        for (name, count) in &report.machine_counters {
+        say(&markers.to_string());
+        for (name, count) in &machine_counters.0 {
             say(&format!("  {count:>12}  {name}"));
         }
     }

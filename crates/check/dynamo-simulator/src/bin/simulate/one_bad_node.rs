@@ -48,23 +48,15 @@ fn batch(arguments: &Arguments) -> bool {
         return false;
     }
     let (plan, watch) = (arguments.plan(), Stopwatch::start());
-    let (next, failed, table) =
-        (AtomicU64::new(0), AtomicU64::new(0), Mutex::new(Table::default()));
-    let work = || {
-        let indices = core::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        for index in indices.take_while(|index| *index < plan.runs) {
-            let (scenario, report) = run_seed(plan.first_seed + index, arguments, false);
-            if !report.findings.is_empty() {
-                failed.fetch_add(1, Ordering::Relaxed);
-                say(&describe(&scenario, &report, arguments.verbose));
-            }
-            table.lock().expect("adding a report does not panic").add(scenario.fault, &report);
+    let (failed, table) = (AtomicU64::new(0), Mutex::new(Table::default()));
+    plan.for_each_seed(|seed| {
+        let (scenario, report) = run_seed(seed, arguments, false);
+        if !report.findings.is_empty() {
+            failed.fetch_add(1, Ordering::Relaxed);
+            say(&describe(&scenario, &report, arguments.verbose));
         }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..plan.jobs.max(1) {
-            scope.spawn(work);
-        }
+        table.lock().expect("adding a report does not panic").add(scenario.fault, &report);
+        true
     });
     say(&table.into_inner().expect("adding a report does not panic").to_string());
     let failed = failed.into_inner();

@@ -119,9 +119,9 @@ fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
         plan.first_seed += SEEDS_WITHOUT_FOLLOWERS;
     }
     let report = likely_part(plan, bug)
-        .map(|part| run_batch(part, |_| {}))
+        .map(|part| run_batch(part, |_, _| {}))
         .filter(|report| report.failed_runs > 0)
-        .unwrap_or_else(|| run_batch(plan, |_| {}));
+        .unwrap_or_else(|| run_batch(plan, |_, _| {}));
     let took = watch.elapsed().as_secs();
     let name = bug.name();
     match report.failures.first_key_value() {

@@ -36,20 +36,15 @@ const CATCHES_UP: &str = "followers_catch_up";
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(120);
 
 impl Cluster {
-    /// The first promise of the feed that was broken, or how many facts each check has looked at.
-    pub(crate) fn judge_followers(&mut self) -> Result<BTreeMap<&'static str, u64>, Failure> {
-        let checked = core::mem::take(&mut self.followers.checked);
-        self.followers.failure.take().map_or(Ok(checked), Err)
+    /// Fails with the first promise of the feed that was broken.
+    pub(crate) fn judge_followers(&mut self) -> Result<(), Failure> {
+        self.followers.failure.take().map_or(Ok(()), Err)
     }
 
     fn judge(&mut self, invariant: &'static str, violation: Option<String>) {
-        *self.followers.checked.entry(invariant).or_default() += 1;
+        self.checked.add(invariant, 1);
         if let Some(detail) = violation {
-            self.followers.failure.get_or_insert(Failure {
-                invariant,
-                detail,
-                history: String::new(),
-            });
+            self.followers.failure.get_or_insert(Failure::new(invariant, detail));
         }
     }
 
@@ -141,7 +136,7 @@ impl Cluster {
                     unwitnessed.map(|logs| format!("{difference}, and only {logs:?} name it")),
                 );
             }
-            let promises = |cluster: &Self| cluster.followers.checked.get(PROMISE).copied();
+            let promises = |cluster: &Self| cluster.checked.get(PROMISE);
             let before = promises(self);
             self.followers.all[follower].promised_at = None;
             let n = self.replication_at(host);
@@ -228,11 +223,7 @@ impl Cluster {
                     format!("the mirror of {name} has {mirrored:?}, and the bucket {truth:?}"),
                 );
             } else {
-                *self
-                    .followers
-                    .checked
-                    .entry("mirrored keys that showed a lost write")
-                    .or_default() += 1;
+                self.checked.add("mirrored keys that showed a lost write", 1);
             }
         }
         stale

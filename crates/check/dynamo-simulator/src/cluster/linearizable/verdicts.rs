@@ -1,6 +1,6 @@
 //! Judges the linearizable keys of a run, and counts those that a limit of the promise excuses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use dynamo_checker::linearizability::{self, End};
 use dynamo_types::{Instant, ObjectName, Position, RequestId};
@@ -40,18 +40,14 @@ impl Cluster {
         self.linearizable.forced_at.filter(|_| is_forced)
     }
 
-    /// Returns the first broken promise, or how many facts each check has looked at.
-    pub(crate) fn judge_linearizable_keys(
-        &mut self,
-    ) -> Result<BTreeMap<&'static str, u64>, Failure> {
+    /// Fails with the first broken promise.
+    pub(crate) fn judge_linearizable_keys(&mut self) -> Result<(), Failure> {
         if !self.has_linearizable_theme() {
-            return Ok(BTreeMap::new());
+            return Ok(());
         }
-        let failure = |invariant, detail| Failure { invariant, detail, history: String::new() };
         let published = self.published_requests();
-        let mut answers = 0;
         for key in &self.linearizable.keys {
-            answers += self.judge_key(key, &published)?;
+            self.checked.add(HISTORIES, self.judge_key(key, &published)?);
             let in_doubt = key.calls.iter().filter(|call| call.end == End::Unknown);
             let applied =
                 in_doubt.filter(|call| published.contains(&request_id(call.client.into())));
@@ -65,13 +61,9 @@ impl Cluster {
             });
             self.markers.hit(if is_left { Marker::TombstoneExcused } else { Marker::KeyForgotten });
         }
-        match self.linearizable.remnant.take().or_else(|| self.remnant()) {
-            Some(remnant) => Err(failure(FORGOTTEN, remnant)),
-            None => {
-                Ok([(HISTORIES, answers), (FORGOTTEN, self.markers.count(Marker::KeyForgotten))]
-                    .into())
-            }
-        }
+        self.checked.add(FORGOTTEN, self.markers.count(Marker::KeyForgotten));
+        let remnant = self.linearizable.remnant.take().or_else(|| self.remnant());
+        remnant.map_or(Ok(()), |remnant| Err(Failure::new(FORGOTTEN, remnant)))
     }
 
     /// The puts whose values a replica has got.
@@ -86,34 +78,20 @@ impl Cluster {
         key: &KeyHistory,
         published: &BTreeSet<RequestId>,
     ) -> Result<u64, Failure> {
-        self.judge_history(key, published).map_err(|why| Failure {
-            invariant: HISTORIES,
-            detail: format!("{} in {}: {why}", key.name, key.partition),
-            history: String::new(),
-        })
-    }
-
-    fn judge_history(
-        &self,
-        key: &KeyHistory,
-        published: &BTreeSet<RequestId>,
-    ) -> Result<u64, String> {
+        let failure =
+            |why| Failure::new(HISTORIES, format!("{} in {}: {why}", key.name, key.partition));
         let (mut calls, forced_at) = (key.calls.clone(), self.forced_at(key));
         for call in &mut calls {
-            if call
-                .answer()
-                .zip(forced_at)
-                .is_some_and(|(answer, forced_at)| answer.at >= forced_at)
-            {
+            if call.answer().is_some_and(|answer| forced_at.is_some_and(|at| answer.at >= at)) {
                 call.end = End::Unknown;
             }
             // The next write could hide this from all clients.
             let has_failed =
                 call.end == End::Refused || call.answer().is_some_and(|answer| !answer.has_held);
             if has_failed && published.contains(&request_id(call.client.into())) {
-                return Err(format!("a replica got the value of this call: {call}"));
+                return Err(failure(format!("a replica got the value of this call: {call}")));
             }
         }
-        linearizability::check(&calls).map_err(|finding| finding.to_string())
+        linearizability::check(&calls).map_err(|finding| failure(finding.to_string()))
     }
 }

@@ -11,7 +11,7 @@ use dynamo_checker::invariants::healed_cluster_serves;
 use dynamo_messages::{Reply, Request};
 use dynamo_types::PartitionId;
 
-use super::{Life, failure};
+use super::Life;
 use crate::disk::Crash;
 use crate::markers::Marker;
 use crate::run::Failure;
@@ -125,7 +125,7 @@ impl Life<'_> {
         let Some(&key) = self.keys_of(host).first() else { return Ok(Vec::new()) };
         if self.count_writes(&[key], Some(host))? == 0 {
             let detail = format!("{host} takes no write in partition {key}, although all is well");
-            return Err(failure(healed_cluster_serves::NAME, detail));
+            return Err(Failure::new(healed_cluster_serves::NAME, detail));
         }
         self.pass(3 * self.cluster.options.timing.checkpoint_interval);
         let mut others = self.replicas_of(key, host);

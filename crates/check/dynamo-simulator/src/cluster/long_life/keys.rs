@@ -10,7 +10,7 @@ use dynamo_messages::{Failure as Refusal, Mutation, Options, Reply, Request};
 use dynamo_types::{Bucket, Key, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::Content;
 
-use super::{Life, failure};
+use super::Life;
 use crate::cluster::Cluster;
 use crate::cluster::linearizable::LockUse;
 use crate::disk::Crash;
@@ -162,7 +162,7 @@ impl Life<'_> {
                 }
                 Some(odd) => {
                     let detail = format!("a write of {name} gets {odd:?}");
-                    return Err(failure(healed_cluster_serves::NAME, detail));
+                    return Err(Failure::new(healed_cluster_serves::NAME, detail));
                 }
             };
             self.cluster.trace.line(self.cluster.now, || {
@@ -213,8 +213,9 @@ impl Life<'_> {
             let number = |bytes: &[u8]| String::from_utf8_lossy(bytes).parse().unwrap_or(0);
             let values: Vec<u64> = object.siblings.iter().map(|it| number(&it.value)).collect();
             let verdict = history.check_read(&values);
-            verdict.map_err(|why| failure(READS, format!("{asked} with {values:?}: {why}")))?;
-            self.count(READS, 1);
+            verdict
+                .map_err(|why| Failure::new(READS, format!("{asked} with {values:?}: {why}")))?;
+            self.cluster.checked.add(READS, 1);
             results.push(Ok(Found { key: *key, values, context: object.context }));
         }
         Ok(results)
@@ -233,8 +234,8 @@ impl Life<'_> {
                     .get_or_insert(format!("{host} answers a get of lock {lock} with {reply:?}"));
             }
         }
-        self.count(healed_cluster_serves::NAME, 2 * keys.len() as u64);
-        refusal.map_or(Ok(()), |detail| Err(failure(healed_cluster_serves::NAME, detail)))
+        self.cluster.checked.add(healed_cluster_serves::NAME, 2 * keys.len() as u64);
+        refusal.map_or(Ok(()), |detail| Err(Failure::new(healed_cluster_serves::NAME, detail)))
     }
 
     /// Tells the checks that the only copy of these keys and their locks is gone for good.

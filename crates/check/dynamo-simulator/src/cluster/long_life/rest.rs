@@ -7,8 +7,8 @@ use dynamo_messages::{Reply, Request};
 use dynamo_protocol::Node;
 use dynamo_types::Bucket;
 
+use super::Life;
 use super::members::BUCKETS;
-use super::{Life, failure};
 use crate::cluster::shells::key_of;
 use crate::run::Failure;
 
@@ -18,7 +18,7 @@ const SETTINGS: &str = "only_members_change_settings";
 impl Life<'_> {
     /// Waits as `dynamo cluster wait` does.
     pub(super) fn await_rest(&mut self) -> Result<(), Failure> {
-        self.count(HEALS, 1);
+        self.cluster.checked.add(HEALS, 1);
         self.wait(|life| {
             let unfinished = || life.members.iter().find_map(|host| life.unfinished_work(*host));
             life.disagreement().or_else(unfinished)
@@ -91,7 +91,7 @@ impl Life<'_> {
 
     /// The members agree by now. They must also list what the operator has configured and committed.
     pub(super) fn check_members(&mut self) -> Result<(), Failure> {
-        self.count(members_agree::NAME, 1);
+        self.cluster.checked.add(members_agree::NAME, 1);
         for host in &self.members {
             let info = &self.nodes[host.index()];
             let listed = self.machine(*host).and_then(|node| node.members().get(info.node));
@@ -99,7 +99,7 @@ impl Life<'_> {
                 listed.map(|it| (&it.details.name, &it.details.address, it.details.weight));
             if listed != Some((&info.name, &info.address, info.weight)) {
                 let detail = format!("the members list {host} as {listed:?}, not as {info:?}");
-                return Err(failure(members_agree::NAME, detail));
+                return Err(Failure::new(members_agree::NAME, detail));
             }
         }
         Ok(())
@@ -112,13 +112,13 @@ impl Life<'_> {
             let bucket = Bucket::new(bucket).expect("a good name");
             let expiry = self.settings.get(&bucket).and_then(|settings| settings.expiry);
             let reply = self.cluster.ask_one(host, Request::GetBucket { bucket });
-            self.count(SETTINGS, 1);
+            self.cluster.checked.add(SETTINGS, 1);
             match reply.as_ref().map(Reply::plain) {
                 Some(Reply::Bucket { settings, .. }) if settings.expiry == expiry => {}
                 other => {
                     let detail =
                         format!("the operator has set {expiry:?}, but {host} has {other:?}");
-                    return Err(failure(SETTINGS, detail));
+                    return Err(Failure::new(SETTINGS, detail));
                 }
             }
         }
