@@ -1,8 +1,6 @@
 //! All output of the program.
 #![expect(clippy::print_stdout, reason = "this program's output is its result")]
 
-use std::process::ExitCode;
-
 use dynamo_simulator::batch::{BatchReport, run_batch};
 use dynamo_simulator::run::{SeedReport, Totals};
 
@@ -14,8 +12,8 @@ pub(crate) fn say(text: &str) {
     println!("{text}");
 }
 
-/// Runs a batch and prints its summary.
-pub(crate) fn batch(arguments: &Arguments) -> ExitCode {
+/// Runs a batch and prints its summary. Returns whether it has passed.
+pub(crate) fn batch(arguments: &Arguments) -> bool {
     let plan = arguments.plan();
     let watch = Stopwatch::start();
     let report = run_batch(plan, |seed, failure| {
@@ -39,27 +37,24 @@ pub(crate) fn batch(arguments: &Arguments) -> ExitCode {
     conclude(arguments, &report)
 }
 
-fn conclude(arguments: &Arguments, report: &BatchReport) -> ExitCode {
-    if !report.failures.is_empty() {
+fn conclude(arguments: &Arguments, report: &BatchReport) -> bool {
+    if let Some(&first) = report.failures.keys().next() {
         say(&format!("{} seeds FAILED: {:?}", report.failed_runs, report.failures_by_invariant));
-        if let Some(first) = report.failures.keys().next() {
-            let options = arguments.plan().options(*first);
-            say(&format!("what seed {first} drew: {options}"));
-        }
+        say(&format!("what seed {first} drew: {}", arguments.plan().options(first)));
         for (seed, failure) in &report.failures {
             say(&format!("seed {seed}: {failure}"));
             say(&reproduce(*seed, arguments));
         }
-        if let (Some(path), Some(seed)) = (&arguments.log, report.failures.keys().next()) {
-            write_log(path, *seed, arguments);
+        if let Some(path) = &arguments.log {
+            write_log(path, first, arguments);
         }
-        return ExitCode::FAILURE;
+        return false;
     }
     let shortcomings = report.shortcomings();
     for what in &shortcomings {
         say(&format!("NOT ENOUGH: {what}"));
     }
-    if shortcomings.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    shortcomings.is_empty()
 }
 
 /// The command that repeats a seed.
@@ -76,8 +71,8 @@ pub(crate) fn reproduce(seed: u64, arguments: &Arguments) -> String {
     format!("repeat with: cargo xtask simulate --seed {seed}{theme}{life}{seconds}{planted}")
 }
 
-/// Prints a seed's outcome.
-pub(crate) fn outcome(report: &SeedReport, arguments: &Arguments) -> ExitCode {
+/// Prints a seed's outcome. Returns whether every promise held.
+pub(crate) fn outcome(report: &SeedReport, arguments: &Arguments) -> bool {
     let hash: String = report.trace_hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
     let Totals { steps, simulated, operations, markers, machine_counters, .. } = &report.totals;
     let (seed, seconds) = (report.seed, simulated.as_secs());
@@ -91,14 +86,8 @@ pub(crate) fn outcome(report: &SeedReport, arguments: &Arguments) -> ExitCode {
         }
     }
     match &report.failure {
-        Some(failure) => {
-            say(&format!("FAILED {failure}"));
-            say(&reproduce(report.seed, arguments));
-            ExitCode::FAILURE
-        }
-        None => {
-            say("every promise held");
-            ExitCode::SUCCESS
-        }
+        Some(failure) => say(&format!("FAILED {failure}\n{}", reproduce(seed, arguments))),
+        None => say("every promise held"),
     }
+    report.failure.is_none()
 }

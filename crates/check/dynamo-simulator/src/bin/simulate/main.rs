@@ -29,11 +29,17 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     dynamo_simulator::run::capture_panics();
-    match &arguments.command {
-        Some(Command::Replay { what }) => replay::replay(what, &arguments),
-        None if arguments.one_bad_node => one_bad_node::run(&arguments),
-        None if arguments.seed.is_some() => replay::one_seed(&arguments),
-        None if arguments.planted.is_some() => planted::find_bugs(&arguments),
-        None => console::batch(&arguments),
+    let has_passed = run(&arguments).inspect_err(|why| console::say(why));
+    if has_passed == Ok(true) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Returns whether all checks have passed, or why they could not run.
+fn run(arguments: &Arguments) -> Result<bool, String> {
+    match (&arguments.command, arguments.seed, &arguments.planted) {
+        (Some(Command::Replay { what }), ..) => replay::replay(what, arguments.clone()),
+        _ if arguments.one_bad_node => one_bad_node::run(arguments),
+        (None, Some(seed), _) => replay::one_seed(seed, arguments),
+        (None, None, Some(name)) => planted::find_bugs(name, arguments),
+        (None, None, None) => Ok(console::batch(arguments)),
     }
 }

@@ -1,6 +1,5 @@
 //! `--one-bad-node`: runs seeds with exactly one fault, and prints what their clients saw.
 
-use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,42 +10,32 @@ use crate::arguments::Arguments;
 use crate::clock::Stopwatch;
 use crate::console::say;
 use crate::planted;
+use crate::replay::save_log;
 
-pub(crate) fn run(arguments: &Arguments) -> ExitCode {
-    if let Err(why) = planted::plant_by_name(arguments.planted.as_deref()) {
-        say(&why);
-        return ExitCode::FAILURE;
-    }
-    let has_passed = match arguments.seed {
+pub(crate) fn run(arguments: &Arguments) -> Result<bool, String> {
+    planted::plant_by_name(arguments.planted.as_deref())?;
+    match arguments.seed {
         Some(seed) => one_seed(seed, arguments),
-        None => batch(arguments),
-    };
-    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        None if arguments.log.is_some() => {
+            Err("cannot write an event log for a batch with --one-bad-node; add --seed".into())
+        }
+        None => Ok(batch(arguments)),
+    }
 }
 
-fn one_seed(seed: u64, arguments: &Arguments) -> bool {
+fn one_seed(seed: u64, arguments: &Arguments) -> Result<bool, String> {
     let (scenario, report) = run_seed(seed, arguments, arguments.log.is_some());
     let mut table = Table::default();
     table.add(scenario.fault, &report);
     say(&describe(&scenario, &report, true));
     say(&table.to_string());
     if let Some(path) = &arguments.log {
-        if let Err(error) =
-            std::fs::write(path, format!("{scenario}\n{}\n", report.lines.join("\n")))
-        {
-            say(&format!("cannot write {}: {error}", path.display()));
-            return false;
-        }
-        say(&format!("the event log is in {}", path.display()));
+        save_log(path, &format!("{scenario}\n{}\n", report.lines.join("\n")))?;
     }
-    report.findings.is_empty()
+    Ok(report.findings.is_empty())
 }
 
 fn batch(arguments: &Arguments) -> bool {
-    if arguments.log.is_some() {
-        say("cannot write an event log for a batch with --one-bad-node; add --seed");
-        return false;
-    }
     let (plan, watch) = (arguments.plan(), Stopwatch::start());
     let (failed, table) = (AtomicU64::new(0), Mutex::new(Table::default()));
     plan.for_each_seed(|seed| {

@@ -1,13 +1,12 @@
 //! Switches planted bugs on and demands that the checks find them.
 
-use std::process::ExitCode;
-
 use dynamo_simulator::batch::{BatchPlan, run_batch};
 use dynamo_simulator::options::SEEDS_WITHOUT_FOLLOWERS;
 use dynamo_simulator::theme::Theme;
 use dynamo_types::planted::{Finder, PlantedBug};
 
 use crate::arguments::Arguments;
+use crate::console::say;
 
 /// Seeds that have found a bug late in its search. The search tries such a seed first, and all its seeds if that
 /// one passes. So an outdated entry costs time, but changes no verdict.
@@ -53,10 +52,7 @@ fn by_name(name: &str) -> Result<PlantedBug, String> {
 
 /// Switches on the planted bug with this name, if there is a name.
 pub(crate) fn plant_by_name(name: Option<&str>) -> Result<(), String> {
-    match name {
-        None => Ok(()),
-        Some(name) => plant(by_name(name)?),
-    }
+    name.map_or(Ok(()), |name| plant(by_name(name)?))
 }
 
 #[cfg(planted_bugs)]
@@ -74,8 +70,7 @@ fn plant(bug: PlantedBug) -> Result<(), String> {
 }
 
 /// Runs `--planted`.
-pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
-    let name = arguments.planted.as_deref().unwrap_or("all");
+pub(crate) fn find_bugs(name: &str, arguments: &Arguments) -> Result<bool, String> {
     let bugs = if name == "all" {
         let found_here = |bug: &&PlantedBug| {
             matches!(bug.finder(), Finder::Simulator | Finder::Followers)
@@ -83,23 +78,14 @@ pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
         };
         PlantedBug::ALL.iter().filter(found_here).copied().collect()
     } else {
-        match by_name(name) {
-            Ok(bug) => vec![bug],
-            Err(why) => {
-                crate::console::say(&why);
-                return ExitCode::FAILURE;
-            }
-        }
+        vec![by_name(name)?]
     };
     let mut all_found = true;
     for bug in bugs {
-        if let Err(why) = plant(bug) {
-            crate::console::say(&why);
-            return ExitCode::FAILURE;
-        }
+        plant(bug)?;
         all_found &= find_bug(arguments, bug);
     }
-    if all_found { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    Ok(all_found)
 }
 
 fn theme_of(finder: Finder) -> Option<Theme> {
@@ -124,23 +110,19 @@ fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
         .unwrap_or_else(|| run_batch(plan, |_, _| {}));
     let took = watch.elapsed().as_secs();
     let name = bug.name();
-    match report.failures.first_key_value() {
-        Some((seed, failure)) => {
-            let number = seed - plan.first_seed + 1;
-            crate::console::say(&format!(
-                "{name}: found by seed {seed} (number {number}) through {}; {} of {} seeds, {took} s",
-                failure.invariant, report.failed_runs, report.runs
-            ));
-            if arguments.verbose {
-                crate::console::say(&failure.to_string());
-            }
-            true
-        }
-        None => {
-            crate::console::say(&format!("{name}: NOT FOUND in {} seeds, {took} s", report.runs));
-            false
-        }
+    let Some((seed, failure)) = report.failures.first_key_value() else {
+        say(&format!("{name}: NOT FOUND in {} seeds, {took} s", report.runs));
+        return false;
+    };
+    let number = seed - plan.first_seed + 1;
+    say(&format!(
+        "{name}: found by seed {seed} (number {number}) through {}; {} of {} seeds, {took} s",
+        failure.invariant, report.failed_runs, report.runs
+    ));
+    if arguments.verbose {
+        say(&failure.to_string());
     }
+    true
 }
 
 /// The plan for the bug's likely seed alone. `None` if `plan` lacks that seed, or counts all failures.

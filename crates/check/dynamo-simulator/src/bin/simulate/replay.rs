@@ -1,7 +1,6 @@
 //! One seed in detail: its options, its event log, its outcome.
 
 use std::path::Path;
-use std::process::ExitCode;
 
 use dynamo_simulator::run::{SeedReport, run_seed};
 
@@ -17,12 +16,8 @@ fn run(seed: u64, arguments: &Arguments, readable: bool) -> SeedReport {
 }
 
 /// Runs `--seed`.
-pub(crate) fn one_seed(arguments: &Arguments) -> ExitCode {
-    let Some(seed) = arguments.seed else { return ExitCode::FAILURE };
-    if let Err(why) = planted::plant_by_name(arguments.planted.as_deref()) {
-        say(&why);
-        return ExitCode::FAILURE;
-    }
+pub(crate) fn one_seed(seed: u64, arguments: &Arguments) -> Result<bool, String> {
+    planted::plant_by_name(arguments.planted.as_deref())?;
     let report = run(seed, arguments, arguments.log.is_some());
     if arguments.verbose || report.failure.is_some() {
         say(&format!("{}", arguments.plan().options(seed)));
@@ -30,38 +25,27 @@ pub(crate) fn one_seed(arguments: &Arguments) -> ExitCode {
     if let Some(path) = &arguments.log {
         save(path, &report, arguments);
     }
-    outcome(&report, arguments)
+    Ok(outcome(&report, arguments))
 }
 
 /// Prints a seed step by step, from its number or its log.
-pub(crate) fn replay(what: &str, arguments: &Arguments) -> ExitCode {
-    let mut arguments = arguments.clone();
+pub(crate) fn replay(what: &str, mut arguments: Arguments) -> Result<bool, String> {
     let seed = match what.parse() {
         Ok(seed) => seed,
-        Err(_) => match read_header(what) {
-            Ok(header) => {
-                arguments.seconds = header.seconds;
-                arguments.planted = header.planted;
-                arguments.linearizable = header.linearizable;
-                arguments.long_life = header.long_life;
-                header.seed
-            }
-            Err(why) => {
-                say(&why);
-                return ExitCode::FAILURE;
-            }
-        },
+        Err(_) => {
+            let header = read_header(what)?;
+            (arguments.seconds, arguments.planted) = (header.seconds, header.planted);
+            (arguments.linearizable, arguments.long_life) = (header.linearizable, header.long_life);
+            header.seed
+        }
     };
-    if let Err(why) = planted::plant_by_name(arguments.planted.as_deref()) {
-        say(&why);
-        return ExitCode::FAILURE;
-    }
+    planted::plant_by_name(arguments.planted.as_deref())?;
     say(&format!("{}", arguments.plan().options(seed)));
     let report = run(seed, &arguments, true);
     for line in &report.lines {
         say(line);
     }
-    outcome(&report, &arguments)
+    Ok(outcome(&report, &arguments))
 }
 
 /// What the first line of a log says about its run.
@@ -117,17 +101,16 @@ fn save(path: &Path, report: &SeedReport, arguments: &Arguments) {
     };
     let mut text = header.write();
     text.push_str(&arguments.plan().options(report.seed).to_string());
-    for line in &report.lines {
-        text.push_str(line);
-        text.push('\n');
-    }
-    if let Some(failure) = &report.failure {
-        text.push_str(&failure.to_string());
-    }
-    match std::fs::write(path, text) {
-        Ok(()) => say(&format!("the event log is in {}", path.display())),
-        Err(error) => say(&format!("cannot write {}: {error}", path.display())),
-    }
+    text.extend(report.lines.iter().flat_map(|line| [line, "\n"]));
+    text.extend(report.failure.as_ref().map(ToString::to_string));
+    save_log(path, &text).unwrap_or_else(|why| say(&why));
+}
+
+pub(crate) fn save_log(path: &Path, text: &str) -> Result<(), String> {
+    std::fs::write(path, text)
+        .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+    say(&format!("the event log is in {}", path.display()));
+    Ok(())
 }
 
 #[cfg(test)]
