@@ -1,6 +1,7 @@
 //! What clients asked and what they were told, in the order of the requests.
 
 use core::fmt;
+use core::ops::{Index, IndexMut};
 
 use dynamo_messages::Receipt;
 use dynamo_types::{Durability, Instant, ObjectName, RequestId};
@@ -59,6 +60,20 @@ impl HostIndex {
     #[must_use]
     pub fn index(self) -> usize {
         usize::from(self.0)
+    }
+}
+
+impl<T> Index<HostIndex> for Vec<T> {
+    type Output = T;
+
+    fn index(&self, host: HostIndex) -> &T {
+        &self[host.index()]
+    }
+}
+
+impl<T> IndexMut<HostIndex> for Vec<T> {
+    fn index_mut(&mut self, host: HostIndex) -> &mut T {
+        &mut self[host.index()]
     }
 }
 

@@ -19,6 +19,7 @@ mod listings;
 mod lockstep;
 mod long_life;
 mod long_work;
+mod lookups;
 mod media;
 mod membership;
 pub mod one_bad_node;
@@ -237,6 +238,15 @@ impl Host {
     }
 }
 
+/// A key of the ordinary clients.
+#[derive(Debug, Clone)]
+struct PlacedKey {
+    name: ObjectName,
+    /// The index of its bucket.
+    bucket: usize,
+    partition: PartitionId,
+}
+
 /// The clients' operations, counted by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OperationCounts {
@@ -264,8 +274,7 @@ pub struct Cluster {
     turn_buffers: (Vec<Event>, Vec<Effect>),
     clients: Vec<Client>,
     buckets: Vec<WorkloadBucket>,
-    /// Each key with the index of its bucket, and its partition.
-    keys: Vec<(ObjectName, usize, PartitionId)>,
+    keys: Vec<PlacedKey>,
     key_of_row: BTreeMap<Bytes, KeyIndex>,
     /// All attempts of the run, numbered from 1.
     attempts: BTreeMap<u64, attempts::Attempt>,
@@ -344,23 +353,9 @@ impl Cluster {
         self.audit();
     }
 
-    /// The virtual time since the run began.
-    #[must_use]
-    pub fn now(&self) -> Instant {
-        self.now
-    }
-
-    pub(crate) fn host(&mut self, host: HostIndex) -> &mut Host {
-        &mut self.hosts[host.index()]
-    }
-
     pub(crate) fn links(&mut self) -> Links<'_> {
         let (state, queue, markers) = (&mut self.network, &mut self.queue, &mut self.markers);
         Links { state, now: self.now, queue, markers }
-    }
-
-    pub(crate) fn host_indices(&self) -> impl Iterator<Item = HostIndex> + use<> {
-        (0..self.options.nodes).map(HostIndex)
     }
 
     fn schedule(&mut self, after: Duration, happening: Happening) {
@@ -374,7 +369,7 @@ impl Cluster {
     }
 
     fn in_process(&self, host: HostIndex, event: ProcessEvent) -> Happening {
-        Happening::InProcess { host, process: self.hosts[host.index()].process, event }
+        Happening::InProcess { host, process: self.hosts[host].process, event }
     }
 
     /// Runs all events that are due by then.
@@ -383,6 +378,27 @@ impl Cluster {
             self.step();
         }
         self.now = until;
+    }
+
+    pub(crate) fn pass(&mut self, time: Duration) {
+        self.advance_to(self.now + time);
+    }
+
+    /// Lets time pass in steps while `obstacle` finds one. Returns the obstacle if it outlasts `within`.
+    fn wait_while<T>(
+        &mut self,
+        within: Duration,
+        step: Duration,
+        obstacle: impl Fn(&Self) -> Option<T>,
+    ) -> Option<T> {
+        let until = self.now + within;
+        loop {
+            let found = obstacle(self)?;
+            if self.now >= until {
+                return Some(found);
+            }
+            self.pass(step);
+        }
     }
 
     /// Runs the next event.
@@ -430,13 +446,13 @@ impl Cluster {
             ProcessEvent::Turn => self.turn(host),
             ProcessEvent::Timer => {
                 // The timer may have been armed again for a later time, with an event of its own.
-                if self.hosts[host.index()].armed.take_if(|at| *at <= self.now).is_some() {
+                if self.hosts[host].armed.take_if(|at| *at <= self.now).is_some() {
                     self.turn(host);
                 }
             }
             ProcessEvent::Committed => self.commit(host),
             ProcessEvent::Worked(work) => {
-                self.host(host).finished_work = Some(work);
+                self.hosts[host].finished_work = Some(work);
                 self.schedule_turn(host);
             }
             ProcessEvent::Synced(store) => self.end_or_hold_late_sync(host, store),
@@ -453,7 +469,7 @@ impl Cluster {
     }
 
     fn is_current(&self, host: HostIndex, process: u64) -> bool {
-        let host = &self.hosts[host.index()];
+        let host = &self.hosts[host];
         host.machine.is_some() && host.process == process
     }
 }

@@ -252,7 +252,7 @@ impl Network {
     }
 
     fn passable(&mut self, from: HostIndex, to: HostIndex) -> bool {
-        self.up[to.index()] && !self.paused[to.index()] && !self.link(from, to).cut
+        self.up[to] && !self.paused[to] && !self.link(from, to).cut
     }
 
     /// Whether messages pass in both directions at this moment.
@@ -273,7 +273,7 @@ impl Network {
 
     /// The formats of the process that a node is about to start.
     pub fn set_formats(&mut self, host: HostIndex, formats: Formats) {
-        self.formats[host.index()] = formats;
+        self.formats[host] = formats;
     }
 
     /// The newest format that both ends of the latest connection of two nodes know.
@@ -285,7 +285,7 @@ impl Network {
     /// A node uses a newer format: closes its links to programs that do not know it. Returns the
     /// events for its peers; the node itself needs none.
     pub fn raise(&mut self, host: HostIndex, format: Format) -> Vec<(HostIndex, Event)> {
-        self.formats[host.index()].in_use = format;
+        self.formats[host].in_use = format;
         let mut events = Vec::new();
         for peer in self.peers(host) {
             if self.agreed(host, peer) < format && self.link(host, peer).open {
@@ -332,7 +332,7 @@ impl Network {
     /// Whether the receiver still has the connection that a message was sent on.
     fn passes(&mut self, from: HostIndex, to: HostIndex, connection: u64) -> bool {
         let current = self.pair(from, to).connection == connection;
-        current && self.up[to.index()] && self.link(to, from).open
+        current && self.up[to] && self.link(to, from).open
     }
 
     fn close_both(&mut self, a: HostIndex, b: HostIndex) -> Vec<(HostIndex, Event)> {
@@ -347,7 +347,7 @@ impl Network {
 
     fn close(&mut self, host: HostIndex, peer: HostIndex) -> Vec<(HostIndex, Event)> {
         self.link(host, peer).close();
-        vec![(host, Event::Disconnected { node: self.nodes[peer.index()] })]
+        vec![(host, Event::Disconnected { node: self.nodes[peer] })]
     }
 }
 
@@ -426,8 +426,7 @@ impl Links<'_> {
         let doubled = self.state.strikes(self.state.knobs.duplicate_per_mille);
         for _ in 0..=u8::from(doubled) {
             let delay = self.state.draw_delay(from, to);
-            let event =
-                Event::Datagram { from: self.state.nodes[from.index()], bytes: bytes.clone() };
+            let event = Event::Datagram { from: self.state.nodes[from], bytes: bytes.clone() };
             self.push_arrival(self.now + delay, (from, to), event);
         }
     }
@@ -451,7 +450,7 @@ impl Links<'_> {
             at = at.max(*last);
             *last = at;
         }
-        let event = Event::Received { from: self.state.nodes[from.index()], envelope };
+        let event = Event::Received { from: self.state.nodes[from], envelope };
         self.push_arrival(at, (from, to), event);
     }
 
@@ -463,8 +462,8 @@ impl Links<'_> {
 
     /// A process started (`true`) or ended.
     pub fn set_up(&mut self, host: HostIndex, up: bool) {
-        self.state.up[host.index()] = up;
-        self.state.paused[host.index()] = false;
+        self.state.up[host] = up;
+        self.state.paused[host] = false;
         for peer in self.state.peers(host) {
             self.state.link(host, peer).close();
             self.react((host, peer), FIRST_CONNECT_MAX);
@@ -473,7 +472,7 @@ impl Links<'_> {
 
     /// A machine is paused (`true`) or continues.
     pub fn set_paused(&mut self, host: HostIndex, paused: bool) {
-        self.state.paused[host.index()] = paused;
+        self.state.paused[host] = paused;
         for peer in self.state.peers(host) {
             self.react((host, peer), RECONNECT_MAX);
         }
@@ -601,7 +600,7 @@ impl Links<'_> {
                 if self.state.pair(host, peer).change != change {
                     return Vec::new();
                 }
-                let [one, other] = [host, peer].map(|node| self.state.formats[node.index()]);
+                let [one, other] = [host, peer].map(|node| self.state.formats[node]);
                 let format = one.newest.min(other.newest);
                 // An earlier connection ends even if the new one is refused: its process is gone.
                 let mut events = self.state.close_both(host, peer);
@@ -620,7 +619,7 @@ impl Links<'_> {
                     link.open = true;
                     link.last_arrival = [self.now; 4];
                     link.written_at = [self.now; 4];
-                    let node = self.state.nodes[other.index()];
+                    let node = self.state.nodes[other];
                     events.push((one, Event::Connected { node, format }));
                 }
                 events

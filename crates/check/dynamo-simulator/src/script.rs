@@ -74,7 +74,7 @@ impl Script {
 
     /// Lets time pass.
     pub fn wait(&mut self, time: Duration) {
-        self.cluster.advance_to(self.cluster.now + time);
+        self.cluster.pass(time);
         self.finish_step();
     }
 

@@ -66,7 +66,7 @@ impl Cluster {
     /// Shows an event of the inbox to admission. Returns it unless it is a request that waits or is
     /// refused.
     pub(super) fn pass_gate(&mut self, host: HostIndex, event: Event) -> Option<Event> {
-        let Some(gate) = &mut self.hosts[host.index()].gate else { return Some(event) };
+        let Some(gate) = &mut self.hosts[host].gate else { return Some(event) };
         match event {
             Event::Requested { client, request }
                 if self.has_plain_admission || self.attempts[&client.0].sender.is_client() =>
@@ -95,7 +95,7 @@ impl Cluster {
     }
 
     fn admit(&mut self, host: HostIndex, client: ClientId, request: Request) -> Option<Event> {
-        let state = &mut self.hosts[host.index()];
+        let state = &mut self.hosts[host];
         let now = state.now(self.now);
         let (gate, node) = state.gate.as_mut().zip(state.machine.as_mut())?;
         gate.unanswered.insert(client, Stage::Waiting);
@@ -119,13 +119,13 @@ impl Cluster {
 
     /// Tells a node which disks are slow. Real shells measure that, and tell each other.
     fn tell_disk_delays(&mut self, host: HostIndex) {
-        let now = self.hosts[host.index()].now(self.now);
+        let now = self.hosts[host].now(self.now);
         for other in self.host_indices() {
-            let other = &self.hosts[other.index()];
+            let other = &self.hosts[other];
             let (id, slowness) = (other.id, other.disk.slowness);
             let delay =
                 if slowness > 1 { self.options.disk.sync_max * slowness } else { Duration::ZERO };
-            if let Some(node) = &mut self.host(host).machine {
+            if let Some(node) = &mut self.hosts[host].machine {
                 node.note_disk_delay(now, id, delay);
             }
         }
@@ -134,7 +134,7 @@ impl Cluster {
     /// Refuses the requests that have waited too long, and adds those whose turn it is to `events`.
     pub(super) fn end_waits(&mut self, host: HostIndex, events: &mut Vec<Event>) {
         loop {
-            let state = &mut self.hosts[host.index()];
+            let state = &mut self.hosts[host];
             let now = state.now(self.now);
             let Some((gate, node)) = state.gate.as_mut().zip(state.machine.as_mut()) else {
                 return;
@@ -150,7 +150,7 @@ impl Cluster {
 
     fn follow(&mut self, host: HostIndex, client: ClientId, verdict: Verdict) -> Option<Event> {
         let (attempt, now) = (client.0, self.now);
-        let gate = self.hosts[host.index()].gate.as_mut()?;
+        let gate = self.hosts[host].gate.as_mut()?;
         gate.admission.check_invariants();
         // Only a waiting request gets a verdict. So a refused write never reaches the state machine,
         // neither before its refusal nor after it.
@@ -191,7 +191,7 @@ impl Cluster {
 
     /// Passes a reply of the state machine through admission to its client.
     pub(super) fn finish(&mut self, host: HostIndex, client: ClientId, reply: Reply) {
-        let state = &mut self.hosts[host.index()];
+        let state = &mut self.hosts[host];
         let now = state.now(self.now).monotonic;
         let Some(gate) = &mut state.gate else { return self.reply(host, client, reply) };
         if let Reply::Object(object) = reply.plain() {
@@ -212,7 +212,7 @@ impl Cluster {
     /// Long after the clients have stopped, every request has its answer and has given up its room.
     pub(super) fn audit_gates(&mut self) {
         for host in self.host_indices() {
-            if let Some(gate) = &self.hosts[host.index()].gate
+            if let Some(gate) = &self.hosts[host].gate
                 && !(gate.unanswered.is_empty() && gate.admission.is_idle())
             {
                 self.report_anomaly(format!("the admission of {host} is not idle: {gate:?}"));

@@ -94,7 +94,7 @@ impl Cluster {
     }
 
     pub(super) fn reply(&mut self, host: HostIndex, ClientId(attempt): ClientId, reply: Reply) {
-        let process = self.host(host).process;
+        let process = self.hosts[host].process;
         let waiting = self.attempts.get_mut(&attempt);
         if waiting.and_then(|it| it.process.take_if(|of| *of == process)).is_none() {
             self.report_anomaly(format!("{host} answers attempt {attempt} twice: {reply:?}"));

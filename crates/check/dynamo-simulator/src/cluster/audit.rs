@@ -13,7 +13,7 @@ use dynamo_protocol::{Column, Node, rows};
 use dynamo_types::{PartitionId, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::{Content, Dot, DotSet, Sibling, StoredRecord};
 
-use super::Cluster;
+use super::{Cluster, PlacedKey};
 use crate::markers::Marker;
 use crate::theme::Theme;
 use crate::wall_clock::WallClock;
@@ -40,7 +40,7 @@ impl Cluster {
         let reads_before = self.history.reads.len();
         self.read_everything(true);
         let settling = Duration::from_secs(2);
-        self.advance_to(self.now + settling);
+        self.pass(settling);
         let repairs = self.read_repairs() - before;
         if repairs > 0 {
             let what = format!("{repairs} repairs were sent after reads of equal replicas");
@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     fn read_repairs(&self) -> u64 {
-        let machines = self.hosts.iter().filter_map(|host| host.machine.as_ref());
+        let machines = self.machines();
         machines.map(|machine| machine.counters().read_repairs_sent).sum()
     }
 
@@ -81,7 +81,7 @@ impl Cluster {
             u32::try_from(pass.as_millis() / window.as_millis()).expect("few windows");
         for round in 1..=WINDOWS_MAX + windows_of_pass {
             let before = self.object_rows_written;
-            self.advance_to(self.now + window);
+            self.pass(window);
             let written = self.object_rows_written - before;
             self.evidence.quiet.rounds = round;
             self.evidence.quiet.writes_in_last_round = written;
@@ -100,18 +100,14 @@ impl Cluster {
     /// Waits for the removal of each leaving node that has handed everything over. Such a node tells
     /// its clients to go, and refuses them soon after.
     pub(super) fn await_departures(&mut self) {
-        let is_leaving = |cluster: &Self, host: &HostIndex| {
-            let host = &cluster.hosts[host.index()];
-            let status = host.machine.as_ref().and_then(|node| node.members().get(host.id));
-            status.is_some_and(|member| member.status == MemberStatus::Leaving)
-        };
         let until = self.now + DEPARTURE_WITHIN;
-        while self.host_indices().any(|host| is_leaving(self, &host)) {
+        while self.host_indices().any(|host| self.own_status(host) == Some(MemberStatus::Leaving)) {
             // A node looks at its own status once in this interval.
-            self.advance_to(self.now + self.options.timing.move_interval * 2);
-            let retiring = self.serving_hosts().into_iter().find(|host| {
-                self.hosts[host.index()].machine.as_ref().is_some_and(Node::is_retiring)
-            });
+            self.pass(self.options.timing.move_interval * 2);
+            let retiring = self
+                .serving_hosts()
+                .into_iter()
+                .find(|host| self.machine(*host).is_some_and(Node::is_retiring));
             match retiring {
                 None => return,
                 Some(host) if self.now >= until => {
@@ -125,11 +121,11 @@ impl Cluster {
     /// Why the nodes cannot be at rest yet; none if they can.
     pub(super) fn unfinished_healing(&self) -> Option<String> {
         for host in self.host_indices() {
-            let state = &self.hosts[host.index()];
+            let state = &self.hosts[host];
             let Some(machine) = &state.machine else { return Some(format!("{host} does not run")) };
             if machine.unsettled_partitions() > 0 {
                 let transfers_of = |host: HostIndex| {
-                    let machine = self.hosts[host.index()].machine.as_ref();
+                    let machine = self.machine(host);
                     machine.map(|machine| format!("\n    {host}: {}", machine.moves_told()))
                 };
                 let why: String = self.host_indices().filter_map(transfers_of).collect();
@@ -172,7 +168,7 @@ impl Cluster {
     /// version, or a journal row after its retry window. If only the network has failed, also
     /// reports a record that could never be collected.
     fn uncollected_row(&self, host: HostIndex) -> Option<String> {
-        let disk = &self.hosts[host.index()].disk;
+        let disk = &self.hosts[host].disk;
         // Values that expire soon count too, or their collection would disturb the audit.
         let soon = self.options.expiry.map(|knobs| knobs.short_renewal_max()).unwrap_or_default();
         let expired_by = WallClock::default().at(self.now + soon + CLOCK_SKEW_MAX);
@@ -206,9 +202,9 @@ impl Cluster {
     /// garbage-collected.
     fn all_have_incorporated(&self, row: &bytes::Bytes, dots: &DotSet) -> bool {
         let Some(key) = self.key_of_row.get(row).copied() else { return false };
-        let partition = self.keys[usize::from(key.0)].2;
+        let partition = self.key(key).partition;
         self.history.key(key).replicas.iter().all(|host| {
-            let machine = self.hosts[host.index()].machine.as_ref();
+            let machine = self.machine(*host);
             machine.is_some_and(|machine| machine.has_incorporated(partition, dots))
         })
     }
@@ -222,7 +218,7 @@ impl Cluster {
             let mut about = Vec::new();
             for host in self.serving_hosts() {
                 for key in chunk {
-                    let (name, bucket, _) = self.keys[usize::from(key.0)].clone();
+                    let PlacedKey { name, bucket, .. } = self.key(*key).clone();
                     let r = if all_replicas { n } else { self.buckets[bucket].settings.r };
                     let options = Options {
                         r: all_replicas.then_some(n),
@@ -242,7 +238,7 @@ impl Cluster {
                 if let Some(Reply::Object(object)) = reply {
                     self.note_read((AUDITOR, host), key, (r, all_replicas, asked), object);
                 } else {
-                    let name = &self.keys[usize::from(key.0)].0;
+                    let name = &self.key(key).name;
                     let failure = format!("{host} answers a get of {name} (r={r}): {reply:?}");
                     self.evidence.failures_after_healing.push(failure);
                 }
@@ -253,9 +249,8 @@ impl Cluster {
     /// Checks that a healed cluster accepts a write to each key, over the present value, and
     /// returns it to a read.
     fn write_everywhere(&mut self) {
-        let keys: Vec<KeyIndex> = self.history.key_indices().collect();
-        for key in keys {
-            let (name, ..) = self.keys[usize::from(key.0)].clone();
+        for key in self.history.key_indices() {
+            let PlacedKey { name, bucket, .. } = self.key(key).clone();
             let serving = self.serving_hosts();
             let host = *self.random.pick(&serving);
             // A slow lane cannot carry several large versions within every seed's default timeout.
@@ -286,12 +281,11 @@ impl Cluster {
             let reads_back = matches!(&after, Some(Reply::Object(object))
                 if object.siblings.iter().map(|s| &s.value).eq([&bytes]));
             // With r + w <= N, a read may come from a replica that does not have the write yet.
-            let (_, bucket, _) = &self.keys[usize::from(key.0)];
             let n = self.shown_replication();
-            let settings = self.buckets[*bucket].settings.translated(self.options.replication, n);
+            let settings = self.buckets[bucket].settings.translated(self.options.replication, n);
             // So may a local read, since the strict write had no local quorum.
             let overlap = settings.r + settings.w > n.get()
-                && self.buckets[*bucket].policy.quorum == QuorumScope::Any;
+                && self.buckets[bucket].policy.quorum == QuorumScope::Any;
             if !stored_fine || (overlap && !reads_back) {
                 let failure = format!("{host} after healing: {stored:?}, then {after:?}");
                 self.evidence.failures_after_healing.push(failure);
@@ -302,7 +296,7 @@ impl Cluster {
     fn inspect_disks(&mut self) {
         for host in self.host_indices() {
             self.compare_counts(host);
-            let rows: Vec<(bytes::Bytes, Option<bytes::Bytes>)> = self.hosts[host.index()]
+            let rows: Vec<(bytes::Bytes, Option<bytes::Bytes>)> = self.hosts[host]
                 .disk
                 .rows(Column::Objects)
                 .map(|(key, value)| (key.clone(), value.cloned()))
@@ -329,7 +323,7 @@ impl Cluster {
                         format!("{host} has a row of {key:?}, whose replicas are {replicas:?}");
                     self.evidence.strays.push(stray);
                 }
-                let partition = self.keys[usize::from(key.0)].2;
+                let partition = self.key(key).partition;
                 let held = match value.as_ref().map(StoredRecord::decode) {
                     Some(Ok(stored)) => self.observer.held((partition, key), &stored.record),
                     Some(Err(error)) => unreadable(error.to_string()),
@@ -343,7 +337,7 @@ impl Cluster {
     /// Compares a node's counts of records and bytes with its disk, because transfer plans rely on
     /// these counts.
     fn compare_counts(&mut self, host: HostIndex) {
-        let state = &self.hosts[host.index()];
+        let state = &self.hosts[host];
         let Some(machine) = &state.machine else { return };
         let mut on_disk: BTreeMap<PartitionId, (u64, u64)> = BTreeMap::new();
         for (row, value) in state.disk.rows(Column::Objects) {
@@ -368,7 +362,7 @@ impl Cluster {
     /// Gathers the evidence that was not recorded during the run.
     pub(crate) fn with_evidence(mut self) -> Self {
         for host in self.host_indices() {
-            if let Some(machine) = self.host(host).machine.take() {
+            if let Some(machine) = self.hosts[host].machine.take() {
                 self.add_counters(&machine);
             }
         }
@@ -388,8 +382,7 @@ impl Cluster {
             self.epochs.keys().filter(|(_, epoch)| *epoch != dynamo_register::Epoch::FIRST);
         let transferred: BTreeSet<_> = transferred.map(|(id, _)| *id).collect();
         let keys = self.history.key_indices();
-        let was_transferred =
-            |key: &KeyIndex| transferred.contains(&self.keys[usize::from(key.0)].2);
+        let was_transferred = |key: &KeyIndex| transferred.contains(&self.key(*key).partition);
         self.evidence.moved_keys = keys.filter(was_transferred).collect();
         self.evidence.resized = resized;
         self.evidence.linearizable_keys = self.linearizable.take_histories();
@@ -402,7 +395,7 @@ impl Cluster {
         self.evidence.collected = observer.collected;
         observer.removed_values.iter().for_each(|_| self.markers.hit(Marker::ExpiredCollected));
         self.evidence.removed_values = observer.removed_values;
-        self.evidence.ended = Some(WallClock::default().at(self.now));
+        self.evidence.ended = Some(self.right_time());
         self.evidence.dot_conflicts = observer.conflicts;
         self.evidence.history = core::mem::take(&mut self.history);
         self
@@ -432,7 +425,7 @@ impl Cluster {
             if write.kind != WriteKind::DeleteUnseen || write.outcome == Outcome::Failed {
                 continue;
             }
-            let partition = self.keys[usize::from(write.key.0)].2;
+            let partition = self.key(write.key).partition;
             let of = |dot: &Dot| self.observer.write_of(partition, write.key, *dot);
             let covered = versions.iter().map(|dots| dots.iter().filter_map(of).collect());
             let both =

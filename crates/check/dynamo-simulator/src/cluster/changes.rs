@@ -29,20 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 impl Cluster {
     /// What a node announces about itself if it is not a member at genesis; none for the others.
     pub(super) fn spare_info(&self, host: HostIndex) -> Option<MemberInfo> {
-        let id = self.hosts[host.index()].id;
+        let id = self.hosts[host].id;
         self.spares.iter().find(|spare| spare.node == id).cloned()
-    }
-
-    /// The nodes that were not removed. A removed node serves no requests.
-    pub(super) fn serving_hosts(&self) -> Vec<HostIndex> {
-        let serves = |host: &HostIndex| {
-            let state = &self.hosts[host.index()];
-            state.machine.as_ref().is_none_or(|machine| {
-                let member = machine.members().get(state.id);
-                member.is_none_or(|member| member.status != MemberStatus::Removed)
-            })
-        };
-        self.host_indices().filter(serves).collect()
     }
 
     /// An operator plans a change of the members at a node, based on what that node knows, or
@@ -94,7 +82,7 @@ impl Cluster {
             return;
         }
         for host in self.host_indices() {
-            let node = format!("{:016x}", self.hosts[host.index()].id.0);
+            let node = self.hosts[host].id.to_string();
             if changes.contains(&ClusterChange::Remove { node }) {
                 self.crash(host, Crash::Process);
             }
@@ -102,10 +90,10 @@ impl Cluster {
     }
 
     fn draw_change(&mut self, host: HostIndex) -> Option<ClusterChange> {
-        let machine = self.hosts[host.index()].machine.as_ref()?;
+        let machine = self.machine(host)?;
         let of = |status: MemberStatus| -> Vec<String> {
             let members = machine.members().iter().filter(|(_, member)| member.status == status);
-            members.map(|(node, _)| format!("{:016x}", node.0)).collect()
+            members.map(|(node, _)| node.to_string()).collect()
         };
         let (joining, active) = (of(MemberStatus::Joining), of(MemberStatus::Active));
         let leaving = of(MemberStatus::Leaving);
@@ -177,44 +165,37 @@ impl Cluster {
         if self.evidence.lost_disks.len() > 1 {
             self.force_after_lost_disks();
         }
-        self.await_rest(TRANSFERS_WITHIN);
+        self.await_rest();
         // A cancel leaves every partition where it is, so an operator has to plan the rest again.
         if self.transfers_are_under_way() {
             self.plan_again();
-            self.await_rest(TRANSFERS_WITHIN);
+            self.await_rest();
         }
         // Some transfers need force: operators on two sides of a split may together have removed a
         // majority, or a lost disk may have held the only memory of a decision.
         for host in self.serving_hosts() {
             if self.transfers_are_under_way() {
                 self.force(host);
-                self.await_rest(TRANSFERS_WITHIN);
+                self.await_rest();
             }
         }
         if self.force_lone_replicas() {
-            self.await_rest(TRANSFERS_WITHIN);
+            self.await_rest();
         }
         self.check_shown_replication(true);
-        let sets: Vec<Vec<HostIndex>> = self
-            .keys
-            .iter()
-            .map(|(_, _, partition)| {
-                let machines = self.hosts.iter().filter_map(|host| host.machine.as_ref());
-                // Ask the node with the newest partition configuration.
-                let known = machines.max_by_key(|machine| machine.register_version(*partition));
-                let set = known.map(|machine| machine.replica_set(*partition));
-                set.iter().flat_map(|set| set.iter()).filter_map(|id| self.index_of(id)).collect()
-            })
-            .collect();
-        for (facts, replicas) in self.history.keys.iter_mut().zip(sets) {
-            facts.replicas = replicas;
+        for key in self.history.key_indices() {
+            let partition = self.key(key).partition;
+            // Ask the node with the newest partition configuration.
+            let known = self.machines().max_by_key(|node| node.register_version(partition));
+            let replicas = known.map(|node| self.replicas_known_by(node, partition));
+            self.history.keys[usize::from(key.0)].replicas = replicas.unwrap_or_default();
         }
     }
 
     /// A majority of a partition may have forgotten its votes. An operator then forces the next
     /// epoch, at a node that has lost its disk.
     fn force_after_lost_disks(&mut self) {
-        self.advance_to(self.now + STUCK_AFTER);
+        self.pass(STUCK_AFTER);
         let &(_, host) = self.evidence.lost_disks.last().expect("disks were lost");
         self.force(host);
     }
@@ -227,9 +208,9 @@ impl Cluster {
         }
         let mut has_forced = false;
         for host in self.serving_hosts() {
-            let machine = self.hosts[host.index()].machine.as_ref();
+            let machine = self.machine(host);
             if machine.is_some_and(|node| node.forgotten_promises().next().is_some()) {
-                self.advance_to(self.now + STUCK_AFTER);
+                self.pass(STUCK_AFTER);
                 self.force(host);
                 has_forced = true;
             }
@@ -237,11 +218,10 @@ impl Cluster {
         has_forced
     }
 
-    fn await_rest(&mut self, within: Duration) {
-        let until = self.now + within;
-        while self.transfers_are_under_way() && self.now < until {
-            self.advance_to(self.now + POLL_INTERVAL);
-        }
+    fn await_rest(&mut self) {
+        self.wait_while(TRANSFERS_WITHIN, POLL_INTERVAL, |it| {
+            it.transfers_are_under_way().then_some(())
+        });
     }
 
     fn force(&mut self, host: HostIndex) {
@@ -249,7 +229,7 @@ impl Cluster {
         self.linearizable.note_force(self.now);
         let serving = self.serving_hosts();
         let removed = self.host_indices().filter(|other| !serving.contains(other));
-        let given_up = removed.map(|other| format!("{:016x}", self.hosts[other.index()].id.0));
+        let given_up = removed.map(|other| self.hosts[other].id.to_string());
         let given_up: Vec<String> = given_up.collect();
         for n in self.replications_to_try() {
             let reply = self.ask_to_force(host, given_up.clone(), n);
@@ -274,7 +254,7 @@ impl Cluster {
         loop {
             match self.ask_one(host, request.clone()) {
                 Some(Reply::Failed(Failure::Overloaded { .. })) if self.now < until => {
-                    self.advance_to(self.now + Duration::from_secs(1));
+                    self.pass(Duration::from_secs(1));
                 }
                 reply => return reply,
             }

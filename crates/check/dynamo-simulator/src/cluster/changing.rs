@@ -25,7 +25,6 @@ use super::resizes::least_of;
 use super::{Answer, Cluster, Happening};
 use crate::markers::Marker;
 use crate::theme::Theme;
-use crate::wall_clock::WallClock;
 
 /// Tells the request ids of these puts from all others. The rest of an id is the put's number.
 const REQUEST_PREFIX: u128 = 0x5e << 120;
@@ -130,14 +129,14 @@ impl Cluster {
 
     /// The oldest settings under which a put that enters at this node may be acknowledged.
     fn version_to_apply(&self, entry: HostIndex) -> u64 {
-        let Some(node) = &self.hosts[entry.index()].machine else { return 0 };
+        let Some(node) = self.machine(entry) else { return 0 };
         if node.format() < FORWARDED_SETTINGS_FROM {
             return 0;
         }
         let mut version = self.version_known_by(entry);
         if self.options.theme == Some(Theme::Restarts) && node.is_starting() {
             // All other nodes run and can be reached, so this one has to learn what they all know.
-            let others = self.host_indices().filter(|host| *host != entry);
+            let others = self.peers(entry);
             version =
                 version.max(others.map(|host| self.version_known_by(host)).min().unwrap_or(0));
         }
@@ -145,12 +144,12 @@ impl Cluster {
     }
 
     fn version_known_by(&self, host: HostIndex) -> u64 {
-        let node = self.hosts[host.index()].machine.as_ref().zip(self.changing.as_ref());
+        let node = self.machine(host).zip(self.changing.as_ref());
         node.map_or(0, |(node, changing)| node.buckets().get(&changing.bucket).version)
     }
 
     fn note_holder(&mut self, number: usize, host: HostIndex) {
-        let knew = (self.hosts[host.index()].process, self.version_known_by(host));
+        let knew = (self.hosts[host].process, self.version_known_by(host));
         if let Some(changing) = &mut self.changing {
             changing.puts[number].holders.entry(host).or_insert(knew);
         }
@@ -181,7 +180,7 @@ impl Cluster {
 
     /// Observes a record in a message or on a disk.
     pub(super) fn observe_changing_record(&mut self, name: &ObjectName, record: &Record) {
-        let now = WallClock::default().at(self.now);
+        let now = self.right_time();
         let Some(changing) = &mut self.changing else { return };
         let mut replaces = false;
         for number in changing.puts_of(name) {
@@ -216,7 +215,7 @@ impl Cluster {
             (Reply::Stored { receipt, .. }, extras) => {
                 // A node that has restarted since may have forgotten what it knew.
                 let knew = |(host, (process, version)): (&HostIndex, &(u64, u64))| {
-                    if self.hosts[host.index()].process == *process { *version } else { 0 }
+                    if self.hosts[*host].process == *process { *version } else { 0 }
                 };
                 let holders = put.holders.iter().filter(|_| !put.is_repeated);
                 let lifetimes = put.versions.values().filter(|_| !put.is_replaced);

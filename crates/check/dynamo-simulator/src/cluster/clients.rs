@@ -14,11 +14,11 @@ use dynamo_messages::{
     ATTEMPTS_FROM, Attempt as NamedAttempt, Failure, Invalid, Mutation, ObjectReply, Options,
     Reply, Request, RequestExtras, TIME_LIMITS_FROM, TimeLimit,
 };
-use dynamo_types::{Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
+use dynamo_types::{Instant, Key, ObjectName, QuorumMet, QuorumScope};
 use dynamo_versioning::{ClientContext, Content};
 
 use super::attempts::Sender;
-use super::{Answer, Cluster, Happening};
+use super::{Answer, Cluster, Happening, PlacedKey};
 use crate::markers::Marker;
 use crate::theme::Theme;
 use crate::workload::{Goal, Operation, Standing};
@@ -34,15 +34,6 @@ const PROVENANCE_BYTES_MAX: usize = 64 << 10;
 const FAILOVER_MIN: Duration = Duration::from_millis(500);
 
 impl Cluster {
-    pub(super) fn key_of_name(&self, name: &ObjectName) -> Option<KeyIndex> {
-        let row = dynamo_protocol::rows::object_key(name);
-        self.key_of_row.get(&row).copied()
-    }
-
-    pub(crate) fn index_of(&self, node: NodeId) -> Option<HostIndex> {
-        self.host_indices().find(|host| self.hosts[host.index()].id == node)
-    }
-
     pub(super) fn uses_any_quorum(key: KeyIndex) -> bool {
         key.0 % 4 == ANY_QUORUM_REMAINDER
     }
@@ -148,7 +139,7 @@ impl Cluster {
     fn begin_read(&mut self, client: usize, key: KeyIndex, then: Then) {
         let mut options = self.draw_options(client, true);
         options.strict |= self.clients[client].random.chance(300);
-        let (name, bucket, _) = self.keys[usize::from(key.0)].clone();
+        let PlacedKey { name, bucket, .. } = self.key(key).clone();
         let r = options.r.unwrap_or(self.settings_in_force(bucket).r);
         self.note_read_begun(client, bucket, &options);
         let request = Request::Get { name, options };
@@ -161,9 +152,9 @@ impl Cluster {
             self.maybe_list_around(&self.history.key(key).name.clone(), 500);
             return self.schedule_next_operation(client);
         }
-        let (_, bucket, _) = &self.keys[usize::from(key.0)];
+
         let request = Request::List {
-            bucket: self.buckets[*bucket].bucket.clone(),
+            bucket: self.key(key).name.bucket.clone(),
             after: None,
             prefix: bytes::Bytes::new(),
             limit: 100,
@@ -174,7 +165,7 @@ impl Cluster {
 
     fn begin_write(&mut self, client: usize, key: KeyIndex, kind: WriteKind, known: Vec<Known>) {
         let options = self.draw_options(client, Self::uses_any_quorum(key));
-        let (name, bucket, _) = self.keys[usize::from(key.0)].clone();
+        let PlacedKey { name, bucket, .. } = self.key(key).clone();
         let mut parents: Vec<WriteId> =
             known.iter().flat_map(|known| known.parents.iter().copied()).collect();
         parents.sort_unstable();
@@ -291,8 +282,7 @@ impl Cluster {
             self.history.writes[id.index()].attempts.push(Attempt { host, sent: now });
             self.observer.asked(now, id, host);
         }
-        let is_native =
-            retries_by_itself(client) && self.hosts[host.index()].newest >= ATTEMPTS_FROM;
+        let is_native = retries_by_itself(client) && self.hosts[host].newest >= ATTEMPTS_FROM;
         let is_write = self.note_attempt(&goal, is_retry && !is_native);
         let scope =
             self.clients[client].current.as_ref().and_then(|current| self.scope_of(current));
@@ -352,7 +342,7 @@ impl Cluster {
     /// hearing from a node that has them. That takes N = 1: else its empty copy would not count.
     pub(super) fn note_get_without_settings(&mut self, host: HostIndex, request: &Request) {
         let Request::Get { name: ObjectName { bucket, .. }, .. } = request.plain() else { return };
-        let state = &mut self.hosts[host.index()];
+        let state = &mut self.hosts[host];
         if self.options.replication.get() == 1
             && self.evidence.lost_disks.iter().any(|(_, of)| *of == host)
             && self.buckets.iter().any(|of| of.declared && of.bucket == *bucket)
@@ -541,7 +531,7 @@ impl Cluster {
                 let write = self.history.write(id);
                 let (key, mut parents) = (write.key, write.parents.clone());
                 parents.push(id);
-                let name = &self.keys[usize::from(key.0)].0;
+                let name = &self.key(key).name;
                 match ClientContext::open(&context, &self.context_key, self.cluster_id, name) {
                     Ok(opened) => {
                         self.evidence.acknowledged_hlc.insert(id, opened.hlc_max);
@@ -569,11 +559,8 @@ impl Cluster {
             (Goal::List, Reply::Page(page)) => {
                 self.operations.ok += 1;
                 self.markers.hit(Marker::Listed);
-                let unknown = page
-                    .keys
-                    .iter()
-                    .find(|key| !self.keys.iter().any(|(name, ..)| name.key == **key));
-                if let Some(key) = unknown {
+                let is_known = |key: &&Key| self.keys.iter().any(|it| it.name.key == **key);
+                if let Some(key) = page.keys.iter().find(|key| !is_known(key)) {
                     self.report_anomaly(format!("{host} lists {key}, which nobody wrote"));
                 }
                 self.schedule_next_operation(client);
@@ -614,7 +601,7 @@ impl Cluster {
             r,
             // A node that does not know the bucket's settings yet shows all siblings, so its reads
             // prove nothing.
-            strict: strict && invoked >= self.hosts[host.index()].settings_unknown_until,
+            strict: strict && invoked >= self.hosts[host].settings_unknown_until,
             invoked,
             ended: self.now,
             values,

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_protocol::{CollectionSettings, Column, Node, NodeOptions, Recovered, rows};
-use dynamo_types::{Format, Instant};
+use dynamo_types::Format;
 
 use super::admission::Gate;
 use super::shells::{SEEDS_PAUSE, Shell};
-use super::{Cluster, Happening, Host};
+use super::{Cluster, Happening};
 use crate::disk::Crash;
 use crate::markers::Marker;
 use crate::network::RECONNECT_MAX;
@@ -73,7 +73,7 @@ impl Cluster {
         self.trace.line(self.now, || format!("FAULT {class:?}"));
         self.strike(class);
         // Operators go on with their upgrade, so that the format may rise amid the faults.
-        let old = self.host_indices().find(|host| self.hosts[host.index()].newest < Format::NEWEST);
+        let old = self.host_indices().find(|host| self.hosts[*host].newest < Format::NEWEST);
         if let Some(host) = old.filter(|_| self.format_random.chance(400)) {
             self.end_old_program(host);
         }
@@ -111,7 +111,7 @@ impl Cluster {
                     self.markers.hit(Marker::Crashed);
                 }
             }
-            FaultClass::CrashMidTurn => self.host(host).dies_mid_turn = true,
+            FaultClass::CrashMidTurn => self.hosts[host].dies_mid_turn = true,
             FaultClass::PowerCut => {
                 if self.crash(host, Crash::Power) {
                     self.markers.hit(Marker::PowerLost);
@@ -131,7 +131,7 @@ impl Cluster {
                 let jump = self.fault_random.between(0, 2 * most);
                 let jump =
                     i64::try_from(jump).expect("hours") - i64::try_from(most).expect("hours");
-                self.host(host).wall.offset_microseconds += jump;
+                self.hosts[host].wall.offset_microseconds += jump;
                 let window = self.options.timing.retry_window.as_micros();
                 if u128::try_from(jump).is_ok_and(|ahead| ahead >= window / 2) {
                     let now = self.now;
@@ -141,7 +141,7 @@ impl Cluster {
             FaultClass::CutLinks => {
                 self.markers.hit(Marker::LinksCut);
                 let duration = self.draw_fault_duration();
-                for other in self.host_indices().filter(|other| *other != host) {
+                for other in self.peers(host) {
                     if self.fault_random.chance(500) {
                         self.cut(host, other, duration);
                         self.cut(other, host, duration);
@@ -159,7 +159,7 @@ impl Cluster {
             FaultClass::Isolate => {
                 self.markers.hit(Marker::LinksCut);
                 let duration = self.draw_fault_duration();
-                for other in self.host_indices().filter(|other| *other != host) {
+                for other in self.peers(host) {
                     self.cut(host, other, duration);
                     self.cut(other, host, duration);
                 }
@@ -169,27 +169,27 @@ impl Cluster {
             FaultClass::SlowDisk => {
                 self.markers.hit(Marker::DiskSlow);
                 let times = self.fault_random.magnitude(4, 500);
-                self.host(host).disk.slowness = u32::try_from(times).expect("small");
+                self.hosts[host].disk.slowness = u32::try_from(times).expect("small");
                 let duration = self.draw_fault_duration();
                 self.end_after(duration, FaultEnd::DiskFast(host));
             }
             FaultClass::FullDisk => {
                 self.markers.hit(Marker::DiskFull);
-                self.host(host).disk.full = true;
+                self.hosts[host].disk.full = true;
                 let duration = self.draw_fault_duration();
                 self.end_after(duration, FaultEnd::DiskRoomy(host));
             }
             FaultClass::FailingReads => {
                 self.markers.hit(Marker::ReadsFailed);
                 let odds = self.fault_random.magnitude(20, 1_000);
-                self.host(host).disk.read_failures_per_mille =
+                self.hosts[host].disk.read_failures_per_mille =
                     u32::try_from(odds).expect("at most a thousand");
                 let duration = self.draw_fault_duration();
                 self.end_after(duration, FaultEnd::ReadsFine(host));
             }
             FaultClass::FailedSync => {
                 self.markers.hit(Marker::SyncFailed);
-                self.host(host).disk.fail_next_sync = true;
+                self.hosts[host].disk.fail_next_sync = true;
                 // An operator notices eventually and restarts the node.
                 let duration = self.draw_fault_duration();
                 self.end_after(duration, FaultEnd::Restart(host));
@@ -213,7 +213,7 @@ impl Cluster {
     /// Cuts all links between two groups of nodes. The bridge node still reaches both, except among sessions:
     /// it would deliver its hints before any tombstone is collected.
     fn split_groups(&mut self, bridge: HostIndex) {
-        let others: Vec<HostIndex> = self.host_indices().filter(|other| *other != bridge).collect();
+        let others: Vec<HostIndex> = self.peers(bridge).collect();
         let first = self.fault_random.index(others.len());
         let (mut one, mut two) = (vec![others[first]], Vec::new());
         for other in others.iter().filter(|other| **other != others[first]) {
@@ -246,7 +246,7 @@ impl Cluster {
     /// and datagrams pass, so nothing indicates a fault.
     fn clog_links(&mut self, host: HostIndex) {
         let duration = self.draw_fault_duration();
-        for other in self.host_indices().filter(|other| *other != host) {
+        for other in self.peers(host) {
             for (from, to) in [(host, other), (other, host)] {
                 if self.fault_random.chance(400) {
                     self.markers.hit(Marker::LinkClogged);
@@ -269,7 +269,7 @@ impl Cluster {
         self.trace.line(self.now, || format!("FAULT {host} stalls after running an update"));
         let hop = self.options.timing.hop_timeout;
         let duration = self.fault_random.duration(hop, 3 * hop);
-        for other in self.host_indices().filter(|other| *other != host) {
+        for other in self.peers(host) {
             self.network.clog((host, other));
             self.end_after(duration, FaultEnd::Unclog(host, other));
         }
@@ -281,7 +281,7 @@ impl Cluster {
     }
 
     fn pause_for_a_while(&mut self, host: HostIndex) {
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         if state.machine.is_some() && !state.paused {
             self.markers.hit(Marker::Paused);
             self.pause(host);
@@ -291,7 +291,7 @@ impl Cluster {
     }
 
     pub(crate) fn pause(&mut self, host: HostIndex) {
-        self.host(host).paused = true;
+        self.hosts[host].paused = true;
         self.links().set_paused(host, true);
     }
 
@@ -302,18 +302,18 @@ impl Cluster {
             FaultEnd::Resume(host) => self.resume(host),
             FaultEnd::Mend(from, to) => self.links().set_cut((from, to), false),
             FaultEnd::Unclog(from, to) => self.links().unclog((from, to)),
-            FaultEnd::DiskFast(host) => self.host(host).disk.slowness = 1,
-            FaultEnd::DiskRoomy(host) => self.host(host).disk.full = false,
-            FaultEnd::ReadsFine(host) => self.host(host).disk.read_failures_per_mille = 0,
+            FaultEnd::DiskFast(host) => self.hosts[host].disk.slowness = 1,
+            FaultEnd::DiskRoomy(host) => self.hosts[host].disk.full = false,
+            FaultEnd::ReadsFine(host) => self.hosts[host].disk.read_failures_per_mille = 0,
         }
     }
 
     pub(crate) fn resume(&mut self, host: HostIndex) {
-        if !self.host(host).paused {
+        if !self.hosts[host].paused {
             return;
         }
-        self.host(host).paused = false;
-        self.host(host).turn_pending = false;
+        self.hosts[host].paused = false;
+        self.hosts[host].turn_pending = false;
         self.links().set_paused(host, false);
         self.schedule_turn(host);
     }
@@ -336,7 +336,7 @@ impl Cluster {
     /// Ends a process without scheduling a restart. Returns false if no process runs.
     pub(super) fn end_process(&mut self, host: HostIndex, crash: Crash) -> bool {
         let now = self.now;
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         let Some(machine) = state.machine.take() else { return false };
         let process = state.process;
         state.gate = None;
@@ -347,12 +347,12 @@ impl Cluster {
         state.armed = None;
         state.dies_mid_turn = false;
         let journal = (crash != Crash::Process).then(|| self.journal_rows(host));
-        let unreported = self.host(host).disk.crash(crash);
+        let unreported = self.hosts[host].disk.crash(crash);
         if let Some(journal) = journal {
             self.note_forgotten_writes(host, journal);
         }
         self.observe_unreported(host, unreported);
-        self.observer.disk_may_differ(host, &self.hosts[host.index()].disk);
+        self.observer.disk_may_differ(host, &self.hosts[host].disk);
         self.trace.note(now, 6, [u64::from(host.0), crash as u64]);
         self.trace.line(now, || format!("{host} CRASHES: {crash:?}"));
         self.add_counters(&machine);
@@ -374,8 +374,8 @@ impl Cluster {
 
     /// Starts a node that is down, or restarts one whose disk stopped after a failed sync.
     pub(super) fn restart(&mut self, host: HostIndex) {
-        if self.host(host).machine.is_some() {
-            if !self.host(host).disk.is_stopped() {
+        if self.machine(host).is_some() {
+            if !self.hosts[host].disk.is_stopped() {
                 return;
             }
             self.crash(host, Crash::Process);
@@ -433,7 +433,7 @@ impl Cluster {
         config.formats = self.choose_program(host);
         let options = self.node_options(host);
         let gate = self.options.admission.map(Gate::new);
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         config.node = state.id;
         (state.process, state.seed) = (process, seed);
         state.addresses.clear();
@@ -485,7 +485,7 @@ impl Cluster {
         self.healed_at = self.now;
         self.trace.line(self.now, || "HEAL".to_owned());
         for host in self.host_indices() {
-            let state = self.host(host);
+            let state = &mut self.hosts[host];
             state.disk.slowness = 1;
             state.disk.full = false;
             state.disk.read_failures_per_mille = 0;
@@ -496,13 +496,12 @@ impl Cluster {
             self.restart(host);
         }
         self.links().heal();
-        let settled: Instant = self.now + SETTLING;
-        self.advance_to(settled);
+        self.pass(SETTLING);
         // A sync that was under way may have stopped a disk only after the first restart.
         for host in self.host_indices() {
             self.restart(host);
         }
-        self.advance_to(settled + SETTLING);
+        self.pass(SETTLING);
         self.force_lone_replicas();
         if self.clients_work {
             self.heal_under_load();
@@ -512,20 +511,18 @@ impl Cluster {
 
     /// Demands that all copies become complete while the clients go on. Then stops the clients.
     fn heal_under_load(&mut self) {
-        let until = self.now + HEALS_UNDER_LOAD_WITHIN;
-        let is_complete = |host: &Host| {
-            host.machine.as_ref().is_some_and(|node| node.incomplete_partitions() == 0)
+        let incomplete = |it: &Self| {
+            it.host_indices()
+                .find(|host| it.machine(*host).is_none_or(|node| node.incomplete_partitions() > 0))
         };
-        while let Some(host) = self.hosts.iter().position(|host| !is_complete(host)) {
-            if self.now >= until {
-                self.evidence.strays.push(format!("n{host} stays incomplete while clients work"));
-                break;
-            }
-            self.advance_to(self.now + Duration::from_secs(1));
+        if let Some(host) =
+            self.wait_while(HEALS_UNDER_LOAD_WITHIN, Duration::from_secs(1), incomplete)
+        {
+            self.evidence.strays.push(format!("{host} stays incomplete while clients work"));
         }
         self.markers.hit(Marker::HealedUnderLoad);
         self.clients_work = false;
-        self.advance_to(self.now + SETTLING);
+        self.pass(SETTLING);
     }
 }
 

@@ -14,9 +14,8 @@ use dynamo_checker::random::Stream;
 use dynamo_datatypes::{Command, Outcome, Snapshot};
 use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
 use dynamo_messages::{Failure as Refusal, Options, Reply, Request, RequestExtras, Update};
-use dynamo_protocol::{Column, rows};
 use dynamo_types::{Bucket, Instant, Key, ObjectName, Replication, RequestId, Retention, WallTime};
-use dynamo_versioning::{ClientContext, Dot, DotSet, StoredRecord};
+use dynamo_versioning::{ClientContext, Dot, DotSet};
 
 use super::attempts::Sender;
 use super::{Answer, Cluster, Happening};
@@ -117,7 +116,7 @@ impl Cluster {
 
     /// The keys of all clients in the usual themes.
     pub(super) fn followed_keys(&self) -> Vec<ObjectName> {
-        let plain = self.keys.iter().map(|(name, ..)| name.clone());
+        let plain = self.keys.iter().map(|key| key.name.clone());
         let typed = self.evidence.typed_keys.iter().map(|key| key.name.clone());
         plain.chain(typed).chain(self.linearizable.names()).collect()
     }
@@ -156,7 +155,7 @@ impl Cluster {
         }
         let mut hosts =
             self.followers.hosts.clone().unwrap_or_else(|| self.host_indices().collect());
-        hosts.retain(|host| self.hosts[host.index()].machine.is_some());
+        hosts.retain(|host| self.machine(*host).is_some());
         if hosts.is_empty() {
             return self.plan_step(follower, Duration::from_secs(1));
         }
@@ -190,10 +189,7 @@ impl Cluster {
     }
 
     fn replication_at(&self, host: HostIndex) -> Replication {
-        self.hosts[host.index()]
-            .machine
-            .as_ref()
-            .map_or(self.options.replication, |it| it.replication())
+        self.machine(host).map_or(self.options.replication, |node| node.replication())
     }
 
     pub(super) fn follower_answered(&mut self, follower: usize, attempt: u64, answer: &Answer) {
@@ -224,9 +220,7 @@ impl Cluster {
         match (reply, key) {
             (Reply::Object(_) | Reply::Updated(_), Some(key)) => {
                 // r refers to the N that the node shows, and a node without settings shows all siblings.
-                if n != self.replication_at(host)
-                    || at < self.hosts[host.index()].settings_unknown_until
-                {
+                if n != self.replication_at(host) || at < self.hosts[host].settings_unknown_until {
                     return false;
                 }
                 let name = ObjectName { bucket: self.followers.all[follower].bucket.clone(), key };
@@ -280,11 +274,8 @@ impl Cluster {
             {
                 typed.clone_from(snapshot);
                 // The answer has no context. It can have seen only the versions on the disks.
-                let row = rows::object_key(name);
-                let stored =
-                    self.hosts.iter().filter_map(|host| host.disk.peek(Column::Objects, &row));
-                for stored in stored.filter_map(|row| StoredRecord::decode(row).ok()) {
-                    context.union_with(stored.record.context());
+                for record in self.host_indices().filter_map(|host| self.own_record(host, name)) {
+                    context.union_with(record.context());
                 }
             }
             other => self.report_anomaly(format!("a follower reads {other:?} in {name}")),

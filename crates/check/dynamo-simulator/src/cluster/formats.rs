@@ -25,7 +25,7 @@ const NOTICED_WITHIN: Duration =
 impl Cluster {
     /// The program that a node starts, and the format of its disk.
     pub(super) fn choose_program(&mut self, host: HostIndex) -> Formats {
-        let on_disk = self.hosts[host.index()].disk.format;
+        let on_disk = self.hosts[host].disk.format;
         let (genesis, newest) = match self.options.programs {
             Programs::Old(old) => (old, old),
             Programs::New => (Format::NEWEST, Format::NEWEST),
@@ -41,7 +41,7 @@ impl Cluster {
         let in_use = on_disk.max(genesis);
         let formats = Formats { in_use, newest };
         let now = self.now;
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         state.disk.format = in_use;
         state.newest = newest;
         state.started_before = core::mem::replace(&mut state.started_at, now);
@@ -64,7 +64,7 @@ impl Cluster {
     /// Ends a process of the old program, so that the node can start with the new one.
     pub(super) fn end_old_program(&mut self, host: HostIndex) {
         let is_mixed = matches!(self.options.programs, Programs::Mixed(_));
-        if is_mixed && self.hosts[host.index()].newest < Format::NEWEST {
+        if is_mixed && self.hosts[host].newest < Format::NEWEST {
             self.crash(host, Crash::Process);
         }
     }
@@ -79,7 +79,7 @@ impl Cluster {
                 self.crash(other, Crash::Process);
             }
         }
-        self.host(host).disk.format = format;
+        self.hosts[host].disk.format = format;
         let events = self.network.raise(host, format);
         self.deliver_all(events);
     }
@@ -87,7 +87,7 @@ impl Cluster {
     /// The first node to use a format cuts off all programs that do not know it. That is a mistake
     /// if a member has run such a program for so long that the node must have noticed.
     fn check_first_use(&mut self, host: HostIndex, format: Format) {
-        let Some(machine) = &self.hosts[host.index()].machine else { return };
+        let Some(machine) = self.machine(host) else { return };
         let member = |node: NodeId| {
             machine.members().get(node).is_some_and(|known| known.status != MemberStatus::Removed)
         };
@@ -107,7 +107,7 @@ impl Cluster {
 
     /// Whatever a node stores must be readable for every program that may start on its disk.
     pub(super) fn check_stored_format(&mut self, host: HostIndex, writes: &[StoreWrite]) {
-        let in_use = self.hosts[host.index()].disk.format;
+        let in_use = self.hosts[host].disk.format;
         for write in writes {
             let StoreWrite::Put { column, key, value } = write else { continue };
             let needed = rows::format_of(*column, key, value);
@@ -126,7 +126,7 @@ impl Cluster {
         to: HostIndex,
         envelope: &Envelope,
     ) {
-        let in_use = self.hosts[host.index()].disk.format;
+        let in_use = self.hosts[host].disk.format;
         let is_allowed = match envelope.message.needs() {
             Needs::Cluster(format) => format <= in_use,
             Needs::Link(format) => {

@@ -16,7 +16,7 @@ use dynamo_versioning::ContextKey;
 
 use super::changing::Changing;
 use super::lockstep::Lockstep;
-use super::{Cluster, Host, OperationCounts};
+use super::{Cluster, Host, OperationCounts, PlacedKey};
 use crate::disk::Disk;
 use crate::markers::{Marker, Markers};
 use crate::network::Network;
@@ -57,7 +57,7 @@ impl Cluster {
             state_slas(&mut buckets);
         }
         let keys = name_keys(&options, &buckets);
-        for (index, (_, bucket, _)) in (0u16..).zip(&keys) {
+        for (index, PlacedKey { bucket, .. }) in (0u16..).zip(&keys) {
             let time_to_live = match buckets[*bucket].put_expiry {
                 Some(Expiry::After(duration)) => Some(duration),
                 Some(Expiry::At(_) | Expiry::Never) => None,
@@ -74,7 +74,7 @@ impl Cluster {
         };
         let hosts = nodes.iter().enumerate().map(|(i, id)| host(&options, i, *id)).collect();
         let clients = (0..options.workload.clients).map(|i| client(&options, i)).collect();
-        let key_of_row = (0u16..).zip(&keys).map(|(i, (name, ..))| (object_key(name), KeyIndex(i)));
+        let key_of_row = (0u16..).zip(&keys).map(|(i, key)| (object_key(&key.name), KeyIndex(i)));
         Self {
             now: dynamo_types::Instant::ZERO,
             queue: EventQueue::default(),
@@ -155,9 +155,7 @@ impl Cluster {
             }
         }
     }
-}
 
-impl Cluster {
     /// Waits until a node has a bucket's settings. A majority stored them before the put was
     /// answered, and gossip takes them to the others.
     fn await_settings(&mut self, host: HostIndex, of: &WorkloadBucket) {
@@ -171,7 +169,7 @@ impl Cluster {
             {
                 return;
             }
-            self.advance_to(self.now + core::time::Duration::from_millis(500));
+            self.pass(core::time::Duration::from_millis(500));
         }
         self.report_anomaly(format!("{host} lacks a bucket's new settings: {last:?}"));
     }
@@ -232,8 +230,6 @@ fn configure(
     (config, genesis, spares)
 }
 
-type PlacedKey = (ObjectName, usize, dynamo_types::PartitionId);
-
 fn name_keys(options: &SeedOptions, buckets: &[WorkloadBucket]) -> Vec<PlacedKey> {
     let mut keys = Vec::new();
     for (index, of) in buckets.iter().enumerate() {
@@ -241,7 +237,7 @@ fn name_keys(options: &SeedOptions, buckets: &[WorkloadBucket]) -> Vec<PlacedKey
             let key = Key::new(format!("k{number}")).expect("short");
             let name = ObjectName { bucket: of.bucket.clone(), key };
             let partition = options.partitions.partition_of(Position::of_object(&name));
-            keys.push((name, index, partition));
+            keys.push(PlacedKey { name, bucket: index, partition });
         }
     }
     keys
@@ -254,12 +250,10 @@ fn facts(
     config: &NodeConfig,
     nodes: &[NodeId],
 ) -> Vec<KeyFacts> {
-    let index_of = |node| {
-        let hosts = (0..options.nodes).map(HostIndex).zip(nodes);
-        hosts.filter(|(_, id)| **id == node).map(|(host, _)| host).next()
-    };
+    let index_of =
+        |node| (0..options.nodes).map(HostIndex).find(|host| nodes[host.index()] == node);
     keys.iter()
-        .map(|(name, bucket, partition)| KeyFacts {
+        .map(|PlacedKey { name, bucket, partition }| KeyFacts {
             name: name.clone(),
             last_write_wins: buckets[*bucket].settings.reconciliation
                 == dynamo_types::Reconciliation::LastWriteWins,

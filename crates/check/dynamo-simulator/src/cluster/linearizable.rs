@@ -28,7 +28,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::linearizability::Call;
 use dynamo_checker::random::Stream;
 use dynamo_messages::LINEARIZABLE_FROM;
-use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionId, Position};
+use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionId};
 use dynamo_versioning::{Dot, Sibling};
 
 use super::attempts::Sender;
@@ -124,7 +124,7 @@ impl Cluster {
                 bucket: Bucket::parse(bucket).expect("a good name"),
                 key: Key::new(format!("{KEY_PREFIX}{number}")).expect("a short key"),
             };
-            let partition = self.options.partitions.partition_of(Position::of_object(&name));
+            let partition = self.partition_of(&name);
             self.linearizable.keys.push(KeyHistory { name, partition, sort, calls: Vec::new() });
         }
     }

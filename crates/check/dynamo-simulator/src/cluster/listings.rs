@@ -14,7 +14,7 @@ use dynamo_messages::{Options, Reply, Request};
 use dynamo_protocol::rows::{self, IndexBuild};
 use dynamo_protocol::{Column, StoreWrite};
 use dynamo_types::{Bucket, Key, Position};
-use dynamo_versioning::{Record, Sibling, StoredRecord};
+use dynamo_versioning::{Record, Sibling};
 
 use super::Cluster;
 use crate::options::Programs;
@@ -43,7 +43,7 @@ impl Cluster {
         build_key: &Bytes,
         row_of: fn(&Bucket, Position, &Key) -> Bytes,
     ) {
-        let disk = &self.hosts[host.index()].disk;
+        let disk = &self.hosts[host].disk;
         let build = disk.peek(Column::Meta, build_key);
         if build.and_then(IndexBuild::decode) != Some(IndexBuild::Complete) {
             return;
@@ -125,7 +125,7 @@ impl Cluster {
             self.evidence.requests_after_healing += 1;
             match self.ask_one(host, Request::ListRange(request.clone())) {
                 Some(Reply::RangeRefused { .. }) if self.now < until => {
-                    self.advance_to(self.now + Duration::from_secs(1));
+                    self.pass(Duration::from_secs(1));
                 }
                 Some(Reply::Range(mut page))
                     if page.next.is_none()
@@ -166,18 +166,11 @@ impl Cluster {
             return Some(format!("{listed:?} are not in ring order"));
         }
         let listed: BTreeSet<&Key> = listed.iter().collect();
-        let of_bucket = self.history.key_indices().filter_map(|key| {
-            let (name, ..) = &self.keys[usize::from(key.0)];
-            (name.bucket == *bucket).then_some((name, self.history.key(key)))
-        });
-        for (name, facts) in of_bucket {
+        for facts in self.history.keys.iter().filter(|facts| facts.name.bucket == *bucket) {
+            let name = &facts.name;
             let mut record = Record::new();
-            for host in &facts.replicas {
-                let row =
-                    self.hosts[host.index()].disk.peek(Column::Objects, &rows::object_key(name));
-                if let Some(Ok(stored)) = row.map(StoredRecord::decode) {
-                    record.merge(&stored.record);
-                }
+            for held in facts.replicas.iter().filter_map(|host| self.own_record(*host, name)) {
+                record.merge(&held);
             }
             let counts = |s: &&Sibling| !facts.last_write_wins || record.newest() == Some(*s);
             let mut values = record.siblings().iter().filter(counts).filter(|s| !s.is_tombstone());

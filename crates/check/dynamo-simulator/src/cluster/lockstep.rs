@@ -142,7 +142,7 @@ impl Cluster {
     /// Ends a late sync, unless the script holds it.
     pub(super) fn end_or_hold_late_sync(&mut self, host: HostIndex, store: StoreId) {
         if self.lockstep.faults.held_late_syncs.contains(&host) {
-            self.lockstep.late_syncs.push((host, self.hosts[host.index()].process, store));
+            self.lockstep.late_syncs.push((host, self.hosts[host].process, store));
         } else {
             self.end_late_sync(host, store);
         }
@@ -160,7 +160,7 @@ impl Cluster {
     /// Hands a node the result of a scan, unless the script holds it.
     pub(super) fn deliver_or_hold_page(&mut self, host: HostIndex, page: Event) {
         if self.lockstep.faults.held_pages.contains(&host) {
-            self.lockstep.pages.push((host, self.hosts[host.index()].process, page));
+            self.lockstep.pages.push((host, self.hosts[host].process, page));
         } else {
             self.deliver(host, page);
         }
@@ -195,7 +195,7 @@ impl Cluster {
     }
 
     fn see(&mut self, host: HostIndex, effect: &Effect) {
-        let state = &self.hosts[host.index()];
+        let state = &self.hosts[host];
         match effect {
             Effect::Send { to, envelope, .. } => {
                 let sent = self.index_of(*to).map(|to| (host, to, envelope.message.clone()));
@@ -283,7 +283,7 @@ impl Cluster {
         if !is_held {
             return Some(effect);
         }
-        self.lockstep.held.push((host, self.hosts[host.index()].process, effect));
+        self.lockstep.held.push((host, self.hosts[host].process, effect));
         None
     }
 
@@ -294,7 +294,7 @@ impl Cluster {
         method: impl FnOnce(&mut Node, Now) -> T,
     ) -> T {
         self.schedule_turn(host);
-        let state = &mut self.hosts[host.index()];
+        let state = &mut self.hosts[host];
         let now = state.now(self.now);
         method(state.machine.as_mut().expect("the node runs"), now)
     }

@@ -293,7 +293,7 @@ impl Life<'_> {
     }
 
     fn machine(&self, host: HostIndex) -> Option<&Node> {
-        self.cluster.hosts[host.index()].machine.as_ref()
+        self.cluster.machine(host)
     }
 
     fn running_members(&self) -> Vec<HostIndex> {
@@ -310,7 +310,7 @@ impl Life<'_> {
         if self.random.chance(500) {
             self.update_seeds(host);
         }
-        self.tell(format!("{host} starts, seeds {:?}", self.cluster.shells[host.index()].seeds));
+        self.tell(format!("{host} starts, seeds {:?}", self.cluster.shells[host].seeds));
         self.cluster.start(host);
     }
 
@@ -322,32 +322,28 @@ impl Life<'_> {
             others = vec![*self.random.pick(&others)];
         }
         let addresses = others.iter().map(|other| self.nodes[other.index()].address.clone());
-        self.cluster.shells[host.index()].seeds = addresses.collect();
+        self.cluster.shells[host].seeds = addresses.collect();
     }
 
     /// Ends a process and closes its links, as a service manager does.
     fn stop(&mut self, host: HostIndex) {
         self.tell(format!("{host} stops"));
         self.cluster.crash(host, Crash::Process);
-        for peer in self.cluster.host_indices().filter(|peer| *peer != host) {
+        for peer in self.cluster.peers(host) {
             self.cluster.hang_up(host, peer);
         }
     }
 
     fn isolate(&mut self, host: HostIndex, is_cut: bool) {
         self.tell(format!("{host} is cut off: {is_cut}"));
-        for peer in self.cluster.host_indices().filter(|peer| *peer != host) {
+        for peer in self.cluster.peers(host) {
             self.cluster.links().set_cut_both_ways((host, peer), is_cut);
         }
     }
 
-    fn pass(&mut self, time: Duration) {
-        self.cluster.advance_to(self.cluster.now + time);
-    }
-
     fn pass_up_to(&mut self, most: Duration) {
         let time = self.random.duration_by_magnitude(most / 100, most);
-        self.pass(time);
+        self.cluster.pass(time);
     }
 
     /// Lets time pass while `obstacle` names one. If it stays, the cluster has failed to heal.
@@ -369,7 +365,7 @@ impl Life<'_> {
                 Some(why) if cluster.now >= until => {
                     return Err(Failure::new(rest::HEALS, format!("after {WAIT_MAX:?}, {why}")));
                 }
-                Some(_) => self.pass(POLL_INTERVAL),
+                Some(_) => self.cluster.pass(POLL_INTERVAL),
             }
         }
     }

@@ -39,7 +39,7 @@ impl ResultMemory for ScarceMemory {
 impl Cluster {
     /// Runs the work that a turn has delegated. Its result returns later.
     pub(super) fn begin_long_work(&mut self, host: HostIndex) {
-        let state = &mut self.hosts[host.index()];
+        let state = &mut self.hosts[host];
         let work = state.machine.as_mut().and_then(|machine| machine.poll_long_work());
         let (Some(work), Some(longest)) = (work, self.options.long_work_time) else { return };
         self.markers.hit(Marker::LongWorkRan);

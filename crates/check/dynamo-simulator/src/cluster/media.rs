@@ -14,9 +14,9 @@ use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_datatypes::Command;
 use dynamo_protocol::{Column, rows};
 use dynamo_types::{Durability, PartitionId};
-use dynamo_versioning::{Record, Sibling, StoredRecord};
+use dynamo_versioning::{Record, Sibling};
 
-use super::Cluster;
+use super::{Cluster, PlacedKey};
 use crate::disk::Crash;
 use crate::markers::Marker;
 use crate::theme::Theme;
@@ -47,10 +47,10 @@ impl Cluster {
     fn lose_marker_too(&mut self, host: HostIndex) {
         let is_random_fault =
             self.storm && !matches!(self.options.theme, Some(Theme::TwoLostDisks | Theme::Growth));
-        if is_random_fault && self.options.seed.is_multiple_of(3) && self.host(host).disk_lost {
+        if is_random_fault && self.options.seed.is_multiple_of(3) && self.hosts[host].disk_lost {
             self.markers.hit(Marker::MarkerLost);
             self.evidence.rollbacks.push((self.now, host));
-            let state = self.host(host);
+            let state = &mut self.hosts[host];
             (state.disk_lost, state.has_lost_marker) = (false, true);
         }
     }
@@ -63,16 +63,16 @@ impl Cluster {
         self.markers.hit(Marker::DiskLost);
         let now = self.now;
         self.evidence.lost_disks.push((now, host));
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         state.disk.wipe();
         state.disk_lost = true;
-        self.observer.disk_may_differ(host, &self.hosts[host.index()].disk);
+        self.observer.disk_may_differ(host, &self.hosts[host].disk);
     }
 
     /// No copy on a disk that is known to be lost may count (protocol rule 4). Clients seldom see a
     /// breach of this rule, because the node also waits for its forgotten votes.
     pub(super) fn check_empty_disk_is_incomplete(&mut self, host: HostIndex) {
-        let state = &self.hosts[host.index()];
+        let state = &self.hosts[host];
         let copies = self.config.layout.iter().filter(|(_, set)| set.contains(state.id)).count();
         let incomplete = state.machine.as_ref().map(|node| node.counters().partitions_incomplete);
         if incomplete.is_some_and(|incomplete| incomplete < copies as u64) {
@@ -85,9 +85,9 @@ impl Cluster {
         if self.media_have_failed() {
             return;
         }
-        let old = self.host_indices().find(|host| self.hosts[host.index()].disk.has_old());
+        let old = self.host_indices().find(|host| self.hosts[*host].disk.has_old());
         let Some(host) = old else {
-            self.host(host).disk.put_aside();
+            self.hosts[host].disk.put_aside();
             self.update_dormant_key(host, Command::Delete);
             return;
         };
@@ -99,20 +99,20 @@ impl Cluster {
         self.evidence.lost_disks.push((now, host));
         self.evidence.rollbacks.push((now, host));
         let newer = self.typed_versions_on(host);
-        self.host(host).disk.roll_back();
+        self.hosts[host].disk.roll_back();
         self.observe_revived_versions(host, &newer);
-        self.observer.disk_may_differ(host, &self.hosts[host.index()].disk);
+        self.observer.disk_may_differ(host, &self.hosts[host].disk);
     }
 
     /// Whether promise 1 allows losing one copy of a key: all writes to the key ask for two synced
     /// copies, and no other copy of it was lost in this run.
     fn may_lose_a_copy(&self, key: KeyIndex) -> bool {
         let facts = self.history.key(key);
-        let (_, bucket, _) = &self.keys[usize::from(key.0)];
+
         self.evidence.lost_disks.is_empty()
             && facts.damaged_rows == 0
             && facts.durability == Durability::Synced
-            && self.at_least(self.buckets[*bucket].settings).w >= 2
+            && self.at_least(self.buckets[self.key(key).bucket].settings).w >= 2
             && !Self::uses_any_quorum(key)
     }
 
@@ -129,18 +129,17 @@ impl Cluster {
             return None;
         }
         let key = *self.fault_random.pick(&candidates);
-        let (name, ..) = &self.keys[usize::from(key.0)];
+        let name = &self.key(key).name;
         let row = rows::object_key(name);
         let mut others = self.history.key(key).replicas.iter().filter(|other| **other != host);
-        let elsewhere =
-            others.any(|other| self.hosts[other.index()].disk.has(Column::Objects, &row));
+        let elsewhere = others.any(|other| self.hosts[*other].disk.has(Column::Objects, &row));
         (elsewhere && !self.may_hold_an_only_copy(host, key)).then_some((key, row))
     }
 
     /// Whether a replica's row has a version that no other replica has, in a cluster of several sites.
     /// There a local or degraded quorum may have acknowledged it with this copy alone.
     fn may_hold_an_only_copy(&self, host: HostIndex, key: KeyIndex) -> bool {
-        let (name, ..) = &self.keys[usize::from(key.0)];
+        let name = &self.key(key).name;
         let others = self.history.key(key).replicas.iter().filter(|other| **other != host);
         let others: Vec<Record> =
             others.filter_map(|other| self.own_record(*other, name)).collect();
@@ -151,10 +150,6 @@ impl Cluster {
                 .is_some_and(|own| !own.siblings().iter().all(is_elsewhere))
     }
 
-    pub(super) fn partition_of(&self, key: KeyIndex) -> PartitionId {
-        self.keys[usize::from(key.0)].2
-    }
-
     fn count_lost_copy(&mut self, key: KeyIndex) {
         self.history.keys[usize::from(key.0)].damaged_rows += 1;
     }
@@ -162,11 +157,11 @@ impl Cluster {
     /// Makes a row unreadable.
     pub(super) fn damage(&mut self, host: HostIndex) {
         let Some((key, row)) = self.draw_repairable_row(host) else { return };
-        let partition = self.partition_of(key);
+        let partition = self.key(key).partition;
         if self.rows_vanished_in.get(&partition).is_some_and(|of| *of != host) {
             return;
         }
-        if self.host(host).disk.damage(Column::Objects, row) {
+        if self.hosts[host].disk.damage(Column::Objects, row) {
             self.markers.hit(Marker::RowDamaged);
             self.count_lost_copy(key);
             self.rows_damaged_in.entry(partition).or_default().insert(host);
@@ -179,7 +174,7 @@ impl Cluster {
     /// seems complete (docs/internals/anti-entropy.md, "Limits").
     pub(super) fn vanish_row(&mut self, host: HostIndex) {
         let Some((key, row)) = self.draw_repairable_row(host) else { return };
-        let partition = self.partition_of(key);
+        let partition = self.key(key).partition;
         let damaged = self.rows_damaged_in.get(&partition).into_iter().flatten();
         let losers = damaged.chain(self.rows_vanished_in.get(&partition));
         if losers.chain(&self.meta_damaged_at).any(|of| *of != host) {
@@ -196,7 +191,7 @@ impl Cluster {
 
     /// Returns false if the disk has no such row.
     pub(crate) fn vanish(&mut self, host: HostIndex, row: &Bytes) -> bool {
-        let has_vanished = self.host(host).disk.vanish(Column::Objects, row.clone());
+        let has_vanished = self.hosts[host].disk.vanish(Column::Objects, row.clone());
         if has_vanished {
             self.observer.vanished(host, row);
         }
@@ -209,7 +204,7 @@ impl Cluster {
             let (_, _, name) = rows::parse_hint_key(row)?;
             self.key_of_name(&name)
         };
-        let hints = self.hosts[host.index()].disk.rows(Column::Hints);
+        let hints = self.hosts[host].disk.rows(Column::Hints);
         hints
             .filter_map(|(row, _)| Some((key_of(row)?, row.clone())))
             .filter(|(key, _)| self.may_lose_a_copy(*key))
@@ -229,7 +224,7 @@ impl Cluster {
             .find(|(_, hints)| !hints.is_empty());
         let Some((host, candidates)) = holder else { return };
         let (key, row) = self.fault_random.pick(&candidates).clone();
-        if self.host(host).disk.damage(Column::Hints, row.clone()) {
+        if self.hosts[host].disk.damage(Column::Hints, row.clone()) {
             self.markers.hit(Marker::HintDamaged);
             self.count_lost_copy(key);
             self.observer.hint_removed(host, &row);
@@ -239,7 +234,7 @@ impl Cluster {
 
     /// The readable journal rows of a node, by key.
     pub(super) fn journal_rows(&self, host: HostIndex) -> BTreeMap<Bytes, Bytes> {
-        let meta = self.hosts[host.index()].disk.rows(Column::Meta);
+        let meta = self.hosts[host].disk.rows(Column::Meta);
         let journal = meta.filter(|(key, _)| key.first() == Some(&rows::JOURNAL));
         journal.filter_map(|(key, value)| Some((key.clone(), value?.clone()))).collect()
     }
@@ -270,7 +265,7 @@ impl Cluster {
         }
         let kinds = [rows::CHECKPOINT, rows::JOURNAL, rows::REPORT];
         let kind = *self.fault_random.pick(&kinds);
-        let meta = self.hosts[host.index()].disk.rows(Column::Meta);
+        let meta = self.hosts[host].disk.rows(Column::Meta);
         let candidates: Vec<Bytes> = meta
             .filter(|(row, value)| row.first() == Some(&kind) && value.is_some())
             .map(|(row, _)| row.clone())
@@ -281,7 +276,7 @@ impl Cluster {
         let row = self.fault_random.pick(&candidates).clone();
         self.trace.line(self.now, || format!("{host} has a damaged row of meta: {row:?}"));
         let journal = self.journal_rows(host);
-        if self.host(host).disk.damage(Column::Meta, row) {
+        if self.hosts[host].disk.damage(Column::Meta, row) {
             self.note_forgotten_writes(host, journal);
             self.markers.hit(Marker::MetaDamaged);
             self.meta_damaged_at = Some(host);
@@ -291,7 +286,7 @@ impl Cluster {
     /// A node that starts with a damaged `meta` row forgets its dot clocks (decision 10). With N=1,
     /// no other replica restores them. Notes the writes that the node's records do not cover.
     pub(super) fn note_lost_clocks(&mut self, host: HostIndex) {
-        let state = &self.hosts[host.index()];
+        let state = &self.hosts[host];
         let Some(node) = &state.machine else { return };
         if self.options.replication.get() > 1 || node.incomplete_partitions() == 0 {
             return;
@@ -306,15 +301,14 @@ impl Cluster {
             })
         };
         for key in self.history.key_indices() {
-            let (name, _, partition) = &self.keys[usize::from(key.0)];
+            let PlacedKey { name, partition, .. } = self.key(key);
             let is_replica = node.register_version(*partition).settled_set().contains(state.id);
             if !is_replica || !is_damaged(*partition) {
                 continue;
             }
-            let row = state.disk.peek(Column::Objects, &rows::object_key(name));
-            let stored = row.and_then(|row| StoredRecord::decode(row).ok()).unwrap_or_default();
+            let record = self.own_record(host, name).unwrap_or_default();
             let dots = self.observer.dots_of(*partition, key);
-            for (_, write) in dots.filter(|(dot, _)| !stored.record.covers(*dot)) {
+            for (_, write) in dots.filter(|(dot, _)| !record.covers(*dot)) {
                 self.evidence.uncovered_at_damage.insert((write, host, self.now));
             }
         }

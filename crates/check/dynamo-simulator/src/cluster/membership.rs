@@ -30,14 +30,14 @@ impl Cluster {
     pub(super) fn announcement(&mut self, host: HostIndex) -> Announcement {
         if self.storm && self.fault_random.chance(NEW_ADDRESS_PER_MILLE) {
             self.markers.hit(Marker::RestartedElsewhere);
-            self.host(host).address_changes += 1;
+            self.hosts[host].address_changes += 1;
         }
         self.last_announcement(host)
     }
 
     /// What a node last announced about itself.
     fn last_announcement(&self, host: HostIndex) -> Announcement {
-        let Host { id, address_changes, .. } = &self.hosts[host.index()];
+        let Host { id, address_changes, .. } = &self.hosts[host];
         let mut all = self.config.members.iter().chain(&self.spares);
         let first = all.find(|member| member.node == *id);
         let first = Announcement::from(first.expect("every host is a member or a spare node"));
@@ -77,14 +77,8 @@ impl Cluster {
 
     /// Records the address of a member, as a node told its shell.
     pub(super) fn record_address(&mut self, host: HostIndex, node: NodeId, member: &Member) {
-        self.host(host).addresses.insert(node, member.details.address.clone());
+        self.hosts[host].addresses.insert(node, member.details.address.clone());
         self.shell_learns_member(host, node, member);
-    }
-
-    /// What a node thinks of another node's liveness; none if the observer does not run.
-    pub(crate) fn liveness(&self, observer: HostIndex, subject: HostIndex) -> Option<Liveness> {
-        let machine = self.hosts[observer.index()].machine.as_ref()?;
-        Some(machine.liveness(self.hosts[subject.index()].id))
     }
 
     /// How long all nodes may take to agree, after healing and after each change of the members.
@@ -115,19 +109,19 @@ impl Cluster {
                 self.evidence.known_of_cluster = known;
                 return;
             }
-            self.advance_to(self.now + POLL_INTERVAL);
+            self.pass(POLL_INTERVAL);
         }
     }
 
     fn known_of_cluster(&self) -> BTreeMap<HostIndex, KnownOfCluster> {
         let mut running: Vec<HostIndex> = self.serving_hosts();
-        running.retain(|host| self.hosts[host.index()].machine.is_some());
+        running.retain(|host| self.machine(*host).is_some());
         let known = running.iter().filter_map(|host| {
-            let Host { machine, addresses, .. } = &self.hosts[host.index()];
+            let Host { machine, addresses, .. } = &self.hosts[*host];
             let machine = machine.as_ref()?;
             let mut mistakes = Vec::new();
             for other in &running {
-                let node = self.hosts[other.index()].id;
+                let node = self.hosts[*other].id;
                 let liveness = machine.liveness(node);
                 if liveness != Liveness::Up {
                     mistakes.push(format!("considers the running {other} {}", liveness.name()));

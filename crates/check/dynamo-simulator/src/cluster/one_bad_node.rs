@@ -191,7 +191,7 @@ impl Run<'_> {
         }
         let deadline = self.cluster.now + COLLECTION_TIME_MAX;
         while !self.report.has_collected && self.cluster.now < deadline {
-            self.cluster.advance_to(self.cluster.now + 10 * SECOND);
+            self.cluster.pass(10 * SECOND);
             self.report.has_collected = !self.has_tombstones();
         }
     }

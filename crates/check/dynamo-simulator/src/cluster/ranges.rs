@@ -52,7 +52,7 @@ impl Cluster {
     }
 
     pub(super) fn supports_ranges(&self, host: HostIndex) -> bool {
-        self.hosts[host.index()].disk.format >= RANGES_FROM
+        self.hosts[host].disk.format >= RANGES_FROM
     }
 
     /// Sends the query to a random node, with new options.
@@ -145,7 +145,7 @@ impl Cluster {
 
     /// Sometimes damages a row of a node's sorted index. No data is lost, so no limit on faults applies.
     pub(super) fn maybe_damage_sorted_index(&mut self, host: HostIndex) {
-        let (disk, random) = (&mut self.hosts[host.index()].disk, &mut self.range_random);
+        let (disk, random) = (&mut self.hosts[host].disk, &mut self.range_random);
         if !self.options.workload.reads_ranges || !random.chance(300) {
             return;
         }

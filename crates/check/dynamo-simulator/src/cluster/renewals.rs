@@ -10,7 +10,6 @@ use dynamo_types::{Expiry, Instant};
 use super::Cluster;
 use crate::markers::Marker;
 use crate::options::ExpiryKnobs;
-use crate::wall_clock::WallClock;
 use crate::workload::Goal;
 
 impl ExpiryKnobs {
@@ -39,8 +38,7 @@ impl Cluster {
                 Expiry::After(Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000))
             }
         };
-        let (name, options) =
-            (self.keys[usize::from(key.0)].0.clone(), self.draw_options(client, true));
+        let (name, options) = (self.key(key).name.clone(), self.draw_options(client, true));
         self.begin(client, Goal::Renew(key), Request::Renew { name, expiry, options });
         true
     }
@@ -53,8 +51,7 @@ impl Cluster {
         reply: Reply,
     ) {
         self.operations.ok += 1;
-        let (partition, ended) =
-            (self.keys[usize::from(key.0)].2, WallClock::default().at(self.now));
+        let (partition, ended) = (self.key(key).partition, self.right_time());
         match reply {
             Reply::Renewed { version, expires_at: until, receipt }
                 if let Some(write) = self.observer.write_of(partition, key, version) =>

@@ -10,14 +10,14 @@ use dynamo_checker::evidence::Resized;
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{ClusterChange, Options, Request};
-use dynamo_protocol::{Column, rows};
+use dynamo_protocol::{Column, Node, rows};
 use dynamo_register::requests::write_sets;
 use dynamo_register::{AcceptorState, Register};
 use dynamo_ring::ReplicaSet;
 use dynamo_types::{BucketSettings, Durability, Instant, PartitionId, Profile, Replication};
-use dynamo_versioning::Dot;
+use dynamo_versioning::{Dot, DotSet};
 
-use super::Cluster;
+use super::{Cluster, PlacedKey};
 use crate::markers::Marker;
 use crate::theme::Theme;
 
@@ -48,7 +48,7 @@ impl Cluster {
             return self.options.replication;
         }
         let hosts = self.serving_hosts().into_iter();
-        let machines = hosts.filter_map(|host| self.hosts[host.index()].machine.as_ref());
+        let machines = hosts.filter_map(|host| self.machine(host));
         machines.map(|node| node.replication()).min().unwrap_or(self.options.replication)
     }
 
@@ -68,7 +68,7 @@ impl Cluster {
         host: HostIndex,
     ) -> Option<(Vec<ClusterChange>, Replication)> {
         let range = self.options.resizes.clone()?;
-        let node = self.hosts[host.index()].machine.as_ref()?;
+        let node = self.hosts[host].machine.as_ref()?;
         let is_overdue = node.replication().get() < *range.start();
         if !is_overdue && !self.fault_random.chance(400) {
             return None;
@@ -79,7 +79,7 @@ impl Cluster {
         let n = (most >= *range.start())
             .then(|| self.fault_random.between((*range.start()).into(), most.into()))?;
         let joining = staying.iter().filter(|(_, status)| *status == MemberStatus::Joining);
-        let joins = joining.map(|(id, _)| ClusterChange::Join { node: format!("{:016x}", id.0) });
+        let joins = joining.map(|(id, _)| ClusterChange::Join { node: id.to_string() });
         Some((joins.collect(), Replication::new(u8::try_from(n).ok()?).ok()?))
     }
 
@@ -99,7 +99,7 @@ impl Cluster {
         if self.options.theme != Some(Theme::Growth) {
             return Some(drawn);
         }
-        let first = self.hosts[0].machine.as_ref()?;
+        let first = self.machine(HostIndex(0))?;
         (first.replication().get() >= 3).then_some(HostIndex(0))
     }
 
@@ -129,7 +129,7 @@ impl Cluster {
     /// that its key has had until now.
     pub(super) fn note_write_ended(&mut self, id: WriteId) {
         let Some((own, settings)) = self.resizes.asked.remove(&id) else { return };
-        let sizes = self.sizes_of(self.partition_of(self.history.write(id).key));
+        let sizes = self.sizes_of(self.key(self.history.write(id).key).partition);
         let least_named = |w: u8| {
             // A request's own number refers to the N that its node has shown, and that may be any.
             let all = self.resizes.stored.values().flatten().chain([&self.options.replication]);
@@ -151,7 +151,7 @@ impl Cluster {
 
     /// The size of the smallest set to which a running node sends a partition's writes.
     pub(super) fn smallest_set_at(&self, host: HostIndex, partition: PartitionId) -> usize {
-        let node = self.hosts[host.index()].machine.iter();
+        let node = self.hosts[host].machine.iter();
         let sets = node.flat_map(|node| write_sets(&node.register_version(partition)));
         sets.map(|set| set.len()).min().unwrap_or(self.options.replication.get().into())
     }
@@ -194,12 +194,12 @@ impl Cluster {
 
     /// At a decision, a majority of the next set has every living write that a majority has acknowledged.
     fn check_decision(&mut self, partition: PartitionId, next: ReplicaSet) {
-        let is_removed = |node| self.index_of(node).is_some_and(|it| self.is_anywhere_removed(it));
+        let is_removed = |node| self.index_of(node).is_some_and(|it| self.is_removed_anywhere(it));
         if next.iter().any(is_removed) {
             return;
         }
         let of_partition =
-            |id: &&WriteId| self.partition_of(self.history.write(**id).key) == partition;
+            |id: &&WriteId| self.key(self.history.write(**id).key).partition == partition;
         let mut writes = self.resizes.majority_writes.iter().filter(of_partition);
         if let Some(id) = writes.find(|id| self.is_short_of_majority(**id, next)) {
             self.report_anomaly(format!(
@@ -214,7 +214,7 @@ impl Cluster {
             self.resizes.majority_writes.remove(&id);
         }
         let write = self.history.write(id);
-        let partition = self.partition_of(write.key);
+        let partition = self.key(write.key).partition;
         let is_steady =
             self.resizes.stored_at.get(&partition).is_some_and(|at| *at < write.invoked);
         if !is_steady || !self.resizes.majority_writes.contains(&id) {
@@ -260,34 +260,24 @@ impl Cluster {
 
     /// The nodes whose own copies hold a version; none if any node has replaced or collected it.
     fn living_holders(&self, key: KeyIndex, dot: Dot) -> Vec<HostIndex> {
-        let (name, _, partition) = &self.keys[usize::from(key.0)];
+        let PlacedKey { name, partition, .. } = self.key(key);
         let mut holders = Vec::new();
         for host in self.host_indices() {
             let record = self.own_record(host, name).unwrap_or_default();
-            let node = self.hosts[host.index()].machine.as_ref();
+            let has_it = |node: &Node| node.has_incorporated(*partition, &DotSet::from_iter([dot]));
             if record.sibling(dot).is_some() {
                 holders.push(host);
-            } else if record.covers(dot)
-                || node.is_some_and(|node| {
-                    node.has_incorporated(*partition, &[dot].into_iter().collect())
-                })
-            {
+            } else if record.covers(dot) || self.machine(host).is_some_and(has_it) {
                 return Vec::new();
             }
         }
         holders
     }
 
-    fn is_anywhere_removed(&self, host: HostIndex) -> bool {
-        let id = self.hosts[host.index()].id;
-        let members = self.hosts.iter().filter_map(|it| it.machine.as_ref()?.members().get(id));
-        members.into_iter().any(|member| member.status == MemberStatus::Removed)
-    }
-
     /// No node shows an N above the size of a set that it knows. At rest, all sets have the size of the plan.
     pub(super) fn check_shown_replication(&mut self, is_at_rest: bool) {
         for host in self.serving_hosts() {
-            let Some(node) = &self.hosts[host.index()].machine else { continue };
+            let Some(node) = self.machine(host) else { continue };
             let (shown, planned) = (node.replication(), node.planned_replication());
             let sizes: BTreeSet<Replication> =
                 node.read_sets().map(|set| set.replication()).collect();
@@ -303,8 +293,9 @@ impl Cluster {
     /// What the checker must know if N has changed.
     pub(super) fn resized(&self) -> Option<Resized> {
         self.resizes.stored.first_key_value()?;
-        let most =
-            |key| self.sizes_of(self.partition_of(key)).into_iter().map(|it| it.get().into()).max();
+        let most = |key| {
+            self.sizes_of(self.key(key).partition).into_iter().map(|it| it.get().into()).max()
+        };
         let begun =
             |id: &WriteId| (self.history.write(*id).client, self.history.write(*id).invoked);
         Some(Resized {

@@ -48,7 +48,7 @@ impl Cluster {
         shell.dialled.clear();
         shell.removed.clear();
         shell.refused.clear();
-        for peer in self.host_indices().filter(|peer| *peer != host) {
+        for peer in self.peers(host) {
             self.update_dialling(host, peer);
         }
         self.schedule_in_process(SEEDS_PAUSE, host, ProcessEvent::SeedsAsked);
@@ -68,23 +68,22 @@ impl Cluster {
     }
 
     pub(super) fn ask_seeds(&mut self, host: HostIndex) {
-        let mut asked = self.shells[host.index()].seeds.clone();
-        let known = self.hosts[host.index()].addresses.clone();
+        let mut asked = self.shells[host].seeds.clone();
+        let known = self.hosts[host].addresses.clone();
         let mut members: Vec<HostIndex> =
             known.keys().filter_map(|id| self.index_of(*id)).collect();
-        members.retain(|peer| *peer != host && !self.shells[host.index()].removed.contains(peer));
+        members.retain(|peer| *peer != host && !self.shells[host].removed.contains(peer));
         if !members.iter().any(|member| self.network.is_connected(host, *member)) {
-            asked
-                .extend(members.iter().map(|member| known[&self.hosts[member.index()].id].clone()));
+            asked.extend(members.iter().map(|member| known[&self.hosts[*member].id].clone()));
         }
-        for peer in self.host_indices().filter(|peer| *peer != host) {
-            let address = self.shells[peer.index()].address.clone();
+        for peer in self.peers(host) {
+            let address = self.shells[peer].address.clone();
             if asked.contains(&address)
-                && !self.shells[host.index()].removed.contains(&peer)
+                && !self.shells[host].removed.contains(&peer)
                 && self.network.reachable(host, peer)
                 && !self.network.is_connected(host, peer)
             {
-                self.shells[host.index()].dialled.insert(peer, address);
+                self.shells[host].dialled.insert(peer, address);
                 self.update_dialling(host, peer);
             }
         }
@@ -94,16 +93,15 @@ impl Cluster {
     /// Closes and refuses the links of the nodes that the state machine has newly revoked.
     pub(super) fn refuse_revoked(&mut self, host: HostIndex) {
         let Some(shell) = self.shells.get(host.index()) else { return };
-        let Some(machine) = &self.hosts[host.index()].machine else { return };
+        let Some(machine) = self.machine(host) else { return };
         if machine.revoked().iter().len() == shell.refused.len() {
             return;
         }
-        let is_revoked = |peer: &HostIndex| {
-            machine.revoked().get(&key_of(self.hosts[peer.index()].id)).is_some()
-        };
+        let is_revoked =
+            |peer: &HostIndex| machine.revoked().get(&key_of(self.hosts[*peer].id)).is_some();
         let revoked: Vec<HostIndex> = self.host_indices().filter(is_revoked).collect();
         for peer in revoked {
-            if self.shells[host.index()].refused.insert(peer) && peer != host {
+            if self.shells[host].refused.insert(peer) && peer != host {
                 self.update_dialling(host, peer);
                 self.hang_up(host, peer);
             }
@@ -117,7 +115,7 @@ impl Cluster {
     }
 
     fn update_dialling(&mut self, a: HostIndex, b: HostIndex) {
-        let (one, other) = (&self.shells[a.index()], &self.shells[b.index()]);
+        let (one, other) = (&self.shells[a], &self.shells[b]);
         // A dial fails if another node has the address: its certificate has another name.
         let finds = one.dialled.get(&b) == Some(&other.address)
             || other.dialled.get(&a) == Some(&one.address);

@@ -11,22 +11,22 @@ use crate::disk::Crash;
 impl Cluster {
     pub(crate) fn take_snapshot(&mut self, host: HostIndex) {
         self.crash(host, Crash::Power);
-        self.host(host).disk.put_aside();
+        self.hosts[host].disk.put_aside();
         self.start(host);
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         state.snapshot = Some(state.seed);
     }
 
     pub(crate) fn revert_to_snapshot(&mut self, host: HostIndex) {
-        let seed = self.host(host).snapshot.expect("a snapshot was taken");
+        let seed = self.hosts[host].snapshot.expect("a snapshot was taken");
         self.crash(host, Crash::Power);
-        self.host(host).disk.roll_back();
+        self.hosts[host].disk.roll_back();
         self.start_with_seed(host, seed);
     }
 
     /// A process has found that its memory was reverted, and ends.
     pub(super) fn process_ends_itself(&mut self, host: HostIndex) {
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         if state.snapshot != Some(state.seed) {
             self.report_anomaly(format!("{host} wrongly concludes that it was reverted"));
         }

@@ -8,7 +8,6 @@ use core::time::Duration;
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::typed::TypedKey;
 use dynamo_datatypes::Command;
-use dynamo_membership::MemberStatus;
 use dynamo_messages::{Request, Update};
 use dynamo_protocol::Node;
 use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionId, QuorumMet, RequestId};
@@ -49,7 +48,7 @@ impl Cluster {
 
     /// Whether one of these losses ended the node's previous process.
     fn has_just_lost(&self, host: HostIndex, losses: &[(Instant, HostIndex)]) -> bool {
-        let since = self.hosts[host.index()].started_before;
+        let since = self.hosts[host].started_before;
         losses.iter().any(|(at, of)| *of == host && *at >= since)
     }
 
@@ -76,7 +75,7 @@ impl Cluster {
 
     /// Counts a request that reaches a node before it has tried its peers.
     pub(super) fn note_request_at_start(&mut self, host: HostIndex) {
-        let state = &self.hosts[host.index()];
+        let state = &self.hosts[host];
         if !state.machine.as_ref().is_some_and(Node::is_starting) {
             return;
         }
@@ -90,12 +89,6 @@ impl Cluster {
         if self.is_removed_anywhere(host) {
             self.markers.hit(Marker::AskedAfterRemoval);
         }
-    }
-
-    fn is_removed_anywhere(&self, host: HostIndex) -> bool {
-        let id = self.hosts[host.index()].id;
-        let mut nodes = self.hosts.iter().filter_map(|other| other.machine.as_ref());
-        nodes.any(|node| node.members().get(id).is_some_and(|m| m.status == MemberStatus::Removed))
     }
 
     /// In the theme of restarts, one node at a time is away, and only once the last one is whole again.
@@ -125,7 +118,7 @@ impl Cluster {
         met: QuorumMet,
     ) {
         let Request::Update(Update { options, .. }) = &operation.request else { return };
-        let started_at = self.hosts[host.index()].started_at;
+        let started_at = self.hosts[host].started_at;
         let is_latest = |other: &Host| other.machine.is_some() && other.started_at <= started_at;
         if self.options.theme == Some(Theme::Restarts)
             && met == QuorumMet::Degraded
@@ -153,7 +146,7 @@ impl Cluster {
         host: HostIndex,
         partition: PartitionId,
     ) -> bool {
-        let Host { id, machine: Some(node), .. } = &self.hosts[host.index()] else { return false };
+        let Host { id, machine: Some(node), .. } = &self.hosts[host] else { return false };
         let is_isolated = || {
             let unreachable = node.unreachable_members();
             node.replica_set(partition).iter().all(|it| it == *id || unreachable.contains(&it))
@@ -162,13 +155,12 @@ impl Cluster {
     }
 
     fn serves_outdated_copy(&self, host: HostIndex, partition: PartitionId) -> bool {
-        let Host { id, machine: Some(node), started_at, .. } = &self.hosts[host.index()] else {
+        let Host { id, machine: Some(node), started_at, .. } = &self.hosts[host] else {
             return false;
         };
-        let nodes = self.hosts.iter().filter_map(|host| host.machine.as_ref());
+        let nodes = self.machines();
         let latest = nodes.max_by_key(|node| node.register_version(partition));
-        let is_unnoticed = node.counters().rollbacks_noticed == 0
-            && self.evidence.rollbacks.iter().any(|(_, of)| *of == host);
+        let is_unnoticed = node.counters().rollbacks_noticed == 0 && self.was_rolled_back(host);
         let is_replaced = self.is_removed_anywhere(host)
             || latest.is_some_and(|latest| !latest.replica_set(partition).contains(*id));
         self.now >= *started_at + WAIT_FOR_PEERS_MIN

@@ -9,7 +9,6 @@ use dynamo_types::{Instant, WallTime};
 
 use super::attempts::Sender;
 use super::{Answer, Cluster};
-use crate::wall_clock::WallClock;
 
 /// As in the real client.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +27,7 @@ impl Cluster {
     /// Asks a node for its time, unless that was done recently or the node would not understand.
     pub(super) fn refresh_clock(&mut self, host: HostIndex) {
         let asked = self.node_clocks.questions.get(&host);
-        if self.hosts[host.index()].newest >= TIME_LIMITS_FROM
+        if self.hosts[host].newest >= TIME_LIMITS_FROM
             && asked.is_none_or(|at| self.now >= *at + READ_INTERVAL)
         {
             self.send_as(Sender::ClockReader(self.now), host, Request::Time);
@@ -56,7 +55,7 @@ impl Cluster {
         self.refresh_clock(host);
         let readings = &self.node_clocks.readings;
         let clock = readings.get(&host).or(readings.values().next()).copied();
-        let clock = clock.filter(|_| self.hosts[host.index()].newest >= TIME_LIMITS_FROM);
+        let clock = clock.filter(|_| self.hosts[host].newest >= TIME_LIMITS_FROM);
         let Some(operation) = self.clients[client].current.as_mut() else {
             return (None, Duration::ZERO);
         };
@@ -73,9 +72,9 @@ impl Cluster {
 
     /// Adds the errors of a node's clocks to the evidence. Call it right after the node has handled an event.
     pub(super) fn note_clock_errors(&mut self, host: HostIndex) {
-        let state = &self.hosts[host.index()];
+        let state = &self.hosts[host];
         let Some(machine) = &state.machine else { return };
-        let right = WallClock::default().at(self.now).0.cast_signed();
+        let right = self.right_time().0.cast_signed();
         // Until a node has read a majority of the clocks, its own clock is all that it has. Counting that
         // time would let one wrong clock excuse every write of the run.
         let cluster_time = machine.clock_offset(state.id).map(|_| machine.cluster_time().latest);

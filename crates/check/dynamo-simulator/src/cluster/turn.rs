@@ -26,10 +26,10 @@ impl Cluster {
     /// Puts an event into a node's inbox. The inbox is bounded by what the node itself asked for
     /// and by what its connections carry.
     pub(super) fn deliver(&mut self, host: HostIndex, event: Event) {
-        if self.host(host).machine.is_none() {
+        if self.machine(host).is_none() {
             return;
         }
-        self.host(host).inbox.push_back(event);
+        self.hosts[host].inbox.push_back(event);
         self.schedule_turn(host);
     }
 
@@ -38,7 +38,7 @@ impl Cluster {
     }
 
     pub(super) fn schedule_turn(&mut self, host: HostIndex) {
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         if state.turn_pending || state.paused {
             return;
         }
@@ -50,7 +50,7 @@ impl Cluster {
     /// Hands the inbox to the state machine and carries out its effects.
     pub(super) fn turn(&mut self, host: HostIndex) {
         let now = self.now;
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         state.turn_pending = false;
         if state.paused {
             return;
@@ -62,7 +62,7 @@ impl Cluster {
         let count = state.inbox.len().min(TURN_EVENTS_MAX);
         let (mut events, mut effects) = core::mem::take(&mut self.turn_buffers);
         for _ in 0..count {
-            let event = self.host(host).inbox.pop_front().expect("the events were counted");
+            let event = self.hosts[host].inbox.pop_front().expect("the events were counted");
             events.extend(self.pass_gate(host, event));
         }
         let mut first = true;
@@ -75,7 +75,7 @@ impl Cluster {
                     // A shell that has polled these messages has sent them on the former link.
                     effects.retain(|it| !matches!(it, Effect::Send { to, .. } if *to == node));
                 }
-                let state = &mut self.hosts[host.index()];
+                let state = &mut self.hosts[host];
                 let clock = state.now(now);
                 let Some(machine) = state.machine.as_mut() else { return };
                 machine.handle(clock, event);
@@ -88,7 +88,7 @@ impl Cluster {
                 }
                 self.note_clock_errors(host);
             }
-            let state = &mut self.hosts[host.index()];
+            let state = &mut self.hosts[host];
             let clock = state.now(now);
             let Some(machine) = state.machine.as_mut() else { return };
             if machine.poll_timeout().is_some_and(|at| at <= clock.monotonic) {
@@ -111,7 +111,7 @@ impl Cluster {
         self.turn_buffers = (events, effects);
         self.begin_long_work(host);
         self.arm_timer(host);
-        if !self.host(host).inbox.is_empty() {
+        if !self.hosts[host].inbox.is_empty() {
             self.schedule_turn(host);
         }
     }
@@ -124,9 +124,9 @@ impl Cluster {
         at_once: &mut Vec<Event>,
     ) -> bool {
         let mut dies = false;
-        if self.host(host).dies_mid_turn && is_dangerous(effects) {
+        if self.hosts[host].dies_mid_turn && is_dangerous(effects) {
             dies = true;
-            self.host(host).dies_mid_turn = false;
+            self.hosts[host].dies_mid_turn = false;
             // The shell sends messages and stores rows independently, so a crash may interrupt
             // either.
             match self.fault_random.below(3) {
@@ -145,7 +145,7 @@ impl Cluster {
             if let Some(effect) = self.intercept(host, effect) {
                 self.do_effect(host, effect, at_once);
             }
-            if self.host(host).machine.is_none() {
+            if self.machine(host).is_none() {
                 return false;
             }
         }
@@ -173,7 +173,7 @@ impl Cluster {
             Effect::MemberChanged { node, member } => self.record_address(host, node, &member),
             Effect::LivenessChanged { .. } => {}
             Effect::Reply { client, reply } => self.finish(host, client, reply),
-            Effect::Load { load, column, key } => match self.host(host).disk.load_delay() {
+            Effect::Load { load, column, key } => match self.hosts[host].disk.load_delay() {
                 None => {
                     let row = self.load(host, column, &key);
                     at_once.push(Event::Loaded { load, row });
@@ -184,27 +184,23 @@ impl Cluster {
             },
             Effect::FormatRaised { format } => self.format_raised(host, format),
             Effect::Store { store, .. }
-                if self
-                    .host(host)
-                    .machine
-                    .as_ref()
-                    .is_some_and(|node| node.is_late_sync(store)) =>
+                if self.machine(host).is_some_and(|node| node.is_late_sync(store)) =>
             {
-                let delay = self.host(host).disk.begin_late_sync();
+                let delay = self.hosts[host].disk.begin_late_sync();
                 self.schedule_in_process(delay, host, ProcessEvent::Synced(store));
             }
             Effect::Store { store, writes, durability } => {
                 self.check_stored_format(host, &writes);
-                if let Some(delay) = self.host(host).disk.submit(store, writes, durability) {
+                if let Some(delay) = self.hosts[host].disk.submit(store, writes, durability) {
                     self.schedule_in_process(delay, host, ProcessEvent::Committed);
                 }
             }
-            Effect::IncompletenessRecorded => self.host(host).disk_lost = false,
+            Effect::IncompletenessRecorded => self.hosts[host].disk_lost = false,
             Effect::EndProcess => self.process_ends_itself(host),
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
                 let limits = (index(rows_max), index(bytes_max));
-                let delay = self.host(host).disk.load_delay().unwrap_or_default();
-                let node = self.host(host).machine.as_ref();
+                let delay = self.hosts[host].disk.load_delay().unwrap_or_default();
+                let node = self.machine(host);
                 let is_backward = node.is_some_and(|node| node.is_backward_scan(scan));
                 let scan = PendingScan { scan, column, from, to, limits, is_backward };
                 self.schedule_in_process(delay, host, ProcessEvent::Scanned(scan));
@@ -241,7 +237,7 @@ impl Cluster {
     fn observe_message(&mut self, host: HostIndex, to: HostIndex, message: &PeerMessage) {
         if let PeerMessage::Write(write) = message {
             if let Some(key) = self.key_of_name(&write.name) {
-                let partition = self.keys[usize::from(key.0)].2;
+                let partition = self.key(key).partition;
                 for piece in &write.pieces {
                     self.observer.see(self.now, (partition, key), piece, host);
                 }
@@ -260,11 +256,11 @@ impl Cluster {
     }
 
     pub(super) fn load(&mut self, host: HostIndex, column: Column, key: &Bytes) -> LoadedRow {
-        let row = self.host(host).disk.load(column, key);
+        let row = self.hosts[host].disk.load(column, key);
         if row == LoadedRow::Damaged {
             self.markers.hit(Marker::DamageRead);
         }
-        if let Some(gate) = &mut self.host(host).gate {
+        if let Some(gate) = &mut self.hosts[host].gate {
             gate.refused_reads += u64::from(row == LoadedRow::Failed);
         }
         row
@@ -273,13 +269,13 @@ impl Cluster {
     pub(super) fn scan(&mut self, host: HostIndex, pending: &PendingScan) -> Event {
         let &PendingScan { scan, column, ref from, ref to, limits, is_backward } = pending;
         let read = if is_backward { Disk::scan_backward } else { Disk::scan };
-        let (rows, end) = read(&self.host(host).disk, column, from, to.as_ref(), limits);
+        let (rows, end) = read(&self.hosts[host].disk, column, from, to.as_ref(), limits);
         self.lockstep.seen.rows_scanned += rows.len();
         Event::Scanned { scan, rows, end, failed: None }
     }
 
     pub(super) fn end_late_sync(&mut self, host: HostIndex, store: StoreId) {
-        let result = self.host(host).disk.end_late_sync();
+        let result = self.hosts[host].disk.end_late_sync();
         self.report_store(host, store, result);
     }
 
@@ -290,7 +286,7 @@ impl Cluster {
 
     /// A group of stores has ended: observes what was stored, and tells the node.
     pub(super) fn commit(&mut self, host: HostIndex) {
-        let (committed, next) = self.host(host).disk.commit();
+        let (committed, next) = self.hosts[host].disk.commit();
         let Committed { results, applied, unreported, has_left_tails } = committed;
         if has_left_tails {
             self.report_anomaly(format!("{host} replaces a row and leaves its tails"));
@@ -350,8 +346,8 @@ impl Cluster {
         else {
             return;
         };
-        let process = self.host(host).process;
-        let last = self.host(host).journal_trimmed.replace((process, to));
+        let process = self.hosts[host].process;
+        let last = self.hosts[host].journal_trimmed.replace((process, to));
         if last.is_some_and(|(by, until)| by == process && from < until) {
             self.report_anomaly(format!("{host} deleted the journal from row {from} again"));
         }
@@ -377,11 +373,6 @@ impl Cluster {
         }
     }
 
-    pub(super) fn own_record(&self, host: HostIndex, name: &ObjectName) -> Option<Record> {
-        let row = self.hosts[host.index()].disk.peek(Column::Objects, &rows::object_key(name))?;
-        Some(StoredRecord::decode(row).ok()?.record)
-    }
-
     /// All records of an object on a node's disk: its own copy and its hints.
     fn records(
         &self,
@@ -389,7 +380,7 @@ impl Cluster {
         position: Position,
         name: &ObjectName,
     ) -> impl Iterator<Item = Record> {
-        let disk = &self.hosts[host.index()].disk;
+        let disk = &self.hosts[host].disk;
         let hints = self.hosts.iter().filter_map(move |target| {
             let row = disk.peek(Column::Hints, &rows::hint_key(target.id, position, name))?;
             Some(rows::decode_hint(row)?.1.record)
@@ -449,7 +440,7 @@ impl Cluster {
             }
             return None;
         };
-        let partition = self.keys[usize::from(key.0)].2;
+        let partition = self.key(key).partition;
         let Some(stored) = stored else {
             self.report_anomaly(format!("{host} stores a row that does not decode"));
             return None;
@@ -463,7 +454,7 @@ impl Cluster {
 
     /// A node may call a key divergent only if two writes have really had one dot.
     fn check_divergent_keys(&mut self, host: HostIndex) {
-        let Some(machine) = &self.hosts[host.index()].machine else { return };
+        let Some(machine) = self.machine(host) else { return };
         let false_alarm =
             machine.divergent_keys().find(|(name, _)| !self.observer.has_reused_dot(name));
         if let Some((name, peer)) = false_alarm {
@@ -475,7 +466,7 @@ impl Cluster {
 
     fn arm_timer(&mut self, host: HostIndex) {
         let now = self.now;
-        let state = self.host(host);
+        let state = &mut self.hosts[host];
         let Some(machine) = &state.machine else { return };
         let admission = state.gate.as_ref().and_then(Gate::wake_at);
         let Some(at) = machine.poll_timeout().into_iter().chain(admission).min() else { return };

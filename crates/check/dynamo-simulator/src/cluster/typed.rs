@@ -14,16 +14,15 @@ use dynamo_datatypes::{Command, Kind, Presence};
 use dynamo_messages::patches::takes_patches;
 use dynamo_messages::{Options, PeerMessage, Reply, Request, RequestExtras, Update};
 use dynamo_protocol::trace::{CommandRun, TypeTrace};
-use dynamo_protocol::{Column, Node, rows};
+use dynamo_protocol::{Node, rows};
 use dynamo_types::{
-    Bucket, BucketPolicy, BucketSettings, Degraded, Expiry, Key, ObjectName, Position, Profile,
-    QuorumScope, RequestId,
+    Bucket, BucketPolicy, BucketSettings, Degraded, Expiry, Key, ObjectName, Profile, QuorumScope,
+    RequestId,
 };
-use dynamo_versioning::{Dot, Record, Sibling, StoredRecord};
+use dynamo_versioning::{Dot, Record, Sibling};
 
 use super::Cluster;
 use crate::markers::Marker;
-use crate::wall_clock::WallClock;
 use crate::workload::Goal;
 
 /// What the clients use each key for. A key's number selects its entry.
@@ -131,7 +130,7 @@ impl Cluster {
 
     /// Takes what a node has done with typed values, before any of its effects is carried out.
     pub(super) fn observe_types(&mut self, host: HostIndex) {
-        let Some(machine) = &mut self.hosts[host.index()].machine else { return };
+        let Some(machine) = &mut self.hosts[host].machine else { return };
         for TypeTrace { name, base, settled, is_complete, run, .. } in machine.take_type_traces() {
             self.trace.line(self.now, || format!("{host} takes {base:?} of {name}: {run:?}"));
             if base.len() > 1 {
@@ -152,7 +151,7 @@ impl Cluster {
             if run.as_ref().is_some_and(|run| self.is_forwarded_write(host, &name, run)) {
                 self.maybe_stall_coordinator(host);
             }
-            let partition = self.options.partitions.partition_of(Position::of_object(&name));
+            let partition = self.partition_of(&name);
             let is_degraded = run.as_ref().is_some_and(|it| !it.has_read_quorum);
             let made = run.as_ref().and_then(|run| Some(run.version.as_ref()?.0));
             let is_revival = is_degraded && self.merges_forgotten_version(host, &name, &base);
@@ -169,12 +168,12 @@ impl Cluster {
             }
             let is_complete = is_complete && !is_outdated;
             let made = made.filter(|_| self.has_outdated_copy_in_service(partition));
+            let wall = self.right_time();
             if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
                 key.made_beside_outdated_copy.extend(made);
                 if is_revival && is_complete && made.is_some() {
                     key.revived_in_only_copy_at.get_or_insert(self.now);
                 }
-                let wall = WallClock::default().at(self.now);
                 key.steps.push(Step { at: self.now, wall, base, settled, is_complete, run });
             }
         }
@@ -197,18 +196,21 @@ impl Cluster {
         let Some((position, name)) = rows::parse_object_key(row) else { return };
         let dots: Vec<Dot> = record.dots().collect();
         let is_revival = self.merges_forgotten_version(host, &name, &dots);
+        let has_old_disk = self.was_rolled_back(host);
         if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
             key.holders.insert(host);
             key.rows.push((self.now, dots.clone()));
             let partition = self.options.partitions.partition_of(position);
             // A node learns during its start that its disk is old.
-            let has_old_disk = self.evidence.rollbacks.iter().any(|(_, of)| *of == host);
+
             let is_complete = |node: &Node| {
                 !(has_old_disk && node.awaits_rollback_check(partition))
                     && node.incomplete_copies().all(|id| id != partition)
             };
-            let machine = self.hosts[host.index()].machine.as_ref();
-            if dots.len() > 1 && !is_revival && machine.is_some_and(is_complete) {
+            if dots.len() > 1
+                && !is_revival
+                && self.hosts[host].machine.as_ref().is_some_and(is_complete)
+            {
                 key.merges.insert(dots);
             }
         }
@@ -282,7 +284,7 @@ impl Cluster {
             self.restored_versions.contains(&(host, name.clone(), *dot))
                 && keys.any(|key| key.name == *name && is_forgotten(key, *dot))
         };
-        let partition = || self.options.partitions.partition_of(Position::of_object(name));
+        let partition = || self.partition_of(name);
         dots.len() > 1
             && dots.iter().any(is_restored_and_forgotten)
             && self.serves_isolated_outdated_copy(host, partition())
@@ -296,8 +298,7 @@ impl Cluster {
         for (number, name) in names.iter().enumerate() {
             let held = |host| self.own_record(host, name).unwrap_or_default().dots().collect();
             let rows = self.typed_replicas(name).into_iter().map(held).collect();
-            self.evidence.typed_keys[number].healed =
-                Some((WallClock::default().at(self.now), rows));
+            self.evidence.typed_keys[number].healed = Some((self.right_time(), rows));
         }
         // What follows has no part in the histories.
         let histories = core::mem::take(&mut self.evidence.typed_keys);
@@ -315,28 +316,21 @@ impl Cluster {
         let round = self.options.settling_period
             + self.options.timing.anti_entropy_interval
             + Duration::from_secs(1);
-        let until = self.now + round * COLLECTION_ROUNDS_MAX;
-        while let Some(why) = names.iter().find_map(|name| self.uncollected(name)) {
-            if self.now >= until {
-                self.evidence.failures_after_healing.push(why);
-                break;
-            }
-            self.advance_to(self.now + Duration::from_secs(1));
-        }
+        let uncollected = |it: &Self| names.iter().find_map(|name| it.uncollected(name));
+        let left =
+            self.wait_while(round * COLLECTION_ROUNDS_MAX, Duration::from_secs(1), uncollected);
+        self.evidence.failures_after_healing.extend(left);
         self.evidence.typed_keys = histories;
     }
 
     /// Describes a row that is left of a deleted key. A record stays for good if its context has a
     /// dot whose version was lost everywhere.
     fn uncollected(&self, name: &ObjectName) -> Option<String> {
-        let partition = self.options.partitions.partition_of(Position::of_object(name));
+        let partition = self.partition_of(name);
         let replicas = self.typed_replicas(name);
         self.host_indices().find_map(|host| {
-            let row =
-                self.hosts[host.index()].disk.peek(Column::Objects, &rows::object_key(name))?;
-            let record = StoredRecord::decode(row).ok()?.record;
-            let mut machines =
-                replicas.iter().filter_map(|at| self.hosts[at.index()].machine.as_ref());
+            let record = self.own_record(host, name)?;
+            let mut machines = replicas.iter().filter_map(|at| self.machine(*at));
             let is_known = machines.all(|node| node.has_incorporated(partition, record.context()));
             (is_known || !replicas.contains(&host))
                 .then(|| format!("{host} still holds {name}: {record:?}"))
@@ -344,11 +338,11 @@ impl Cluster {
     }
 
     fn typed_replicas(&self, name: &ObjectName) -> Vec<HostIndex> {
-        let partition = self.options.partitions.partition_of(Position::of_object(name));
-        let serving = self.serving_hosts();
-        let machine = serving.iter().find_map(|host| self.hosts[host.index()].machine.as_ref());
-        let set = machine.expect("a healed cluster has a member").replica_set(partition);
-        set.iter().filter_map(|node| self.index_of(node)).collect()
+        let node = self.serving_hosts().into_iter().find_map(|host| self.machine(host));
+        self.replicas_known_by(
+            node.expect("a healed cluster has a member"),
+            self.partition_of(name),
+        )
     }
 }
 

@@ -99,7 +99,7 @@ impl Script {
     /// If a transfer is still unfinished after this time.
     pub fn await_rest(&mut self, within: Duration) {
         let mut hosts = self.hosts();
-        hosts.retain(|host| !self.cluster.hosts[host.index()].paused);
+        hosts.retain(|host| !self.cluster.hosts[*host].paused);
         self.await_rest_of(&hosts, within);
     }
 
@@ -119,7 +119,9 @@ impl Script {
     pub fn unrest(&self, hosts: &[HostIndex]) -> Option<String> {
         let serving: Vec<HostIndex> = self.serving();
         for host in hosts {
-            let Some(machine) = self.machine(*host) else { return Some(format!("{host} is down")) };
+            let Some(machine) = self.cluster.machine(*host) else {
+                return Some(format!("{host} is down"));
+            };
             if machine.unsettled_partitions() > 0 && serving.contains(host) {
                 return Some(format!("{host} knows of transfers: {}", machine.moves_told()));
             }

@@ -49,7 +49,8 @@ impl Script {
 
     /// Ends a process. It starts again within seconds.
     pub fn crash(&mut self, host: HostIndex, crash: Crash) {
-        self.sent_before += self.machine(host).map_or(0, |node| node.anti_entropy().records_sent);
+        self.sent_before +=
+            self.cluster.machine(host).map_or(0, |node| node.anti_entropy().records_sent);
         self.cluster.crash(host, crash);
     }
 
@@ -88,26 +89,26 @@ impl Script {
 
     /// Restarts a node under the address `m<site>.<its first address>`.
     pub fn restart_elsewhere(&mut self, host: HostIndex, site: u32) {
-        self.cluster.host(host).address_changes = site;
+        self.cluster.hosts[host].address_changes = site;
         self.restart(host);
     }
 
     /// Restarts a node, whose shell reports at every start that the disk has lost writes, until the
     /// node records that.
     pub fn restart_after_loss(&mut self, host: HostIndex) {
-        self.cluster.host(host).disk_lost = true;
+        self.cluster.hosts[host].disk_lost = true;
         self.restart(host);
     }
 
     /// Copies the synced rows of a node's disk, for [`Script::restore`].
     pub fn back_up(&mut self, host: HostIndex) {
-        self.cluster.host(host).disk.put_aside();
+        self.cluster.hosts[host].disk.put_aside();
     }
 
     /// Restarts a node with the copy of its disk. Its shell does not know of the loss.
     pub fn restore(&mut self, host: HostIndex) {
         self.crash(host, Crash::Process);
-        self.cluster.host(host).disk.roll_back();
+        self.cluster.hosts[host].disk.roll_back();
         self.start(host);
     }
 
@@ -130,7 +131,7 @@ impl Script {
 
     /// Makes any row unreadable; returns false if the node has no such row.
     pub fn damage_row(&mut self, host: HostIndex, column: Column, row: Bytes) -> bool {
-        self.cluster.host(host).disk.damage(column, row)
+        self.cluster.hosts[host].disk.damage(column, row)
     }
 
     /// Removes an object's row without a trace, as a rebuild of the database may. False if there is none.
@@ -140,7 +141,7 @@ impl Script {
 
     /// Puts bytes onto a node's disk as the row of an object.
     pub fn plant_row(&mut self, host: HostIndex, name: &ObjectName, value: Bytes) {
-        self.cluster.host(host).disk.plant(Column::Objects, rows::object_key(name), value);
+        self.cluster.hosts[host].disk.plant(Column::Objects, rows::object_key(name), value);
     }
 
     /// Ends a process and empties its disk. It starts again within seconds, and its shell knows of
@@ -162,18 +163,18 @@ impl Script {
     /// if the identity directory is lost too, and is restored from a copy.
     pub fn lose_disk_unnoticed(&mut self, host: HostIndex) {
         if self.cluster.crash(host, Crash::Power) {
-            self.cluster.host(host).disk.wipe();
+            self.cluster.hosts[host].disk.wipe();
         }
     }
 
     /// Makes a disk slower by this factor.
     pub fn slow_disk(&mut self, host: HostIndex, times: u32) {
-        self.cluster.host(host).disk.slowness = times;
+        self.cluster.hosts[host].disk.slowness = times;
     }
 
     /// Moves a node's wall clock ahead, or back if the number is negative.
     pub fn shift_clock(&mut self, host: HostIndex, seconds: i64) {
-        self.cluster.host(host).wall.offset_microseconds += seconds * 1_000_000;
+        self.cluster.hosts[host].wall.offset_microseconds += seconds * 1_000_000;
     }
 
     /// Sets a node's wall clock this far ahead of the right time.
@@ -182,7 +183,7 @@ impl Script {
     /// If that is more than some hundred thousand years.
     pub fn set_clock_ahead(&mut self, host: HostIndex, ahead: Duration) {
         let ahead = i64::try_from(ahead.as_micros()).expect("63 bits of microseconds");
-        self.cluster.host(host).wall.offset_microseconds = ahead;
+        self.cluster.hosts[host].wall.offset_microseconds = ahead;
     }
 
     /// Restarts a node, and takes a snapshot of its machine with the memory of the new process.

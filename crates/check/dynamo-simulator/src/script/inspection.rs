@@ -23,7 +23,7 @@ impl Script {
     /// The id of a node.
     #[must_use]
     pub fn id(&self, host: HostIndex) -> NodeId {
-        self.cluster.hosts[host.index()].id
+        self.cluster.hosts[host].id
     }
 
     /// The state machine of a node.
@@ -32,7 +32,7 @@ impl Script {
     /// If the node does not run.
     #[must_use]
     pub fn node(&self, host: HostIndex) -> &Node {
-        self.machine(host).expect("the node runs")
+        self.cluster.machine(host).expect("the node runs")
     }
 
     /// The node with this id.
@@ -53,8 +53,7 @@ impl Script {
     /// The partition of a key.
     #[must_use]
     pub fn partition_of(&self, key: &str) -> PartitionId {
-        let count = self.cluster.config.layout.partition_count();
-        count.partition_of(Position::of_object(&name(key)))
+        self.cluster.partition_of(&name(key))
     }
 
     /// All nodes, with the key's replicas at genesis first.
@@ -115,7 +114,7 @@ impl Script {
     /// Whether a node's process runs.
     #[must_use]
     pub fn runs(&self, host: HostIndex) -> bool {
-        self.cluster.hosts[host.index()].machine.is_some()
+        self.cluster.machine(host).is_some()
     }
 
     /// The nodes that can serve requests: they run, are not paused, and no running node knows them
@@ -145,7 +144,7 @@ impl Script {
     /// If the observer does not run.
     #[must_use]
     pub fn liveness(&self, observer: HostIndex, subject: HostIndex) -> Liveness {
-        self.cluster.liveness(observer, subject).expect("the observer runs")
+        self.node(observer).liveness(self.id(subject))
     }
 
     /// How many of a node's copies of partitions are incomplete.
@@ -160,8 +159,7 @@ impl Script {
     /// If the node is down.
     #[must_use]
     pub fn uncompared_partitions(&self, host: HostIndex) -> usize {
-        let machine = self.cluster.hosts[host.index()].machine.as_ref();
-        machine.expect("the node runs").uncompared_partitions()
+        self.node(host).uncompared_partitions()
     }
 
     /// The counters of a node's current process.
@@ -173,7 +171,7 @@ impl Script {
     /// How often the running processes have noticed that their disk was set back.
     #[must_use]
     pub fn rollbacks_noticed(&self) -> u64 {
-        let machines = self.cluster.hosts.iter().filter_map(|host| host.machine.as_ref());
+        let machines = self.cluster.machines();
         machines.map(|machine| machine.counters().rollbacks_noticed).sum()
     }
 
@@ -181,8 +179,8 @@ impl Script {
     /// [`Script::crash`] has ended. Other faults discard a process's count.
     #[must_use]
     pub fn records_sent(&self) -> u64 {
-        let machines = self.hosts().into_iter().filter_map(|host| self.machine(host));
-        self.sent_before + machines.map(|node| node.anti_entropy().records_sent).sum::<u64>()
+        let sent = self.cluster.machines().map(|node| node.anti_entropy().records_sent);
+        self.sent_before + sent.sum::<u64>()
     }
 
     /// Whether a node's disk has a readable row of a key.
@@ -205,13 +203,13 @@ impl Script {
     /// A node's disk.
     #[must_use]
     pub fn disk(&self, host: HostIndex) -> &Disk {
-        &self.cluster.hosts[host.index()].disk
+        &self.cluster.hosts[host].disk
     }
 
     /// Whether a node has yet to record the loss of writes that its shell reports.
     #[must_use]
     pub fn has_unrecorded_loss(&self, host: HostIndex) -> bool {
-        self.cluster.hosts[host.index()].disk_lost
+        self.cluster.hosts[host].disk_lost
     }
 
     /// How many messages were lost because the queue of their lane was full.
@@ -266,24 +264,13 @@ impl Script {
         targets.filter_map(|(target, ..)| self.cluster.index_of(target)).collect()
     }
 
-    pub(super) fn machine(&self, host: HostIndex) -> Option<&Node> {
-        self.cluster.hosts[host.index()].machine.as_ref()
-    }
-
-    pub(super) fn known_status(
-        &self,
-        observer: HostIndex,
-        subject: HostIndex,
-    ) -> Option<MemberStatus> {
-        let members = self.machine(observer)?.members();
-        let mut all = members.iter();
-        let found = all.find(|(node, _)| self.cluster.index_of(*node) == Some(subject));
-        found.map(|(_, member)| member.status)
+    pub(super) fn known_status(&self, at: HostIndex, subject: HostIndex) -> Option<MemberStatus> {
+        Some(self.cluster.machine(at)?.members().get(self.id(subject))?.status)
     }
 
     fn awake(&self) -> Vec<HostIndex> {
         let is_awake = |host: &HostIndex| {
-            self.machine(*host).is_some() && !self.cluster.hosts[host.index()].paused
+            self.cluster.machine(*host).is_some() && !self.cluster.hosts[*host].paused
         };
         self.hosts().into_iter().filter(is_awake).collect()
     }

@@ -15,7 +15,7 @@ use dynamo_messages::Reply;
 use dynamo_messages::feed::LogPage;
 use dynamo_protocol::rows::{self, LogRow};
 use dynamo_protocol::{Column, Node};
-use dynamo_types::{Instant, Key, NodeId, ObjectName, Position, WallTime};
+use dynamo_types::{Instant, Key, NodeId, ObjectName, WallTime};
 use dynamo_versioning::{Dot, DotSet};
 
 use super::{Mirrored, majority_get};
@@ -57,7 +57,7 @@ impl Cluster {
             let (Outcome::Acknowledged(receipt), Some(ended)) = (write.outcome, write.ended) else {
                 return None;
             };
-            let (name, ..) = &self.keys[usize::from(write.key.0)];
+            let name = &self.key(write.key).name;
             let mirrored = of.mirror.get(&name.key).filter(|_| name.bucket == of.bucket)?;
             // Setting the only copy back loses the write, and nothing need name it.
             let is_lost =
@@ -96,9 +96,9 @@ impl Cluster {
 
     /// Whether all running replicas of a key have incorporated these dots.
     fn is_incorporated(&self, name: &ObjectName, dots: &DotSet) -> bool {
-        let partition = self.options.partitions.partition_of(Position::of_object(name));
+        let partition = self.partition_of(name);
         self.follower_hosts().into_iter().all(|host| {
-            let state = &self.hosts[host.index()];
+            let state = &self.hosts[host];
             state.machine.as_ref().is_none_or(|node| {
                 !node.replica_set(partition).contains(state.id)
                     || node.incomplete_copies().any(|id| id == partition)
@@ -116,7 +116,7 @@ impl Cluster {
         self.followers.are_working = false;
         if !self.followers.all.is_empty() {
             // The last writes may have been acknowledged, and not be stored or published everywhere yet.
-            self.advance_to(self.now + Duration::from_secs(1));
+            self.pass(Duration::from_secs(1));
         }
         for follower in 0..self.followers.all.len() {
             let hosts = self.follower_hosts();
@@ -181,14 +181,14 @@ impl Cluster {
                     Some(Reply::Object(_) | Reply::Updated(_) | Reply::Changes(_))
                 )
             {
-                self.advance_to(self.now + Duration::from_millis(500));
+                self.pass(Duration::from_millis(500));
             }
         }
         is_done(self)
     }
 
     fn running(&self, host: HostIndex) -> &Node {
-        self.hosts[host.index()].machine.as_ref().expect("the cluster is at rest")
+        self.machine(host).expect("the cluster is at rest")
     }
 
     /// The keys in which a mirror differs from what a get shows now, each with a description. It leaves out

@@ -100,7 +100,7 @@ impl Cluster {
 
     fn mark_answer(&mut self, pending: Pending, call: &Call, has_held: bool, is_present: bool) {
         let partition = self.linearizable.keys[pending.key].partition;
-        let nodes = || self.hosts.iter().filter_map(|host| host.machine.as_ref());
+        let nodes = || self.machines();
         let is_swap = matches!(call.condition, Condition::Version(_) | Condition::Value(_));
         let is_renewal = matches!(call.action, Action::Renew(_));
         let has_moved =

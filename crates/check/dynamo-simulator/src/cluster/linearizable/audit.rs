@@ -39,22 +39,14 @@ impl Cluster {
         if !self.has_linearizable_theme() {
             return;
         }
-        self.wait_while(|cluster| {
-            cluster.unfinished_healing().or_else(|| cluster.restless_ledger())
-        });
+        let obstacle = |it: &Self| it.unfinished_healing().or_else(|| it.restless_ledger());
+        self.wait_while(WAIT_MAX, POLL_INTERVAL, obstacle);
         self.linearizable.remnant = self.restless_ledger();
         self.await_departures();
         for key in 0..self.linearizable.keys.len() {
             self.use_for_the_last_time(key);
         }
-        self.wait_while(Self::remnant);
-    }
-
-    fn wait_while(&mut self, obstacle: impl Fn(&Self) -> Option<String>) {
-        let until = self.now + WAIT_MAX;
-        while self.now < until && obstacle(self).is_some() {
-            self.advance_to(self.now + POLL_INTERVAL);
-        }
+        self.wait_while(WAIT_MAX, POLL_INTERVAL, Self::remnant);
     }
 
     /// Reads a key at all nodes, and replaces that version. Then deletes the key or lets it expire.
@@ -99,7 +91,7 @@ impl Cluster {
     /// Describes a ledger that still holds a version of a key.
     fn restless_ledger(&self) -> Option<String> {
         self.host_indices().find_map(|host| {
-            self.hosts[host.index()].disk.rows(Column::Objects).find_map(|(row, value)| {
+            self.hosts[host].disk.rows(Column::Objects).find_map(|(row, value)| {
                 let ((position, name), value) = rows::parse_object_key(row).zip(value)?;
                 let is_key = |bytes: &[u8]| bytes == KEY_PREFIX.as_bytes();
                 let partition = self.options.partitions.partition_of(position);
@@ -127,7 +119,7 @@ impl Cluster {
     /// A tombstone stays if it covers a number that has vanished from all clocks. That takes a forced
     /// plan or a harmed disk.
     fn is_uncollectable(&self, key: &KeyHistory, record: &Record) -> bool {
-        let mut nodes = self.hosts.iter().filter_map(|host| host.machine.as_ref());
+        let mut nodes = self.machines();
         (self.forced_at(key).is_some() || !self.linearizable.harmed.is_empty())
             && record.siblings().iter().all(Sibling::is_tombstone)
             && !nodes.any(|node| node.has_incorporated(key.partition, record.context()))

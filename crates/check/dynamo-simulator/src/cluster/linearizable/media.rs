@@ -31,7 +31,7 @@ impl Cluster {
 
     /// Whether a node has noticed and repaired all harm to its disk.
     fn is_whole(&self, host: HostIndex) -> bool {
-        let host = &self.hosts[host.index()];
+        let host = &self.hosts[host];
         let mut rows = host.disk.rows(Column::Objects).chain(host.disk.rows(Column::Meta));
         !host.disk_lost
             && rows.all(|(_, value)| value.is_some())
@@ -47,7 +47,7 @@ impl Cluster {
                 name.bucket.is_linearizable() && name.bucket.holds_ledgers() == of_ledger
             })
         };
-        let rows = self.hosts[host.index()].disk.rows(Column::Objects).map(|(row, _)| row);
+        let rows = self.hosts[host].disk.rows(Column::Objects).map(|(row, _)| row);
         let candidates: Vec<Bytes> = rows.filter(is_wanted).cloned().collect();
         if candidates.is_empty() {
             return false;
@@ -55,7 +55,7 @@ impl Cluster {
         let row = self.fault_random.pick(&candidates).clone();
         self.trace.line(self.now, || format!("{host} has a damaged row: {row:?}"));
         let marker = if of_ledger { Marker::LedgerDamaged } else { Marker::LinearizableDamaged };
-        if self.host(host).disk.damage(Column::Objects, row) {
+        if self.hosts[host].disk.damage(Column::Objects, row) {
             self.markers.hit(marker);
         }
         true

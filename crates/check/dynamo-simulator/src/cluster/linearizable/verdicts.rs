@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use dynamo_checker::linearizability::{self, End};
-use dynamo_types::{Instant, ObjectName, Position, RequestId};
+use dynamo_types::{Instant, ObjectName, RequestId};
 use dynamo_versioning::Record;
 
 use super::KeyHistory;
@@ -21,7 +21,7 @@ impl Cluster {
         if self.linearizable.keys.is_empty() || !name.bucket.is_linearizable() {
             return;
         }
-        let partition = self.options.partitions.partition_of(Position::of_object(name));
+        let partition = self.partition_of(name);
         for sibling in record.siblings() {
             let first = self.linearizable.versions.entry((partition, sibling.dot));
             let (of, first) = first.or_insert_with(|| (name.clone(), sibling.clone()));

@@ -30,17 +30,17 @@ impl Life<'_> {
     }
 
     pub(super) fn has_image(&self, host: HostIndex) -> bool {
-        self.cluster.hosts[host.index()].disk.has_old()
+        self.cluster.hosts[host].disk.has_old()
     }
 
     fn take_image(&mut self, host: HostIndex) {
         self.tell(format!("the disk of {host} is copied"));
-        self.cluster.host(host).disk.put_aside();
+        self.cluster.hosts[host].disk.put_aside();
     }
 
     pub(super) fn restore_image(&mut self, host: HostIndex) {
         self.tell(format!("the disk of {host} is set back"));
-        let state = self.cluster.host(host);
+        let state = &mut self.cluster.hosts[host];
         state.disk.roll_back();
         state.disk_lost = false;
     }
@@ -49,7 +49,7 @@ impl Life<'_> {
         self.tell(format!("the disk of {host} is lost, run marker kept: {keeps_marker}"));
         // The shell of a single first node that has grown takes an empty database for lost.
         let has_grown = self.cluster.options.founders == 1 && host == HostIndex(0);
-        let state = self.cluster.host(host);
+        let state = &mut self.cluster.hosts[host];
         state.disk.wipe();
         state.disk_lost = keeps_marker || has_grown;
     }
@@ -127,7 +127,7 @@ impl Life<'_> {
             let detail = format!("{host} takes no write in partition {key}, although all is well");
             return Err(Failure::new(healed_cluster_serves::NAME, detail));
         }
-        self.pass(3 * self.cluster.options.timing.checkpoint_interval);
+        self.cluster.pass(3 * self.cluster.options.timing.checkpoint_interval);
         let mut others = self.replicas_of(key, host);
         others.retain(|other| *other != host);
         Ok(others)
@@ -141,8 +141,8 @@ impl Life<'_> {
 
     fn replicas_of(&self, key: usize, asked: HostIndex) -> Vec<HostIndex> {
         let partition = PartitionId(u16::try_from(key).expect("few partitions"));
-        let set = self.machine(asked).expect("members run at rest").replica_set(partition);
-        set.iter().filter_map(|node| self.cluster.index_of(node)).collect()
+        let node = self.machine(asked).expect("members run at rest");
+        self.cluster.replicas_known_by(node, partition)
     }
 
     /// A forced copy has forgotten its deletes, so it takes any version that an old disk offers. Such disks
@@ -152,12 +152,12 @@ impl Life<'_> {
             self.stop(returned);
         }
         for host in self.cluster.host_indices() {
-            self.cluster.host(host).disk.discard_old();
+            self.cluster.hosts[host].disk.discard_old();
         }
         for host in self.removed.clone() {
             self.wipe(host, true);
         }
-        self.pass(self.cluster.options.timing.request_timeout);
+        self.cluster.pass(self.cluster.options.timing.request_timeout);
     }
 
     /// With N = 1, a node starts without its disk. It must give no wrong answer until the disk returns,
@@ -166,8 +166,8 @@ impl Life<'_> {
         let (own, all) = (self.keys_of(host), self.all_keys());
         self.stop(host);
         // The image needs all that the node has acknowledged, and that is synced.
-        self.cluster.host(host).disk.crash(Crash::Power);
-        self.cluster.host(host).disk.put_aside();
+        self.cluster.hosts[host].disk.crash(Crash::Power);
+        self.cluster.hosts[host].disk.put_aside();
         self.wipe(host, true);
         let is_alone = self.random.chance(500);
         self.isolate(host, is_alone);
@@ -189,7 +189,7 @@ impl Life<'_> {
             self.start(host);
             return Ok(());
         }
-        self.cluster.host(host).disk.discard_old();
+        self.cluster.hosts[host].disk.discard_old();
         if own.is_empty() {
             return Ok(());
         }

@@ -63,7 +63,7 @@ impl Life<'_> {
     }
 
     fn id_of(&self, host: HostIndex) -> String {
-        format!("{:016x}", self.nodes[host.index()].node.0)
+        self.nodes[host].node.to_string()
     }
 
     /// Makes and starts a node, and waits until the members list it.
@@ -96,18 +96,16 @@ impl Life<'_> {
     fn give_address(&mut self, host: HostIndex) {
         let mut free: Vec<String> = self.nodes.iter().map(|node| node.address.clone()).collect();
         free.extend(self.cluster.config.members.iter().map(|first| first.address.clone()));
-        free.retain(|address| {
-            !self.is_in_use(address) && *address != self.nodes[host.index()].address
-        });
-        self.nodes[host.index()].address = if !free.is_empty() && self.random.chance(400) {
+        free.retain(|address| !self.is_in_use(address) && *address != self.nodes[host].address);
+        self.nodes[host].address = if !free.is_empty() && self.random.chance(400) {
             self.cluster.markers.hit(Marker::AddressReused);
             self.random.pick(&free).clone()
         } else {
             format!("a{}:7100", self.story.len())
         };
-        let info = self.nodes[host.index()].clone();
+        let info = self.nodes[host].clone();
         self.tell(format!("{host} is {:016x}, {} at {}", info.node.0, info.name, info.address));
-        self.cluster.shells[host.index()].address.clone_from(&info.address);
+        self.cluster.shells[host].address.clone_from(&info.address);
         if let Some(spare) = self.cluster.spares.iter_mut().find(|spare| spare.node == info.node) {
             (spare.name, spare.address) = (info.name, info.address);
         }
@@ -120,7 +118,7 @@ impl Life<'_> {
 
     /// Waits until all running members list a node with this status.
     fn await_status(&mut self, host: HostIndex, status: MemberStatus) -> Result<(), Failure> {
-        let id = self.nodes[host.index()].node;
+        let id = self.nodes[host].node;
         self.wait(|life| {
             life.running_members().into_iter().find_map(|member| {
                 let listed = life.machine(member)?.members().get(id).map(|known| known.status);
@@ -181,7 +179,7 @@ impl Life<'_> {
         }
         self.tell(format!("{host} is revoked"));
         self.revoked.insert(host);
-        let node = &self.nodes[host.index()];
+        let node = &self.nodes[host];
         let request = Request::Revoke { key: key_of(node.node), holder: node.name.clone() };
         self.wait(|life| {
             let member = life.any_member();
@@ -196,9 +194,9 @@ impl Life<'_> {
     pub(super) fn move_member(&mut self, host: HostIndex) -> Result<(), Failure> {
         self.stop(host);
         if self.can_spare_a_copy() && self.random.chance(500) {
-            let weight = self.nodes[host.index()].weight % 3 + 1;
+            let weight = self.nodes[host].weight % 3 + 1;
             self.commit(&[ClusterChange::Reweight { node: self.id_of(host), weight }])?;
-            self.nodes[host.index()].weight = weight;
+            self.nodes[host].weight = weight;
         }
         self.give_address(host);
         self.cluster.markers.hit(Marker::MemberMoved);
@@ -241,7 +239,7 @@ impl Life<'_> {
         // Nodes without a database dial the first members, which were removed first.
         let among = if self.random.chance(500) { 2 } else { self.removed.len() };
         let host = *self.random.pick(&self.removed[..among.min(self.removed.len())]);
-        if self.is_in_use(&self.nodes[host.index()].address) {
+        if self.is_in_use(&self.nodes[host].address) {
             self.give_address(host);
         }
         if self.has_image(host) && self.random.chance(500) {
@@ -251,7 +249,7 @@ impl Life<'_> {
         self.start(host);
         self.await_start(host)?;
         self.returned = Some(host);
-        let id = self.nodes[host.index()].node;
+        let id = self.nodes[host].node;
         let status = self.machine(host).and_then(|node| Some(node.members().get(id)?.status));
         if status != Some(MemberStatus::Removed) {
             self.cluster.markers.hit(Marker::ReturnedUnaware);

@@ -93,7 +93,7 @@ impl Life<'_> {
     pub(super) fn check_members(&mut self) -> Result<(), Failure> {
         self.cluster.checked.add(members_agree::NAME, 1);
         for host in &self.members {
-            let info = &self.nodes[host.index()];
+            let info = &self.nodes[*host];
             let listed = self.machine(*host).and_then(|node| node.members().get(info.node));
             let listed =
                 listed.map(|it| (&it.details.name, &it.details.address, it.details.weight));

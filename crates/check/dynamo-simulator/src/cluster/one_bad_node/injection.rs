@@ -39,8 +39,8 @@ impl Run<'_> {
             }
             Fault::Kill => _ = cluster.end_process(bad, Crash::Process),
             Fault::Pause | Fault::ShortPause => cluster.pause(bad),
-            Fault::SlowDisk => cluster.host(bad).disk.sync_delay = self.scenario.delay,
-            Fault::HungDisk => cluster.host(bad).disk.sync_delay = self.scenario.duration,
+            Fault::SlowDisk => cluster.hosts[bad].disk.sync_delay = self.scenario.delay,
+            Fault::HungDisk => cluster.hosts[bad].disk.sync_delay = self.scenario.duration,
             Fault::SlowLink => self.delay_links(self.scenario.delay),
             Fault::OneWayOut | Fault::OneWayIn | Fault::Partial => self.cut_links(true),
         }
@@ -53,10 +53,12 @@ impl Run<'_> {
             Fault::None => {}
             Fault::Stop | Fault::Kill => cluster.start(bad),
             Fault::Pause | Fault::ShortPause => {
-                cluster.host(bad).inbox.push_front(Event::LoopLag(self.scenario.duration));
+                cluster.hosts[bad].inbox.push_front(Event::LoopLag(self.scenario.duration));
                 cluster.resume(bad);
             }
-            Fault::SlowDisk | Fault::HungDisk => cluster.host(bad).disk.sync_delay = Duration::ZERO,
+            Fault::SlowDisk | Fault::HungDisk => {
+                cluster.hosts[bad].disk.sync_delay = Duration::ZERO
+            }
             Fault::SlowLink => self.delay_links(Duration::ZERO),
             Fault::OneWayOut | Fault::OneWayIn | Fault::Partial => self.cut_links(false),
         }
@@ -76,7 +78,7 @@ impl Run<'_> {
 
     fn affected_links(&self) -> Vec<(HostIndex, HostIndex)> {
         let (bad, peer) = (self.scenario.bad, self.scenario.peer);
-        let others = self.cluster.host_indices().filter(|other| *other != bad);
+        let others = self.cluster.peers(bad);
         others
             .filter(|other| self.scenario.fault != Fault::Partial || *other == peer)
             .flat_map(|other| match self.scenario.direction {
@@ -89,7 +91,7 @@ impl Run<'_> {
 
     pub(super) fn exit_if_idle(&mut self) {
         let is_idle =
-            self.cluster.host(self.scenario.bad).machine.as_ref().is_none_or(Node::is_idle);
+            self.cluster.hosts[self.scenario.bad].machine.as_ref().is_none_or(Node::is_idle);
         if is_idle || self.cluster.now >= self.window.began + STOP_TIME_MAX {
             self.cluster.end_process(self.scenario.bad, Crash::Process);
             // The peers receive the node's last messages before they see the links close.
@@ -111,7 +113,7 @@ impl Run<'_> {
         if !matches!(fault, Fault::SlowDisk | Fault::HungDisk) || now >= self.load_ends() {
             return;
         }
-        let disk = &mut self.cluster.host(self.scenario.bad).disk;
+        let disk = &mut self.cluster.hosts[self.scenario.bad].disk;
         if fault == Fault::HungDisk && now >= self.window.began {
             disk.sync_delay = self.window.ended.saturating_since(now);
         }
@@ -143,7 +145,7 @@ impl Run<'_> {
             return;
         }
         let bad = self.scenario.bad;
-        let id = self.cluster.host(bad).id;
+        let id = self.cluster.hosts[bad].id;
         self.cluster.trace.line(self.cluster.now, || format!("{bad} reports disk delay {delay:?}"));
         for host in self.cluster.host_indices() {
             self.cluster.call(host, |node, now| node.note_disk_delay(now, id, delay));

@@ -210,7 +210,8 @@ impl Run<'_> {
 
     /// Draws a key with this prefix. Most keys have the bad node as their first replica.
     fn draw_key(&mut self, target: Target, prefix: &str) -> String {
-        let (bad, accepts_any) = (self.cluster.host(self.scenario.bad).id, self.random.chance(400));
+        let (bad, accepts_any) =
+            (self.cluster.hosts[self.scenario.bad].id, self.random.chance(400));
         let is_suitable = |key: &String| {
             let position = Position::of_object(&target.object(key));
             accepts_any
