@@ -42,7 +42,7 @@ const LANE_BYTES_MAX: usize = 35 * 1024 * 1024;
 const HELD_MAX: usize = 10_000;
 
 /// How a seed's network behaves.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct NetworkKnobs {
     /// The shortest delay of a message.
     pub delay_min: Duration,

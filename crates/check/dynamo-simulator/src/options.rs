@@ -8,6 +8,7 @@ use core::fmt;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
+use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use dynamo_protocol::{BudgetConfig, Timing};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
@@ -17,8 +18,8 @@ use crate::disk::DiskKnobs;
 use crate::network::NetworkKnobs;
 use crate::theme::Theme;
 
-/// A class of faults that the simulator causes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// A class of faults that the simulator causes. Seeds draw the classes in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum FaultClass {
     /// A process is killed and started again later.
     Crash,
@@ -70,33 +71,6 @@ pub enum FaultClass {
 }
 
 impl FaultClass {
-    /// All classes.
-    pub const ALL: [Self; 23] = [
-        Self::Crash,
-        Self::CrashMidTurn,
-        Self::PowerCut,
-        Self::PowerCutAll,
-        Self::Pause,
-        Self::ClockJump,
-        Self::CutLinks,
-        Self::CutOneWay,
-        Self::Isolate,
-        Self::SlowDisk,
-        Self::FullDisk,
-        Self::FailingReads,
-        Self::FailedSync,
-        Self::DamagedRow,
-        Self::OperatorSetsBucket,
-        Self::LostDisk,
-        Self::OldDisk,
-        Self::SplitGroups,
-        Self::ClogLinks,
-        Self::DamagedHint,
-        Self::VanishedRow,
-        Self::DamagedMeta,
-        Self::OperatorsChangeMembers,
-    ];
-
     /// Whether the fault takes something from a node's copies, or from its memory of them.
     pub(crate) fn harms_copies(self) -> bool {
         matches!(
@@ -124,7 +98,7 @@ pub enum Programs {
 }
 
 /// What clients do.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct WorkloadKnobs {
     /// Clients at work at the same time.
     pub clients: u16,
@@ -255,6 +229,10 @@ impl SeedOptions {
         others.filter_map(|n| Replication::new(n).ok()).chain([self.replication]).collect()
     }
 
+    pub(crate) fn remove_faults(&mut self, classes: &[FaultClass]) {
+        self.faults.retain(|class| !classes.contains(class));
+    }
+
     /// Draws everything that a seed decides.
     #[must_use]
     pub fn of_seed(seed: u64, duration: Duration) -> Self {
@@ -272,7 +250,7 @@ impl SeedOptions {
     pub fn with_theme(seed: u64, duration: Duration, theme: Option<Theme>) -> Self {
         let mut random = Stream::new(seed, "options");
         let milliseconds = Duration::from_millis;
-        let nodes = u8::try_from(random.between(3, 7)).expect("small");
+        let nodes: u8 = narrow(random.between(3, 7));
         let n = if random.chance(700) { 3 } else { random.between(1, u64::from(nodes.min(5))) };
         let replication = Replication::new(u8::try_from(n).expect("small")).expect("1 to 5");
         let partitions = *random.pick(&[1, 8, 64]);
@@ -285,15 +263,19 @@ impl SeedOptions {
                 FaultClass::OperatorsChangeMembers => 300,
                 _ => 450,
             };
-            FaultClass::ALL.into_iter().filter(|class| random.chance(odds(class))).collect()
+            let all: &[FaultClass] = clap::ValueEnum::value_variants();
+            all.iter().copied().filter(|class| random.chance(odds(class))).collect()
         };
         let has_spares = faults.contains(&FaultClass::OperatorsChangeMembers);
         // More members make each step slower, and show little that five do not.
         let nodes = if has_spares { nodes.min(FOUNDERS_MAX) } else { nodes };
-        let spares =
-            if has_spares { u8::try_from(random.between(1, 2)).expect("small") } else { 0 };
+        let spares = if has_spares { narrow(random.between(1, 2)) } else { 0 };
         let (programs, return_window) = draw_programs(seed);
-        let large = LargeValues::of_seed(seed);
+        let lane_bytes_per_second = draw_rate_for_large_values(seed);
+        let (large_per_mille, value_bytes_max) = match lane_bytes_per_second {
+            Some(_) => (300, VALUE_BYTES_CEILING),
+            None => (0, Limits::default().value_bytes_max),
+        };
         // After leaves, the wrong clock could be one of only two.
         let expiry = if has_spares { None } else { draw_expiry(seed, nodes) };
         let mut options = Self {
@@ -307,26 +289,18 @@ impl SeedOptions {
             partitions: PartitionCount::new(partitions).expect("powers of two"),
             timing: Timing { return_window, ..draw_timing(&mut random) },
             settling_period: milliseconds(Stream::new(seed, "settling").magnitude(300, 5_000)),
-            limits: Limits {
-                siblings_max: usize::try_from(random.magnitude(4, 100)).expect("small"),
-                value_bytes_max: large.value_bytes_max,
-            },
-            requests_max: usize::try_from(random.magnitude(16, 4096)).expect("small"),
+            limits: Limits { siblings_max: narrow(random.magnitude(4, 100)), value_bytes_max },
+            requests_max: narrow(random.magnitude(16, 4096)),
             hint_bytes_max: random.magnitude(2_000, 64 << 20),
             record_cache_bytes: *Stream::new(seed, "record cache").pick(&RECORD_CACHE_BYTES),
             collection_cache_bytes: *Stream::new(seed, "collections").pick(&COLLECTION_CACHE_BYTES),
             long_work_time: *Stream::new(seed, "long work").pick(&LONG_WORK_TIMES),
             large_message_bytes: large_message_bytes(seed),
-            recent_writes_bytes: *Stream::new(seed, "recent writes").pick(&[
-                1 << 20,
-                1 << 20,
-                400,
-                0,
-            ]),
+            recent_writes_bytes: *Stream::new(seed, "recent writes").pick(&RECENT_WRITES_BYTES),
             has_slas: false,
             admission: None,
             background: draw_background(seed),
-            tree_depth: u8::try_from(random.below(3)).expect("small"),
+            tree_depth: narrow(random.below(3)),
             network: NetworkKnobs {
                 delay_min: Duration::from_micros(random.magnitude(20, 2000)),
                 delay_max: Duration::from_micros(random.magnitude(200, 40_000)),
@@ -335,41 +309,34 @@ impl SeedOptions {
                 duplicate_per_mille: odds(&mut random, harsh, 200),
                 reorder: harsh && random.chance(500),
                 datagram_loss_per_mille: odds(&mut random, harsh, 200),
-                lane_bytes_per_second: large.lane_bytes_per_second,
+                lane_bytes_per_second,
                 sites: None,
             },
             disk: DiskKnobs {
                 cached_per_mille: *random.pick(&[0, 500, 900]),
                 load_max: Duration::from_micros(random.magnitude(50, 5_000)),
                 sync_max: Duration::from_micros(random.magnitude(200, 50_000)),
-                group_max: usize::try_from(random.magnitude(1, 64)).expect("small"),
+                group_max: narrow(random.magnitude(1, 64)),
             },
             workload: WorkloadKnobs {
-                clients: u16::try_from(random.between(3, 7)).expect("small"),
+                clients: narrow(random.between(3, 7)),
                 think_max: milliseconds(random.magnitude(150, 600)),
                 patience: milliseconds(random.magnitude(300, 4_000)),
                 reply_loss_per_mille: *random.pick(&[0, 10, 50]),
                 double_per_mille: *random.pick(&[0, 10, 50]),
                 hot_per_mille: *random.pick(&[200, 500, 800]),
-                keys_per_bucket: u16::try_from(random.between(1, 5)).expect("small"),
-                large_per_mille: large.per_mille,
+                keys_per_bucket: narrow(random.between(1, 5)),
+                large_per_mille,
                 renewals_per_mille: 150,
-                updates_per_mille: 0,
-                changes_settings: false,
                 reads_ranges: true,
-                stalls_per_mille: 0,
-                delayed_per_mille: 0,
+                ..WorkloadKnobs::default()
             },
             faults,
             fault_pause_max: milliseconds(random.magnitude(400, 6_400)),
             drain_each_event: random.chance(500),
             lockstep: false,
             check_encoding: random.chance(100),
-            clock_offset_max: *random.pick(&[
-                Duration::ZERO,
-                milliseconds(500),
-                Duration::from_secs(3600),
-            ]),
+            clock_offset_max: milliseconds(*random.pick(&[0, 500, 3_600_000])),
             programs,
             expiry,
             theme,
@@ -380,7 +347,7 @@ impl SeedOptions {
         if options.expiry.is_some() {
             // Programs of format 1 do not tell each other their clocks.
             options.programs = Programs::New;
-            options.faults.retain(|class| *class != FaultClass::ClockJump);
+            options.remove_faults(&[FaultClass::ClockJump]);
             options.clock_offset_max = options.clock_offset_max.min(milliseconds(500));
         }
         if options.theme == Some(Theme::LongLife) {
@@ -409,6 +376,8 @@ fn draw_resizes(options: &SeedOptions) -> Option<RangeInclusive<u8>> {
 /// meet the faults of disks.
 const RECORD_CACHE_BYTES: [usize; 5] = [0, 0, 0, 2_000, 1 << 20];
 
+const RECENT_WRITES_BYTES: [usize; 4] = [1 << 20, 1 << 20, 400, 0];
+
 /// Most values have a few dozen bytes, so these thresholds make all, some or none of them large. The
 /// number of choices is a prime, so each meets every theme.
 fn large_message_bytes(seed: u64) -> Option<usize> {
@@ -435,32 +404,26 @@ const SEEDS_PER_ADMISSION: u64 = 9;
 /// The most members at genesis in clusters with spare nodes. It must not be below 5, the largest N.
 const FOUNDERS_MAX: u8 = 5;
 
-/// Large values, and lanes with a limit. Copying the values costs a hundred times what a usual seed
-/// costs, so few seeds have them, and only on one key.
-struct LargeValues {
-    per_mille: u32,
-    value_bytes_max: usize,
-    lane_bytes_per_second: Option<u64>,
+/// The rate of each lane, in seeds with large values. Copying the values costs a hundred times what a usual
+/// seed costs, so few seeds have them, and only on one key.
+fn draw_rate_for_large_values(seed: u64) -> Option<u64> {
+    let mut random = Stream::new(seed, "large values");
+    random.chance(10).then(|| random.magnitude(50_000_000, 1_000_000_000))
 }
 
-impl LargeValues {
-    fn of_seed(seed: u64) -> Self {
-        let mut random = Stream::new(seed, "large values");
-        if !random.chance(10) {
-            let value_bytes_max = Limits::default().value_bytes_max;
-            return Self { per_mille: 0, value_bytes_max, lane_bytes_per_second: None };
-        }
-        Self {
-            per_mille: 300,
-            value_bytes_max: VALUE_BYTES_CEILING,
-            lane_bytes_per_second: Some(random.magnitude(50_000_000, 1_000_000_000)),
-        }
-    }
+/// Converts a drawn number, whose bounds fit the smaller type.
+pub(crate) fn narrow<T: TryFrom<u64>>(drawn: u64) -> T {
+    T::try_from(drawn).ok().expect("the bounds of the draw fit the type")
+}
+
+/// Draws one of this many nodes.
+pub(crate) fn any_host(random: &mut Stream, nodes: u8) -> HostIndex {
+    HostIndex(narrow(random.below(nodes.into())))
 }
 
 fn odds(random: &mut Stream, harsh: bool, most: u64) -> u32 {
     let drawn = if harsh && random.chance(600) { random.magnitude(2, most) } else { 0 };
-    u32::try_from(drawn).expect("at most a thousand")
+    narrow(drawn)
 }
 
 /// The newest format that the seed's old program supports.
@@ -494,7 +457,7 @@ fn draw_expiry(seed: u64, nodes: u8) -> Option<ExpiryKnobs> {
     let knobs = ExpiryKnobs {
         long: Duration::from_secs(3600),
         short: Duration::from_millis(random.between(2_000, 10_000)),
-        wrong_host: u8::try_from(random.below(u64::from(nodes))).expect("few nodes"),
+        wrong_host: narrow(random.below(u64::from(nodes))),
         offset_microseconds: sign * hours * 3_600_000_000,
     };
     random.chance(170).then_some(knobs)
@@ -505,20 +468,19 @@ fn draw_expiry(seed: u64, nodes: u8) -> Option<ExpiryKnobs> {
 fn draw_background(seed: u64) -> BudgetConfig {
     let mut random = Stream::new(seed, "background");
     let window = random.duration_by_magnitude(Duration::from_millis(200), Duration::from_secs(2));
-    let small = |number: u64| u32::try_from(number).expect("small");
     BudgetConfig {
-        units_per_second: small(random.magnitude(1_000, 20_000)),
-        start: u8::try_from(random.magnitude(1, 100)).expect("small"),
+        units_per_second: narrow(random.magnitude(1_000, 20_000)),
+        start: narrow(random.magnitude(1, 100)),
         window,
         rest: window * 10,
-        learned: small(random.magnitude(8, 256)),
+        learned: narrow(random.magnitude(8, 256)),
     }
 }
 
 /// Draws limits under which the usual values, of some tens of bytes, count as large.
 fn draw_admission(seed: u64, default_timeout: Duration) -> dynamo_admission::Limits {
     let mut random = Stream::new(seed, "admission");
-    let mut up_to = |most| usize::try_from(random.magnitude(1, most)).expect("small");
+    let mut up_to = |most| narrow(random.magnitude(1, most));
     let mut limits = dynamo_admission::Limits::new(default_timeout, up_to(64));
     limits.small_object_bytes_max = up_to(64);
     limits.started_bytes_max = 16 * up_to(16);
@@ -545,28 +507,27 @@ fn draw_zones(seed: u64, replication: Replication, nodes: u8) -> Option<u8> {
 }
 
 fn draw_timing(random: &mut Stream) -> Timing {
-    let milliseconds =
-        |random: &mut Stream, low, high| Duration::from_millis(random.magnitude(low, high));
+    let mut milliseconds = |low, high| Duration::from_millis(random.magnitude(low, high));
     // Probes cause most steps of a calm run, so draw slow periods as often as quick ones.
-    let probe_period = milliseconds(random, 300, 3_000);
+    let probe_period = milliseconds(300, 3_000);
     Timing {
-        request_timeout: milliseconds(random, 500, 4_000),
-        hop_timeout: milliseconds(random, 60, 1_000),
-        hedge_delay_min: milliseconds(random, 1, 50),
-        checkpoint_interval: milliseconds(random, 200, 5_000),
-        anti_entropy_interval: milliseconds(random, 500, 10_000),
-        anti_entropy_pause: milliseconds(random, 20, 2_000),
-        background_interval: milliseconds(random, 20, 500),
-        scrub_interval: milliseconds(random, 20, 1_000),
-        read_repair_wait: milliseconds(random, 5, 400),
-        stand_in_delay: milliseconds(random, 20, 1_000),
-        gossip_period: milliseconds(random, 200, 2_000),
+        request_timeout: milliseconds(500, 4_000),
+        hop_timeout: milliseconds(60, 1_000),
+        hedge_delay_min: milliseconds(1, 50),
+        checkpoint_interval: milliseconds(200, 5_000),
+        anti_entropy_interval: milliseconds(500, 10_000),
+        anti_entropy_pause: milliseconds(20, 2_000),
+        background_interval: milliseconds(20, 500),
+        scrub_interval: milliseconds(20, 1_000),
+        read_repair_wait: milliseconds(5, 400),
+        stand_in_delay: milliseconds(20, 1_000),
+        gossip_period: milliseconds(200, 2_000),
         probe_period,
         probe_timeout: probe_period / 3,
         suspicion_min: probe_period * 5,
         news_period: probe_period * 2 / 3,
-        ask_down_period: milliseconds(random, 2_000, 15_000),
-        move_interval: milliseconds(random, 100, 2_000),
+        ask_down_period: milliseconds(2_000, 15_000),
+        move_interval: milliseconds(100, 2_000),
         ..Timing::default()
     }
 }

@@ -9,7 +9,7 @@ use dynamo_types::{Limits, PartitionCount, Replication};
 
 use crate::cluster::{GENERATIONS_MAX, MEMBERS_MAX};
 use crate::network::Sites;
-use crate::options::{ExpiryKnobs, FaultClass, Programs, SeedOptions};
+use crate::options::{ExpiryKnobs, FaultClass as Fault, Programs, SeedOptions};
 
 /// A situation that a seed concentrates on, beside the faults that it has drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,15 +95,14 @@ impl Theme {
 
     /// Changes what a seed has drawn, so that the situation occurs.
     pub(crate) fn arrange(self, options: &mut SeedOptions) {
-        use FaultClass as Fault;
-        let mut random = Stream::new(options.seed, "theme");
+        let random = &mut Stream::new(options.seed, "theme");
         match self {
             Self::TinyCluster => {
                 let (nodes, n) = *random.pick(&[(1, 1), (1, 1), (2, 1), (2, 2)]);
                 resize(options, nodes, n);
                 // A wrong clock needs two right ones beside it, and a split needs two groups.
                 options.expiry = None;
-                options.faults.retain(|fault| *fault != Fault::SplitGroups);
+                options.remove_faults(&[Fault::SplitGroups]);
                 if nodes == 1 {
                     // The only disk also has the only copy of the buckets' settings.
                     keep_disks(options);
@@ -112,13 +111,13 @@ impl Theme {
             Self::ManyReplicas => resize(options, 7, *random.pick(&[5, 7])),
             Self::TwoLostDisks => {
                 resize(options, options.founders, options.replication.get().max(3));
-                options.faults.retain(|fault| *fault != Fault::OldDisk);
+                options.remove_faults(&[Fault::OldDisk]);
                 options.faults.extend([Fault::LostDisk; 2]);
             }
             Self::ShortRetryWindow => {
                 options.timing.retry_window = Duration::from_millis(random.magnitude(200, 5_000));
                 // After a restart, wall clocks measure the window.
-                options.faults.retain(|fault| *fault != Fault::ClockJump);
+                options.remove_faults(&[Fault::ClockJump]);
                 (options.clock_offset_max, options.expiry) = (Duration::ZERO, None);
             }
             Self::NetworkOnly => {
@@ -164,16 +163,14 @@ impl Theme {
                 options.timing.scrub_interval = Duration::from_millis(20);
                 options.timing.checkpoint_interval = Duration::from_millis(300);
                 // A power cut excuses the loss of a buffered renewal.
-                options
-                    .faults
-                    .retain(|fault| !matches!(fault, Fault::PowerCut | Fault::PowerCutAll));
+                options.remove_faults(&[Fault::PowerCut, Fault::PowerCutAll]);
                 options.faults.extend([Fault::Isolate, Fault::Isolate, Fault::SplitGroups]);
             }
             Self::TypedValues => {
                 if random.chance(350) {
                     Self::Sites.arrange(options);
                 }
-                use_typed_values(options, &mut random);
+                use_typed_values(options, random);
                 options.workload.stalls_per_mille = 25;
             }
             Self::RaisedQuorums => {
@@ -184,8 +181,8 @@ impl Theme {
                 options.workload.changes_settings = true;
             }
             Self::Linearizable => {
-                shape_linearizable_cluster(options, &mut random);
-                draw_linearizable_faults(options, &mut random);
+                shape_linearizable_cluster(options, random);
+                draw_linearizable_faults(options, random);
                 shorten(options);
             }
             Self::Growth => {
@@ -197,8 +194,7 @@ impl Theme {
                 options.faults.extend([Fault::OperatorsChangeMembers; 4]);
                 options.faults.extend([Fault::LostDisk; 4]);
                 options.fault_pause_max = options.fault_pause_max.min(Duration::from_secs(3));
-                options.partitions =
-                    PartitionCount::new(*random.pick(&[1, 4, 8])).expect("powers of two");
+                options.partitions = draw_partitions(random, &[1, 4, 8]);
             }
             Self::Resizing => {
                 (options.zones, options.expiry, options.programs) = (None, None, Programs::New);
@@ -208,18 +204,17 @@ impl Theme {
                 (options.nodes, options.resizes) = (n + 1, Some(1..=n));
                 options.faults = vec![Fault::OperatorsChangeMembers; 3];
                 options.faults.extend([Fault::CutLinks, Fault::Isolate]);
-                options.partitions =
-                    PartitionCount::new(*random.pick(&[1, 4, 8])).expect("powers of two");
+                options.partitions = draw_partitions(random, &[1, 4, 8]);
                 options.network.loss_per_mille = *random.pick(&[0, 30, 100]);
                 (options.workload.keys_per_bucket, options.workload.large_per_mille) = (8, 0);
                 options.timing.anti_entropy_interval = Duration::from_secs(10);
             }
-            Self::Sessions => shape_sessions(options, &mut random),
-            Self::LongLife => shape_long_life(options, &mut random),
+            Self::Sessions => shape_sessions(options, random),
+            Self::LongLife => shape_long_life(options, random),
             Self::Restarts => {
                 options.zones = None;
                 resize(options, *random.pick(&[3, 3, 5]), 3);
-                use_typed_values(options, &mut random);
+                use_typed_values(options, random);
                 let disk = *random.pick(&[Fault::OldDisk, Fault::OldDisk, Fault::LostDisk]);
                 options.faults = vec![Fault::Crash, Fault::PowerCut, disk, disk];
                 options.fault_pause_max = Duration::from_secs(6);
@@ -236,7 +231,6 @@ impl Theme {
 
 /// Makes most operations commands for typed values, and lets settled points advance.
 fn use_typed_values(options: &mut SeedOptions, random: &mut Stream) {
-    use FaultClass as Fault;
     options.workload.updates_per_mille = 800;
     (options.programs, options.expiry) = (Programs::New, None);
     // Deadlines and the order of concurrent writes need clocks that roughly agree.
@@ -259,13 +253,12 @@ fn use_typed_values(options: &mut SeedOptions, random: &mut Stream) {
 
 /// Enough fallbacks to acknowledge writes on their own, quick garbage collection, and mostly exact clocks.
 fn shape_sessions(options: &mut SeedOptions, random: &mut Stream) {
-    use FaultClass as Fault;
     resize(options, *random.pick(&[3, 5, 6, 7]), 3);
     options.programs = Programs::New;
     if let Some(knobs) = &mut options.expiry {
         knobs.wrong_host %= options.nodes;
     }
-    options.partitions = PartitionCount::new(*random.pick(&[1, 1, 8])).expect("powers of two");
+    options.partitions = draw_partitions(random, &[1, 1, 8]);
     options.clock_offset_max = Duration::from_millis(*random.pick(&[0, 0, 0, 20]));
     options.faults.retain(|fault| *fault != Fault::ClockJump && !fault.harms_copies());
     options.faults.extend([Fault::SplitGroups; 12]);
@@ -282,7 +275,7 @@ fn shape_sessions(options: &mut SeedOptions, random: &mut Stream) {
 
 /// Few nodes and partitions, so that most faults meet the replicas of a hot key.
 fn shape_linearizable_cluster(options: &mut SeedOptions, random: &mut Stream) {
-    options.partitions = PartitionCount::new(*random.pick(&[1, 1, 2, 4])).expect("powers of two");
+    options.partitions = draw_partitions(random, &[1, 1, 2, 4]);
     options.programs = match options.programs {
         Programs::Mixed(old) if random.chance(400) => Programs::Mixed(old),
         _ => Programs::New,
@@ -297,7 +290,7 @@ fn shape_linearizable_cluster(options: &mut SeedOptions, random: &mut Stream) {
             options.nodes += 1;
             // After leaves, zones could be too few, and the wrong clock could be one of only two.
             (options.zones, options.expiry) = (None, None);
-            options.faults.extend([FaultClass::OperatorsChangeMembers; 6]);
+            options.faults.extend([Fault::OperatorsChangeMembers; 6]);
         }
         _ => {}
     }
@@ -308,13 +301,12 @@ fn shape_linearizable_cluster(options: &mut SeedOptions, random: &mut Stream) {
 }
 
 fn draw_linearizable_faults(options: &mut SeedOptions, random: &mut Stream) {
-    use FaultClass as Fault;
     // Cuts of single links give a partition two homes.
     options.faults.extend([Fault::CutLinks, Fault::SplitGroups, Fault::CrashMidTurn]);
     let stressed = [Fault::LostDisk, Fault::DamagedRow, Fault::ClogLinks, Fault::Isolate];
     options.faults.extend([*random.pick(&stressed); 2]);
     // The promise covers neither an unnoticed loss, nor one that leaves no majority.
-    options.faults.retain(|fault| !matches!(fault, Fault::OldDisk | Fault::VanishedRow));
+    options.remove_faults(&[Fault::OldDisk, Fault::VanishedRow]);
     if options.replication.get() < 3 {
         options.faults.retain(|fault| !fault.harms_copies());
     }
@@ -349,7 +341,7 @@ fn shape_long_life(options: &mut SeedOptions, random: &mut Stream) {
     resize(options, founders, n);
     options.resizes = Stream::new(options.seed, "resizes").chance(500).then_some(1..=MEMBERS_MAX);
     options.nodes = MEMBERS_MAX * (GENERATIONS_MAX + 1);
-    options.partitions = PartitionCount::new(*random.pick(&[2, 4, 4, 8])).expect("powers of two");
+    options.partitions = draw_partitions(random, &[2, 4, 4, 8]);
     options.faults.clear();
     options.clock_offset_max = options.clock_offset_max.min(Duration::from_millis(100));
     (options.workload.clients, options.workload.keys_per_bucket) = (0, 0);
@@ -381,7 +373,7 @@ fn resize(options: &mut SeedOptions, nodes: u8, n: u8) {
     (options.nodes, options.founders) = (nodes, nodes);
     options.replication = Replication::new(n).expect("1 to 7");
     options.zones = options.zones.map(|zones| zones.clamp(n, nodes));
-    options.faults.retain(|fault| *fault != FaultClass::OperatorsChangeMembers);
+    options.remove_faults(&[Fault::OperatorsChangeMembers]);
 }
 
 /// Whether the last fault of a run damages many rows of one node. Only anti-entropy mends those, whereas a
@@ -391,7 +383,11 @@ pub(crate) fn damages_rows_at_healing(options: &SeedOptions) -> bool {
 }
 
 fn keep_disks(options: &mut SeedOptions) {
-    options.faults.retain(|fault| !matches!(fault, FaultClass::LostDisk | FaultClass::OldDisk));
+    options.remove_faults(&[Fault::LostDisk, Fault::OldDisk]);
+}
+
+fn draw_partitions(random: &mut Stream, counts: &[u32]) -> PartitionCount {
+    PartitionCount::new(*random.pick(counts)).expect("powers of two")
 }
 
 #[cfg(test)]

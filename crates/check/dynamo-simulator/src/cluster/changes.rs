@@ -17,7 +17,7 @@ use dynamo_types::{PartitionId, Replication};
 use super::{Answer, Cluster, Happening};
 use crate::disk::Crash;
 use crate::markers::Marker;
-use crate::options::FaultClass;
+use crate::options::{FaultClass, narrow};
 
 /// How long transfers may take after healing.
 const TRANSFERS_WITHIN: Duration = Duration::from_secs(120);
@@ -113,7 +113,7 @@ impl Cluster {
                 ClusterChange::Remove { node: random.pick(&leaving).clone() }
             }
             72..90 => {
-                let weight = u32::try_from(random.between(1, 4)).expect("small");
+                let weight = narrow(random.between(1, 4));
                 ClusterChange::Reweight { node: any, weight }
             }
             _ => ClusterChange::Rezone { node: any, zone: format!("z{}", random.below(3)) },

@@ -24,6 +24,7 @@ use super::attempts::Sender;
 use super::resizes::least_of;
 use super::{Answer, Cluster, Happening};
 use crate::markers::Marker;
+use crate::options::{any_host, narrow};
 use crate::theme::Theme;
 
 /// Tells the request ids of these puts from all others. The rest of an id is the put's number.
@@ -94,9 +95,9 @@ impl Cluster {
         if !self.storm {
             return;
         }
-        let hosts: Vec<HostIndex> = self.host_indices().collect();
         let Some(changing) = &mut self.changing else { return };
-        let [entry, operator] = [(); 2].map(|()| *changing.random.pick(&hosts));
+        let [entry, operator] =
+            [(); 2].map(|()| any_host(&mut changing.random, self.options.nodes));
         let pause = changing.random.duration(Duration::from_millis(20), Duration::from_millis(400));
         if changing.random.chance(CHANGES_PER_MILLE) {
             let change = draw_change(changing, self.options.replication);
@@ -208,7 +209,6 @@ impl Cluster {
         entry_knew: u64,
         answer: &Answer,
     ) {
-        let hosts: Vec<HostIndex> = self.host_indices().collect();
         let Some(changing) = &mut self.changing else { return };
         let (Answer::Reply(reply), put) = (answer, &changing.puts[number]) else { return };
         match reply.clone().into_parts() {
@@ -233,7 +233,7 @@ impl Cluster {
             (Reply::Failed(Failure::OutcomeUnknown { .. }), _)
                 if !put.is_repeated && self.storm =>
             {
-                let entry = *changing.random.pick(&hosts);
+                let entry = any_host(&mut changing.random, self.options.nodes);
                 self.attempt_changing_put(number, entry, true);
             }
             _ => {}
@@ -247,7 +247,7 @@ fn draw_change(changing: &mut Changing, n: Replication) -> Request {
     if random.chance(100) {
         return Request::RemoveBucket { bucket };
     }
-    let mut quorum = || u8::try_from(random.between(1, n.get().into())).expect("at most n");
+    let mut quorum = || narrow(random.between(1, n.get().into()));
     let (r, w) = (quorum(), quorum());
     // No value expires during a run, so the audit still finds a cluster at rest.
     let expiries = [None, Some(LIFETIME_ERROR_MAX * 3), Some(LIFETIME_ERROR_MAX * 30)];

@@ -20,8 +20,9 @@ use dynamo_versioning::{ClientContext, Content};
 use super::attempts::Sender;
 use super::{Answer, Cluster, Happening, PlacedKey};
 use crate::markers::Marker;
+use crate::options::{any_host, narrow};
 use crate::theme::Theme;
-use crate::workload::{Goal, Operation, Standing};
+use crate::workload::{Client, Goal, Operation, Standing};
 
 /// Keys with this index modulo 4 also see deletes without context. The checks cannot judge those
 /// keys as strictly.
@@ -123,16 +124,13 @@ impl Cluster {
         let n = u64::from(self.shown_replication().get());
         let random = &mut self.clients[client].random;
         let quorum = |random: &mut dynamo_checker::random::Stream| {
-            (any_quorum && random.chance(250))
-                .then(|| u8::try_from(random.between(1, n)).expect("at most n"))
+            (any_quorum && random.chance(250)).then(|| narrow(random.between(1, n)))
         };
         Options {
             r: quorum(random),
             w: quorum(random),
             strict: random.chance(100),
-            timeout_ms: random
-                .chance(300)
-                .then(|| u32::try_from(random.magnitude(50, 4_000)).expect("small")),
+            timeout_ms: random.chance(300).then(|| narrow(random.magnitude(50, 4_000))),
         }
     }
 
@@ -188,8 +186,7 @@ impl Cluster {
             WriteKind::Value => {
                 let large_per_mille =
                     if key == KeyIndex(0) { self.options.workload.large_per_mille } else { 0 };
-                let longest = self.options.limits.value_bytes_max - PROVENANCE_BYTES_MAX;
-                let longest = u64::try_from(longest).expect("a length fits 64 bits");
+                let longest = (self.options.limits.value_bytes_max - PROVENANCE_BYTES_MAX) as u64;
                 let random = &mut self.clients[client].random;
                 let padding = if large_per_mille > 0 && random.chance(large_per_mille) {
                     random.magnitude(longest >> 8, longest)
@@ -198,8 +195,8 @@ impl Cluster {
                 } else {
                     random.below(64)
                 };
-                let padding = usize::try_from(padding).expect("small");
-                let bytes = value::encode(&Provenance { write: id, key, parents }, padding);
+
+                let bytes = value::encode(&Provenance { write: id, key, parents }, narrow(padding));
                 Content::Value { bytes, content_type: "text/plain".into() }
             }
             WriteKind::Delete | WriteKind::DeleteUnseen => Content::Tombstone,
@@ -225,17 +222,16 @@ impl Cluster {
 
     pub(super) fn begin(&mut self, client: usize, goal: Goal, request: Request) {
         let now = self.now;
-        let nodes = u64::from(self.options.nodes);
         let state = &mut self.clients[client];
         if state.random.chance(200) {
-            state.favourite = HostIndex(u8::try_from(state.random.below(nodes)).expect("small"));
+            state.favourite = any_host(&mut state.random, self.options.nodes);
         }
         let host = state.favourite;
         state.serial += 1;
         let serial = state.serial;
         // An application's retry would excuse a wrong order of its key's writes.
         let may_repeat = self.options.theme != Some(Theme::Sessions) || retries_by_itself(client);
-        let attempts_max = usize::try_from(state.random.between(1, 3)).expect("small");
+        let attempts_max = narrow(state.random.between(1, 3));
         let attempts_max = if may_repeat { attempts_max } else { 1 };
         let doubles = matches!(goal, Goal::Write(_) | Goal::Update { .. })
             && state.random.chance(self.options.workload.double_per_mille)
@@ -258,11 +254,12 @@ impl Cluster {
         if let Some(wait) = double_after {
             self.schedule(wait, Happening::Double { client, serial });
         }
-        self.attempt(client, host);
+        self.attempt(client);
     }
 
-    fn attempt(&mut self, client: usize, host: HostIndex) {
-        let serial = self.clients[client].serial;
+    /// Sends the client's current request to its favourite node.
+    fn attempt(&mut self, client: usize) {
+        let Client { serial, favourite: host, .. } = self.clients[client];
         let attempt = self.open_attempt(Sender::Client { client, serial }, host);
         let now = self.now;
         let Some(operation) = self.clients[client].current.as_mut() else { return };
@@ -374,17 +371,14 @@ impl Cluster {
             self.schedule(at.saturating_since(self.now), Happening::Double { client, serial });
         } else if operation.is_some() {
             self.markers.hit(Marker::RequestDoubled);
-            let host = self.draw_other_host(client);
-            self.attempt(client, host);
+            self.attempt_at_any_host(client);
         }
     }
 
-    fn draw_other_host(&mut self, client: usize) -> HostIndex {
-        let nodes = u64::from(self.options.nodes);
+    fn attempt_at_any_host(&mut self, client: usize) {
         let state = &mut self.clients[client];
-        let drawn = HostIndex(u8::try_from(state.random.below(nodes)).expect("small"));
-        state.favourite = drawn;
-        drawn
+        state.favourite = any_host(&mut state.random, self.options.nodes);
+        self.attempt(client);
     }
 
     pub(super) fn client_answered(&mut self, attempt: u64, host: HostIndex, answer: Answer) {
@@ -453,8 +447,7 @@ impl Cluster {
         }
         if operation.attempts.len() < operation.attempts_max {
             self.markers.hit(Marker::Retried);
-            let host = self.draw_other_host(client);
-            return self.attempt(client, host);
+            return self.attempt_at_any_host(client);
         }
         let Some(operation) = self.clients[client].current.take() else { return };
         let certainly = operation.certainly_failed();

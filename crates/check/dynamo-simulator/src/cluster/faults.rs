@@ -15,7 +15,7 @@ use super::{Cluster, Happening};
 use crate::disk::Crash;
 use crate::markers::Marker;
 use crate::network::RECONNECT_MAX;
-use crate::options::FaultClass;
+use crate::options::{FaultClass, any_host, narrow};
 use crate::theme::{Theme, damages_rows_at_healing};
 use crate::toy_scripts::ToyInterpreter;
 
@@ -81,8 +81,7 @@ impl Cluster {
     }
 
     fn draw_host(&mut self) -> HostIndex {
-        let drawn = self.fault_random.below(u64::from(self.options.nodes));
-        HostIndex(u8::try_from(drawn).expect("few nodes"))
+        any_host(&mut self.fault_random, self.options.nodes)
     }
 
     /// Draws how long a fault lasts: mostly briefly, so that clients make progress, and sometimes
@@ -98,6 +97,11 @@ impl Cluster {
 
     fn end_after(&mut self, duration: Duration, end: FaultEnd) {
         self.schedule(duration, Happening::FaultEnds(end));
+    }
+
+    fn end_later(&mut self, end: FaultEnd) {
+        let duration = self.draw_fault_duration();
+        self.end_after(duration, end);
     }
 
     fn strike(&mut self, class: FaultClass) {
@@ -126,23 +130,21 @@ impl Cluster {
             FaultClass::Pause => self.pause_for_a_while(host),
             FaultClass::ClockJump => {
                 self.markers.hit(Marker::ClockJumped);
-                let hour = 3_600_000_000;
+                let hour: u64 = 3_600_000_000;
                 let most = *self.fault_random.pick(&[10_000, 1_000_000, hour]);
-                let jump = self.fault_random.between(0, 2 * most);
                 let jump =
-                    i64::try_from(jump).expect("hours") - i64::try_from(most).expect("hours");
+                    self.fault_random.between(0, 2 * most).cast_signed() - most.cast_signed();
                 self.hosts[host].wall.offset_microseconds += jump;
                 let window = self.options.timing.retry_window.as_micros();
                 if u128::try_from(jump).is_ok_and(|ahead| ahead >= window / 2) {
-                    let now = self.now;
-                    self.evidence.forgetting_jumps.push((now, host));
+                    self.evidence.forgetting_jumps.push((self.now, host));
                 }
             }
-            FaultClass::CutLinks => {
+            FaultClass::CutLinks | FaultClass::Isolate => {
                 self.markers.hit(Marker::LinksCut);
                 let duration = self.draw_fault_duration();
                 for other in self.peers(host) {
-                    if self.fault_random.chance(500) {
+                    if class == FaultClass::Isolate || self.fault_random.chance(500) {
                         self.cut(host, other, duration);
                         self.cut(other, host, duration);
                     }
@@ -156,43 +158,29 @@ impl Cluster {
                     self.cut(host, other, duration);
                 }
             }
-            FaultClass::Isolate => {
-                self.markers.hit(Marker::LinksCut);
-                let duration = self.draw_fault_duration();
-                for other in self.peers(host) {
-                    self.cut(host, other, duration);
-                    self.cut(other, host, duration);
-                }
-            }
             FaultClass::SplitGroups => self.split_groups(host),
             FaultClass::ClogLinks => self.clog_links(host),
             FaultClass::SlowDisk => {
                 self.markers.hit(Marker::DiskSlow);
-                let times = self.fault_random.magnitude(4, 500);
-                self.hosts[host].disk.slowness = u32::try_from(times).expect("small");
-                let duration = self.draw_fault_duration();
-                self.end_after(duration, FaultEnd::DiskFast(host));
+                self.hosts[host].disk.slowness = narrow(self.fault_random.magnitude(4, 500));
+                self.end_later(FaultEnd::DiskFast(host));
             }
             FaultClass::FullDisk => {
                 self.markers.hit(Marker::DiskFull);
                 self.hosts[host].disk.full = true;
-                let duration = self.draw_fault_duration();
-                self.end_after(duration, FaultEnd::DiskRoomy(host));
+                self.end_later(FaultEnd::DiskRoomy(host));
             }
             FaultClass::FailingReads => {
                 self.markers.hit(Marker::ReadsFailed);
                 let odds = self.fault_random.magnitude(20, 1_000);
-                self.hosts[host].disk.read_failures_per_mille =
-                    u32::try_from(odds).expect("at most a thousand");
-                let duration = self.draw_fault_duration();
-                self.end_after(duration, FaultEnd::ReadsFine(host));
+                self.hosts[host].disk.read_failures_per_mille = narrow(odds);
+                self.end_later(FaultEnd::ReadsFine(host));
             }
             FaultClass::FailedSync => {
                 self.markers.hit(Marker::SyncFailed);
                 self.hosts[host].disk.fail_next_sync = true;
                 // An operator notices eventually and restarts the node.
-                let duration = self.draw_fault_duration();
-                self.end_after(duration, FaultEnd::Restart(host));
+                self.end_later(FaultEnd::Restart(host));
             }
             FaultClass::DamagedRow => self.damage(host),
             FaultClass::OperatorSetsBucket => self.operator_sets_bucket(host),
@@ -285,8 +273,7 @@ impl Cluster {
         if state.machine.is_some() && !state.paused {
             self.markers.hit(Marker::Paused);
             self.pause(host);
-            let duration = self.draw_fault_duration();
-            self.end_after(duration, FaultEnd::Resume(host));
+            self.end_later(FaultEnd::Resume(host));
         }
     }
 

@@ -21,7 +21,7 @@ use crate::disk::Disk;
 use crate::markers::{Marker, Markers};
 use crate::network::Network;
 use crate::observer::Observer;
-use crate::options::SeedOptions;
+use crate::options::{SeedOptions, narrow};
 use crate::queue::EventQueue;
 use crate::theme::Theme;
 use crate::trace::Trace;
@@ -192,7 +192,7 @@ fn configure(
             name: format!("n{index}"),
             address: format!("n{index}:7100"),
             http_address: format!("n{index}:8100"),
-            weight: u32::try_from(random.between(1, weight_max)).expect("small"),
+            weight: narrow(random.between(1, weight_max)),
             zone: Zone::new(format!("z{}", index % zone_count)),
         })
         .collect();

@@ -34,6 +34,7 @@ use dynamo_versioning::{Dot, Sibling};
 use super::attempts::Sender;
 use super::{Cluster, Happening};
 use crate::markers::Marker;
+use crate::options::any_host;
 use crate::theme::Theme;
 use requests::{Ask, Known, Sort};
 
@@ -163,13 +164,12 @@ impl Cluster {
     }
 
     pub(super) fn linearizable_client_wakes(&mut self, client: usize, after: u64) {
-        let hosts: Vec<HostIndex> = self.host_indices().collect();
         let state = &mut self.linearizable.clients[client];
         if !self.storm || state.attempt != after {
             return;
         }
         if state.random.chance(300) {
-            state.host = *state.random.pick(&hosts);
+            state.host = any_host(&mut state.random, self.options.nodes);
         }
         if state.random.chance(500) {
             // The first keys are hot. The last ones lie idle for long enough to be collected.

@@ -14,6 +14,7 @@ use dynamo_types::{Bucket, BucketSettings, NodeId, Profile};
 
 use super::{Cluster, Host};
 use crate::markers::Marker;
+use crate::options::narrow;
 use crate::theme::Theme;
 
 /// How many restarts in a thousand give the node another address.
@@ -65,7 +66,7 @@ impl Cluster {
         let profile = *self.fault_random.pick(&Profile::ALL);
         let mut settings = BucketSettings::of_profile(profile, n);
         let most = u64::from(n.get());
-        settings.w = u8::try_from(self.fault_random.between(1, most)).expect("at most n");
+        settings.w = narrow(self.fault_random.between(1, most));
         let bucket = Bucket::new(format!("spare.{number}")).expect("a good name");
         // About one change in five is a removal.
         if profile == Profile::ReadEngine && settings.w > 1 {

@@ -14,6 +14,7 @@ use dynamo_types::{Key, ObjectName};
 use super::attempts::Sender;
 use super::{Answer, Cluster};
 use crate::markers::Marker;
+use crate::options::{any_host, narrow};
 
 /// The client number of all listings.
 const CLIENT: u16 = 998;
@@ -39,16 +40,8 @@ impl Cluster {
         let (bucket, limit) = (name.bucket.clone(), *random.pick(&[1, 2, 3, 100, 100]));
         // Each page replaces these three.
         let (host, r, invoked) = (HostIndex(0), 0, self.now);
-        self.request_page(Query {
-            bucket,
-            range,
-            is_ring_order,
-            limit,
-            client: CLIENT,
-            host,
-            r,
-            invoked,
-        });
+        let query = Query { bucket, range, is_ring_order, limit, client: CLIENT, host, r, invoked };
+        self.request_page(query);
     }
 
     pub(super) fn supports_ranges(&self, host: HostIndex) -> bool {
@@ -60,15 +53,16 @@ impl Cluster {
         if !self.clients_work {
             return;
         }
-        let (hosts, n) = (Vec::from_iter(self.host_indices()), self.shown_replication());
+        let n = self.shown_replication();
         let random = &mut self.range_random;
-        (query.host, query.r, query.invoked) = (*random.pick(&hosts), n.majority(), self.now);
-        let timeout_ms = u32::try_from(random.magnitude(10, 4_000)).expect("small");
+        query.host = any_host(random, self.options.nodes);
+        (query.r, query.invoked) = (n.majority(), self.now);
+        let timeout_ms = narrow(random.magnitude(10, 4_000));
         let mut options =
             Options { timeout_ms: random.chance(300).then_some(timeout_ms), ..Options::default() };
         // The checks of other buckets rely on their default r.
         if let Some(bucket) = self.buckets.iter().position(|of| of.bucket == query.bucket) {
-            let r = u8::try_from(random.between(1, n.get().into())).expect("at most n");
+            let r = narrow(random.between(1, n.get().into()));
             options.r = random.chance(250).then_some(r);
             query.r = options.r.unwrap_or(self.settings_in_force(bucket).r);
             self.note_read_begun(CLIENT.into(), bucket, &options);

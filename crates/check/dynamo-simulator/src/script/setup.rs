@@ -57,8 +57,7 @@ impl Script {
         let mut script = Self::of(options);
         let all = script.hosts();
         let known = |script: &Self| {
-            let known = |host: &HostIndex| all.iter().all(|other| script.knows(*host, *other));
-            all.iter().all(known)
+            all.iter().all(|at| all.iter().all(|host| script.known_status(*at, *host).is_some()))
         };
         let heard = script.wait_for(Duration::from_secs(10), Duration::from_millis(100), known);
         assert!(heard, "the spare nodes did not make themselves known");
@@ -180,10 +179,6 @@ impl Script {
         script.finish_step();
         script
     }
-
-    fn knows(&self, observer: HostIndex, subject: HostIndex) -> bool {
-        self.known_status(observer, subject).is_some()
-    }
 }
 
 /// A cluster with a healthy network and healthy disks, and without clients or faults.
@@ -219,13 +214,7 @@ pub(crate) fn calm(nodes: u8) -> SeedOptions {
         network: NetworkKnobs {
             delay_min: Duration::from_micros(100),
             delay_max: milliseconds(1),
-            straggling_per_mille: 0,
-            loss_per_mille: 0,
-            duplicate_per_mille: 0,
-            reorder: false,
-            datagram_loss_per_mille: 0,
-            lane_bytes_per_second: None,
-            sites: None,
+            ..NetworkKnobs::default()
         },
         disk: DiskKnobs {
             cached_per_mille: 500,
@@ -234,20 +223,9 @@ pub(crate) fn calm(nodes: u8) -> SeedOptions {
             group_max: 16,
         },
         workload: WorkloadKnobs {
-            clients: 0,
-            think_max: Duration::ZERO,
             patience: milliseconds(5_000),
-            reply_loss_per_mille: 0,
-            double_per_mille: 0,
-            hot_per_mille: 0,
             keys_per_bucket: 1,
-            large_per_mille: 0,
-            renewals_per_mille: 0,
-            updates_per_mille: 0,
-            changes_settings: false,
-            reads_ranges: false,
-            stalls_per_mille: 0,
-            delayed_per_mille: 0,
+            ..WorkloadKnobs::default()
         },
         faults: Vec::new(),
         fault_pause_max: Duration::ZERO,

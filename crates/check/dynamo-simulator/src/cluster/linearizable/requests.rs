@@ -10,6 +10,7 @@ use dynamo_messages::{Mutation, Options, Precondition, Request, RequestExtras, U
 use dynamo_types::{Expiry, Instant, ObjectName, RequestId};
 use dynamo_versioning::{Content, Dot};
 
+use crate::options::narrow;
 use crate::toy_scripts;
 
 /// Tells these request ids from all others. The rest of an id is the number of the attempt.
@@ -99,7 +100,7 @@ impl Ask {
             (Sort::String, ..) => Guard::Equals(known.value),
             _ => Guard::None,
         };
-        let timeout_ms = u32::try_from(random.magnitude(20, 4_000)).expect("small");
+        let timeout_ms = narrow(random.magnitude(20, 4_000));
         Self { verb, guard, timeout_ms: random.chance(200).then_some(timeout_ms) }
     }
 
