@@ -50,7 +50,7 @@ use dynamo_protocol::{
 };
 use dynamo_register::Epoch;
 use dynamo_ring::ReplicaSet;
-use dynamo_types::{ClusterId, Format, Instant, NodeId, Now, ObjectName, PartitionId, Replication};
+use dynamo_types::{Format, Instant, NodeId, Now, ObjectName, PartitionId, Replication};
 use dynamo_versioning::{Content, ContextKey, Dot, DotSet, Hlc};
 
 use crate::disk::Disk;
@@ -285,7 +285,6 @@ pub struct Cluster {
     fault_random: Stream,
     format_random: Stream,
     context_key: ContextKey,
-    cluster_id: ClusterId,
     storm: bool,
     /// Whether every request passes through admission, and none poses as bulk work. The run then
     /// reports disk delays itself.

@@ -33,6 +33,7 @@ pub mod network;
 pub mod observer;
 pub mod options;
 pub mod queue;
+mod requests;
 pub mod reverts;
 pub mod run;
 pub mod script;

@@ -325,6 +325,10 @@ impl Markers {
         self.hit_times(marker, 1);
     }
 
+    pub(crate) fn hit_if(&mut self, marker: Marker, has_happened: bool) {
+        self.hit_times(marker, has_happened.into());
+    }
+
     pub(crate) fn hit_times(&mut self, marker: Marker, times: u64) {
         self.0[marker as usize] += times;
     }

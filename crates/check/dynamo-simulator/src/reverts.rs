@@ -11,12 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
-use dynamo_messages::feed::{FeedRefusal, FeedRequest, FeedSetting};
-use dynamo_messages::{Options, Reply, Request, RequestExtras};
-use dynamo_types::{BucketSettings, Durability, Profile, Replication, Retention};
+use dynamo_messages::feed::{FeedRefusal, FeedRequest};
+use dynamo_messages::{Options, Reply, Request};
+use dynamo_types::{BucketSettings, Durability, Profile, Replication};
 
 use crate::disk::Crash;
 use crate::options::SeedOptions;
+use crate::requests::{DAY_MS, feed_for};
 use crate::run::Failure;
 use crate::script::{self, Script};
 
@@ -103,10 +104,9 @@ impl History {
         let profile = *self.random.pick(&[Profile::BusinessLogic, Profile::Timestamp]);
         let mut settings = BucketSettings::of_profile(profile, self.n);
         settings.durability = *self.random.pick(&[Durability::Synced, Durability::Buffered]);
-        let mut extras = RequestExtras::default();
-        extras.feed = Some(FeedSetting::new(Retention::of_milliseconds(86_400_000).ok()));
+
         let request = Request::PutBucket { bucket: script::name("any").bucket, settings };
-        self.ask(&request.with(extras))?;
+        self.ask(&request.with(feed_for(DAY_MS)))?;
         self.script.wait(Duration::from_secs(1));
         Ok(())
     }

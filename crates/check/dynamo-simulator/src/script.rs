@@ -14,9 +14,10 @@ mod traffic;
 
 use core::time::Duration;
 
-use dynamo_types::{Bucket, Instant, Key, ObjectName};
+use dynamo_types::{Bucket, Instant, ObjectName};
 
 use crate::cluster::Cluster;
+use crate::requests::object;
 
 pub use changes::{join, leave, remove, reweight};
 pub use lockstep::Asked;
@@ -107,8 +108,5 @@ impl Drop for Script {
 /// If the key is empty or too long.
 #[must_use]
 pub fn name(key: &str) -> ObjectName {
-    ObjectName {
-        bucket: Bucket::new("plain").expect("a good name"),
-        key: Key::new(key.to_owned()).expect("a short key"),
-    }
+    object(Bucket::new("plain").expect("a good name"), key.to_owned())
 }

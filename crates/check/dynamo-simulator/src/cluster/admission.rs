@@ -175,12 +175,8 @@ impl Cluster {
                 self.trace.line(now, || format!("{host} lets attempt {attempt} wait"));
             }
             Verdict::Refuse(refusal) => {
-                let is_slow = refusal == Refusal::SlowDisks;
-                self.markers.hit(if is_slow {
-                    Marker::RefusedForSlowDisks
-                } else {
-                    Marker::RefusedAsBusy
-                });
+                self.markers.hit_if(Marker::RefusedForSlowDisks, refusal == Refusal::SlowDisks);
+                self.markers.hit_if(Marker::RefusedAsBusy, refusal != Refusal::SlowDisks);
                 self.trace.note(now, 8, [u64::from(host.0), attempt]);
                 self.trace.line(now, || format!("{host} refuses attempt {attempt}: {refusal:?}"));
                 self.reply(host, client, refusal.reply());

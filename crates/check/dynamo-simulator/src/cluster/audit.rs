@@ -11,10 +11,11 @@ use dynamo_membership::MemberStatus;
 use dynamo_messages::{Mutation, Options, Reply, Request};
 use dynamo_protocol::{Column, Node, rows};
 use dynamo_types::{PartitionId, QuorumMet, QuorumScope, RequestId};
-use dynamo_versioning::{Content, Dot, DotSet, Sibling, StoredRecord};
+use dynamo_versioning::{Dot, DotSet, Sibling, StoredRecord};
 
 use super::{Cluster, PlacedKey};
 use crate::markers::Marker;
+use crate::requests::text;
 use crate::theme::Theme;
 use crate::wall_clock::WallClock;
 
@@ -266,8 +267,7 @@ impl Cluster {
             // Only replicas may count: otherwise a faster fallback could store the value, and the
             // read would miss it.
             let strict = Options { strict: true, ..Options::default() };
-            let content =
-                Content::Value { bytes: bytes.clone(), content_type: "text/plain".into() };
+            let content = text(bytes.clone());
             let request = RequestId(u128::from(self.random.bits()) << 64 | 1);
             let mutation = Mutation {
                 contexts: vec![before.context],
@@ -374,9 +374,7 @@ impl Cluster {
         let resized = self.resized();
         let observer = core::mem::take(&mut self.observer);
         for dots in observer.minted.values() {
-            if dots.len() > 1 {
-                self.markers.hit(Marker::MintedTwice);
-            }
+            self.markers.hit_if(Marker::MintedTwice, dots.len() > 1);
         }
         let transferred =
             self.epochs.keys().filter(|(_, epoch)| *epoch != dynamo_register::Epoch::FIRST);

@@ -145,9 +145,7 @@ impl Cluster {
         match self.epochs.get(&(partition, epoch)) {
             None => {
                 self.epochs.insert((partition, epoch), set);
-                if epoch != Epoch::FIRST {
-                    self.markers.hit(Marker::SetChanged);
-                }
+                self.markers.hit_if(Marker::SetChanged, epoch != Epoch::FIRST);
             }
             Some(known) if *known == set => {}
             Some(_) if set.len() == 1 && !self.evidence.lost_disks.is_empty() => {}

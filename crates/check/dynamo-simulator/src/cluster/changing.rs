@@ -15,16 +15,17 @@ use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{Failure, Mutation, PeerMessage, Reply, Request, RequestExtras};
 use dynamo_protocol::Node;
 use dynamo_types::{
-    Bucket, BucketPolicy, BucketSettings, Degraded, Durability, Key, ObjectName, Profile,
-    QuorumScope, Reconciliation, Replication, RequestId, Sla,
+    Bucket, BucketPolicy, BucketSettings, Degraded, Durability, ObjectName, Profile, QuorumScope,
+    Reconciliation, Replication, RequestId, Sla,
 };
-use dynamo_versioning::{Content, Dot, Record};
+use dynamo_versioning::{Dot, Record};
 
 use super::attempts::Sender;
 use super::resizes::least_of;
 use super::{Answer, Cluster, Happening};
 use crate::markers::Marker;
 use crate::options::{any_host, narrow};
+use crate::requests::{object, text};
 use crate::theme::Theme;
 
 /// Tells the request ids of these puts from all others. The rest of an id is the put's number.
@@ -120,11 +121,10 @@ impl Cluster {
         self.note_holder(number, entry);
         let Some(changing) = &mut self.changing else { return };
         changing.puts[number].is_repeated |= retry;
-        let key = Key::new((number / 2).to_string()).expect("a short key");
-        let name = ObjectName { bucket: changing.bucket.clone(), key };
-        let content = Content::Value { bytes: "value".into(), content_type: "text/plain".into() };
+        let name = object(changing.bucket.clone(), (number / 2).to_string());
+
         let request = RequestId(REQUEST_PREFIX | number as u128);
-        let put = Mutation { retry, ..Mutation::new(name, content, request) };
+        let put = Mutation { retry, ..Mutation::new(name, text("value"), request) };
         self.send_as(Sender::ChangingPut { number, entry_knew }, entry, Request::Mutate(put));
     }
 

@@ -12,7 +12,7 @@ use dynamo_checker::value::{self, Provenance};
 use dynamo_checker::workload::{Intent, Known, Then, draw_intent};
 use dynamo_messages::{
     ATTEMPTS_FROM, Attempt as NamedAttempt, Failure, Invalid, Mutation, ObjectReply, Options,
-    Reply, Request, RequestExtras, TIME_LIMITS_FROM, TimeLimit,
+    Receipt, Reply, Request, RequestExtras, TIME_LIMITS_FROM, TimeLimit,
 };
 use dynamo_types::{Instant, Key, ObjectName, QuorumMet, QuorumScope};
 use dynamo_versioning::{ClientContext, Content};
@@ -21,6 +21,7 @@ use super::attempts::Sender;
 use super::{Answer, Cluster, Happening, PlacedKey};
 use crate::markers::Marker;
 use crate::options::{any_host, narrow};
+use crate::requests::text;
 use crate::theme::Theme;
 use crate::workload::{Client, Goal, Operation, Standing};
 
@@ -92,28 +93,17 @@ impl Cluster {
             Intent::UnseenDelete => return self.begin_read(client, key, Then::Delete),
             Intent::BlindPut => Vec::new(),
             Intent::StalePut => {
-                if memory.reads.len() > 1 {
-                    self.markers.hit(Marker::StaleContext);
-                }
+                self.markers.hit_if(Marker::StaleContext, memory.reads.len() > 1);
                 memory.reads.front().cloned().into_iter().collect()
             }
             Intent::ChainedPut => {
-                if memory.put.is_some() {
-                    self.markers.hit(Marker::ChainedPut);
-                }
+                self.markers.hit_if(Marker::ChainedPut, memory.put.is_some());
                 memory.put.clone().into_iter().collect()
             }
             Intent::TwoContextPut => {
-                let both: Vec<Known> = memory
-                    .reads
-                    .front()
-                    .into_iter()
-                    .chain(memory.put.as_ref().or(memory.reads.back()))
-                    .cloned()
-                    .collect();
-                if both.len() == 2 {
-                    self.markers.hit(Marker::TwoContexts);
-                }
+                let latest = memory.put.as_ref().or(memory.reads.back());
+                let both = Vec::from_iter(memory.reads.front().into_iter().chain(latest).cloned());
+                self.markers.hit_if(Marker::TwoContexts, both.len() == 2);
                 both
             }
         };
@@ -197,27 +187,32 @@ impl Cluster {
                 };
 
                 let bytes = value::encode(&Provenance { write: id, key, parents }, narrow(padding));
-                Content::Value { bytes, content_type: "text/plain".into() }
+                text(bytes)
             }
             WriteKind::Delete | WriteKind::DeleteUnseen => Content::Tombstone,
         };
         let contexts: Vec<String> = known.into_iter().map(|known| known.context).collect();
-        self.open_contexts(id, &name, &contexts);
+        // The client cannot see which tombstones its contexts cover.
+        for sealed in &contexts {
+            if let Some(context) = self.open_context(&name, sealed) {
+                self.contexts.entry(id).or_default().union_with(&context.dots);
+            }
+        }
         let request = id.request();
         let mutation = Mutation { contexts, options, ..Mutation::new(name, content, request) };
         self.begin(client, Goal::Write(id), Request::Mutate(mutation));
     }
 
-    /// Opens the contexts of a write, because the client cannot see which tombstones they cover.
-    fn open_contexts(&mut self, id: WriteId, name: &ObjectName, contexts: &[String]) {
-        for text in contexts {
-            match ClientContext::open(text, &self.context_key, self.cluster_id, name) {
-                Ok(context) => self.contexts.entry(id).or_default().union_with(&context.dots),
-                Err(error) => {
-                    self.report_anomaly(format!("a context of {id} does not open: {error}"))
-                }
-            }
-        }
+    /// Opens a context that a node has given out. One that does not open is an anomaly.
+    pub(super) fn open_context(
+        &mut self,
+        name: &ObjectName,
+        sealed: &str,
+    ) -> Option<ClientContext> {
+        let opened = ClientContext::open(sealed, &self.context_key, self.config.cluster, name);
+        opened
+            .map_err(|why| self.report_anomaly(format!("a context of {name} does not open: {why}")))
+            .ok()
     }
 
     pub(super) fn begin(&mut self, client: usize, goal: Goal, request: Request) {
@@ -267,9 +262,8 @@ impl Cluster {
         if let Request::Mutate(mutation) = &mut request {
             mutation.retry = is_retry;
             operation.retries.extend(is_retry.then_some((attempt, now)));
-            if now >= operation.began + self.options.timing.retry_window {
-                self.markers.hit(Marker::RetriedLate);
-            }
+            let is_late = now >= operation.began + self.options.timing.retry_window;
+            self.markers.hit_if(Marker::RetriedLate, is_late);
         } else if let Request::Update(update) = &mut request {
             update.retry = is_retry;
         }
@@ -472,9 +466,7 @@ impl Cluster {
         match outcome {
             Outcome::Acknowledged(receipt) => {
                 self.operations.ok += 1;
-                if receipt.synced == 0 {
-                    self.markers.hit(Marker::AckedUnsynced);
-                }
+                self.markers.hit_if(Marker::AckedUnsynced, receipt.synced == 0);
             }
             Outcome::Failed => self.operations.failed += 1,
             Outcome::Unknown | Outcome::Pending => self.operations.unknown += 1,
@@ -505,63 +497,54 @@ impl Cluster {
                 self.operations.ok += 1;
                 let known =
                     self.note_read((client, host), key, (r, strict, operation.began), object);
-                match then {
-                    Then::Nothing => self.schedule_next_operation(client),
-                    Then::Put => self.begin_write(client, key, WriteKind::Value, vec![known]),
-                    Then::Delete => self.begin_write(client, key, WriteKind::Delete, vec![known]),
-                }
+                let kind = match then {
+                    Then::Nothing => return self.schedule_next_operation(client),
+                    Then::Put => WriteKind::Value,
+                    Then::Delete => WriteKind::Delete,
+                };
+                return self.begin_write(client, key, kind, vec![known]);
             }
             (Goal::Write(id), Reply::Stored { context, receipt }) => {
                 self.conclude(id, Outcome::Acknowledged(receipt));
-                self.check_acknowledged(id, extras.quorum == QuorumMet::Regular);
-                let write = self.history.write(id);
-                let w = if extras.quorum == QuorumMet::Regular { write.w } else { 1 };
-                if receipt.copies < w {
-                    self.report_anomaly(format!(
-                        "{host} acknowledges {id} with {receipt:?} and not w={w}"
-                    ));
-                }
-                let write = self.history.write(id);
-                let (key, mut parents) = (write.key, write.parents.clone());
-                parents.push(id);
-                let name = &self.key(key).name;
-                match ClientContext::open(&context, &self.context_key, self.cluster_id, name) {
-                    Ok(opened) => {
-                        self.evidence.acknowledged_hlc.insert(id, opened.hlc_max);
-                    }
-                    Err(error) => {
-                        self.report_anomaly(format!("{host} sends a bad context: {error}"))
-                    }
-                }
-                let memory = self.clients[client].memory.entry(key).or_default();
-                memory.put = Some(Known { context, parents });
-                if self.history.write(id).kind != WriteKind::Value {
-                    self.maybe_list_around(&self.history.key(key).name.clone(), 300);
-                }
-                self.schedule_next_operation(client);
+                self.note_acknowledgement((client, host), id, (context, receipt), extras.quorum);
             }
-            (goal @ Goal::Update { .. }, reply) => {
-                self.note_update_answered(host, &goal, reply);
-                self.schedule_next_operation(client);
-            }
-            (Goal::Renew(key), reply) => {
-                self.note_renewal(host, key, operation.began, reply);
-                self.schedule_next_operation(client);
-            }
-            (Goal::List, Reply::EmptyPage { .. }) => self.schedule_next_operation(client),
+            (goal @ Goal::Update { .. }, reply) => self.note_update_answered(host, &goal, reply),
+            (Goal::Renew(key), reply) => self.note_renewal(host, key, operation.began, reply),
+            (Goal::List, Reply::EmptyPage { .. }) => {}
             (Goal::List, Reply::Page(page)) => {
                 self.operations.ok += 1;
                 self.markers.hit(Marker::Listed);
-                let is_known = |key: &&Key| self.keys.iter().any(|it| it.name.key == **key);
+                let is_known = |key: &Key| self.keys.iter().any(|it| it.name.key == *key);
                 if let Some(key) = page.keys.iter().find(|key| !is_known(key)) {
                     self.report_anomaly(format!("{host} lists {key}, which nobody wrote"));
                 }
-                self.schedule_next_operation(client);
             }
-            (goal, reply) => {
-                self.report_anomaly(format!("{host} answers {goal:?} with {reply:?}"));
-                self.schedule_next_operation(client);
-            }
+            (goal, reply) => self.report_anomaly(format!("{host} answers {goal:?} with {reply:?}")),
+        }
+        self.schedule_next_operation(client);
+    }
+
+    /// Checks the answer to an acknowledged write, and lets its client remember the context.
+    fn note_acknowledgement(
+        &mut self,
+        (client, host): (usize, HostIndex),
+        id: WriteId,
+        (context, receipt): (String, Receipt),
+        met: QuorumMet,
+    ) {
+        self.check_acknowledged(id, met == QuorumMet::Regular);
+        let Write { key, kind, w, mut parents, .. } = self.history.write(id).clone();
+        let (name, w) = (self.key(key).name.clone(), if met == QuorumMet::Regular { w } else { 1 });
+        if receipt.copies < w {
+            self.report_anomaly(format!("{host} acknowledges {id} with {receipt:?} and not w={w}"));
+        }
+        if let Some(opened) = self.open_context(&name, &context) {
+            self.evidence.acknowledged_hlc.insert(id, opened.hlc_max);
+        }
+        parents.push(id);
+        self.clients[client].memory.entry(key).or_default().put = Some(Known { context, parents });
+        if kind != WriteKind::Value {
+            self.maybe_list_around(&name, 300);
         }
     }
 
@@ -584,9 +567,7 @@ impl Cluster {
                 Err(error) => Seen::Invention(error.to_string()),
             })
             .collect();
-        if values.len() > 1 {
-            self.markers.hit(Marker::Siblings);
-        }
+        self.markers.hit_if(Marker::Siblings, values.len() > 1);
         let read = Read {
             key,
             client: u16::try_from(client).expect("few clients"),

@@ -12,14 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use dynamo_datatypes::{Command, Outcome, Snapshot};
-use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
-use dynamo_messages::{Failure as Refusal, Options, Reply, Request, RequestExtras, Update};
+use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest};
+use dynamo_messages::{Failure as Refusal, Options, Reply, Request, Update};
 use dynamo_types::{Bucket, Instant, Key, ObjectName, Replication, RequestId, Retention, WallTime};
-use dynamo_versioning::{ClientContext, Dot, DotSet};
+use dynamo_versioning::{Dot, DotSet};
 
 use super::attempts::Sender;
 use super::{Answer, Cluster, Happening};
 use crate::options::Programs;
+use crate::requests::{DAY_MS, feed_for};
 use crate::run::Failure;
 
 /// How long a follower waits for an answer: longer than any of its waits for a change.
@@ -96,8 +97,8 @@ impl Cluster {
             let mut random = Stream::new(self.options.seed, &format!("follower of {bucket}"));
             // In a long life, followers must never be told that changes are lost without a fault.
             let is_brief = self.followers.hosts.is_none() && random.chance(200);
-            let milliseconds = if is_brief { random.magnitude(1_000, 30_000) } else { 86_400_000 };
-            self.turn_feed_on(&bucket, Retention::of_milliseconds(milliseconds).expect("in range"));
+            let milliseconds = if is_brief { random.magnitude(1_000, 30_000) } else { DAY_MS };
+            self.turn_feed_on(&bucket, milliseconds);
             self.followers.all.push(Follower {
                 bucket,
                 keys,
@@ -121,17 +122,16 @@ impl Cluster {
         plain.chain(typed).chain(self.linearizable.names()).collect()
     }
 
-    fn turn_feed_on(&mut self, bucket: &Bucket, retention: Retention) {
+    fn turn_feed_on(&mut self, bucket: &Bucket, milliseconds: u64) {
         let host = HostIndex(0);
         let known = self.ask_one(host, Request::GetBucket { bucket: bucket.clone() });
         let Some(&Reply::Bucket { settings, .. }) = known.as_ref().map(Reply::plain) else {
             return self.report_anomaly(format!("{host} does not describe {bucket}: {known:?}"));
         };
-        let mut extras = RequestExtras::default();
-        extras.feed = Some(FeedSetting::new(Some(retention)));
-        let reply = self
-            .ask_one(host, Request::PutBucket { bucket: bucket.clone(), settings }.with(extras));
-        if reply.clone().and_then(|reply| reply.into_parts().1.retention(0)) != Some(retention) {
+        let request = Request::PutBucket { bucket: bucket.clone(), settings };
+        let reply = self.ask_one(host, request.with(feed_for(milliseconds)));
+        let retention = reply.clone().and_then(|reply| reply.into_parts().1.retention(0));
+        if retention != Retention::of_milliseconds(milliseconds).ok() {
             self.report_anomaly(format!("{bucket} takes no feed: {reply:?}"));
         }
     }
@@ -261,13 +261,7 @@ impl Cluster {
         match reply {
             Reply::Object(object) => {
                 values.extend(object.siblings.iter().map(|it| (it.dot, it.expires_at)));
-                match ClientContext::open(&object.context, &self.context_key, self.cluster_id, name)
-                {
-                    Ok(opened) => context = opened.dots,
-                    Err(error) => {
-                        self.report_anomaly(format!("a context of {name} does not open: {error}"))
-                    }
-                }
+                context = self.open_context(name, &object.context).map_or(context, |it| it.dots);
             }
             Reply::Updated(updated)
                 if let [Outcome::Snapshot(snapshot)] = &updated.outcomes[..] =>

@@ -11,7 +11,7 @@ use dynamo_messages::{Reply, Request, RequestExtras};
 use dynamo_protocol::rows::object_key;
 use dynamo_protocol::{MemberInfo, NodeConfig};
 use dynamo_ring::Zone;
-use dynamo_types::{BucketPolicy, ClusterId, Expiry, Format, Key, NodeId, ObjectName, Position};
+use dynamo_types::{BucketPolicy, ClusterId, Expiry, Format, NodeId, Position};
 use dynamo_versioning::ContextKey;
 
 use super::changing::Changing;
@@ -23,6 +23,7 @@ use crate::network::Network;
 use crate::observer::Observer;
 use crate::options::{SeedOptions, narrow};
 use crate::queue::EventQueue;
+use crate::requests::object;
 use crate::theme::Theme;
 use crate::trace::Trace;
 use crate::wall_clock::WallClock;
@@ -36,7 +37,7 @@ impl Cluster {
         let mut random = Stream::new(seed, "cluster");
         let id = |index: u8| if options.lockstep { u64::from(index) + 1 } else { random.bits() };
         let nodes: Vec<NodeId> = (0..options.nodes).map(id).map(NodeId).collect();
-        let (config, genesis, spares) = configure(&options, &nodes, &mut random);
+        let (config, spares) = configure(&options, &nodes, &mut random);
         let mut buckets = buckets(options.replication, &mut random);
         if options.theme == Some(Theme::Sessions) {
             keep_last_write_wins(&mut buckets);
@@ -93,7 +94,6 @@ impl Cluster {
             fault_random: Stream::new(seed, "faults"),
             format_random: Stream::new(seed, "formats"),
             context_key: ContextKey::derive(&config.cluster_secret),
-            cluster_id: genesis.cluster,
             storm: false,
             has_plain_admission: false,
             clients_work: false,
@@ -179,7 +179,7 @@ fn configure(
     options: &SeedOptions,
     nodes: &[NodeId],
     random: &mut Stream,
-) -> (NodeConfig, Genesis, Vec<MemberInfo>) {
+) -> (NodeConfig, Vec<MemberInfo>) {
     // In lockstep, all nodes have the same weight and a zone of their own.
     let (zones_min, weight_max) = if options.lockstep { (options.nodes, 1) } else { (1, 3) };
     let drawn = random.between(zones_min.into(), options.nodes.into());
@@ -227,15 +227,14 @@ fn configure(
         formats: Formats { in_use: Format::FIRST, newest: Format::FIRST },
         tree_depth: options.tree_depth,
     };
-    (config, genesis, spares)
+    (config, spares)
 }
 
 fn name_keys(options: &SeedOptions, buckets: &[WorkloadBucket]) -> Vec<PlacedKey> {
     let mut keys = Vec::new();
     for (index, of) in buckets.iter().enumerate() {
         for number in 0..options.workload.keys_per_bucket {
-            let key = Key::new(format!("k{number}")).expect("short");
-            let name = ObjectName { bucket: of.bucket.clone(), key };
+            let name = object(of.bucket.clone(), format!("k{number}"));
             let partition = options.partitions.partition_of(Position::of_object(&name));
             keys.push(PlacedKey { name, bucket: index, partition });
         }

@@ -28,13 +28,14 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::linearizability::Call;
 use dynamo_checker::random::Stream;
 use dynamo_messages::LINEARIZABLE_FROM;
-use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionId};
+use dynamo_types::{Bucket, Instant, ObjectName, PartitionId};
 use dynamo_versioning::{Dot, Sibling};
 
 use super::attempts::Sender;
 use super::{Cluster, Happening};
 use crate::markers::Marker;
 use crate::options::any_host;
+use crate::requests::object;
 use crate::theme::Theme;
 use requests::{Ask, Known, Sort};
 
@@ -121,10 +122,8 @@ impl Cluster {
         sorts.rotate_left(random.index(SORTS.len()));
         for (number, sort) in sorts.into_iter().enumerate() {
             let bucket = if sort == Sort::Object { ":locks" } else { "@:locks" };
-            let name = ObjectName {
-                bucket: Bucket::parse(bucket).expect("a good name"),
-                key: Key::new(format!("{KEY_PREFIX}{number}")).expect("a short key"),
-            };
+            let bucket = Bucket::parse(bucket).expect("a good name");
+            let name = object(bucket, format!("{KEY_PREFIX}{number}"));
             let partition = self.partition_of(&name);
             self.linearizable.keys.push(KeyHistory { name, partition, sort, calls: Vec::new() });
         }

@@ -22,14 +22,15 @@ use dynamo_checker::availability::FaultWindow;
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use dynamo_checker::sequential::Operation;
-use dynamo_messages::feed::{FeedRequest, FeedSetting};
-use dynamo_messages::{Reply, Request, RequestExtras};
+use dynamo_messages::feed::FeedRequest;
+use dynamo_messages::{Reply, Request};
 use dynamo_protocol::{Column, rows};
-use dynamo_types::{BucketSettings, Instant, Profile, Retention};
+use dynamo_types::{BucketSettings, Instant, Profile};
 use dynamo_versioning::{Sibling, StoredRecord};
 
 use super::Cluster;
 use crate::queue::EventQueue;
+use crate::requests::{DAY_MS, feed_for};
 use injection::DiskWatch;
 use load::{Pending, Session};
 use requests::{Action, Target, fixed_keys};
@@ -129,10 +130,10 @@ impl Run<'_> {
         let bucket = Target::Timestamp.bucket();
         let settings =
             BucketSettings::of_profile(Profile::Timestamp, self.cluster.options.replication);
-        let mut extras = RequestExtras::default();
-        let retention = Retention::new(24 * 3600 * SECOND).expect("a day is a valid retention");
-        extras.feed = Some(FeedSetting::new(Some(retention)));
-        self.prepare(Request::PutBucket { bucket: bucket.clone(), settings }.with(extras));
+
+        self.prepare(
+            Request::PutBucket { bucket: bucket.clone(), settings }.with(feed_for(DAY_MS)),
+        );
         for key in fixed_keys() {
             let put = Action::plain(Target::Listed, Operation::Set(0, None));
             let request = put.request(&key, None, &mut self.random);

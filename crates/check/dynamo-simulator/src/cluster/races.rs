@@ -3,10 +3,11 @@
 use dynamo_checker::typed::Race;
 use dynamo_datatypes::{Command, Presence};
 use dynamo_messages::{Reply, Request, Update};
-use dynamo_types::{Bucket, Key, ObjectName, RequestId};
+use dynamo_types::{Bucket, RequestId};
 
 use super::Cluster;
 use crate::options::Programs;
+use crate::requests::object;
 
 impl Cluster {
     /// Runs both races, if the cluster's format has typed values.
@@ -24,7 +25,7 @@ impl Cluster {
     fn race(&mut self, key: &'static str, command: Command) {
         // No operator changes this bucket, so it has no local quorums.
         let bucket = Bucket::plain_or_typed("@races").expect("a good name");
-        let name = ObjectName { bucket, key: Key::new(key).expect("a short key") };
+        let name = object(bucket, key);
         let update = |request| Update::new(name.clone(), vec![command.clone()], RequestId(request));
         let updates = (1..).map(|request| Request::Update(update(request)));
         let questions = self.serving_hosts().into_iter().zip(updates).collect();

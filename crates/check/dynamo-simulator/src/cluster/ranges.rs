@@ -84,7 +84,7 @@ impl Cluster {
                 self.report_anomaly(format!("{:?} is answered with {reply:?}", pending.query));
             }
             let is_building = matches!(reply, Reply::RangeRefused { .. });
-            self.markers.hit_times(Marker::IndexBuilding, is_building.into());
+            self.markers.hit_if(Marker::IndexBuilding, is_building);
         }
         if self.range_random.chance(300) {
             self.request_page(pending.query);
@@ -112,25 +112,16 @@ impl Cluster {
         let knows_settings = query.invoked >= host.settings_unknown_until;
         let is_moving = host.machine.as_ref().is_some_and(|node| node.unsettled_partitions() > 0);
         let (is_sorted, range) = (!query.is_ring_order, &query.range);
-        for (marker, applies) in [
-            (Marker::Listed, !is_sorted),
-            (Marker::ListedByPrefix, !is_sorted && !range.prefix.is_empty()),
-            (Marker::AscendingPage, is_sorted && range.order == Order::Ascending),
-            (Marker::DescendingPage, is_sorted && range.order == Order::Descending),
-            (Marker::RangeContinued, is_sorted && range.after.is_some()),
-            (Marker::RangeDuringTransfer, is_sorted && is_moving),
-        ] {
-            self.markers.hit_times(marker, applies.into());
-        }
+        self.markers.hit_if(Marker::Listed, !is_sorted);
+        self.markers.hit_if(Marker::ListedByPrefix, !is_sorted && !range.prefix.is_empty());
+        self.markers.hit_if(Marker::AscendingPage, is_sorted && range.order == Order::Ascending);
+        self.markers.hit_if(Marker::DescendingPage, is_sorted && range.order == Order::Descending);
+        self.markers.hit_if(Marker::RangeContinued, is_sorted && range.after.is_some());
+        self.markers.hit_if(Marker::RangeDuringTransfer, is_sorted && is_moving);
         // The checker reports a cursor that does not advance.
         let cursor = next.clone().filter(|_| next != range.after);
-        self.evidence.pages.push(Page {
-            query: query.clone(),
-            keys,
-            next,
-            ended: self.now,
-            knows_settings,
-        });
+        let page = Page { query: query.clone(), keys, next, ended: self.now, knows_settings };
+        self.evidence.pages.push(page);
         if cursor.is_some() {
             query.range.after = cursor;
             self.request_page(query);

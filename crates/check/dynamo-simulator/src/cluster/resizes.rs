@@ -183,11 +183,8 @@ impl Cluster {
             self.report_anomaly(format!("{partition} gets {size:?}, which no plan has named"));
         }
         if is_new_decision && next.len() != register.current.len() {
-            self.markers.hit(if register.is_shrinking() {
-                Marker::SetShrunk
-            } else {
-                Marker::SetGrown
-            });
+            self.markers.hit_if(Marker::SetShrunk, register.is_shrinking());
+            self.markers.hit_if(Marker::SetGrown, !register.is_shrinking());
             self.check_decision(partition, next);
         }
     }

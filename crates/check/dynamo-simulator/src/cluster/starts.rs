@@ -10,11 +10,12 @@ use dynamo_checker::typed::TypedKey;
 use dynamo_datatypes::Command;
 use dynamo_messages::{Request, Update};
 use dynamo_protocol::Node;
-use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionId, QuorumMet, RequestId};
+use dynamo_types::{Bucket, Instant, ObjectName, PartitionId, QuorumMet, RequestId};
 
 use super::{Cluster, Happening, Host};
 use crate::markers::Marker;
 use crate::options::FaultClass;
+use crate::requests::object;
 use crate::theme::Theme;
 use crate::workload::Operation;
 
@@ -66,10 +67,8 @@ impl Cluster {
     pub(super) fn update_dormant_key(&mut self, at: HostIndex, command: Command) {
         if self.options.theme == Some(Theme::Restarts) {
             let request = RequestId(u128::from(self.random.bits()) << 64 | 2);
-            self.send_request(
-                at,
-                Request::Update(Update::new(dormant_key(), vec![command], request)),
-            );
+            let update = Update::new(dormant_key(), vec![command], request);
+            self.send_request(at, Request::Update(update));
         }
     }
 
@@ -86,9 +85,7 @@ impl Cluster {
         } else {
             Marker::AskedAtStart
         });
-        if self.is_removed_anywhere(host) {
-            self.markers.hit(Marker::AskedAfterRemoval);
-        }
+        self.markers.hit_if(Marker::AskedAfterRemoval, self.is_removed_anywhere(host));
     }
 
     /// In the theme of restarts, one node at a time is away, and only once the last one is whole again.
@@ -170,7 +167,7 @@ impl Cluster {
 }
 
 fn dormant_key() -> ObjectName {
-    ObjectName { bucket: Bucket::redis(0), key: Key::new("dormant").expect("a short key") }
+    object(Bucket::redis(0), "dormant")
 }
 
 fn add(member: &'static str) -> Command {

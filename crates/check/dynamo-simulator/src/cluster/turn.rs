@@ -257,9 +257,7 @@ impl Cluster {
 
     pub(super) fn load(&mut self, host: HostIndex, column: Column, key: &Bytes) -> LoadedRow {
         let row = self.hosts[host].disk.load(column, key);
-        if row == LoadedRow::Damaged {
-            self.markers.hit(Marker::DamageRead);
-        }
+        self.markers.hit_if(Marker::DamageRead, row == LoadedRow::Damaged);
         if let Some(gate) = &mut self.hosts[host].gate {
             gate.refused_reads += u64::from(row == LoadedRow::Failed);
         }
@@ -332,9 +330,7 @@ impl Cluster {
         }
         self.observe_unreported(host, unreported);
         for (store, result) in results {
-            if result == StoreResult::Refused {
-                self.markers.hit(Marker::StoreRefused);
-            }
+            self.markers.hit_if(Marker::StoreRefused, result == StoreResult::Refused);
             self.report_store(host, store, result);
         }
     }

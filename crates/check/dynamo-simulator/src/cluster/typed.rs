@@ -16,13 +16,14 @@ use dynamo_messages::{Options, PeerMessage, Reply, Request, RequestExtras, Updat
 use dynamo_protocol::trace::{CommandRun, TypeTrace};
 use dynamo_protocol::{Node, rows};
 use dynamo_types::{
-    Bucket, BucketPolicy, BucketSettings, Degraded, Expiry, Key, ObjectName, Profile, QuorumScope,
+    Bucket, BucketPolicy, BucketSettings, Degraded, Expiry, ObjectName, Profile, QuorumScope,
     RequestId,
 };
 use dynamo_versioning::{Dot, Record, Sibling};
 
 use super::Cluster;
 use crate::markers::Marker;
+use crate::requests::object;
 use crate::workload::Goal;
 
 /// What the clients use each key for. A key's number selects its entry.
@@ -53,8 +54,7 @@ impl Cluster {
         let buckets = [Bucket::redis(0), Bucket::plain_or_typed("@carts").expect("a good name")];
         let mut random = Stream::new(self.options.seed, "typed keys");
         for number in 0..USES.len() {
-            let key = Key::new(format!("k{number}")).expect("a short key");
-            let name = ObjectName { bucket: random.pick(&buckets).clone(), key };
+            let name = object(random.pick(&buckets).clone(), format!("k{number}"));
             self.evidence.typed_keys.push(TypedKey::new(name, self.options.settling_period));
         }
         self.fill_dormant_key();
@@ -109,11 +109,8 @@ impl Cluster {
             return self.report_anomaly(format!("{host} answers an update with {reply:?}"));
         };
         self.operations.ok += 1;
-        self.markers.hit(if updated.is_repeat {
-            Marker::UpdateRecognised
-        } else {
-            Marker::Updated
-        });
+        self.markers.hit_if(Marker::UpdateRecognised, updated.is_repeat);
+        self.markers.hit_if(Marker::Updated, !updated.is_repeat);
         if let Goal::Update { key, request: Some(request) } = *goal {
             let majority = self.greatest_replication() / 2 + 1;
             let key = &mut self.evidence.typed_keys[key];
@@ -133,21 +130,8 @@ impl Cluster {
         let Some(machine) = &mut self.hosts[host].machine else { return };
         for TypeTrace { name, base, settled, is_complete, run, .. } in machine.take_type_traces() {
             self.trace.line(self.now, || format!("{host} takes {base:?} of {name}: {run:?}"));
-            if base.len() > 1 {
-                self.markers.hit(Marker::StatesMerged);
-            }
-            let run = run.map(
-                |CommandRun {
-                     request, commands, now, has_read_quorum, outcomes, version, ..
-                 }| Run {
-                    request,
-                    commands,
-                    now,
-                    has_read_quorum,
-                    outcomes,
-                    version,
-                },
-            );
+            self.markers.hit_if(Marker::StatesMerged, base.len() > 1);
+            let run = run.map(to_evidence);
             if run.as_ref().is_some_and(|run| self.is_forwarded_write(host, &name, run)) {
                 self.maybe_stall_coordinator(host);
             }
@@ -163,9 +147,7 @@ impl Cluster {
                 && is_degraded
                 && made.is_none()
                 && self.serves_isolated_outdated_copy(host, partition);
-            if is_outdated {
-                self.markers.hit(Marker::OutdatedCopyRead);
-            }
+            self.markers.hit_if(Marker::OutdatedCopyRead, is_outdated);
             let is_complete = is_complete && !is_outdated;
             let made = made.filter(|_| self.has_outdated_copy_in_service(partition));
             let wall = self.right_time();
@@ -344,6 +326,11 @@ impl Cluster {
             self.partition_of(name),
         )
     }
+}
+
+fn to_evidence(run: CommandRun) -> Run {
+    let CommandRun { request, commands, now, has_read_quorum, outcomes, version, .. } = run;
+    Run { request, commands, now, has_read_quorum, outcomes, version }
 }
 
 fn draw_commands(random: &mut Stream, mut of: Use) -> Vec<Command> {

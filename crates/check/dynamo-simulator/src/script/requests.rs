@@ -9,6 +9,7 @@ use dynamo_types::{BucketSettings, Durability, Profile, RequestId};
 use dynamo_versioning::Content;
 
 use super::{Script, name};
+use crate::requests::text;
 
 /// What a read showed, and the context for the next put.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,10 +63,7 @@ impl Script {
     /// empty context stands for none.
     pub fn mutation(&mut self, key: &str, value: Option<&str>, contexts: &[&str]) -> Mutation {
         self.requests += 1;
-        let content = value.map_or(Content::Tombstone, |value| Content::Value {
-            bytes: Bytes::copy_from_slice(value.as_bytes()),
-            content_type: "text/plain".into(),
-        });
+        let content = value.map_or(Content::Tombstone, |value| text(value.to_owned()));
         let contexts = contexts.iter().filter(|context| !context.is_empty());
         let contexts = contexts.map(|context| (*context).to_owned()).collect();
         Mutation { contexts, ..Mutation::new(name(key), content, self.last_request()) }

@@ -100,24 +100,16 @@ impl Cluster {
 
     fn mark_answer(&mut self, pending: Pending, call: &Call, has_held: bool, is_present: bool) {
         let partition = self.linearizable.keys[pending.key].partition;
-        let nodes = || self.machines();
+        let has_moved = self.machines().any(|it| it.register_version(partition).epoch.number > 1);
+        let is_refilled =
+            self.machines().any(|it| it.incomplete_copies().any(|id| id == partition));
         let is_swap = matches!(call.condition, Condition::Version(_) | Condition::Value(_));
         let is_renewal = matches!(call.action, Action::Renew(_));
-        let has_moved =
-            |node: &dynamo_protocol::Node| node.register_version(partition).epoch.number > 1;
-        let markers = [
-            (Marker::ConditionFailed, !has_held),
-            (Marker::Swapped, has_held && is_swap),
-            (Marker::LinearizableRenewed, has_held && is_renewal && is_present),
-            (Marker::AnsweredAfterTransfer, nodes().any(has_moved)),
-            (
-                Marker::AnsweredBesideRefill,
-                nodes().any(|node| node.incomplete_copies().any(|id| id == partition)),
-            ),
-        ];
-        for (marker, applies) in markers {
-            self.markers.hit_times(marker, applies.into());
-        }
+        self.markers.hit_if(Marker::ConditionFailed, !has_held);
+        self.markers.hit_if(Marker::Swapped, has_held && is_swap);
+        self.markers.hit_if(Marker::LinearizableRenewed, has_held && is_renewal && is_present);
+        self.markers.hit_if(Marker::AnsweredAfterTransfer, has_moved);
+        self.markers.hit_if(Marker::AnsweredBesideRefill, is_refilled);
     }
 }
 

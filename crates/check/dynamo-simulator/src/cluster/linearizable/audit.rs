@@ -58,7 +58,7 @@ impl Cluster {
         let write = if is_counter { Verb::Increment } else { Verb::Put(None) };
         self.call_healed(&[one], key, write, Guard::Extra(unchanged(version)));
         let expires = !is_counter && self.median_clock_is_right() && self.random.chance(500);
-        self.markers.hit_times(Marker::LeftToExpire, expires.into());
+        self.markers.hit_if(Marker::LeftToExpire, expires);
         let last = if expires { Verb::Put(Some(LAST_LIFETIME)) } else { Verb::Delete };
         self.call_healed(&[other], key, last, Guard::None);
     }

@@ -11,6 +11,7 @@ use dynamo_types::{Expiry, Instant, ObjectName, RequestId};
 use dynamo_versioning::{Content, Dot};
 
 use crate::options::narrow;
+use crate::requests::text;
 use crate::toy_scripts;
 
 /// Tells these request ids from all others. The rest of an id is the number of the attempt.
@@ -131,7 +132,7 @@ impl Ask {
             Verb::Get => Request::Get { name, options },
             Verb::Put(lifetime) => {
                 extras.expiry = lifetime.map(Expiry::After);
-                mutate(name, Content::Value { bytes, content_type: "text/plain".into() })
+                mutate(name, text(bytes))
             }
             Verb::Delete => mutate(name, Content::Tombstone),
             Verb::Renew(time) => Request::Renew { name, expiry: Expiry::After(time), options },

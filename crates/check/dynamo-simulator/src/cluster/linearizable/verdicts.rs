@@ -54,11 +54,8 @@ impl Cluster {
             self.markers.hit_times(Marker::UnknownApplied, applied.count() as u64);
             let (is_forced, is_left) =
                 (self.forced_at(key).is_some(), self.rows_of(key).next().is_some());
-            self.markers.hit(if is_forced {
-                Marker::HistoryExcused
-            } else {
-                Marker::HistoryJudged
-            });
+            self.markers.hit_if(Marker::HistoryExcused, is_forced);
+            self.markers.hit_if(Marker::HistoryJudged, !is_forced);
             self.markers.hit(if is_left { Marker::TombstoneExcused } else { Marker::KeyForgotten });
         }
         self.checked.add(FORGOTTEN, self.markers.count(Marker::KeyForgotten));

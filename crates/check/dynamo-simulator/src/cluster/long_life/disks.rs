@@ -123,7 +123,7 @@ impl Life<'_> {
     /// replicas, which have now met the present disk; none if the node holds no partition.
     fn show_disk(&mut self, host: HostIndex) -> Result<Vec<HostIndex>, Failure> {
         let Some(&key) = self.keys_of(host).first() else { return Ok(Vec::new()) };
-        if self.count_writes(&[key], Some(host))? == 0 {
+        if self.use_keys(&[key], Some(host))? == 0 {
             let detail = format!("{host} takes no write in partition {key}, although all is well");
             return Err(Failure::new(healed_cluster_serves::NAME, detail));
         }

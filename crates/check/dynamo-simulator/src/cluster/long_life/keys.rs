@@ -7,13 +7,14 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::invariants::healed_cluster_serves;
 use dynamo_checker::single_client::{KeyHistory, Outcome};
 use dynamo_messages::{Failure as Refusal, Mutation, Options, Reply, Request};
-use dynamo_types::{Bucket, Key, ObjectName, PartitionId, Position, RequestId};
+use dynamo_types::{Bucket, ObjectName, RequestId};
 use dynamo_versioning::Content;
 
 use super::Life;
 use crate::cluster::Cluster;
 use crate::cluster::linearizable::LockUse;
 use crate::disk::Crash;
+use crate::requests::{object, text};
 use crate::run::Failure;
 
 /// The bucket of the plain keys.
@@ -48,20 +49,17 @@ struct UnderWay {
 
 impl Keys {
     pub(super) fn declare(cluster: &mut Cluster) -> Self {
-        let count = cluster.options.partitions;
-        let name_in = |bucket: &'static str, partition: PartitionId| {
-            let mut names = (0..).map(|number| ObjectName {
-                bucket: Bucket::parse(bucket).expect("a good name"),
-                key: Key::new(format!("k{number}")).expect("a short key"),
-            });
-            let found =
-                names.find(|name| count.partition_of(Position::of_object(name)) == partition);
-            found.expect("every partition has keys")
-        };
         let mut plain = Vec::new();
-        for partition in count.partitions() {
-            plain.push((name_in(BUCKET, partition), KeyHistory::default()));
-            cluster.declare_lock(name_in(":locks", partition), partition);
+        for partition in cluster.options.partitions.partitions() {
+            let [key, lock] = [BUCKET, ":locks"].map(|bucket| {
+                let bucket = Bucket::parse(bucket).expect("a good name");
+                let mut names = (0..).map(|number| object(bucket.clone(), format!("k{number}")));
+                names
+                    .find(|name| cluster.partition_of(name) == partition)
+                    .expect("every partition has keys")
+            });
+            plain.push((key, KeyHistory::default()));
+            cluster.declare_lock(lock, partition);
         }
         Self { plain, writes: 0 }
     }
@@ -87,27 +85,18 @@ impl Life<'_> {
 
     pub(super) fn use_busy_keys(&mut self) -> Result<(), Failure> {
         let keys = self.draw_busy_keys();
-        self.use_keys(&keys, None)
+        self.use_keys(&keys, None).map(drop)
     }
 
     /// Reads and writes these plain keys, and takes or releases their locks. Requests go to the given
     /// node or to any member, and may fail. Returns how many plain writes were acknowledged.
-    pub(super) fn count_writes(
+    pub(super) fn use_keys(
         &mut self,
         keys: &[usize],
         at: Option<HostIndex>,
     ) -> Result<usize, Failure> {
         let under_way = self.begin_writes(keys, at)?;
         self.end_writes(under_way)
-    }
-
-    /// Like [`Life::count_writes`], without the count.
-    pub(super) fn use_keys(
-        &mut self,
-        keys: &[usize],
-        at: Option<HostIndex>,
-    ) -> Result<(), Failure> {
-        self.count_writes(keys, at).map(drop)
     }
 
     /// Cuts a node's power while writes are under way.
@@ -126,10 +115,7 @@ impl Life<'_> {
             self.keys.writes += 1;
             let number = self.keys.writes;
             let value = self.random.chance(750).then_some(number);
-            let content = value.map_or(Content::Tombstone, |value| Content::Value {
-                bytes: value.to_string().into(),
-                content_type: "text/plain".into(),
-            });
+            let content = value.map_or(Content::Tombstone, |value| text(value.to_string()));
             let name = self.keys.plain[found.key].0.clone();
             let mutation = Mutation {
                 contexts: vec![found.context.clone()],

@@ -1,5 +1,6 @@
 //! Builds requests as the HTTP and Redis listeners do, and interprets their replies.
 
+use crate::requests::{object, text};
 use bytes::Bytes;
 use dynamo_checker::random::Stream;
 use dynamo_checker::sequential::{Operation, Output};
@@ -47,8 +48,7 @@ impl Target {
     }
 
     pub(super) fn object(self, key: &str) -> ObjectName {
-        let key = Key::new(key.to_owned()).expect("the key is short");
-        ObjectName { bucket: self.bucket(), key }
+        object(self.bucket(), key.to_owned())
     }
 }
 
@@ -212,7 +212,7 @@ fn content(operation: Operation) -> (Content, RequestExtras) {
             unreachable!("{operation:?} is not a write to an untyped bucket")
         }
     };
-    (Content::Value { bytes: value.to_string().into(), content_type: "text/plain".into() }, extras)
+    (text(value.to_string()), extras)
 }
 
 fn object_output(operation: Operation, reply: &Reply) -> Option<Output> {
