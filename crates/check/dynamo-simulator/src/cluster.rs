@@ -53,7 +53,7 @@ use dynamo_ring::ReplicaSet;
 use dynamo_types::{Format, Instant, NodeId, Now, ObjectName, PartitionId, Replication};
 use dynamo_versioning::{Content, ContextKey, Dot, DotSet, Hlc};
 
-use crate::disk::Disk;
+use crate::disk::{Disk, Scan};
 use crate::markers::Markers;
 use crate::network::{Links, Network, NetworkEvent};
 use crate::observer::Observer;
@@ -173,20 +173,9 @@ pub enum ProcessEvent {
     /// A read of the row with this column and key has ended.
     Loaded(LoadId, Column, Bytes),
     /// A scan of the disk has ended.
-    Scanned(PendingScan),
+    Scanned(ScanId, Scan),
     /// The node's shell asks which nodes listen at its `seeds`.
     SeedsAsked,
-}
-
-/// A scan that is under way.
-#[derive(Debug)]
-pub struct PendingScan {
-    scan: ScanId,
-    column: Column,
-    from: Bytes,
-    to: Option<Bytes>,
-    limits: (usize, usize),
-    is_backward: bool,
 }
 
 /// One machine of the cluster.
@@ -459,9 +448,10 @@ impl Cluster {
                 let row = self.load(host, column, &key);
                 self.deliver(host, Event::Loaded { load, row });
             }
-            ProcessEvent::Scanned(scan) => {
-                let page = self.scan(host, &scan);
-                self.deliver_or_hold_page(host, page);
+            ProcessEvent::Scanned(scan, range) => {
+                let (rows, end) = self.hosts[host].disk.scan(&range);
+                self.lockstep.seen.rows_scanned += rows.len();
+                self.deliver_or_hold_page(host, Event::Scanned { scan, rows, end, failed: None });
             }
             ProcessEvent::SeedsAsked => self.ask_seeds(host),
         }

@@ -46,6 +46,17 @@ struct PendingStore {
     durability: Durability,
 }
 
+/// The range and the limits of a scan.
+#[derive(Debug)]
+pub struct Scan {
+    pub(crate) column: Column,
+    pub(crate) from: Bytes,
+    pub(crate) to: Option<Bytes>,
+    pub(crate) rows_max: u32,
+    pub(crate) bytes_max: u32,
+    pub(crate) is_backward: bool,
+}
+
 /// The results of one group of stores.
 #[derive(Debug, Default)]
 pub struct Committed {
@@ -259,48 +270,28 @@ impl Disk {
     /// The rows of a range, up to the limits on rows and (approximately) bytes. Also whether the
     /// end of the range was reached.
     #[must_use]
-    pub fn scan(
-        &self,
-        column: Column,
-        from: &Bytes,
-        to: Option<&Bytes>,
-        limits: (usize, usize),
-    ) -> (Vec<ScannedRow>, bool) {
-        self.read_rows(self.range(column, from, to), limits)
-    }
-
-    /// Like [`Disk::scan`], in descending order.
-    #[must_use]
-    pub fn scan_backward(
-        &self,
-        column: Column,
-        from: &Bytes,
-        to: Option<&Bytes>,
-        limits: (usize, usize),
-    ) -> (Vec<ScannedRow>, bool) {
-        let ascending: Vec<_> = self.range(column, from, to).collect();
-        self.read_rows(ascending.into_iter().rev(), limits)
-    }
-
-    fn range(
-        &self,
-        column: Column,
-        from: &Bytes,
-        to: Option<&Bytes>,
-    ) -> impl Iterator<Item = (&RowKey, &Bytes)> {
-        let rest = self.visible.range((column, from.clone())..);
-        rest.take_while(move |(row, _)| row.0 == column && to.is_none_or(|to| row.1 < *to))
+    pub fn scan(&self, scan: &Scan) -> (Vec<ScannedRow>, bool) {
+        let is_in_range = |(column, key): &RowKey| {
+            *column == scan.column && scan.to.as_ref().is_none_or(|to| key < to)
+        };
+        let rest = self.visible.range((scan.column, scan.from.clone())..);
+        let ascending = rest.take_while(|(row, _)| is_in_range(row));
+        if scan.is_backward {
+            self.read_rows(Vec::from_iter(ascending).into_iter().rev(), scan)
+        } else {
+            self.read_rows(ascending, scan)
+        }
     }
 
     fn read_rows<'a>(
         &self,
         range: impl Iterator<Item = (&'a RowKey, &'a Bytes)>,
-        (rows_max, bytes_max): (usize, usize),
+        scan: &Scan,
     ) -> (Vec<ScannedRow>, bool) {
         let mut rows = Vec::new();
         let mut bytes = 0;
         for (row, value) in range {
-            if rows.len() >= rows_max || bytes >= bytes_max {
+            if rows.len() >= scan.rows_max as usize || bytes >= scan.bytes_max as usize {
                 return (rows, false);
             }
             bytes += row.1.len() + value.len();

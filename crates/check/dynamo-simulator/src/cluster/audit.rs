@@ -10,6 +10,7 @@ use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{Mutation, Options, Reply, Request};
 use dynamo_protocol::{Column, Node, rows};
+use dynamo_register::Epoch;
 use dynamo_types::{PartitionId, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::{Dot, DotSet, Sibling, StoredRecord};
 
@@ -39,9 +40,8 @@ impl Cluster {
         self.await_departures();
         let before = self.read_repairs();
         let reads_before = self.history.reads.len();
-        self.read_everything(true);
-        let settling = Duration::from_secs(2);
-        self.pass(settling);
+        self.read_everything();
+        self.pass(Duration::from_secs(2));
         let repairs = self.read_repairs() - before;
         if repairs > 0 {
             let what = format!("{repairs} repairs were sent after reads of equal replicas");
@@ -210,34 +210,23 @@ impl Cluster {
         })
     }
 
-    /// Reads every key from every node.
-    fn read_everything(&mut self, all_replicas: bool) {
+    /// Reads every key from all its replicas, through every node.
+    fn read_everything(&mut self) {
         let keys: Vec<KeyIndex> = self.history.key_indices().collect();
-        let n = self.shown_replication().get();
+        let (r, timeout_ms) = (self.shown_replication().get(), Some(GET_TIMEOUT_MS));
+        let options = Options { r: Some(r), strict: true, timeout_ms, ..Options::default() };
         for chunk in keys.chunks(GETS_AT_ONCE) {
-            let mut questions = Vec::new();
-            let mut about = Vec::new();
-            for host in self.serving_hosts() {
-                for key in chunk {
-                    let PlacedKey { name, bucket, .. } = self.key(*key).clone();
-                    let r = if all_replicas { n } else { self.buckets[bucket].settings.r };
-                    let options = Options {
-                        r: all_replicas.then_some(n),
-                        strict: all_replicas,
-                        timeout_ms: Some(GET_TIMEOUT_MS),
-                        ..Options::default()
-                    };
-                    questions.push((host, Request::Get { name, options }));
-                    about.push((host, *key, r));
-                }
-            }
+            let hosts = self.serving_hosts().into_iter();
+            let about =
+                Vec::from_iter(hosts.flat_map(|host| chunk.iter().map(move |key| (host, *key))));
+            let get = |key| Request::Get { name: self.key(key).name.clone(), options };
+            let questions = about.iter().map(|&(host, key)| (host, get(key))).collect();
             let asked = self.now;
-            let replies = self.ask(questions);
-            for ((host, key, r), reply) in about.into_iter().zip(replies) {
+            for ((host, key), reply) in about.into_iter().zip(self.ask(questions)) {
                 self.evidence.requests_after_healing += 1;
                 let reply = reply.map(without_local_mark);
                 if let Some(Reply::Object(object)) = reply {
-                    self.note_read((AUDITOR, host), key, (r, all_replicas, asked), object);
+                    self.note_read((AUDITOR, host), key, (r, true, asked), object);
                 } else {
                     let name = &self.key(key).name;
                     let failure = format!("{host} answers a get of {name} (r={r}): {reply:?}");
@@ -371,18 +360,17 @@ impl Cluster {
         let sure_ancestry = any_twice.then(|| ancestry(true));
         self.evidence.ancestry = ancestry(false);
         self.evidence.sure_ancestry = sure_ancestry;
-        let resized = self.resized();
         let observer = core::mem::take(&mut self.observer);
         for dots in observer.minted.values() {
             self.markers.hit_if(Marker::MintedTwice, dots.len() > 1);
         }
-        let transferred =
-            self.epochs.keys().filter(|(_, epoch)| *epoch != dynamo_register::Epoch::FIRST);
-        let transferred: BTreeSet<_> = transferred.map(|(id, _)| *id).collect();
-        let keys = self.history.key_indices();
-        let was_transferred = |key: &KeyIndex| transferred.contains(&self.key(*key).partition);
-        self.evidence.moved_keys = keys.filter(was_transferred).collect();
-        self.evidence.resized = resized;
+        let has_moved = |key: &KeyIndex| {
+            self.epochs
+                .keys()
+                .any(|(of, epoch)| *of == self.key(*key).partition && *epoch != Epoch::FIRST)
+        };
+        self.evidence.moved_keys = self.history.key_indices().filter(has_moved).collect();
+        self.evidence.resized = self.resized();
         self.evidence.linearizable_keys = self.linearizable.take_histories();
         self.evidence.minted = observer.minted;
         let unlisted =

@@ -241,17 +241,13 @@ impl Cluster {
             {
                 return None;
             }
-            Effect::Send { .. } if has_flow(&faults.held_messages) => true,
-            Effect::Send { to, lane, .. }
-                if self
-                    .index_of(to)
-                    .is_some_and(|to| faults.held_lanes.contains(&(host, to, lane))) =>
-            {
-                true
-            }
-            Effect::Send { to, ref envelope, .. } => {
-                matches!(envelope.message, PeerMessage::ClockReports { .. })
-                    && has_link(&faults.held_reports, to)
+            Effect::Send { to, lane, ref envelope } => {
+                let is_report = matches!(envelope.message, PeerMessage::ClockReports { .. });
+                has_flow(&faults.held_messages)
+                    || self
+                        .index_of(to)
+                        .is_some_and(|to| faults.held_lanes.contains(&(host, to, lane)))
+                    || is_report && has_link(&faults.held_reports, to)
             }
             Effect::Load { load, .. } if faults.failing_loads.contains(&host) => {
                 self.deliver(host, Event::Loaded { load, row: LoadedRow::Failed });

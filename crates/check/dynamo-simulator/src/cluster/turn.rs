@@ -14,8 +14,8 @@ use dynamo_versioning::{Record, StoredRecord};
 
 use super::admission::Gate;
 use super::lockstep::without_batch;
-use super::{Cluster, PendingScan, ProcessEvent};
-use crate::disk::{Committed, Crash, Disk};
+use super::{Cluster, ProcessEvent};
+use crate::disk::{Committed, Crash, Scan};
 use crate::markers::Marker;
 use crate::wire;
 
@@ -161,15 +161,12 @@ impl Cluster {
         self.trace.note_effect(self.now, host, &effect);
         match effect {
             Effect::Send { to, lane, envelope } => self.send(host, to, lane, envelope),
-            Effect::Datagram { to, bytes } => {
-                let Some(to) = self.index_of(to) else {
-                    self.report_anomaly(format!(
-                        "{host} sends a datagram to {to}, which is not a member"
-                    ));
-                    return;
-                };
-                self.links().send_datagram((host, to), bytes);
-            }
+            Effect::Datagram { to, bytes } => match self.index_of(to) {
+                Some(to) => self.links().send_datagram((host, to), bytes),
+                None => self.report_anomaly(format!(
+                    "{host} sends a datagram to {to}, which is not a member"
+                )),
+            },
             Effect::MemberChanged { node, member } => self.record_address(host, node, &member),
             Effect::LivenessChanged { .. } => {}
             Effect::Reply { client, reply } => self.finish(host, client, reply),
@@ -198,12 +195,11 @@ impl Cluster {
             Effect::IncompletenessRecorded => self.hosts[host].disk_lost = false,
             Effect::EndProcess => self.process_ends_itself(host),
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
-                let limits = (index(rows_max), index(bytes_max));
                 let delay = self.hosts[host].disk.load_delay().unwrap_or_default();
-                let node = self.machine(host);
-                let is_backward = node.is_some_and(|node| node.is_backward_scan(scan));
-                let scan = PendingScan { scan, column, from, to, limits, is_backward };
-                self.schedule_in_process(delay, host, ProcessEvent::Scanned(scan));
+                let is_backward =
+                    self.machine(host).is_some_and(|node| node.is_backward_scan(scan));
+                let range = Scan { column, from, to, rows_max, bytes_max, is_backward };
+                self.schedule_in_process(delay, host, ProcessEvent::Scanned(scan, range));
             }
         }
     }
@@ -262,14 +258,6 @@ impl Cluster {
             gate.refused_reads += u64::from(row == LoadedRow::Failed);
         }
         row
-    }
-
-    pub(super) fn scan(&mut self, host: HostIndex, pending: &PendingScan) -> Event {
-        let &PendingScan { scan, column, ref from, ref to, limits, is_backward } = pending;
-        let read = if is_backward { Disk::scan_backward } else { Disk::scan };
-        let (rows, end) = read(&self.hosts[host].disk, column, from, to.as_ref(), limits);
-        self.lockstep.seen.rows_scanned += rows.len();
-        Event::Scanned { scan, rows, end, failed: None }
     }
 
     pub(super) fn end_late_sync(&mut self, host: HostIndex, store: StoreId) {
@@ -498,8 +486,4 @@ fn is_dangerous(effects: &[Effect]) -> bool {
         matches!(effect, Effect::Send { envelope, .. } if envelope.message.parts().iter().any(is_about_write))
     });
     stores || sends
-}
-
-fn index(number: u32) -> usize {
-    usize::try_from(number).expect("32 bits fit")
 }

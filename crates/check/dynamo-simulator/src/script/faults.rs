@@ -71,11 +71,8 @@ impl Script {
         let second = Duration::from_secs(1);
         let has_risen =
             |script: &Self| hosts.iter().all(|host| script.disk(*host).format == Format::NEWEST);
-        assert!(self.wait_for(
-            self.cluster.options.timing.return_window + 60 * second,
-            second,
-            has_risen
-        ));
+        let within = self.cluster.options.timing.return_window + 60 * second;
+        assert!(self.wait_for(within, second, has_risen));
     }
 
     /// Lets time pass until a node that lacks some peers has stopped waiting for them.

@@ -6,7 +6,7 @@ use dynamo_membership::{Liveness, MemberStatus};
 use dynamo_protocol::{Column, Counters, MemberInfo, Node, rows};
 use dynamo_register::Register;
 use dynamo_ring::{RingMember, Zone, preference_list};
-use dynamo_types::{NodeId, PartitionId, Position};
+use dynamo_types::{NodeId, PartitionId};
 use dynamo_versioning::{Record, StoredRecord};
 
 use super::{Script, name};
@@ -59,14 +59,8 @@ impl Script {
     /// All nodes, with the key's replicas at genesis first.
     #[must_use]
     pub fn replicas_first(&self, key: &str) -> Vec<HostIndex> {
-        let position = Position::of_object(&name(key));
-        let (_, set) = self.cluster.config.layout.replicas_of(position);
-        let mut hosts: Vec<HostIndex> =
-            set.iter().filter_map(|node| self.cluster.index_of(node)).collect();
-        let others = self.cluster.host_indices().filter(|host| !hosts.contains(host));
-        let others: Vec<HostIndex> = others.collect();
-        hosts.extend(others);
-        hosts
+        let set = self.cluster.config.layout.replica_set(self.partition_of(key));
+        set.iter().map(|node| self.host_of(node)).chain(self.replicas_of(key).1).collect()
     }
 
     /// The replicas of a key at genesis, and all other nodes.
