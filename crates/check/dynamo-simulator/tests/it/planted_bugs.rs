@@ -67,6 +67,7 @@ fn scripts_catch_their_planted_bugs_and_nothing_else() {
     }
 }
 
+#[expect(clippy::print_stdout, reason = "shows how each bug was caught")]
 fn assert_catches(bug: PlantedBug, history: History) {
     plant(Some(bug));
     let outcome = history();

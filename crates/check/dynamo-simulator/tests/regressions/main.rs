@@ -31,11 +31,16 @@ fn drawn(seed: u64) -> SeedOptions {
     without_later_load(SeedOptions::with_theme(seed, STORM, theme))
 }
 
+#[track_caller]
+fn assert_passes(options: SeedOptions) {
+    let report = run_seed(options, false);
+    assert!(report.failure.is_none(), "seed {}: {:?}", report.seed, report.failure);
+}
+
 /// Runs a seed with the options of [`drawn`], except that N stays.
 fn holds_as_drawn(seed: u64) {
     let options = SeedOptions { resizes: None, ..drawn(seed) };
-    let report = run_seed(options, false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(options);
 }
 
 /// Runs a seed for a simulated minute, as a batch does. Its old programs are those of format 1,
@@ -51,8 +56,7 @@ fn holds(seed: u64) {
     if let Programs::Old(old) | Programs::Mixed(old) = &mut options.programs {
         *old = Format::FIRST;
     }
-    let report = run_seed(options, false);
-    assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
+    assert_passes(options);
 }
 
 /// Two nodes with empty disks meet first, and must not acknowledge a put with the default w. A script
@@ -271,8 +275,7 @@ fn seed_1099_a_starting_node_may_hold_a_deleted_typed_value() {
 fn seed_6365_the_audit_waits_for_a_node_that_sees_its_clients_off() {
     let options =
         without_later_load(SeedOptions::with_theme(6365, STORM, Some(Theme::Linearizable)));
-    let report = run_seed(options, false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(options);
 }
 
 /// A coordinator's refusal of a cancellable update arrives twice. The second copy must not end the attempt
@@ -313,15 +316,13 @@ fn seed_5766_a_message_for_a_former_link_does_not_reach_an_older_program() {
     holds_as_drawn(5766);
     let mut options = drawn(5766);
     options.drain_each_event = false;
-    let report = run_seed(options, false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(options);
 }
 
 /// A retry names a w above the N of a node that has not heard of the growth, after its first attempt was stored.
 #[test]
 fn a_node_that_has_missed_a_growth_refuses_no_retry_for_certain() {
-    let report = run_seed(drawn(4701), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(drawn(4701));
 }
 
 /// A version replaces its own twin, and a later write replaces that twin too. It must then be outlived.
@@ -334,66 +335,57 @@ fn a_write_does_not_live_on_beside_the_write_that_replaced_it() {
 #[test]
 fn seeds_1000231_and_1000898_a_joiner_keeps_its_log() {
     for seed in [1_000_231, 1_000_898] {
-        let report = run_seed(drawn(seed), false);
-        assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
+        assert_passes(drawn(seed));
     }
 }
 
 /// A single node has lost the feed's settings with its disk, so it reports that the feed is off.
 #[test]
 fn seed_1002892_a_single_node_without_settings_reports_no_loss() {
-    let report = run_seed(drawn(1_002_892), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(drawn(1_002_892));
 }
 
 /// A new node's inquiry holds its briefing back. It then learns of its partitions just before the feeds.
 #[test]
 fn seed_1005844_a_joiner_that_hears_of_a_feed_late_has_a_whole_log() {
-    let report = run_seed(drawn(1_005_844), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(drawn(1_005_844));
 }
 
 /// A fallback mints the first of two duplicates after its list for the key is full (history 160).
 #[test]
 fn seed_213013_a_duplicate_of_an_unlisted_version_stays_deleted() {
-    let report = run_seed(SeedOptions::of_seed(213_013, STORM), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::of_seed(213_013, STORM));
 }
 
 /// The third attempts at two puts replace each other's duplicates across a partition (history 161).
 #[test]
 fn seed_227144_two_puts_with_three_attempts_do_not_remove_each_other() {
-    let report = run_seed(SeedOptions::of_seed(227_144, STORM), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::of_seed(227_144, STORM));
 }
 
 /// A fallback replaces the first version of a last-write-wins delete in its hint (history 163).
 #[test]
 fn seed_230527_the_duplicates_of_a_delete_end_with_its_version_in_a_hint() {
-    let report = run_seed(SeedOptions::of_seed(230_527, STORM), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::of_seed(230_527, STORM));
 }
 
 /// An isolated replica holds the first duplicate, and coordinates a put that replaces the second.
 /// Reads may show the first until the replicas converge.
 #[test]
 fn seed_234782_an_isolated_replica_cannot_connect_two_duplicates() {
-    let report = run_seed(SeedOptions::with_theme(234_782, STORM, None), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::with_theme(234_782, STORM, None));
 }
 
 /// An isolated node with an old disk rejects an increment because of a value that was deleted since.
 #[test]
 fn seed_236394_an_update_that_fails_on_an_isolated_old_disk_is_a_stale_read() {
-    let report = run_seed(SeedOptions::of_seed(236_394, STORM), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::of_seed(236_394, STORM));
 }
 
 /// Repair waits for the background budget after a large record, for longer than a rest.
 #[test]
 fn seed_240509_an_idle_node_speeds_up_repair_after_a_large_record() {
-    let report = run_seed(SeedOptions::of_seed(240_509, STORM), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::of_seed(240_509, STORM));
 }
 
 /// A node with an old disk reaches only fallbacks that hold no partition. Their hints make a recent counter
@@ -401,29 +393,25 @@ fn seed_240509_an_idle_node_speeds_up_repair_after_a_large_record() {
 /// (history 81).
 #[test]
 fn seed_255866_an_isolated_old_disk_revives_a_counter_next_to_newer_hints() {
-    let report = run_seed(SeedOptions::of_seed(255_866, STORM), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::of_seed(255_866, STORM));
 }
 
 /// A listing must ask a node of an older release, which it did not know as such at its start.
 #[test]
 fn seeds_200082_and_200655_a_listing_sends_an_older_node_only_messages_that_it_knows() {
     for seed in [200_082, 200_655] {
-        let report = run_seed(SeedOptions::of_seed(seed, STORM), false);
-        assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
+        assert_passes(SeedOptions::of_seed(seed, STORM));
     }
 }
 
 /// One replica answers a page before it has a delete, and another after collecting the tombstone (history 170).
 #[test]
 fn seed_304533_a_page_does_not_list_a_key_whose_tombstone_was_collected_meanwhile() {
-    let report = run_seed(SeedOptions::of_seed(304_533, STORM), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::of_seed(304_533, STORM));
 }
 
 /// A forwarded put is delayed while the hybrid clocks are ahead of the cluster's time (history 171).
 #[test]
 fn seed_409138_a_delayed_attempt_is_late_although_a_clock_has_jumped_ahead() {
-    let report = run_seed(SeedOptions::of_seed(409_138, STORM), false);
-    assert!(report.failure.is_none(), "{:?}", report.failure);
+    assert_passes(SeedOptions::of_seed(409_138, STORM));
 }
