@@ -93,6 +93,18 @@ impl Arguments {
         })
     }
 
+    /// The name of the option that gives every seed its theme.
+    pub(crate) fn theme_option(&self) -> Option<&'static str> {
+        (self.linearizable.then_some("linearizable"))
+            .or(self.long_life.then_some("long-life"))
+            .or(self.sessions.then_some("sessions"))
+    }
+
+    pub(crate) fn set_theme_option(&mut self, option: Option<&str>) {
+        [self.linearizable, self.long_life, self.sessions] =
+            ["linearizable", "long-life", "sessions"].map(|name| option == Some(name));
+    }
+
     pub(crate) fn plan(&self) -> BatchPlan {
         BatchPlan {
             first_seed: self.first_seed,
@@ -119,5 +131,16 @@ mod tests {
         assert_eq!(parse("simulate --seed 42").unwrap().seed, Some(42));
         let refused = parse("simulate --seed 42 --runs 3").unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::ArgumentConflict);
+    }
+
+    #[test]
+    fn a_repeated_run_has_the_theme_of_the_first() {
+        for option in ["--linearizable", "--long-life", "--sessions"] {
+            let first = Arguments::parse_from(["simulate", option]);
+            let mut again = Arguments::parse_from(["simulate"]);
+            again.set_theme_option(first.theme_option());
+            assert_eq!(again.plan().theme, first.plan().theme);
+            assert!(crate::console::reproduce(1, &first).ends_with(option));
+        }
     }
 }

@@ -66,9 +66,8 @@ pub(crate) fn reproduce(seed: u64, arguments: &Arguments) -> String {
     };
     let planted =
         arguments.planted.as_ref().map_or_else(String::new, |name| format!(" --planted {name}"));
-    let theme = if arguments.linearizable { " --linearizable" } else { "" };
-    let life = if arguments.long_life { " --long-life" } else { "" };
-    format!("repeat with: cargo xtask simulate --seed {seed}{theme}{life}{seconds}{planted}")
+    let theme = arguments.theme_option().map_or_else(String::new, |name| format!(" --{name}"));
+    format!("repeat with: cargo xtask simulate --seed {seed}{theme}{seconds}{planted}")
 }
 
 /// Prints a seed's outcome. Returns whether every promise held.

@@ -11,17 +11,17 @@ use crate::console::say;
 /// Seeds that have found a bug late in its search. The search tries such a seed first, and all its seeds if that
 /// one passes. So an outdated entry costs time, but changes no verdict.
 const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
-    (PlantedBug::TwinSurvives, 79),
+    (PlantedBug::TwinSurvives, 94),
     (PlantedBug::CancelsAnswered, 10),
-    (PlantedBug::RangeRefusalIsEmpty, 63),
+    (PlantedBug::RangeRefusalIsEmpty, 16),
     (PlantedBug::RangeFrontierOfOne, 20),
-    (PlantedBug::RangeResumesAtFrontier, 66),
+    (PlantedBug::RangeResumesAtFrontier, 42),
     (PlantedBug::ShortGetIgnoresDifference, 36),
-    (PlantedBug::DelayedFilterKeepsContext, 4),
+    (PlantedBug::DelayedFilterKeepsContext, 15),
     (PlantedBug::DamageLeavesComplete, 11),
-    (PlantedBug::DownStaysDown, 5),
+    (PlantedBug::DownStaysDown, 11),
     (PlantedBug::SetsCountTogether, 51),
-    (PlantedBug::HintsWaitForFormerMembers, 115),
+    (PlantedBug::HintsWaitForFormerMembers, 15),
     (PlantedBug::FormatToldToOldPrograms, 31),
     (PlantedBug::RepairWaitsForQuiet, 37),
     (PlantedBug::StartAnswersAlone, 11),
@@ -39,6 +39,7 @@ const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
     (PlantedBug::SmallerQuorumForBothSets, 93),
     (PlantedBug::QuorumsKeepTheirNumbers, 13),
     (PlantedBug::LoneReplicaAsksNoMember, 140),
+    (PlantedBug::TombstoneSkipsWatermark, 65),
     (PlantedBug::FeedOmitsRepairs, 1_000_002),
 ];
 

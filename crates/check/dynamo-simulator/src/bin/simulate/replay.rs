@@ -35,7 +35,7 @@ pub(crate) fn replay(what: &str, mut arguments: Arguments) -> Result<bool, Strin
         Err(_) => {
             let header = read_header(what)?;
             (arguments.seconds, arguments.planted) = (header.seconds, header.planted);
-            (arguments.linearizable, arguments.long_life) = (header.linearizable, header.long_life);
+            arguments.set_theme_option(header.theme.as_deref());
             header.seed
         }
     };
@@ -54,16 +54,15 @@ struct Header {
     seed: u64,
     seconds: u64,
     planted: Option<String>,
-    linearizable: bool,
-    long_life: bool,
+    theme: Option<String>,
 }
 
 impl Header {
     fn write(&self) -> String {
         let planted = self.planted.as_deref().unwrap_or("nothing");
-        let theme = if self.linearizable { ", linearizable" } else { "" };
-        let life = if self.long_life { ", long life" } else { "" };
-        format!("{HEADER}{}, {} seconds, planted {planted}{theme}{life}\n", self.seed, self.seconds)
+        let theme = self.theme.as_ref().map(|name| format!(", {}", name.replace('-', " ")));
+        let theme = theme.unwrap_or_default();
+        format!("{HEADER}{}, {} seconds, planted {planted}{theme}\n", self.seed, self.seconds)
     }
 
     fn parse(log: &str) -> Option<Self> {
@@ -72,9 +71,8 @@ impl Header {
         let seconds = words.next()?.strip_suffix(" seconds")?.parse().ok()?;
         let planted = words.next()?.strip_prefix("planted ")?;
         let planted = (planted != "nothing").then(|| planted.to_owned());
-        let theme = words.next();
-        let (linearizable, long_life) = (theme == Some("linearizable"), theme == Some("long life"));
-        Some(Self { seed, seconds, planted, linearizable, long_life })
+        let theme = words.next().map(|name| name.replace(' ', "-"));
+        Some(Self { seed, seconds, planted, theme })
     }
 }
 
@@ -96,8 +94,7 @@ fn save(path: &Path, report: &SeedReport, arguments: &Arguments) {
         seed: report.seed,
         seconds: arguments.seconds,
         planted: arguments.planted.clone(),
-        linearizable: arguments.linearizable,
-        long_life: arguments.long_life,
+        theme: arguments.theme_option().map(str::to_owned),
     };
     let mut text = header.write();
     text.push_str(&arguments.plan().options(report.seed).to_string());
@@ -120,8 +117,8 @@ mod tests {
     #[test]
     fn the_header_of_a_log_identifies_its_run() {
         for planted in [None, Some("lww_in_merge".to_owned())] {
-            let (linearizable, long_life) = (planted.is_some(), planted.is_none());
-            let header = Header { seed: 17, seconds: 60, linearizable, long_life, planted };
+            let theme = Some(if planted.is_some() { "linearizable" } else { "long-life" }.into());
+            let header = Header { seed: 17, seconds: 60, planted, theme };
             assert_eq!(Header::parse(&header.write()), Some(header));
         }
         assert_eq!(Header::parse("something else"), None);
