@@ -111,11 +111,6 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Retries a request that a busy node may refuse.
-    async fn retry<T>(&self, attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-        self.cluster.retry(now() + PATIENCE, POLL_INTERVAL, attempt).await
-    }
-
     pub(super) fn http_address(&self) -> Result<SocketAddr> {
         self.cluster.address(FIRST)
     }
@@ -213,9 +208,10 @@ impl Stage {
     async fn fill_feed(&self, target: &Target) -> Result<String> {
         let (address, bucket) = (self.http_address()?, &target.name.bucket);
         self.http.put_bucket(address, bucket, json!({ "changes_ms": 86_400_000 })).await?;
-        let cursor =
-            self.retry(async || self.http.feed_cursor(address, bucket.as_str()).await).await?;
-        let (mut redis, until) = (self.redis(FIRST, target.database).await?, now() + PATIENCE);
+        let until = now() + PATIENCE;
+        let ask = async || self.http.feed_cursor(address, bucket.as_str()).await;
+        let cursor = self.cluster.retry(until, POLL_INTERVAL, ask).await?;
+        let mut redis = self.redis(FIRST, target.database).await?;
         let entries = Vec::from_iter(target.members.iter().map(|key| (&key[..], 2)));
         while let Err(error) = redis.call(command(("MSET", &entries))).await?.extract_error() {
             ensure!(now() < until, "cannot change the keys of {bucket}: {error}");
@@ -282,10 +278,10 @@ impl Stage {
     }
 
     async fn fill_object(&self, target: &Target, siblings: usize) -> Result<()> {
-        let address = self.http_address()?;
+        let (address, until) = (self.http_address()?, now() + PATIENCE);
         loop {
             let get = async || self.http.must_get(address, &target.name, Query::default()).await;
-            let found = self.retry(get).await?.0.len();
+            let found = self.cluster.retry(until, POLL_INTERVAL, get).await?.0.len();
             if found >= siblings {
                 return Ok(());
             }
@@ -298,7 +294,8 @@ impl Stage {
     /// Puts a value, or deletes the key.
     async fn write(&self, name: &ObjectName, value: Option<Bytes>) -> Result<()> {
         let (address, change) = (self.http_address()?, Change::new(name, value));
-        self.retry(async || self.http.must_store(address, &change).await).await.map(drop)
+        let store = async || self.http.must_store(address, &change).await;
+        self.cluster.retry(now() + PATIENCE, POLL_INTERVAL, store).await.map(drop)
     }
 
     /// Gives each case a key of its own, which the first node and the others have changed apart. `first` is
