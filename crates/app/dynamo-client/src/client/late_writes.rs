@@ -9,7 +9,7 @@ use std::time::Duration;
 use dynamo_messages::{Reply, Request};
 use dynamo_types::{NodeId, RequestId, WallTime};
 
-use super::{Attempt, CallOptions, Client};
+use super::{Attempt, CallOptions, Client, unexpected};
 use crate::clock;
 use crate::outcome::Failed;
 
@@ -44,6 +44,10 @@ impl Client {
         let margin = MARGIN_MAX.min(timeout.min(attempt_timeout) / 4);
         if Duration::from_millis(late_by_ms.into()) + margin <= elapsed {
             return Ok(answer);
+        }
+        if late_by_ms == u32::MAX {
+            // The number is capped, so the node's time is unknown, and a second write could lose too.
+            return Err(Failed { certain: false, ..unexpected() });
         }
         // Only this reply is known to show a time after the pause. Another node may have been paused too.
         let time = WallTime(limit.0.saturating_add(u64::from(late_by_ms) * 1000));

@@ -76,7 +76,8 @@ impl Connections {
         let [asked, received] = [asked_at, clock::now()].map(|at| self.origin.until(at));
         let reading = ClockReading::new(asked, time, received);
         let links: Vec<_> = self.nodes().values().cloned().collect();
-        for link in links {
+        // No later answer would correct the reading of a node from before time limits.
+        for link in links.iter().filter(|link| link.format >= TIME_LIMITS_FROM) {
             let clock = &mut link.state().clock;
             (clock.reading, clock.asked_at) = (Some(reading), None);
         }

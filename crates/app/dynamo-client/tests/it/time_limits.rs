@@ -122,6 +122,14 @@ async fn a_write_that_was_only_delayed_is_not_written_again() {
 }
 
 #[tokio::test]
+async fn the_outcome_is_unknown_if_the_reply_cannot_say_how_late_the_write_was() {
+    let (_cluster, client) = connected(1, in_turn(vec![stored_late(u32::MAX)])).await;
+    let (bucket, key) = object(1);
+    let error = client.put(&bucket, &key, "v").await.unwrap_err();
+    assert!(matches!(error, PutError::OutcomeUnknown { .. }), "{error:?}");
+}
+
+#[tokio::test]
 async fn the_outcome_is_unknown_if_the_second_write_is_rejected() {
     let rejection = Failure::Invalid { reason: Invalid::ValueTooLarge, detail: String::new() };
     let (_cluster, client) =
