@@ -380,15 +380,20 @@ fn write_twice(script: &mut Script, other: HostIndex, slow: HostIndex) {
 
 #[test]
 fn history_171_a_forwarded_attempt_is_late_although_the_hybrid_clocks_are_ahead() {
-    forwarded_attempt_takes_five_seconds(3600);
+    forwarded_attempt_takes_five_seconds(3600, false);
 }
 
 #[test]
 fn history_171_a_forwarded_attempt_finds_its_twin_if_the_lead_runs_out_while_it_travels() {
-    forwarded_attempt_takes_five_seconds(15);
+    forwarded_attempt_takes_five_seconds(15, false);
 }
 
-fn forwarded_attempt_takes_five_seconds(jump_seconds: i64) {
+#[test]
+fn history_171_a_forwarded_attempt_is_late_if_the_lead_runs_out_and_no_replica_answers() {
+    forwarded_attempt_takes_five_seconds(15, true);
+}
+
+fn forwarded_attempt_takes_five_seconds(jump_seconds: i64, loses_reads: bool) {
     let (mut script, [slow, other, _, entry]) = after_a_clock_jump(jump_seconds);
     let context = script.write(slow, "k", "old", &[]);
     script.faults().held_messages.insert((entry, slow, Traffic::Forwards));
@@ -399,6 +404,9 @@ fn forwarded_attempt_takes_five_seconds(jump_seconds: i64) {
     stored(script.answer(first).unwrap());
     write_twice(&mut script, other, slow);
 
+    for to in script.hosts().into_iter().filter(|_| loses_reads) {
+        script.faults().lost_messages.insert((slow, to, Traffic::Reads));
+    }
     script.release_messages();
     script.wait(SECOND);
     script.faults().lost_messages.clear();

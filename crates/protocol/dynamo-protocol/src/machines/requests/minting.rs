@@ -121,6 +121,11 @@ impl Requests<'_> {
         match effect {
             KnownRequestEffect::Unknown if intent.is_first_attempt() => {
                 intent.earlier = EarlierAttempts::default();
+                if intent.sending.may_be_overdue && !machine.all_answered() {
+                    // A silent node may hold its twin, so it must not replace a later write.
+                    let (cutoff, now) = (&mut intent.sending.cutoff, self.base.now.monotonic);
+                    (cutoff.at, cutoff.refused_from) = (now, now);
+                }
                 self.read_or_mint(intent);
             }
             KnownRequestEffect::Unknown => {

@@ -37,7 +37,10 @@ pub(super) enum Rivals {
 pub(super) struct Sending {
     /// Whether this attempt has travelled for so long that its sender may have tried another coordinator.
     pub(super) is_overdue: bool,
-    /// From when that holds for a forwarded attempt, by the cluster's time.
+    /// Whether the sender's own time says so. If its envelope disagrees, either the sender was paused, or its
+    /// hybrid clock's lead ran out while the attempt travelled.
+    pub(super) may_be_overdue: bool,
+    /// From when a forwarded attempt is overdue, by the cluster's time.
     pub(super) overdue_from: Option<WallTime>,
     /// [`Cutoff::NEVER`] unless the attempt was forwarded, or has a time limit.
     pub(super) cutoff: Cutoff,
@@ -88,6 +91,8 @@ impl Requests<'_> {
         });
         let overdue_from = left_at.map(|left_at| later_by(left_at, longest()));
         let is_overdue = overdue_from.is_some_and(|from| now() >= from);
+        let may_be_overdue =
+            request.forwarded_time.is_some_and(|time| now() >= later_by(time, longest()));
         // A sender waits longer for a large value only if it has a distant member. A cutoff must not be later
         // than the end of that wait, so it relies on the longer one only if the sender itself is distant.
         let overdue = left_at.zip(overdue_from).map(|(left_at, overdue_from)| match origin {
@@ -121,7 +126,16 @@ impl Requests<'_> {
         let (replica, wall) = (&mut self.base.replica, self.base.now.wall);
         let stamp =
             overwrites.then(|| stamp.unwrap_or_else(|| replica.next_timestamp(wall, Hlc::ZERO)));
-        Sending { is_overdue, overdue_from, cutoff, first, stamp, forwarded_at, time_limit }
+        Sending {
+            is_overdue,
+            may_be_overdue,
+            overdue_from,
+            cutoff,
+            first,
+            stamp,
+            forwarded_at,
+            time_limit,
+        }
     }
 
     /// The earlier of the client's time limit and the moment from which the forwarding node may have an
@@ -150,14 +164,8 @@ impl Requests<'_> {
     }
 
     /// Whether an attempt may be late although its cutoff has not come, so that only the replicas can tell.
-    pub(super) fn may_be_late_unnoticed(
-        &self,
-        sending: Sending,
-        forwarded_time: Option<WallTime>,
-    ) -> bool {
-        // Either the sender was paused, or its hybrid clock's lead ran out while the attempt travelled.
-        let hop_timeout = self.base.config.timing.hop_timeout;
-        if forwarded_time.is_some_and(|time| self.base.now.wall >= later_by(time, hop_timeout)) {
+    pub(super) fn may_be_late_unnoticed(&self, sending: Sending) -> bool {
+        if sending.may_be_overdue {
             return true;
         }
         if sending.time_limit.is_some() {

@@ -214,8 +214,7 @@ impl Requests<'_> {
                 Write::Update(commands)
             }
         };
-        let may_be_late = self.may_be_late_unnoticed(sending, request.forwarded_time)
-            && self.is_last_write_wins(&name);
+        let may_be_late = self.may_be_late_unnoticed(sending) && self.is_last_write_wins(&name);
         let mut looks_back =
             (is_retry || sending.is_overdue || may_be_late) && write.must_run_once();
         if planted(PlantedBug::RetryMintsAgain) {
