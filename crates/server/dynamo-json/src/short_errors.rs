@@ -1,7 +1,7 @@
 //! Parses JSON from clients so that an error quotes only the beginning of a string.
 //!
 //! Serde quotes an unexpected string in full, and its escapes make the text up to six times as long. The
-//! error type builds that text, so [`Adapter`] wraps a parser and gives every visitor [`ShortError`] instead.
+//! error type builds that text, so `Adapter` wraps a parser and gives every visitor `ShortError` instead.
 
 use std::borrow::Cow;
 use std::fmt::{self, Display};
