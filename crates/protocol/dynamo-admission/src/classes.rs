@@ -37,7 +37,8 @@ pub(crate) struct Rules {
     pub(crate) iteration_cost: fn(&Request, usize) -> usize,
     /// Whether a full iteration pauses the queue even if another iteration follows immediately.
     pub(crate) rests: bool,
-    /// The bound on the total [`space`](crate::queue::Entry::space) of the waiting requests.
+    /// The bound on the total [`space`](crate::queue::Entry::space) of the waiting requests. The tenants
+    /// [share](dynamo_protocol::sharing) it.
     pub(crate) waiting_max: usize,
     pub(crate) patience: Patience,
 }

@@ -18,6 +18,7 @@
 //! - **Puts that slow disks could not store in time** are refused before any work.
 //!
 //! Each class that waits has one queue (`queue.rs`), and one row in the table of rules (`classes.rs`).
+//! In each queue, the [tenants](dynamo_protocol::sharing::Tenant) take turns.
 //! A new kind of request needs one arm in `access.rs`, which says what the request reads or writes.
 #![no_std]
 

@@ -1,13 +1,15 @@
-//! A weighted deadline queue: requests start in the order of their arrival while their weights fit,
-//! and each waits only until its own deadline.
+//! A weighted deadline queue: requests start while their weights fit, and each waits only until its own
+//! deadline. The tenants take turns, and the requests of one tenant start in the order of their arrival.
 //!
 //! Thousands of requests may wait or be in progress, so no operation scans them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use core::ops::Bound::{Excluded, Unbounded};
 use core::time::Duration;
 
 use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
+use dynamo_protocol::sharing::{SharedLimit, Tenant};
 use dynamo_types::Instant;
 use dynamo_types::planted::{PlantedBug, planted};
 
@@ -64,6 +66,10 @@ pub(crate) struct Queue {
     deadlines: BTreeSet<(Instant, Ticket)>,
     next_ticket: Ticket,
     waiting_space: usize,
+    /// Has an entry for a tenant only while one of its requests waits.
+    tenants: BTreeMap<Tenant, Waiting>,
+    /// The tenant whose request has started last.
+    last_tenant: Tenant,
     /// The weight of each request in progress, and when it expires.
     started: BTreeMap<ClientId, (usize, Option<Instant>)>,
     expiries: BTreeSet<(Instant, ClientId)>,
@@ -71,6 +77,13 @@ pub(crate) struct Queue {
     paused_until: Option<Instant>,
     /// The time of the last iteration that has started a request, and the cost of its requests.
     last_iteration: (Instant, usize),
+}
+
+/// The waiting requests of one tenant.
+#[derive(Debug, Default)]
+struct Waiting {
+    tickets: BTreeSet<Ticket>,
+    space: usize,
 }
 
 impl Queue {
@@ -81,6 +94,8 @@ impl Queue {
             deadlines: BTreeSet::new(),
             next_ticket: 0,
             waiting_space: 0,
+            tenants: BTreeMap::new(),
+            last_tenant: Tenant::default(),
             started: BTreeMap::new(),
             expiries: BTreeSet::new(),
             started_weight: 0,
@@ -89,9 +104,11 @@ impl Queue {
         }
     }
 
-    /// The waiting request that arrived first.
+    /// The oldest waiting request of the tenant whose turn it is.
     pub(crate) fn first(&self) -> Option<(Ticket, &Entry)> {
-        self.waiting.first_key_value().map(|(ticket, (_, entry))| (*ticket, entry))
+        let later = self.tenants.range((Excluded(self.last_tenant), Unbounded));
+        let (_, next) = later.chain(&self.tenants).next()?;
+        next.tickets.first().map(|ticket| (*ticket, &self.waiting[ticket].1))
     }
 
     pub(crate) fn has_waiting(&self) -> bool {
@@ -108,7 +125,8 @@ impl Queue {
     }
 
     pub(crate) fn has_space_for(&self, entry: &Entry) -> bool {
-        self.waiting_space + entry.space <= self.rules.waiting_max
+        let held = self.tenants.get(&Tenant::of(entry.client)).map_or(0, |tenant| tenant.space);
+        self.space_limit().allows(self.waiting_space + entry.space, held + entry.space)
     }
 
     /// Lets a request wait. The caller has checked [`has_space_for`](Self::has_space_for).
@@ -124,6 +142,13 @@ impl Queue {
         let (deadline, entry) = self.waiting.remove(&ticket).expect("the request is waiting");
         self.deadlines.remove(&(deadline, ticket));
         self.waiting_space -= entry.space;
+        let tenant = Tenant::of(entry.client);
+        let waiting = self.tenants.get_mut(&tenant).expect("a waiting request has its tenant");
+        waiting.tickets.remove(&ticket);
+        waiting.space -= entry.space;
+        if waiting.tickets.is_empty() {
+            self.tenants.remove(&tenant);
+        }
         entry
     }
 
@@ -188,12 +213,25 @@ impl Queue {
         let others = self.started_weight - weights().max().unwrap_or(0);
         let may_exceed = others == 0 || (self.rules.may_overshoot && others < self.rules.capacity);
         assert!(may_exceed || self.started_weight <= self.rules.capacity, "too much has started");
-        assert!(self.waiting_space <= self.rules.waiting_max, "too many requests wait");
+        assert!(self.waiting_space <= self.space_limit().ceiling(), "too many requests wait");
+        let mut spaces = self.tenants.values().map(|tenant| tenant.space);
+        assert_eq!(spaces.clone().sum::<usize>(), self.waiting_space, "the waiting space is wrong");
+        assert!(
+            spaces.all(|space| space <= self.rules.waiting_max),
+            "a tenant has too many waiting"
+        );
         assert_eq!(self.waiting.len(), self.deadlines.len(), "a request has no deadline");
+    }
+
+    fn space_limit(&self) -> SharedLimit {
+        SharedLimit::new(self.rules.waiting_max)
     }
 
     fn insert(&mut self, ticket: Ticket, deadline: Instant, entry: Entry) {
         self.waiting_space += entry.space;
+        let tenant = self.tenants.entry(Tenant::of(entry.client)).or_default();
+        tenant.tickets.insert(ticket);
+        tenant.space += entry.space;
         self.deadlines.insert((deadline, ticket));
         self.waiting.insert(ticket, (deadline, entry));
     }
@@ -226,6 +264,7 @@ impl Queue {
 
     fn count_started(&mut self, now: Instant, entry: &Entry, weight: usize) {
         let cost = (self.rules.iteration_cost)(&entry.request, weight);
+        self.last_tenant = Tenant::of(entry.client);
         self.last_iteration = (now, self.cost_of_iteration(now) + cost);
         if weight == 0 {
             return;

@@ -31,6 +31,7 @@ mod memory_disk;
 pub mod node;
 mod options;
 mod registers;
+pub mod sharing;
 
 pub use config::{
     Announcement, MemberInfo, NodeConfig, Recovered, SETTLING_PERIOD_DEFAULT, Timing,

@@ -230,7 +230,11 @@ impl Node {
             repair_rates,
             recent_writes_bytes,
             backward_scans,
+            share_between_tenants,
         } = options;
+        if share_between_tenants {
+            self.base.requests.distinguish_tenants();
+        }
         if backward_scans {
             self.holder.allow_backward_scans();
         }

@@ -77,4 +77,7 @@ pub struct NodeOptions {
     /// Enables range reads in descending order. The I/O driver must then call
     /// [`Node::is_backward_scan`](crate::Node::is_backward_scan) for each scan. Set this on all nodes.
     pub backward_scans: bool,
+    /// [Shares](crate::sharing) the limits on requests and change feeds between tenants. The I/O driver must then
+    /// make each request's id with [`Tenant::request_id`](crate::sharing::Tenant::request_id).
+    pub share_between_tenants: bool,
 }

@@ -17,6 +17,7 @@ use super::*;
 
 mod keyless;
 mod pipelined;
+mod tenants;
 
 const NODE: NodeId = NodeId(1);
 const SMALL: usize = 64 << 10;

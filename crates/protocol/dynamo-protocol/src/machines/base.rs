@@ -6,6 +6,7 @@ mod lanes;
 mod operations;
 mod outbox;
 pub(crate) mod replies;
+mod request_counts;
 mod send_windows;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -32,6 +33,7 @@ use crate::registers::Registers;
 use budget::BackgroundBudget;
 use operations::Operations;
 use outbox::Outbox;
+use request_counts::RequestCounts;
 use send_windows::SendWindows;
 
 pub(crate) use budget::{
@@ -72,8 +74,7 @@ pub(crate) struct Base {
     next_operation: u64,
     /// The scans under way. Each owner bounds its own.
     scans: BTreeMap<ScanId, ScanOwner>,
-    /// Client requests and forwarded requests under way.
-    requests: usize,
+    pub(crate) requests: RequestCounts,
     /// Replies that `Node` has yet to pass to `listings`, which bounds its deletes.
     answered_deletes: VecDeque<(OperationId, Reply)>,
 }
@@ -134,7 +135,7 @@ impl Base {
             budget: BackgroundBudget::new(config.background, now.monotonic),
             next_operation,
             scans: BTreeMap::new(),
-            requests: 0,
+            requests: RequestCounts::default(),
             answered_deletes: VecDeque::new(),
             config,
         }

@@ -32,9 +32,7 @@ const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
 
 impl Node {
     pub(super) fn requested(&mut self, client: ClientId, request: Request) {
-        let is_full = self.base.requests_under_way() >= self.base.config.requests_max;
-        self.base.request_began();
-        if is_full {
+        if !self.base.requests.begin(client, self.base.config.requests_max) {
             return self.refuse_as_busy(client);
         }
         if let Some(request) = self.start().hold(client, request) {
@@ -207,7 +205,7 @@ impl Node {
         if let Some((row, name)) = settings.zip(request.object()) {
             self.requests().forwarded_settings_received(from, &name.bucket, row)?;
         }
-        if self.base.requests_under_way() > self.base.config.requests_max {
+        if !self.base.requests.allows_forwarded(self.base.config.requests_max) {
             self.base.counters.requests_refused_overload += 1;
             return Err(OVERLOADED);
         }
@@ -297,7 +295,7 @@ impl Node {
 
     /// Tells a node that its forwarded request has not run, so that it can try another coordinator.
     fn refuse_forwarded(&mut self, node: NodeId, operation: OperationId) {
-        self.base.request_began();
+        self.base.requests.begin_forwarded();
         self.base.answer(Origin::Peer { node, operation }, Reply::Failed(UNCONFIRMED));
     }
 
@@ -375,7 +373,7 @@ impl Node {
             | PeerMessage::ForwardToHome { .. } => {
                 let forwarded = Forwarded::of(message).expect("each of these forwards a request");
                 let origin = Origin::Peer { node: from, operation: forwarded.operation };
-                self.base.request_began();
+                self.base.requests.begin_forwarded();
                 if let Err(failure) = self.begin_forwarded(from, origin, forwarded, hlc) {
                     self.base.answer(origin, Reply::Failed(failure));
                 }

@@ -254,7 +254,7 @@ impl Node {
     /// Client requests and forwarded puts under way.
     #[must_use]
     pub fn requests_under_way(&self) -> usize {
-        self.base.requests_under_way()
+        self.base.requests.total()
     }
 
     /// Recent puts remembered for retries.

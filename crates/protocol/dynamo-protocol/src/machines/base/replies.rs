@@ -68,18 +68,9 @@ impl Success {
 }
 
 impl Base {
-    /// Counts a client's request or a forwarded one as under way, until its reply.
-    pub(crate) fn request_began(&mut self) {
-        self.requests += 1;
-    }
-
-    pub(crate) fn requests_under_way(&self) -> usize {
-        self.requests
-    }
-
     /// Ends a client's request.
     pub(crate) fn reply(&mut self, client: ClientId, reply: Reply) {
-        self.requests = self.requests.saturating_sub(1);
+        self.requests.end(client);
         if let Reply::Failed(Failure::Invalid { reason, .. }) = &reply {
             self.counters.requests_refused_invalid += 1;
             self.counters.contexts_refused += u64::from(*reason == Invalid::Context);
@@ -92,7 +83,7 @@ impl Base {
         match origin {
             Origin::Client(client) => self.reply(client, reply),
             Origin::Peer { node, operation } => {
-                self.requests = self.requests.saturating_sub(1);
+                self.requests.end_forwarded();
                 let lane = self.lane_for(reply.value_bytes());
                 self.send(node, lane, PeerMessage::ForwardReply { operation, reply });
             }

@@ -22,11 +22,12 @@ use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::OVERLOADED;
+use crate::sharing::{SharedLimit, Tenant};
 
 /// Requests that may wait for a change. One change wakes them all, unless they have filters.
-const WAITS_MAX: usize = 256;
+const WAITS_MAX: SharedLimit = SharedLimit::new(256);
 /// All requests together. So many take their rounds within a second, if their pages are short.
-const FOLLOWERS_MAX: usize = 1024;
+const FOLLOWERS_MAX: SharedLimit = SharedLimit::new(1024);
 /// Places for rounds. Each round holds the answers of all members until it ends.
 const PLACES_MAX: u64 = 16;
 /// A round takes one further place for so many keys that it may bring. A page of a thousand takes about 6 ms, and a
@@ -132,9 +133,8 @@ impl Feeds<'_> {
             }
             cursor => cursor.flatten(),
         };
-        let followers = &self.state.followers;
-        let waits = || followers.values().filter(|other| other.request.wait_ms > 0).count();
-        if followers.len() >= FOLLOWERS_MAX || request.wait_ms > 0 && waits() >= WAITS_MAX {
+        let may_wait = || self.has_room(WAITS_MAX, client, |other| other.request.wait_ms > 0);
+        if !self.has_room(FOLLOWERS_MAX, client, |_| true) || request.wait_ms > 0 && !may_wait() {
             self.base.counters.requests_refused_overload += 1;
             return Err(OVERLOADED);
         }
@@ -156,6 +156,22 @@ impl Feeds<'_> {
         Ok(None)
     }
 
+    /// Whether a limit on the followers for which `counts` is true allows one more for this client.
+    fn has_room(
+        &self,
+        limit: SharedLimit,
+        client: ClientId,
+        counts: fn(&Follower) -> bool,
+    ) -> bool {
+        if self.state.followers.len() < limit.max() {
+            return true;
+        }
+        let tenant = self.base.requests.tenant_of(client);
+        let counted = || self.state.followers.values().filter(|other| counts(other));
+        let held = counted().filter(|other| self.base.requests.tenant_of(other.client) == tenant);
+        limit.allows(counted().count() + 1, held.count() + 1)
+    }
+
     /// Ends the request of a client that has disconnected, and frees its slot.
     pub(crate) fn client_gone(&mut self, client: ClientId) {
         for id in self.followers_where(|follower| follower.client == client) {
@@ -173,7 +189,7 @@ impl Feeds<'_> {
         }
         let now = self.base.now.monotonic;
         let mut taken: u64 = self.state.followers.values().map(|it| it.places(now)).sum();
-        for id in self.followers_where(|it| matches!(it.stage, Stage::Due)) {
+        for id in self.due_followers() {
             let follower = &self.state.followers[&id];
             if now > follower.waits_until + follower.round_time {
                 self.end_early(id);
@@ -181,6 +197,25 @@ impl Feeds<'_> {
                 taken += self.begin_round(id);
             }
         }
+    }
+
+    /// The followers whose next round is due. Those of the tenants with the fewest rounds in progress come
+    /// first, and each tenant's are in the order of their arrival.
+    fn due_followers(&self) -> Vec<OperationId> {
+        let tenant_of = |follower: &Follower| self.base.requests.tenant_of(follower.client);
+        let mut rounds = BTreeMap::<Tenant, usize>::new();
+        let mut next_round = |follower: &Follower| {
+            *rounds.entry(tenant_of(follower)).and_modify(|count| *count += 1).or_default()
+        };
+        for follower in self.state.followers.values() {
+            if matches!(follower.stage, Stage::Asking(_)) {
+                next_round(follower);
+            }
+        }
+        let due = self.state.followers.iter().filter(|(_, it)| matches!(it.stage, Stage::Due));
+        let mut due = Vec::from_iter(due.map(|(id, follower)| (next_round(follower), *id)));
+        due.sort_unstable();
+        due.into_iter().map(|(_, id)| id).collect()
     }
 
     pub(super) fn followers_where(

@@ -20,8 +20,9 @@ use dynamo_versioning::{Dot, Hlc};
 
 use super::reads::{Batch, KeyFound};
 
-/// Requests that may wait at one home. They fill some tens of batches, and more would time out.
-const QUEUE_MAX: usize = 4096;
+/// Requests that may wait at one home. They fill some tens of batches, and more would time out. This includes
+/// the reserve of the node's default limit on requests, so that the tenants share that limit first.
+const QUEUE_MAX: usize = crate::sharing::SharedLimit::new(4096).ceiling();
 
 /// An outbid home pauses for at least this many of its own rounds: two for its rival's takeover, and
 /// two for a batch with a read.
