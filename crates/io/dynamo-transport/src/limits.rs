@@ -44,7 +44,8 @@ pub struct Limits {
     /// about 64 KiB.
     pub handshakes_max: usize,
     /// Maximum number of client links. 4,096: each link has its own windows and tasks. Links of
-    /// nodes are not limited here, because each node has only one.
+    /// nodes are not limited here, because each node has only one. At the limit, a new link replaces
+    /// the newest link of the certificate name with the most links, if that has at least two more than its own.
     pub client_links_max: usize,
     /// The first and the longest pause between attempts to reach a node.
     pub redial_pause: (Duration, Duration),

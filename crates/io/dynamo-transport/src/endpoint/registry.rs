@@ -51,6 +51,8 @@ struct Entry {
     ended: Ended,
     /// The node's name; `None` for a client's link.
     node: Option<PeerName>,
+    /// The client's name; `None` for a node's link, and for a link that is closing to make room.
+    client: Option<PeerName>,
     /// The version that both sides agreed on.
     version: u16,
     incarnation: Option<Incarnation>,
@@ -220,10 +222,10 @@ impl Registry {
         clients_max: usize,
     ) -> Result<Option<Ended>, CloseCode> {
         let (node, predecessor) = match greeted.protocol {
-            Protocol::Client if self.client_links >= clients_max => {
-                return Err(CloseCode::TooManyLinks);
-            }
             Protocol::Client => {
+                if self.client_links >= clients_max {
+                    self.make_room_for(&link.peer.name)?;
+                }
                 self.client_links += 1;
                 (None, None)
             }
@@ -251,8 +253,29 @@ impl Registry {
         };
         let (sender, version) = (link.sender.clone(), link.version);
         let (incarnation, since) = (greeted.incarnation, clock::now());
-        self.links.insert(link.id, Entry { sender, ended, node, version, incarnation, since });
+        let client = node.is_none().then(|| link.peer.name.clone());
+        let entry = Entry { sender, ended, node, client, version, incarnation, since };
+        self.links.insert(link.id, entry);
         Ok(predecessor)
+    }
+
+    /// Closes the newest link of the client that has the most, unless `newcomer` would then have more than
+    /// that client. This scans all links, which costs less than the handshake before it.
+    fn make_room_for(&mut self, newcomer: &PeerName) -> Result<(), CloseCode> {
+        let mut clients = BTreeMap::<&PeerName, (usize, LinkId)>::new();
+        for (link, entry) in &self.links {
+            let Some(name) = &entry.client else { continue };
+            let (count, newest) = clients.entry(name).or_insert((0, *link));
+            (*count, *newest) = (*count + 1, *link);
+        }
+        let held = clients.get(newcomer).map_or(0, |(count, _)| *count);
+        let largest = clients.into_values().max().filter(|(count, _)| *count > held + 1);
+        let entry = largest.and_then(|(_, link)| self.links.get_mut(&link));
+        let entry = entry.ok_or(CloseCode::TooManyLinks)?;
+        entry.sender.close_with(CloseCode::TooManyLinks);
+        entry.client = None;
+        self.client_links -= 1;
+        Ok(())
     }
 
     pub(super) fn remove_link(&mut self, link: LinkId) {
@@ -260,7 +283,7 @@ impl Registry {
             Some(Entry { node: Some(name), .. }) if self.node_links.get(&name) == Some(&link) => {
                 self.node_links.remove(&name);
             }
-            Some(Entry { node: None, .. }) => self.client_links -= 1,
+            Some(Entry { client: Some(_), .. }) => self.client_links -= 1,
             Some(_) | None => {}
         }
     }

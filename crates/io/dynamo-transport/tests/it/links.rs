@@ -259,6 +259,23 @@ async fn clients_beyond_the_limit_are_refused() {
 }
 
 #[tokio::test]
+async fn at_the_limit_a_new_client_gets_a_link_of_the_client_with_the_most() {
+    let world = World::new();
+    let mut node = world.peer(Role::Node, "a", |config| config.limits.client_links_max = 2);
+    let (mut greedy, mut modest) = (world.client("greedy"), world.client("modest"));
+    for _ in 0..2 {
+        greedy.endpoint.dial(node.address, None).await.unwrap();
+        greedy.connected().await;
+    }
+    node.connected().await;
+    node.connected().await;
+    modest.endpoint.dial(node.address, None).await.unwrap();
+    modest.connected().await;
+    assert_eq!(greedy.disconnected().await.1, DisconnectReason::Peer(CloseCode::TooManyLinks));
+    assert_eq!(node.endpoint.counters().refused_links, 0);
+}
+
+#[tokio::test]
 async fn a_dial_to_a_silent_address_times_out() {
     let world = World::new();
     let client = world.peer(Role::Client, "app", |config| {
