@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use dynamo_config::access::{Credential, Permission};
+use dynamo_service::connections::Slot;
+use dynamo_service::tenants::Tenant;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 
@@ -17,6 +19,11 @@ impl Client {
     pub(crate) fn of(state: &HttpState, headers: &HeaderMap) -> Self {
         let token = headers.get(AUTHORIZATION).and_then(|header| bearer_token(header.as_bytes()));
         Self(state.access.identify(token))
+    }
+
+    /// The tenant for which the connection in this slot serves the client's request.
+    pub(crate) fn tenant(&self, state: &HttpState, slot: &Slot) -> Tenant {
+        slot.identify(self.0.as_ref(), || state.clock.monotonic())
     }
 
     /// The name of the token; `None` if the client is unknown.

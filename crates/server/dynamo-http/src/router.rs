@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use axum::body::Body;
 use axum::extract::State;
 use dynamo_messages::Reply;
-use dynamo_service::Ticket;
+use dynamo_service::connections::{Slot, Status};
 use dynamo_service::input::AskError;
 use dynamo_service::metrics::Route;
+use dynamo_service::tenants::Tenant;
+use dynamo_service::{Ticket, tenants};
 use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
@@ -27,25 +29,29 @@ use crate::state::HttpState;
 use crate::watched::{ConnectionPhase, HangUp, WatchedBody};
 use crate::{activity, audit, browsers, deadline, objects, target, write_headers};
 
-/// The requests that a connection may make.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Admission {
-    Regular,
-    /// The connection is beyond `http.connections_max`: it may ask for health and metrics.
-    HealthOnly,
-}
-
 /// What all requests of one connection share.
 pub(crate) struct Connection {
     pub(crate) state: Arc<HttpState>,
     pub(crate) routes: Routes,
     pub(crate) address: SocketAddr,
-    pub(crate) admission: Admission,
+    /// Unless this is regular, the connection may only ask for health and metrics, and only once.
+    pub(crate) slot: Slot,
     pub(crate) phase: Arc<ConnectionPhase>,
     pub(crate) hang_up: Arc<HangUp>,
     pub(crate) abandoned: Abandoned,
-    /// Set once the node is stopping. New requests are then refused, and the next response is the last.
+    /// Set once the node is stopping or the connection is displaced. New requests are then refused, and the next
+    /// response is the last.
     pub(crate) is_draining: AtomicBool,
+}
+
+impl Connection {
+    /// The answer to a request on a connection that must close.
+    pub(crate) fn reason_to_close(&self) -> Problem {
+        match self.slot.status() {
+            Status::Regular => Problem::of_ask(AskError::Stopping, false),
+            Status::Reserved | Status::Displaced | Status::DisplacedIdle => too_many_connections(),
+        }
+    }
 }
 
 /// Serves one request, to its end even if the client gives up before the first poll.
@@ -54,14 +60,21 @@ pub(crate) fn serve(
     request: Request<Incoming>,
 ) -> RunToEnd<Result<Response<WatchedBody>, Infallible>> {
     connection.phase.request();
+    connection.slot.note_busy();
     let route = route_of(request.method(), request.uri().path());
     // Health checks take no place, so nothing would bound the abandoned ones.
     let abandoned = (route != Route::Health).then(|| connection.abandoned.clone());
-    let Some(header) = deadline::Header::of(request.headers()) else {
-        return RunToEnd::new(abandoned, respond(Arc::clone(connection), route, request));
+    // `respond` switches to the request's tenant, once it has checked the token.
+    let serving = |request| {
+        tenants::scope(Tenant::default(), respond(Arc::clone(connection), route, request))
     };
-    let serving = respond(Arc::clone(connection), route, request);
-    RunToEnd::new(abandoned, header.apply_to(Arc::clone(&connection.state), serving))
+    match deadline::Header::of(request.headers()) {
+        None => RunToEnd::new(abandoned, serving(request)),
+        Some(header) => RunToEnd::new(
+            abandoned,
+            header.apply_to(Arc::clone(&connection.state), serving(request)),
+        ),
+    }
 }
 
 /// Admission, the token, the route, the audit log and the metrics.
@@ -70,10 +83,14 @@ async fn respond(
     route: Route,
     request: Request<Incoming>,
 ) -> Result<Response<WatchedBody>, Infallible> {
-    let Connection { state, routes, abandoned, .. } = &*connection;
+    let Connection { state, routes, abandoned, slot, .. } = &*connection;
     let mut ticket = Ticket::new(route, state.clock.monotonic());
     state.door.measure(&mut ticket, || target::bucket_of_object(request.uri().path()));
     let client = Client::of(state, request.headers());
+    // A health check needs no regular slot, so it displaces no other connection.
+    if route != Route::Health || slot.status() == Status::Regular {
+        tenants::switch_to(client.tenant(state, slot));
+    }
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let request_id = activity::request_id(request.headers());
     let shortcut = admit(&connection, &client, &mut ticket, &request)
@@ -109,7 +126,7 @@ async fn respond(
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     // Any answer may be outdated by the next write, and browsers would keep a 300 for ever.
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    if connection.is_draining.load(Ordering::Relaxed) {
+    if connection.is_draining.load(Ordering::Relaxed) || slot.status() != Status::Regular {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     audit::record(state, &client, connection.address, (&method, uri.path()), &response);
@@ -133,13 +150,10 @@ fn admit(
     ticket: &mut Ticket,
     request: &Request<Incoming>,
 ) -> Result<(), Problem> {
-    let Connection { state, admission, is_draining, .. } = connection;
+    let Connection { state, slot, is_draining, .. } = connection;
     let is_health = ticket.route() == Route::Health;
-    if is_draining.load(Ordering::Relaxed) && !is_health {
-        return Err(Problem::of_ask(AskError::Stopping, false));
-    }
-    if *admission == Admission::HealthOnly && !is_health {
-        return Err(too_many_connections());
+    if (is_draining.load(Ordering::Relaxed) || slot.status() != Status::Regular) && !is_health {
+        return Err(connection.reason_to_close());
     }
     let is_public = routes::is_public(request.uri().path());
     browsers::check_origin(request.headers())?;

@@ -14,7 +14,7 @@ use dynamo_service::permissions::Operation;
 use dynamo_service::quota::Quota;
 use dynamo_service::slices::RoundLimit;
 use dynamo_service::sockets::stop_requested;
-use dynamo_service::{Door, MemberNames};
+use dynamo_service::{Door, MemberNames, SharedLimit};
 use dynamo_tls::Acceptor;
 use dynamo_types::{Limits, NodeId, Replication};
 use tokio::sync::watch;
@@ -96,16 +96,17 @@ impl HttpState {
         tokens: AccessTable,
     ) -> Arc<Self> {
         let door = Door::new(&node, Protocol::Http, clock, settings.bytes_in_flight_max);
+        let shared = |max| Quota::shared(SharedLimit::new(max));
         Arc::new(Self {
             node,
             clock,
             door,
             access: tokens,
             tls: OnceLock::new(),
-            places: Quota::new(settings.http.requests_max),
-            followers: Quota::new(FOLLOWERS_MAX),
-            batched_gets: Quota::new(BATCHED_GETS_MAX),
-            batched_writes: Quota::new(BATCHED_WRITES_MAX.min(settings.requests_max.div_ceil(2))),
+            places: shared(settings.http.requests_max),
+            followers: shared(FOLLOWERS_MAX),
+            batched_gets: shared(BATCHED_GETS_MAX),
+            batched_writes: shared(BATCHED_WRITES_MAX.min(settings.requests_max.div_ceil(2))),
             batch_starts: RoundLimit::new(BATCHED_GETS_PER_ROUND),
             metrics: HttpMetrics::default(),
             sources,

@@ -77,6 +77,11 @@ pub(crate) struct HangUp {
 }
 
 impl HangUp {
+    /// Ends the present or next long poll of a connection that must close.
+    pub(crate) fn pretend(&self) {
+        self.noticed.notify_one();
+    }
+
     /// Completes once the client has hung up.
     pub(crate) async fn noticed(&self) {
         struct Awaited<'a>(&'a AtomicBool);

@@ -33,7 +33,6 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use dynamo_config::access::Permission;
-use dynamo_service::input::AskError;
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::SMALL_BYTES_MAX;
@@ -211,11 +210,15 @@ pub(crate) fn receive_skipped(session: &mut Session, reason: Skipped) -> (Plan, 
     (refuse(session, error), Envelope { route: Some(Route::Put), ..Envelope::new(session.version) })
 }
 
-/// Refuses a request that has arrived after the order to stop.
-pub(crate) fn receive_while_stopping(session: &mut Session, request: &Request) -> (Plan, Envelope) {
+/// Refuses a request that has arrived after its connection was told to close.
+pub(crate) fn receive_while_closing(
+    session: &mut Session,
+    request: &Request,
+    reason: Error,
+) -> (Plan, Envelope) {
     let spec = find(&request.words).ok();
     let (route, command) = (spec.and_then(Spec::route), spec.map(|spec| spec.name));
-    let plan = refuse_request(session, request, Error::of_ask(AskError::Stopping, false));
+    let plan = refuse_request(session, request, reason);
     (plan, Envelope { route, command, ..Envelope::new(session.version) })
 }
 

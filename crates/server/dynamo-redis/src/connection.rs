@@ -10,12 +10,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
+use dynamo_service::connections::{Slot, Status};
+use dynamo_service::input::AskError;
 use dynamo_service::pace::{Pace, ReaderPace};
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_service::slices::Allowance;
 use dynamo_service::sockets::{self, stop_requested};
+use dynamo_service::tenants;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::sync::watch;
 use tokio::time::Sleep;
 
 use crate::commands;
@@ -49,6 +51,7 @@ pub(crate) struct Connection<S> {
     shared: Arc<Shared>,
     socket: S,
     session: Session,
+    slot: Slot,
     parser: Parser,
     pipeline: Pipeline,
     phase: Phase,
@@ -75,11 +78,13 @@ pub(crate) struct Connection<S> {
     owed_bytes: usize,
     /// Ends the connection, if it is idle and has a timeout.
     idle_timer: Option<Pin<Box<Sleep>>>,
-    /// Set once the node is stopping.
+    /// Set once the node is stopping, or the connection is displaced.
     drain: Option<Drain>,
+    /// Limits how long a connection stays open without a regular slot.
+    deadline: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-/// A stopping node refuses new commands, so that their client knows that they were not applied. The
+/// A connection that must close refuses new commands, so that their client knows that they were not applied. The
 /// connection closes once every command has its reply, and either one was refused or the timer has ended.
 #[derive(Default)]
 struct Drain {
@@ -107,7 +112,7 @@ enum Phase {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    pub(crate) fn new(socket: S, session: Session) -> Self {
+    pub(crate) fn new(socket: S, session: Session, slot: Slot) -> Self {
         let (shared, budget) = (Arc::clone(&session.shared), session.budget.clone());
         Self {
             socket,
@@ -129,13 +134,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             owed_bytes: 0,
             idle_timer: None,
             drain: None,
+            deadline: (slot.status() == Status::Reserved).then(|| Box::pin(slot.patience()) as _),
+            slot,
             shared,
         }
     }
 
-    /// Serves until the client leaves or the node stops.
-    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
-        let mut stop_closing = stop.clone();
+    /// Serves until the client leaves, the node stops, or the connection loses its slot.
+    pub(crate) async fn run(mut self) {
+        let mut stop = self.slot.closing();
         let mut stopped = pin!(stop_requested(&mut stop));
         let mut events = 0;
         loop {
@@ -148,7 +155,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             tokio::select! {
                 biased;
-                () = stopped.as_mut(), if self.drain.is_none() => self.drain = Some(Drain::default()),
+                () = stopped.as_mut(), if self.drain.is_none() => self.begin_drain(),
                 event = poll_fn(|cx| self.poll_event(cx)) => {
                     if let Err(closure) = event {
                         self.abandon(closure);
@@ -162,13 +169,59 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         if self.phase == Phase::Closing {
             let patience = self.shared.settings.http.body_timeout;
-            sockets::close_until_stop(self.into_socket(), &[], patience, &mut stop_closing).await;
+            let (socket, slot) = self.into_socket();
+            match slot.status() {
+                Status::Reserved | Status::DisplacedIdle => sockets::close_now(socket, &[]).await,
+                Status::Regular | Status::Displaced => {
+                    sockets::close_until_stop(socket, &[], patience, &mut slot.closing()).await;
+                }
+            }
         }
     }
 
     /// Frees the buffers and their shares.
-    fn into_socket(self) -> S {
-        self.socket
+    fn into_socket(self) -> (S, Slot) {
+        (self.socket, self.slot)
+    }
+
+    fn begin_drain(&mut self) {
+        self.drain = Some(Drain::default());
+        if self.slot.status().is_displaced() {
+            self.shared.metrics.count_closure(Closure::Displaced);
+            self.deadline = Some(Box::pin(tokio::time::sleep(self.shared.settings.shutdown_grace)));
+        }
+    }
+
+    /// Plans a request for the client's tenant. A reserved connection becomes regular, or is refused, as soon as
+    /// the client has signed in.
+    fn receive(&mut self, request: Request, held: usize) -> (Plan, Envelope) {
+        let has_room = |bytes| self.request_room.fit(&self.shared.door, held + bytes);
+        let planned = commands::receive(&mut self.session, request, has_room);
+        tenants::switch_to(self.session.identify_in(&self.slot));
+        if self.slot.status() == Status::Reserved && !self.session.is_anonymous() {
+            return self.refuse_connection();
+        }
+        planned
+    }
+
+    /// Ends a reserved connection, and returns its last reply.
+    fn refuse_connection(&mut self) -> (Plan, Envelope) {
+        self.shared.count_refused_connection();
+        self.phase = Phase::Closing;
+        self.deadline = Some(Box::pin(self.slot.patience()));
+        (Plan::reply(Error::too_many_clients()), Envelope::new(self.session.version))
+    }
+
+    /// Handles the end of [`deadline`](Self::deadline).
+    fn end_if_overdue(&mut self) {
+        match self.slot.status() {
+            Status::Regular => {}
+            Status::Reserved if self.phase == Phase::Open => {
+                let (plan, envelope) = self.refuse_connection();
+                self.pipeline.push(plan, envelope, &self.session);
+            }
+            Status::Reserved | Status::Displaced | Status::DisplacedIdle => self.drop_buffers(),
+        }
     }
 
     /// Hands the requests in the input to the pipeline, while it takes them.
@@ -196,11 +249,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                     Ok(Parsed::Request(request)) if let Some(drain) = &mut self.drain => {
                         drain.has_refused = true;
-                        commands::receive_while_stopping(&mut self.session, &request)
+                        let reason = if self.slot.status().is_displaced() {
+                            Error::displaced()
+                        } else {
+                            Error::of_ask(AskError::Stopping, false)
+                        };
+                        commands::receive_while_closing(&mut self.session, &request, reason)
                     }
-                    Ok(Parsed::Request(request)) => {
-                        commands::receive(&mut self.session, request, has_room)
-                    }
+                    Ok(Parsed::Request(request)) => self.receive(request, held),
                     Ok(Parsed::Skipped(reason)) => {
                         commands::receive_skipped(&mut self.session, reason)
                     }
@@ -237,6 +293,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Does the next thing that is possible. Replies come first, so that one write carries many.
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closure>> {
+        if self.deadline.take_if(|deadline| deadline.as_mut().poll(cx).is_ready()).is_some() {
+            self.end_if_overdue();
+            return Poll::Ready(Ok(()));
+        }
         if self.owed_bytes > 0 {
             return self.poll_parse(cx).map(Ok);
         }
@@ -265,6 +325,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return self.poll_timeouts(cx).map(Err);
         };
         self.idle_timer = None;
+        self.slot.note_busy();
         Poll::Ready(transferred.map(|bytes| self.reply_pace.advance(bytes)).map_err(|error| {
             tracing::debug!(%error, "a Redis connection has failed");
             Closure::Broken
@@ -429,7 +490,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     fn poll_drain_timer(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(drain) = &mut self.drain else { return Poll::Pending };
-        let time = sockets::drain_time(self.shared.settings.shutdown_grace);
+        let time = self.slot.drain_time(self.shared.settings.shutdown_grace);
         drain.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(time))).as_mut().poll(cx)
     }
 
@@ -447,6 +508,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if !self.is_between_requests() {
             return self.request_pace.poll_exhausted(cx).map(|()| Closure::Slow);
         }
+        if self.session.transaction.is_none() && self.session.watch.is_none() {
+            self.slot.note_idle(|| self.shared.store.clock.monotonic());
+        }
         let settings = &self.shared.settings;
         let is_anonymous = self.session.is_anonymous();
         let timeout =
@@ -461,6 +525,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn abandon(&mut self, closure: Closure) {
         tracing::debug!(peer = %self.session.peer, kind = closure.name(), "closing a connection");
         self.shared.metrics.count_closure(closure);
+        self.drop_buffers();
+    }
+
+    /// Gives up on the client.
+    fn drop_buffers(&mut self) {
         (self.phase, self.needs_flush) = (Phase::Abandoned, false);
         (self.input, self.output, self.rest) = (BytesMut::new(), Output::default(), None);
     }

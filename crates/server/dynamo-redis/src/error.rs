@@ -76,6 +76,18 @@ impl Error {
         Self::problem(ProblemKind::Overloaded, detail)
     }
 
+    /// The error for a connection beyond `redis.connections_max`, in the words of Redis.
+    pub(crate) fn too_many_clients() -> Self {
+        Self { kind: ProblemKind::Overloaded, ..Self::mistake("max number of clients reached") }
+    }
+
+    /// The error for the commands on a connection that makes room for another client.
+    pub(crate) fn displaced() -> Self {
+        let detail = "the node has reached redis.connections_max, and this client has the most \
+                      connections; nothing was applied";
+        Self::problem(ProblemKind::Overloaded, detail)
+    }
+
     /// The error for reads whose reply would never find enough memory.
     pub(crate) fn reply_too_large() -> Self {
         let detail = "the reply outgrows limits.bytes_in_flight_max; ask for fewer keys at once";

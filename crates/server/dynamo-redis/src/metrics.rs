@@ -23,11 +23,20 @@ pub(crate) enum Closure {
     Idle,
     /// The socket failed.
     Broken,
+    /// The connection made room for that of a client with fewer connections.
+    Displaced,
 }
 
 impl Closure {
-    const ALL: [Self; 6] =
-        [Self::Refused, Self::Handshake, Self::Malformed, Self::Slow, Self::Idle, Self::Broken];
+    const ALL: [Self; 7] = [
+        Self::Refused,
+        Self::Handshake,
+        Self::Malformed,
+        Self::Slow,
+        Self::Idle,
+        Self::Broken,
+        Self::Displaced,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -37,6 +46,7 @@ impl Closure {
             Self::Slow => "slow",
             Self::Idle => "idle",
             Self::Broken => "broken",
+            Self::Displaced => "displaced",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Accepts connections and serves each in a task of its own.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,14 +8,15 @@ use std::time::Duration;
 use dynamo_config::access::AccessTable;
 use dynamo_config::settings::Settings;
 use dynamo_service::clock::Clock;
+use dynamo_service::connections::{Accepted, Connections, Event, Slot, Status};
 use dynamo_service::input::NodeHandle;
 use dynamo_service::sockets::{self, stop_requested};
+use dynamo_service::tenants;
 use dynamo_tls::{AcceptError, Acceptor, Stream};
 use dynamo_types::Replication;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use crate::connection::Connection;
 use crate::metrics::Closure;
@@ -77,70 +78,66 @@ impl RedisServer {
     /// `shutdown_grace` to finish, and further commands on open connections are refused.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let Self { listener, shared, tls } = self;
-        let stop_connection = stop.clone();
-        let (mut connections, mut last_id) = (JoinSet::new(), 0);
-        let mut task = |socket, peer| {
+        let Shared { node, tokens, store, settings, metrics, .. } = &*shared;
+        let connections_max = settings.redis.connections_max;
+        let mut connections =
+            Connections::new(listener, connections_max, node, tokens.clone(), store.clock);
+        let mut last_id = 0;
+        let mut task = |Accepted { socket, address, slot }| {
             last_id += 1;
-            shared.metrics.count_connection();
-            let session = Session::new(Arc::clone(&shared), last_id, peer);
-            serve(socket, session, tls.clone(), stop_connection.clone())
+            metrics.count_connection();
+            let session = Session::new(Arc::clone(&shared), last_id, address);
+            tenants::scope(session.identify_in(&slot), serve(socket, session, slot, tls.clone()))
         };
         loop {
             tokio::select! {
                 biased;
                 () = stop_requested(&mut stop) => break,
-                Some(ended) = connections.join_next() => sockets::report_panic(ended),
-                (socket, peer) = sockets::accept(&listener) => {
-                    if connections.len() < shared.settings.redis.connections_max {
-                        connections.spawn(task(socket, peer));
-                    } else {
-                        shared.metrics.count_closure(Closure::Refused);
-                        refuse(socket, tls.is_some());
+                event = connections.next() => match event {
+                    Event::Accepted(accepted) if may_become_regular(&shared, &accepted.slot) => {
+                        connections.spawn(task(accepted));
                     }
+                    Event::Accepted(Accepted { socket, .. }) | Event::Refused(socket) => {
+                        shared.count_refused_connection();
+                        // Over TLS, telling the client why would take a handshake.
+                        if tls.is_none() {
+                            sockets::refuse(socket, TOO_MANY);
+                        }
+                    }
+                    Event::Closed => {}
                 }
             }
-            shared.metrics.set_connections(connections.len());
+            metrics.set_connections(connections.count());
         }
-        let room = shared.settings.redis.connections_max.saturating_sub(connections.len());
-        for (socket, peer) in sockets::stop_listening(listener, room) {
-            connections.spawn(task(socket, peer));
-        }
-        sockets::finish(connections, shared.settings.shutdown_grace).await;
+        connections.finish(settings.shutdown_grace, task).await;
     }
 }
 
-/// Tells a client beyond the bound why it is refused, unless that would take a handshake.
-fn refuse(socket: TcpStream, needs_tls: bool) {
-    tracing::warn!("refusing a Redis client: the node has reached redis.connections_max");
-    // The runtime would not write before it has polled the new socket.
-    if !needs_tls && let Err(error) = socket.into_std().and_then(|mut plain| plain.write(TOO_MANY))
-    {
-        tracing::debug!(%error, "cannot send the refusal of a connection");
-    }
+/// On a node without tokens, the address is the tenant, so a reserved connection need not wait for `AUTH`.
+fn may_become_regular(shared: &Shared, slot: &Slot) -> bool {
+    let Some(anonymous) = shared.tokens.identify(None) else { return true };
+    slot.identify(Some(&anonymous), || shared.store.clock.monotonic());
+    slot.status() != Status::Reserved
 }
 
-async fn serve(
-    socket: TcpStream,
-    session: Session,
-    tls: Option<Acceptor>,
-    mut stop: watch::Receiver<bool>,
-) {
+async fn serve(socket: TcpStream, session: Session, slot: Slot, tls: Option<Acceptor>) {
     let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE);
     let options =
         socket.set_nodelay(true).and(SockRef::from(&socket).set_tcp_keepalive(&keep_alive));
     if let Err(error) = options {
         tracing::debug!(%error, "cannot set the options of a socket");
     }
+    let settings = &session.shared.settings;
     let stream = match tls {
         None => Ok(Stream::plain(socket)),
         Some(tls) => tokio::select! {
-            // In TLS 1.3, a client sends its command before the server has finished the handshake.
-            () = sockets::drain_ended(&mut stop, session.shared.settings.shutdown_grace) => return,
-            stream = tls.accept(socket, session.shared.settings.http.header_timeout) => stream,
+            biased;
+            stream = tls.accept(socket, settings.http.header_timeout) => stream,
+            () = slot.handshake_ended(settings.shutdown_grace) => return,
         },
     };
     match stream {
-        Ok(stream) => Connection::new(stream, session).run(stop).await,
+        Ok(stream) => Connection::new(stream, session, slot).run().await,
         Err(AcceptError::Closed) => {}
         Err(error) => {
             tracing::debug!(%error, peer = %session.peer, "a TLS handshake has failed");

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_config::access::{Credential, Permission};
 use dynamo_service::audit::{Entry, Occasion};
+use dynamo_service::connections::Slot;
 use dynamo_service::problem::ProblemKind;
+use dynamo_service::tenants::Tenant;
 use dynamo_types::Bucket;
 
 use crate::budget::Budget;
@@ -88,6 +90,11 @@ impl Session {
     /// The client's credential, without auditing a refusal if it has none.
     pub(crate) fn identity(&self) -> Option<Arc<Credential>> {
         self.credential.clone()
+    }
+
+    /// The client's tenant, which also becomes that of its connection's slot.
+    pub(crate) fn identify_in(&self, slot: &Slot) -> Tenant {
+        slot.identify(self.credential.as_ref(), || self.shared.store.clock.monotonic())
     }
 
     pub(crate) fn is_anonymous(&self) -> bool {

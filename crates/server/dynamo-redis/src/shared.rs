@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use dynamo_config::access::AccessTable;
 use dynamo_config::settings::Settings;
-use dynamo_service::Door;
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::Protocol;
 use dynamo_service::quota::Quota;
+use dynamo_service::turns::Turns;
+use dynamo_service::{Door, SharedLimit};
 use dynamo_types::Replication;
-use tokio::sync::Semaphore;
 
 use crate::key_counts::KeyCounts;
 use crate::loaded_scripts::LoadedScripts;
-use crate::metrics::Metrics;
+use crate::metrics::{Closure, Metrics};
 use crate::queues::Queues;
 use crate::store::Store;
 
@@ -25,7 +25,7 @@ const REQUEST_BYTES_MAX: usize = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
-    node: NodeHandle,
+    pub(crate) node: NodeHandle,
     /// N, until the node tells another.
     first_replication: Replication,
     pub(crate) tokens: AccessTable,
@@ -35,7 +35,7 @@ pub(crate) struct Shared {
     /// The places of `redis.requests_max`.
     pub(crate) places: Quota,
     /// The right to make a plan of many steps.
-    pub(crate) long_plans: Arc<Semaphore>,
+    pub(crate) long_plans: Turns,
     pub(crate) scripts: LoadedScripts,
     pub(crate) key_counts: KeyCounts,
     pub(crate) metrics: Arc<Metrics>,
@@ -54,7 +54,7 @@ impl Shared {
         let door = Arc::new(Door::new(&node, Protocol::Redis, clock, settings.bytes_in_flight_max));
         let store =
             Arc::new(Store::new(node.clone(), clock, settings.timing.request_timeout, first_id));
-        let places = Quota::new(settings.redis.requests_max);
+        let places = Quota::shared(SharedLimit::new(settings.redis.requests_max));
         let metrics = Arc::new(Metrics::new(places.clone()));
         door.metrics().add_listener(metrics.clone());
         Self {
@@ -67,7 +67,7 @@ impl Shared {
             door,
             store,
             places,
-            long_plans: Arc::new(Semaphore::new(1)),
+            long_plans: Turns::new(1),
             scripts: LoadedScripts::default(),
             metrics,
         }
@@ -75,6 +75,11 @@ impl Shared {
 
     pub(crate) fn replication(&self) -> Replication {
         self.node.replication().unwrap_or(self.first_replication)
+    }
+
+    pub(crate) fn count_refused_connection(&self) {
+        tracing::warn!("refusing a Redis client: the node has reached redis.connections_max");
+        self.metrics.count_closure(Closure::Refused);
     }
 
     /// The largest request, and the largest transaction.

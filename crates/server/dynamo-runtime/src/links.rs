@@ -12,6 +12,7 @@ use dynamo_service::memory::Memory;
 use dynamo_service::metrics::LinkCounters;
 use dynamo_service::permissions;
 use dynamo_service::quota::Quota;
+use dynamo_service::tenants::{Tenant, Tenants};
 use dynamo_transport::{Lane, Link, LinkId, LinkSender};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Hlc;
@@ -46,6 +47,7 @@ pub(crate) struct ClientLink {
 pub(crate) struct ClientIdentity {
     pub(crate) credential: Credential,
     pub(crate) address: SocketAddr,
+    pub(crate) tenant: Tenant,
 }
 
 /// What kind of peer is at the other end of a link.
@@ -87,16 +89,18 @@ impl Links {
     }
 
     /// Adds a link. It replaces an older link of the same node.
-    pub(crate) fn add(&mut self, link: Link, node: Option<NodeId>) -> Peer {
+    pub(crate) fn add(&mut self, link: Link, node: Option<NodeId>, tenants: &Tenants) -> Peer {
         let peer = match node {
             Some(node) => {
                 self.nodes.insert(node, (link.id, link.sender, Format(link.version)));
                 Peer::Node(node)
             }
             None => {
+                let credential = permissions::of_certificate(&link.peer, link.is_read_only());
                 let client = ClientLink {
                     identity: Arc::new(ClientIdentity {
-                        credential: permissions::of_certificate(&link.peer, link.is_read_only()),
+                        tenant: tenants.of_principal(&credential.principal),
+                        credential,
                         address: link.remote_address,
                     }),
                     key: link.public_key_digest(),

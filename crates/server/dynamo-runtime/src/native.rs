@@ -21,6 +21,7 @@ use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::{Protocol, Route};
 use dynamo_service::permissions::Operation;
 use dynamo_service::quota::{Quota, Share};
+use dynamo_service::tenants::{Tenant, Tenants};
 use dynamo_service::{Door, Ticket};
 use dynamo_transport::{Endpoint, LinkId};
 use dynamo_types::{Bucket, Instant, Key};
@@ -45,6 +46,7 @@ const PAUSE_NANOS_PER_BYTE: u64 = 14;
 #[derive(Debug)]
 pub(crate) struct NativeServer {
     pub(crate) door: Door,
+    pub(crate) tenants: Tenants,
     /// The memory of all requests. A lone one may be charged with just this much.
     bytes_max: usize,
     replies: Quota,
@@ -82,6 +84,10 @@ impl Call {
         links.client(self.link).is_none()
     }
 
+    pub(crate) fn tenant(&self) -> Tenant {
+        self.client.tenant
+    }
+
     pub(crate) fn is_bulk(&self) -> bool {
         self.id & BULK_ID_BIT != 0
     }
@@ -101,6 +107,7 @@ impl NativeServer {
         door.metrics().request_log().set_slow_threshold(settings.slow_threshold);
         Self {
             door,
+            tenants: node.tenants().clone(),
             bytes_max,
             replies: node.memory(bytes_max).replies.clone(),
             encoding: Encoding::default(),

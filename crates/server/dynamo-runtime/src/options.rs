@@ -36,6 +36,7 @@ pub fn node_options(
     options.repair_rates = Some(settings.repair_rates);
     options.recent_writes_bytes = Some(settings.recent_writes_bytes).filter(|bytes| *bytes > 0);
     options.backward_scans = true;
+    options.share_between_tenants = true;
     options.long_work = Some(long_work);
     options.interpreter = interpreter;
     options

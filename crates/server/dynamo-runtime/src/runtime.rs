@@ -25,9 +25,9 @@ use crate::survey::Survey;
 use crate::worker::Worker;
 use crate::{copies, seeds};
 
-/// Bound of the event loop's input queue: more than an iteration takes, and less than a tenth of a
-/// second's work.
-const INPUTS_MAX: usize = 2048;
+/// Bound of the event loop's input queue: more than the listeners together ask with their default limits. This
+/// queue knows no tenants, so the limits that they share must be reached first.
+const INPUTS_MAX: usize = 8192;
 
 /// The event loop's input queue. It is created before the state machine, whose
 /// [options](crate::node_options) refer to its memory budget.

@@ -40,7 +40,11 @@ pub(crate) struct Waiters {
 impl Waiters {
     /// Adds a client, and returns a new id for its request.
     pub(crate) fn add(&mut self, waiter: Waiter, tracked: Option<TrackedRequest>) -> ClientId {
-        let client = ClientId(self.next);
+        let tenant = match &waiter {
+            Waiter::Task(answer) => answer.tenant(),
+            Waiter::Native(call) => call.tenant(),
+        };
+        let client = tenant.request_id(self.next);
         self.next += 1;
         self.waiting.insert(client, (waiter, tracked));
         client

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dynamo_config::settings::HttpSettings;
 use dynamo_types::Instant;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 use crate::audit::{Audit, Entry};
@@ -19,6 +19,8 @@ use crate::quota::{Quota, Share};
 use crate::request_log::RequestDetails;
 use crate::sla::Meter;
 use crate::slices::{Allowance, Slices};
+use crate::tenants;
+use crate::turns::Turns;
 
 /// Lists with more elements than this are [built](Door::build) beside the listeners. Shorter ones take
 /// a tenth of a millisecond, which is about what the change of threads costs.
@@ -38,7 +40,7 @@ pub struct Door {
     /// Separate from `request_bytes`, so that slow readers cannot block writes.
     reply_bytes: Quota,
     reading_bytes: Quota,
-    builder: Arc<Semaphore>,
+    builder: Turns,
     slices: Slices,
     list_bytes_max: usize,
 }
@@ -101,14 +103,15 @@ impl Door {
         &self,
         work: W,
     ) -> impl Future<Output = T> + Send + use<T, W> {
-        let builder = Arc::clone(&self.builder);
+        let (turn, tenant) = (self.builder.acquire(1), tenants::current());
+        let work = move || tenants::within(tenant, work);
         let (mut result, awaited) = oneshot::channel();
         // A task of its own, so that a caller which is not polled cannot keep the turn.
         tokio::spawn(async move {
             let _turn = tokio::select! {
                 biased;
                 () = result.closed() => return,
-                turn = builder.acquire() => turn,
+                turn = turn => turn,
             };
             // The caller may have gone meanwhile.
             let _sent = result.send(tokio::task::spawn_blocking(work).await);
@@ -175,6 +178,16 @@ impl Door {
     /// Reserves memory for a reply. A small reply always has room.
     pub fn reserve_reply(&self, bytes: usize) -> Result<Share, NoRoom> {
         self.reply_bytes.take_for_buffer(bytes).ok_or(NoRoom::ReplyBytes)
+    }
+
+    /// Changes a share of [`reserve_request`](Self::reserve_request) to this size, if there is room.
+    pub fn resize_request(&self, share: &mut Share, bytes: usize) -> bool {
+        self.request_bytes.resize_for_buffer(share, bytes)
+    }
+
+    /// Changes a share of [`reserve_reply`](Self::reserve_reply) to this size, if there is room.
+    pub fn resize_reply(&self, share: &mut Share, bytes: usize) -> bool {
+        self.reply_bytes.resize_for_buffer(share, bytes)
     }
 
     /// Counts a request, served or refused, and frees its place. Returns how long it took.

@@ -16,10 +16,15 @@ use crate::mailbox::Mailbox;
 use crate::memory::Memory;
 use crate::metrics::RequestMetrics;
 pub use crate::metrics::status::NodeStatus;
+use crate::tenants::{self, Tenant, Tenants};
 use dynamo_overview::Overview;
 
 /// An input of the event loop.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly all inputs are requests, and a box would allocate"
+)]
 pub enum Input {
     /// A client's request.
     Request {
@@ -56,6 +61,7 @@ pub type Replies = Mailbox<(usize, Result<Reply, AskError>)>;
 pub struct ReplyTo {
     receiver: Option<Receiver>,
     deadline: Option<WallTime>,
+    tenant: Tenant,
 }
 
 #[derive(Debug)]
@@ -69,6 +75,16 @@ enum Receiver {
 pub struct ClientGone;
 
 impl ReplyTo {
+    fn new(receiver: Receiver, deadline: Option<WallTime>) -> Self {
+        Self { receiver: Some(receiver), deadline, tenant: tenants::current() }
+    }
+
+    /// The tenant that has asked.
+    #[must_use]
+    pub fn tenant(&self) -> Tenant {
+        self.tenant
+    }
+
     /// Answers the request.
     pub fn send(mut self, reply: Reply) -> Result<(), ClientGone> {
         self.end(Ok(reply))
@@ -192,6 +208,7 @@ pub struct NodeHandle {
     pub(crate) metrics: RequestMetrics,
     audit: Audit,
     memory: Arc<OnceLock<Memory>>,
+    tenants: Tenants,
 }
 
 impl NodeHandle {
@@ -199,13 +216,19 @@ impl NodeHandle {
     #[must_use]
     pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
-        let (is_copy, standing, metrics, audit, memory) = Default::default();
-        (Self { inputs, is_copy, standing, metrics, audit, memory }, receiver)
+        let (is_copy, standing, metrics, audit, memory, tenants) = Default::default();
+        (Self { inputs, is_copy, standing, metrics, audit, memory, tenants }, receiver)
     }
 
     /// The node's memory. The first call makes it, for this `limits.bytes_in_flight_max`.
     pub fn memory(&self, bytes_max: usize) -> &Memory {
         self.memory.get_or_init(|| Memory::new(bytes_max))
+    }
+
+    /// The tenants of all listeners.
+    #[must_use]
+    pub fn tenants(&self) -> &Tenants {
+        &self.tenants
     }
 
     /// The audit log that the doors of all listeners write to.
@@ -230,7 +253,7 @@ impl NodeHandle {
         deadline: Option<WallTime>,
     ) -> Result<Reply, AskError> {
         let (task, answered) = oneshot::channel();
-        self.send_request(request, ReplyTo { receiver: Some(Receiver::Task(task)), deadline });
+        self.send_request(request, ReplyTo::new(Receiver::Task(task), deadline));
         self.explain(answered.await.map_err(|_| AskError::Abandoned)?)
     }
 
@@ -248,8 +271,8 @@ impl NodeHandle {
         replies: &Replies,
         number: usize,
     ) {
-        let receiver = Some(Receiver::Mailbox(replies.clone(), number));
-        self.send_request(request, ReplyTo { receiver, deadline });
+        let receiver = Receiver::Mailbox(replies.clone(), number);
+        self.send_request(request, ReplyTo::new(receiver, deadline));
     }
 
     fn send_request(&self, request: Request, mut answer: ReplyTo) {

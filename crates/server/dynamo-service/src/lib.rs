@@ -16,14 +16,15 @@
 //!    the [`clock::Clock`] and the settings. From these it makes its [`Door`]. It also gets clones of
 //!    the node's table of tokens and of its `dynamo_tls::Acceptor`, which every reload updates.
 //!    Beyond loopback, refuse to start without tokens, as HTTP does.
-//! 5. Over TCP, [`sockets`] opens and closes its connections, [`pace`] gives up on slow clients,
-//!    and [`slices`] keeps busy ones from holding up the others.
+//! 5. Over TCP, [`connections`] accepts its connections, [`sockets`] closes them, [`pace`] gives up on slow
+//!    clients, and [`slices`] keeps busy ones from holding up the others.
 //!
 //! For each request:
 //!
 //! 1. [`Ticket::new`] notes its arrival, and [`Door::measure`] its bucket.
 //! 2. The table of tokens, or [`permissions::of_certificate`], gives the client's `Credential`. That
-//!    checks the bucket, and the permission that [`permissions::Operation`] names.
+//!    checks the bucket, and the permission that [`permissions::Operation`] names. The further steps run in the
+//!    scope of the client's [tenant](tenants), so that it gets a fair share of each limit.
 //! 3. [`Ticket::take_place`] and [`Door::reserve_request`] reserve room, before the body is read.
 //! 4. [`input::NodeHandle::ask`] turns a `Request` into a `Reply`. A new operation is a new variant
 //!    of both, with a row in [`permissions`].
@@ -36,6 +37,7 @@
 
 pub mod audit;
 pub mod clock;
+pub mod connections;
 pub mod deadline;
 mod door;
 mod expiries;
@@ -55,8 +57,11 @@ mod revocation;
 pub mod sla;
 pub mod slices;
 pub mod sockets;
+pub mod tenants;
+pub mod turns;
 
 pub use door::{Door, NoRoom, SHORT_ELEMENTS_MAX, Ticket};
+pub use dynamo_protocol::sharing::SharedLimit;
 pub use expiries::SharedExpiries;
 pub use member_names::MemberNames;
 pub use revocation::revocation_of;

@@ -1,17 +1,19 @@
 //! All budgets of a node's memory for requests in progress, in one place.
 //!
 //! Readers and uploads share one total, but neither can take all of it. The writes that have begun have a
-//! total of their own, so no client can crowd them out.
+//! total of their own, so no client can crowd them out. The [tenants](crate::tenants) share the budgets of readers and
+//! uploads, each of which therefore has a reserve.
 
 use std::sync::Arc;
 
 use dynamo_messages::datatypes::Outcome;
 use dynamo_protocol::ResultMemory;
+use dynamo_protocol::sharing::SharedLimit;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
-use tokio::sync::Semaphore;
 
 use crate::quota::{Quota, SMALL_BYTES_MAX};
 use crate::slices::Slices;
+use crate::turns::Turns;
 
 /// A single get must always fit: at most seven replicas answer, each with the largest object.
 const READ_BYTES_MIN: usize = 7 * OBJECT_BYTES_MAX;
@@ -52,24 +54,25 @@ pub struct Memory {
     /// Without room, a message is dropped, as if the network had lost it.
     pub sending: Quota,
     /// The right to parse or build a long text. There is one, which bounds the memory of that work.
-    pub(crate) builder: Arc<Semaphore>,
+    pub(crate) builder: Turns,
     /// The rights to move many bytes on the listeners' threads.
     pub(crate) slices: Slices,
 }
 
 impl Memory {
-    /// The budgets for this `limits.bytes_in_flight_max`. Together they take three times as much.
+    /// The budgets for this `limits.bytes_in_flight_max`. Together they take three times as much, plus the reserves.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
         let quarter = bytes_max / 4;
         let group_bytes = bytes_max.saturating_add(quarter).max(GROUP_BYTES_MIN);
-        let clients = Quota::new(group_bytes.saturating_add(quarter.max(OBJECT_BYTES_MAX)));
+        let shared = |bytes| Quota::shared(SharedLimit::of_bytes(bytes));
+        let clients = shared(group_bytes.saturating_add(quarter.max(OBJECT_BYTES_MAX)));
         let (reading, writing) = (clients.part(group_bytes), Quota::new(group_bytes));
         let requests = clients.part(bytes_max);
         Self {
             batches: requests.part(bytes_max.div_ceil(2)),
             requests,
-            backlogs: Quota::new(quarter),
+            backlogs: shared(quarter),
             replies: reading.part(bytes_max),
             read_records: reading.part(bytes_max.max(READ_BYTES_MIN)),
             results: Results(reading.part((bytes_max / 2).max(2 * OBJECT_BYTES_MAX))),
@@ -79,7 +82,7 @@ impl Memory {
             forwarded: writing.part((bytes_max / 8).max(OBJECT_BYTES_MAX)),
             copies: writing.part(bytes_max),
             sending: writing.part(bytes_max.max(SENDING_BYTES_MIN)),
-            builder: Arc::new(Semaphore::new(1)),
+            builder: Turns::new(1),
             slices: Slices::default(),
             reading,
         }
@@ -138,6 +141,23 @@ mod tests {
         assert!(memory.requests.take(65 * MIB).is_none());
         let _upload = memory.requests.take(64 * MIB).unwrap();
         assert!(memory.copies.take(256 * MIB).is_some() && memory.backlogs.take(MIB).is_some());
+    }
+
+    #[test]
+    fn a_tenant_can_read_and_upload_while_another_holds_all_that_it_may() {
+        use crate::tenants::{Tenant, within};
+        const MIB: usize = 1 << 20;
+        let memory = Memory::new(256 * MIB);
+        // The state machine loads a record outside the tenant's scope, and an unread reply keeps both shares.
+        let read = |tenant| {
+            let record = memory.read_records.take(MIB)?;
+            Some((record, within(Tenant::new(tenant), || memory.replies.take(MIB))?))
+        };
+        let upload = |tenant| within(Tenant::new(tenant), || memory.requests.take(MIB));
+        let reads = Vec::from_iter(std::iter::from_fn(|| read(1)));
+        let uploads = Vec::from_iter(std::iter::from_fn(|| upload(1)));
+        assert_eq!((reads.len(), uploads.len()), (160, 64));
+        assert!(read(2).zip(upload(2)).is_some());
     }
 
     #[test]

@@ -6,25 +6,26 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
+
+use crate::turns::Turns;
 
 /// What a connection may do at once after it has waited for its client or the node: about 30 µs.
 const FREE_BYTES: usize = 128 << 10;
 const SLICE_BYTES: usize = 1 << 20;
 /// The slices of one round take a millisecond together, but up to five if their pages of memory are fresh.
-const SLICES_PER_ROUND: usize = 4;
+const SLICES_PER_ROUND: u32 = 4;
 
 /// The slices of one node. Each connection waits for at most one, which bounds the queue.
 #[derive(Debug, Clone)]
-pub(crate) struct Slices(Arc<Semaphore>);
+pub(crate) struct Slices(Turns);
 
 impl Default for Slices {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(SLICES_PER_ROUND)))
+        Self(Turns::new(SLICES_PER_ROUND))
     }
 }
 
@@ -69,14 +70,13 @@ impl Allowance {
     /// A slice is taken for one round.
     fn poll_slice(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
         if self.awaited.is_none() {
-            let slices = Arc::clone(&self.slices.0);
-            if let Ok(slice) = Arc::clone(&slices).try_acquire_owned() {
+            if let Some(slice) = self.slices.0.try_acquire() {
                 tokio::spawn(async move {
                     tokio::task::yield_now().await;
                     drop(slice);
                 });
             } else {
-                self.awaited = Some(take_turn(slices, tokio::task::yield_now()));
+                self.awaited = Some(self.slices.0.take(1, tokio::task::yield_now()));
             }
         }
         if let Some(awaited) = &mut self.awaited {
@@ -88,49 +88,22 @@ impl Allowance {
     }
 }
 
-/// Waits for one of the `turns`, and then keeps it until `hold` has ended. The receiver is ready when the
-/// turn begins. A task of its own does this, so a connection that is not polled cannot keep the turn.
-pub fn take_turn(
-    turns: Arc<Semaphore>,
-    hold: impl Future<Output = ()> + Send + 'static,
-) -> oneshot::Receiver<()> {
-    take_turns(turns, 1, hold)
-}
-
-fn take_turns(
-    turns: Arc<Semaphore>,
-    count: u32,
-    hold: impl Future<Output = ()> + Send + 'static,
-) -> oneshot::Receiver<()> {
-    let (grant, granted) = oneshot::channel();
-    tokio::spawn(async move {
-        let _turns = turns.acquire_many(count).await;
-        if grant.send(()).is_ok() {
-            hold.await;
-        }
-    });
-    granted
-}
-
-/// Limits how much of one kind of work all connections together start in a round. Callers are served in order.
+/// Limits how much of one kind of work all connections together start in a round.
 #[derive(Debug)]
-pub struct RoundLimit {
-    room: Arc<Semaphore>,
-    per_round: u32,
-}
+pub struct RoundLimit(Turns);
 
 impl RoundLimit {
     /// Admits this amount in each round.
     #[must_use]
     pub fn new(per_round: u32) -> Self {
-        Self { room: Arc::new(Semaphore::new(per_round as usize)), per_round }
+        Self(Turns::new(per_round))
     }
 
     /// Waits for a round with room for this amount. An amount above the limit gets a round to itself.
     pub async fn admit(&self, amount: usize) {
-        let amount = u32::try_from(amount).unwrap_or(u32::MAX).min(self.per_round);
+        let amount = u32::try_from(amount).unwrap_or(u32::MAX);
         // The sender goes away only with the runtime.
-        let _granted = take_turns(Arc::clone(&self.room), amount, tokio::task::yield_now()).await;
+        let _granted = self.0.take(amount, tokio::task::yield_now()).await;
     }
 }
 
@@ -225,6 +198,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Sliced<S> {
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
+    use std::sync::Arc;
     use std::task::Waker;
 
     use super::*;
@@ -253,8 +227,8 @@ mod tests {
     async fn much_work_waits_for_a_later_round_and_little_work_never() {
         let slices = Slices::default();
         let mut all: Vec<_> = (0..100).map(|_| Allowance::new(slices.clone())).collect();
-        let allowed = all.iter_mut().map(|it| usize::from(allows_now(it, FREE_BYTES + 1)));
-        assert_eq!(allowed.sum::<usize>(), SLICES_PER_ROUND);
+        let allowed = all.iter_mut().map(|it| u32::from(allows_now(it, FREE_BYTES + 1)));
+        assert_eq!(allowed.sum::<u32>(), SLICES_PER_ROUND);
 
         let mut small = Allowance::new(slices);
         for _ in 0..3 {

@@ -40,7 +40,7 @@ pub fn listen(address: SocketAddr, backlog: usize) -> io::Result<TcpListener> {
 }
 
 /// The next connection. Dropping the future loses none.
-pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+pub(crate) async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,
@@ -62,15 +62,12 @@ pub fn drain_time(grace: Duration) -> Duration {
     DRAIN_TIME_MAX.min(grace / 4)
 }
 
-/// Completes once [`drain_time`] has passed since the order to stop.
-pub async fn drain_ended(stop: &mut watch::Receiver<bool>, grace: Duration) {
-    stop_requested(stop).await;
-    tokio::time::sleep(drain_time(grace)).await;
-}
-
 /// Closes the listener, and returns up to `count_max` connections from its backlog. The system would
 /// reset them, although their clients may have sent a request.
-pub fn stop_listening(listener: TcpListener, count_max: usize) -> Vec<(TcpStream, SocketAddr)> {
+pub(crate) fn stop_listening(
+    listener: TcpListener,
+    count_max: usize,
+) -> Vec<(TcpStream, SocketAddr)> {
     let mut accepted = Vec::new();
     // The runtime's listener would report only the connections that it has already noticed.
     let ended = listener.into_std().and_then(|listener| {
@@ -90,14 +87,14 @@ pub fn stop_listening(listener: TcpListener, count_max: usize) -> Vec<(TcpStream
 }
 
 /// Logs a connection whose task did not end by itself.
-pub fn report_panic(ended: Result<(), JoinError>) {
+pub(crate) fn report_panic(ended: Result<(), JoinError>) {
     if let Err(error) = ended {
         tracing::error!(%error, "the task of a connection panicked");
     }
 }
 
 /// Gives the tasks of the connections this long to end, and then drops them.
-pub async fn finish(mut connections: JoinSet<()>, grace: Duration) {
+pub(crate) async fn finish(mut connections: JoinSet<()>, grace: Duration) {
     let all_end = async {
         while let Some(ended) = connections.join_next().await {
             report_panic(ended);
@@ -121,6 +118,26 @@ pub async fn close(
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "cannot close a connection cleanly"),
         Err(_) => tracing::debug!("a peer did not close its side"),
+    }
+}
+
+/// Closes a new connection after this response, if the socket takes the response immediately.
+pub fn refuse(socket: TcpStream, response: &[u8]) {
+    // The runtime would not write before it has polled the new socket.
+    if let Err(error) =
+        socket.into_std().and_then(|mut plain| io::Write::write(&mut plain, response))
+    {
+        tracing::debug!(%error, "cannot send the refusal of a connection");
+    }
+}
+
+/// Like [`close`], without waiting for the peer. This is for a connection on which no request is expected.
+pub async fn close_now(socket: impl AsyncRead + AsyncWrite + Unpin, final_response: &[u8]) {
+    // The timeout polls its future before it looks at the time.
+    if let Ok(Err(error)) =
+        tokio::time::timeout(Duration::ZERO, linger(socket, final_response)).await
+    {
+        tracing::debug!(%error, "cannot close a connection cleanly");
     }
 }
 

@@ -170,7 +170,7 @@ fn health_checks_pass_while_idle_clients_hold_all_connections() {
         assert_eq!((response.status, response.header("connection")), (200, Some("close")));
     }
     assert_eq!(get(node.address, "/v1/kv/b/k").problem(), "overloaded");
-    for mut silent in open(20) {
+    for mut silent in open(40) {
         assert_eq!(silent.response().header("retry-after"), Some("1"));
     }
     until("the reserve is free again", || {

@@ -21,6 +21,7 @@ mod copies;
 mod costs;
 mod edits;
 mod environment;
+mod fair_sharing;
 mod feeds;
 mod full_disks;
 mod fuzz;

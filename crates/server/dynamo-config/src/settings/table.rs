@@ -328,9 +328,9 @@ pub static SETTINGS: &[Setting] = &[
         key: "http.connections_max",
         kind: Kind::Count,
         default: "1024",
-        reason: "Maximum number of concurrent connections. Another 16 are reserved for health \
-                 checks. Each uses about 20 KiB and a file descriptor, in addition to the \
-                 database's open files.",
+        reason: "Maximum number of concurrent connections. Another 32 are reserved for health \
+                 checks and for other clients. Each uses about 20 KiB and a file descriptor, in \
+                 addition to the database's open files.",
         apply: |s, g| g.count(1..=100_000).map(|v| s.http.connections_max = v),
     },
     Setting {

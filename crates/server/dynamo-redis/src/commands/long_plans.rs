@@ -3,10 +3,8 @@
 //! A plan of 120,000 steps takes up to 100 ms and 45 MiB. So its request first waits for a turn, and then lends the
 //! session to the [listeners' second thread](dynamo_service::Door::build).
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use dynamo_service::slices::take_turn;
 use tokio::sync::oneshot;
 
 use super::{Deferred, STEP_BYTES, Session, find, plan, steps_max};
@@ -36,10 +34,10 @@ fn steps_if_long(session: &Session, request: &Request) -> Option<usize> {
 pub(super) fn turn_for(session: &Session, request: &Request) -> Option<Plan> {
     let steps = steps_if_long(session, request)?;
     let length = TURN_PER_STEP * u32::try_from(steps).unwrap_or(u32::MAX);
-    let turns = Arc::clone(&session.shared.long_plans);
+    let turns = session.shared.long_plans.clone();
     Some(Plan::alone(async move {
         // The sender goes away only with the runtime.
-        let _granted = take_turn(turns, async move { tokio::time::sleep(length).await }).await;
+        let _granted = turns.take(1, async move { tokio::time::sleep(length).await }).await;
         Ok(Reply::Sequence(Vec::new()))
     }))
 }

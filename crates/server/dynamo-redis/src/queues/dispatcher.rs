@@ -11,6 +11,7 @@ use std::task::Poll;
 use dynamo_messages::{Reply, Request, Update};
 use dynamo_service::input::{AskError, Replies};
 use dynamo_service::mailbox::Mailbox;
+use dynamo_service::tenants::{self, Tenant};
 use dynamo_types::{Instant, ObjectName, RequestId};
 use hashbrown::HashTable;
 use slab::Slab;
@@ -22,7 +23,7 @@ use crate::error::Error;
 use crate::store::{Attempts, PAUSE_MIN, Store};
 
 /// So many new queues begin their updates before the node may run. It takes as many in a turn, and refuses
-/// requests once eight times as many wait.
+/// requests once its input queue is full.
 const OPENED_AT_ONCE: usize = 256;
 
 /// What connections send to the dispatcher.
@@ -143,7 +144,7 @@ impl Dispatcher {
         self.updater.count_update(&queue.batch);
         let attempts = Attempts::new(queue.batch.iter().any(|job| !job.is_read()), &request);
         queue.update = Some(Sent { id, began: now, attempts });
-        self.store.ask_for(request, &self.replies, number);
+        tenants::within(queue.tenant(), || self.store.ask_for(request, &self.replies, number));
     }
 
     fn attempt_ended(&mut self, number: usize, result: Result<Reply, AskError>, now: Instant) {
@@ -191,7 +192,10 @@ impl Dispatcher {
     fn resume(&mut self, number: usize, now: Instant) {
         let queue = &mut self.queues[number];
         if let Some(sent) = &queue.update {
-            return self.store.ask_for(queue.request(sent.id), &self.replies, number);
+            let request = queue.request(sent.id);
+            return tenants::within(queue.tenant(), || {
+                self.store.ask_for(request, &self.replies, number)
+            });
         }
         let gives_up = |job: &mut Job| job.has_script && job.is_overdue(now, self.store.patience);
         queue.batch.extract_if(.., gives_up).for_each(|job| job.fail(Error::no_time_for_scripts()));
@@ -216,6 +220,11 @@ impl Queue {
         if !waiting.is_empty() {
             *batch = batcher.take(&name.bucket, waiting);
         }
+    }
+
+    /// An update counts for the tenant of its first job.
+    fn tenant(&self) -> Tenant {
+        self.batch.first().map(|job| job.tenant).unwrap_or_default()
     }
 
     fn request(&self, id: RequestId) -> Request {

@@ -8,6 +8,7 @@ use dynamo_service::Door;
 use dynamo_service::memory::discard_outcomes;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
+use dynamo_service::tenants::{self, Tenant};
 use dynamo_types::Instant;
 use tokio::sync::oneshot;
 
@@ -40,6 +41,7 @@ pub(super) struct Job {
     /// Whether the job may share an update only with jobs of the same class.
     pub(super) is_isolated: bool,
     pub(super) sender: Sender,
+    pub(super) tenant: Tenant,
     arrived: Instant,
     answer: oneshot::Sender<Answer>,
 }
@@ -61,8 +63,18 @@ impl Job {
     ) -> Self {
         let access = commands.iter().map(Access::of).max().unwrap_or(Access::Read);
         let has_script = commands.iter().any(Command::is_script);
-        let (outcomes, is_isolated) = (Vec::new(), false);
-        Self { commands, outcomes, access, has_script, is_isolated, sender, arrived, answer }
+        let (outcomes, is_isolated, tenant) = (Vec::new(), false, tenants::current());
+        Self {
+            commands,
+            outcomes,
+            access,
+            has_script,
+            is_isolated,
+            sender,
+            tenant,
+            arrived,
+            answer,
+        }
     }
 
     pub(super) fn is_read(&self) -> bool {
@@ -112,7 +124,7 @@ impl Job {
         let is_read = self.is_read();
         let bytes = self.outcome_bytes();
         let is_large_script_reply = self.has_script && bytes > SMALL_BYTES_MAX;
-        let share = match door.reserve_reply(bytes) {
+        let share = match tenants::within(self.tenant, || door.reserve_reply(bytes)) {
             Err(_) if is_read => return self.fail(Error::no_room("replies")),
             Err(_) if is_large_script_reply => {
                 let _sent = self.answer.send(Answer::failed(Error::reply_dropped()));

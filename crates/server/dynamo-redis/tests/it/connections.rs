@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use dynamo_config::access::Permission::{Read, Write};
 use dynamo_datatypes::Outcome;
 use tokio::io::AsyncWriteExt as _;
 
+use crate::access::token;
 use crate::stage::{soon, start, start_serving, with_large_word};
 
 #[tokio::test]
@@ -178,6 +180,51 @@ async fn a_connection_beyond_the_bound_is_told_why() {
     let mut first = stage.connect().await;
     first.check("PING|", "+PONG|").await;
     stage.connect().await.expect("-ERR max number of clients reached|").await;
+}
+
+#[tokio::test]
+async fn at_the_bound_an_idle_connection_of_the_largest_client_makes_room_for_another_client() {
+    const TOO_MANY: &str = "-ERR max number of clients reached|";
+    let stage = start_serving(|settings| settings.redis.connections_max = 3);
+    stage.tokens.replace(vec![token("noisy", &[Read, Write]), token("quiet", &[Read])]).unwrap();
+    let mut noisy = Vec::new();
+    for commands in ["MULTI|", "SELECT 1|", "SELECT 2|"] {
+        let mut client = stage.connect().await;
+        client.check(&format!("AUTH noisy-secret|{commands}"), "+OK|+OK|").await;
+        noisy.push(client);
+    }
+    let mut extra = stage.connect().await;
+    extra.check("AUTH noisy-secret|SET k 1|", TOO_MANY).await;
+    assert_eq!(extra.drain().await, 0);
+    stage
+        .connect()
+        .await
+        .check("PING|", &format!("-NOAUTH Authentication required.|{TOO_MANY}"))
+        .await;
+
+    let mut quiet = stage.connect().await;
+    quiet.check("AUTH quiet-secret|GET k|", "+OK|$-1|").await;
+    assert_eq!(noisy[1].drain().await, 0);
+    noisy[0].check("EXEC|", "*0|").await;
+    noisy[2].check("PING|", "+PONG|").await;
+    stage.connect().await.check("AUTH quiet-secret|", TOO_MANY).await;
+    quiet.check("PING|", "+PONG|").await;
+}
+
+#[tokio::test]
+async fn the_node_learns_the_tenant_of_each_update_and_listing() {
+    let (stage, mut node) = start(|_| {});
+    stage.tokens.replace(vec![token("one", &[Read]), token("other", &[Read])]).unwrap();
+    let mut asked = Vec::new();
+    for name in ["one", "other"] {
+        for command in [format!("GET {name}"), "SCAN 0".to_owned()] {
+            let mut client = stage.connect().await;
+            client.check(&format!("AUTH {name}-secret|{command}|"), "+OK|").await;
+            asked.push((node.next().await, client));
+        }
+    }
+    let tenants = Vec::from_iter(asked.iter().map(|(asked, _)| asked.answer.tenant().index()));
+    assert_eq!(tenants, [1, 1, 2, 2]);
 }
 
 #[tokio::test]

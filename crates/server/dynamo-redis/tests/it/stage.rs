@@ -39,7 +39,7 @@ pub(crate) struct Node {
 /// A request that waits for its reply.
 pub(crate) struct Asked {
     pub(crate) request: Request,
-    answer: ReplyTo,
+    pub(crate) answer: ReplyTo,
 }
 
 pub(crate) struct Client(pub(crate) BufReader<TcpStream>);

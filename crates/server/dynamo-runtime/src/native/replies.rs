@@ -13,6 +13,7 @@ use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
 use dynamo_service::request_log::RequestDetails;
+use dynamo_service::tenants;
 use dynamo_transport::frame::COPY_BYTES_MAX;
 use dynamo_transport::{Lane, LinkSender, SendError};
 
@@ -69,7 +70,11 @@ impl NativeServer {
 
     /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
     /// client learns why it gets none.
-    pub(crate) fn reply(&self, links: &mut Links, call: Call, mut reply: Reply) {
+    pub(crate) fn reply(&self, links: &mut Links, call: Call, reply: Reply) {
+        tenants::within(call.tenant(), || self.reply_as_tenant(links, call, reply));
+    }
+
+    fn reply_as_tenant(&self, links: &mut Links, call: Call, mut reply: Reply) {
         let client = links.client(call.link);
         if let Some(client) = client {
             reply = older_clients::adapt_reply(reply, client.format);

@@ -5,6 +5,7 @@ use dynamo_admission::Pipelined;
 use dynamo_messages::Request;
 use dynamo_protocol::Event;
 use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_service::tenants;
 use dynamo_transport::{Event as TransportEvent, Link, LinkId, PeerIdentity, Role};
 use dynamo_types::{Format, NodeId};
 
@@ -70,7 +71,8 @@ impl Iteration<'_> {
         if node.is_some() {
             tracing::info!(peer = %link.peer, address = %link.remote_address, "connected");
         }
-        if let Peer::Node(node) = self.executor.links.add(link, node) {
+        if let Peer::Node(node) = self.executor.links.add(link, node, &self.executor.native.tenants)
+        {
             self.handle(Event::Connected { node, format });
         }
     }
@@ -143,13 +145,13 @@ impl Iteration<'_> {
         let EffectExecutor { native: server, links, peers, .. } = self.executor;
         // A revocation closes the link, but frames may already wait in the queue.
         let revoked = self.node.revoked();
-        if links.client(link).is_some_and(|client| revoked.get(&client.key).is_some()) {
-            return;
-        }
-        let frame_bytes = frame.len();
-        let Some((call, request)) = server.accept((links, peers), link, frame, now) else {
-            return;
+        let tenant = match links.client(link) {
+            Some(client) if revoked.get(&client.key).is_none() => client.identity.tenant,
+            Some(_) | None => return,
         };
+        let frame_bytes = frame.len();
+        let accept = || server.accept((links, peers), link, frame, now);
+        let Some((call, request)) = tenants::within(tenant, accept) else { return };
         if self.stop_at.is_some() {
             return server.reply(links, call, native::stopping());
         }
