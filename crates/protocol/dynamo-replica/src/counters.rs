@@ -147,8 +147,10 @@ dynamo_types::counters! {
     members_changed,
     /// Damaged or impossible messages about members, ignored as a whole.
     gossip_refused,
-    /// Datagrams that were damaged, impossible or from unknown nodes.
+    /// Datagrams from members that were damaged or impossible.
     datagrams_refused,
+    /// Datagrams that were ignored because their sender is not yet, or no longer, a known member.
+    datagrams_from_non_members,
     /// Members that were judged down.
     members_judged_down,
     /// How often the other members judged this node down while it ran.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use dynamo_membership::{Liveness, Member, MemberStatus, Members};
 use dynamo_messages::{PeerMessage, Reply, Request};
 use dynamo_protocol::Event;
-use dynamo_simulator::script::Script;
+use dynamo_simulator::script::{Script, join, leave};
 use dynamo_types::Profile;
 
 use super::{DAY, SECOND, bucket, has_settings, id, node, set};
@@ -111,6 +111,28 @@ fn gossip_with_any_flipped_bit_is_refused() {
     script.receive(node(2), node(1), PeerMessage::Gossip { bytes: news });
     script.wait(3 * SECOND);
     assert_eq!(address(&script, 3, 1), "m7.n0:7100");
+}
+
+#[test]
+fn a_join_and_a_removal_count_no_damaged_message() {
+    let mut script = Script::with_spares(3, 1);
+    for change in [join(node(4)), leave(node(1))] {
+        script.change(node(2), &[change]);
+        script.await_rest(60 * SECOND);
+    }
+    script.wait(10 * SECOND);
+    let counters = [2, 3, 4].map(|at| script.counters(node(at)));
+    assert_eq!(counters.map(|it| (it.gossip_refused, it.datagrams_refused)), [(0, 0); 3]);
+    assert!(counters.iter().any(|it| it.datagrams_from_non_members > 0));
+}
+
+#[test]
+fn a_damaged_datagram_from_a_member_is_counted() {
+    let mut script = Script::lockstep(3, 3);
+    let datagram = Event::Datagram { from: id(2), bytes: Bytes::from_static(b"damaged") };
+    script.call(node(1), |machine, now| machine.handle(now, datagram));
+    let counters = script.counters(node(1));
+    assert_eq!((counters.datagrams_refused, counters.datagrams_from_non_members), (1, 0));
 }
 
 #[test]

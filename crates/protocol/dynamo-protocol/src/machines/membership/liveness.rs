@@ -7,7 +7,9 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_membership::{Liveness, Swim, SwimConfig, SwimEffect, SwimEvent, SwimIdentity};
+use dynamo_membership::{
+    Liveness, Swim, SwimConfig, SwimEffect, SwimEvent, SwimIdentity, SwimRefusal,
+};
 use dynamo_types::{Instant, NodeId, Now};
 
 use super::{Membership, MembershipState};
@@ -94,6 +96,11 @@ impl Membership<'_> {
                 // The member is up as before. Its broken link was noticed elsewhere.
                 SwimEffect::Returned(node) => started.push(node),
                 SwimEffect::WasCalledDown => self.base.counters.called_down += 1,
+                // This is no fault: a new node sends probes before gossip has announced it, and a
+                // removed node keeps sending them until it is stopped.
+                SwimEffect::Refused { refusal: SwimRefusal::Stranger, .. } => {
+                    self.base.counters.datagrams_from_non_members += 1;
+                }
                 SwimEffect::Refused { .. } => self.base.counters.datagrams_refused += 1,
             }
         }
