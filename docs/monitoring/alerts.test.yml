@@ -179,12 +179,12 @@ tests:
     interval: 1m
     input_series:
       - *scraped
-      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="0.25"}', values: '0+980x90'}
-      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="0.5"}', values: '0+1000x90'}
-      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="+Inf"}', values: '0+1000x90'}
-      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", outcome="ok", le="0.25"}', values: '0+995x90'}
-      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", outcome="ok", le="0.5"}', values: '0+1000x90'}
-      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", outcome="ok", le="+Inf"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", operation="get", outcome="ok", le="0.25"}', values: '0+980x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", operation="get", outcome="ok", le="0.5"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", operation="get", outcome="ok", le="+Inf"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", operation="get", outcome="ok", le="0.25"}', values: '0+995x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", operation="get", outcome="ok", le="0.5"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", operation="get", outcome="ok", le="+Inf"}', values: '0+1000x90'}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 80m
@@ -325,6 +325,211 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples: [{labels: '{alertname="DynamoCertificateExpires", instance="bad"}', value: 1}]
+
+  - name: DynamoOperationFails
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", operation="get", outcome="ok"}', values: '0+10000x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", operation="list", outcome="failed"}', values: '0+5x90'}
+      # One failure every four minutes is too few for DynamoRequestsFail.
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad-idle", operation="put", outcome="ok"}', values: '0+5x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad-idle", operation="put", outcome="unknown"}', values: '0x62 1x3 2x3 3x3 4x3 5x3'}
+      # A single write is interrupted.
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="idle", operation="put", outcome="ok"}', values: '0+5x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="idle", operation="put", outcome="unknown"}', values: '0x76 1x13'}
+      # One burst, shortly before the evaluation.
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="good", operation="get", outcome="ok"}', values: '0+10000x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="good", operation="list", outcome="failed"}', values: '0x75 20x14'}
+    promql_expr_test:
+      - expr: count by (alertname, instance, operation) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoOperationFails", instance="bad", operation="list"}', value: 1}
+          - {labels: '{alertname="DynamoOperationFails", instance="bad-idle", operation="put"}', value: 1}
+
+  - name: DynamoClusterNeedsAttention
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="handoff_stalled", level="look"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="b", kind="handoff_stalled", level="look"}', values: '1x90'}
+      # Brief findings and findings with their own rule do not fire this alert.
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="node_silent", level="look"}', values: '_x60 1x29'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="node_down", level="look"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="expiry_stalled", level="look"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoClusterNeedsAttention", kind="handoff_stalled"}', value: 1}
+
+  - name: DynamoDiskMetricsMissing
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'dynamo_storage_free_bytes_min{job="dynamo", instance="bad"}', values: '100x90'}
+      - {series: 'dynamo_storage_free_bytes_min{job="dynamo", instance="good"}', values: '100x90'}
+      - {series: 'dynamo_storage_free_bytes{job="dynamo", instance="good"}', values: '4000x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoDiskMetricsMissing", instance="bad"}', value: 1}
+
+  - name: DynamoRequestsSlow ignores listings and change feeds
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", operation="multi_get", outcome="ok", le="0.5"}', values: '0+10x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", operation="multi_get", outcome="ok", le="+Inf"}', values: '0+10x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", operation="list", outcome="ok", le="0.5"}', values: '0+10x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", operation="list", outcome="ok", le="+Inf"}', values: '0+10x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", operation="changes", outcome="ok", le="0.5"}', values: '0+10x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", operation="changes", outcome="ok", le="+Inf"}', values: '0+10x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoRequestsSlow", instance="bad"}', value: 1}
+
+  - name: DynamoCorruptRows when a node finds them at its start
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'process_start_time_seconds{job="dynamo", instance="bad"}', values: '_x70 4200x20'}
+      - {series: 'dynamo_rows_damaged_total{job="dynamo", instance="bad"}', values: '_x70 1x20'}
+      - {series: 'process_start_time_seconds{job="dynamo", instance="bad-meta"}', values: '_x70 4200x20'}
+      - {series: 'dynamo_meta_rows_damaged_total{job="dynamo", instance="bad-meta"}', values: '_x70 1x20'}
+      - {series: 'process_start_time_seconds{job="dynamo", instance="restarted"}', values: '_x70 4200x20'}
+      - {series: 'dynamo_meta_rows_damaged_total{job="dynamo", instance="restarted"}', values: '_x70 0x20'}
+      - {series: 'process_start_time_seconds{job="dynamo", instance="good"}', values: '0x90'}
+      - {series: 'dynamo_meta_rows_damaged_total{job="dynamo", instance="good"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoCorruptRows", instance="bad"}', value: 1}
+          - {labels: '{alertname="DynamoCorruptRows", instance="bad-meta"}', value: 1}
+
+  - name: DynamoDamagedMessages for each kind of message, but not for a join
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'dynamo_gossip_refused_total{job="dynamo", instance="bad-gossip"}', values: '0x70 1x19'}
+      - {series: 'dynamo_undecodable_peer_frames_total{job="dynamo", instance="bad-frame"}', values: '0x70 1x19'}
+      - {series: 'dynamo_datagrams_from_non_members_total{job="dynamo", instance="good"}', values: '0x70 1x19'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoDamagedMessages", instance="bad-gossip"}', value: 1}
+          - {labels: '{alertname="DynamoDamagedMessages", instance="bad-frame"}', value: 1}
+
+  - name: Nodes of two clusters with the same instance name
+    interval: 1m
+    input_series:
+      - *scraped
+      # The busy node must not hide the failures and the latency of the other node.
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="a", namespace="bad", outcome="ok"}', values: '0+95x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="a", namespace="bad", outcome="failed"}', values: '0+5x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="a", namespace="good", outcome="ok"}', values: '0+100000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="a", namespace="bad", operation="get", outcome="ok", le="0.25"}', values: '0x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="a", namespace="bad", operation="get", outcome="ok", le="0.5"}', values: '0+95x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="a", namespace="bad", operation="get", outcome="ok", le="+Inf"}', values: '0+95x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="a", namespace="good", operation="get", outcome="ok", le="0.25"}', values: '0+100000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="a", namespace="good", operation="get", outcome="ok", le="0.5"}', values: '0+100000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="a", namespace="good", operation="get", outcome="ok", le="+Inf"}', values: '0+100000x90'}
+    promql_expr_test:
+      - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoRequestsFail", namespace="bad"}', value: 1}
+          - {labels: '{alertname="DynamoRequestsSlow", namespace="bad"}', value: 1}
+
+  - name: Repair in two clusters with the same instance name
+    interval: 1m
+    input_series:
+      - *scraped
+      # The cluster `cut` has a broken link, which explains its hints and its incomplete partitions.
+      - {series: 'dynamo_members_unreachable{job="dynamo", instance="a", namespace="bad"}', values: '0x90'}
+      - {series: 'dynamo_members{job="dynamo", instance="a", namespace="bad", liveness="down"}', values: '0x90'}
+      - {series: 'dynamo_hints{job="dynamo", instance="a", namespace="bad", node="c"}', values: '5x90'}
+      - {series: 'dynamo_hints_delivered_total{job="dynamo", instance="a", namespace="bad"}', values: '0x90'}
+      - {series: 'dynamo_incomplete_partitions{job="dynamo", instance="a", namespace="bad"}', values: '5x90'}
+      - {series: 'dynamo_members_unreachable{job="dynamo", instance="a", namespace="cut"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", instance="a", namespace="cut", liveness="down"}', values: '0x90'}
+      - {series: 'dynamo_hints{job="dynamo", instance="a", namespace="cut", node="c"}', values: '5x90'}
+      - {series: 'dynamo_hints_delivered_total{job="dynamo", instance="a", namespace="cut"}', values: '0x90'}
+      - {series: 'dynamo_incomplete_partitions{job="dynamo", instance="a", namespace="cut"}', values: '5x90'}
+    promql_expr_test:
+      - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoHintsNotDelivered", namespace="bad"}', value: 1}
+          - {labels: '{alertname="DynamoRefillStalled", namespace="bad"}', value: 1}
+          - {labels: '{alertname="DynamoMemberUnreachable", namespace="cut"}', value: 1}
+
+  - name: Each cluster label separates SLAs and findings
+    interval: 1m
+    input_series:
+      - *scraped
+      # The cluster without labels is busy and healthy.
+      - {series: 'dynamo_sla_target_ratio{job="dynamo", instance="good", bucket="b"}', values: '0.9x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", instance="good", bucket="b", outcome="in_time"}', values: '0+100000x90'}
+      - {series: 'dynamo_sla_target_ratio{job="dynamo", namespace="bad", bucket="b"}', values: '0.999x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", namespace="bad", bucket="b", outcome="slow"}', values: '0+6x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", namespace="bad", kind="disk_full", level="act"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", namespace="bad", kind="one_copy", level="look"}', values: '1x90'}
+      - {series: 'dynamo_sla_target_ratio{job="dynamo", cluster="bad", bucket="b"}', values: '0.999x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", cluster="bad", bucket="b", outcome="slow"}', values: '0+6x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", cluster="bad", kind="disk_full", level="act"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", cluster="bad", kind="one_copy", level="look"}', values: '1x90'}
+      - {series: 'dynamo_sla_target_ratio{job="dynamo", dynamo_cluster="bad", bucket="b"}', values: '0.999x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", dynamo_cluster="bad", bucket="b", outcome="slow"}', values: '0+6x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", dynamo_cluster="bad", kind="disk_full", level="act"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", dynamo_cluster="bad", kind="one_copy", level="look"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, namespace, cluster, dynamo_cluster) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoSlaMissed", namespace="bad"}', value: 1}
+          - {labels: '{alertname="DynamoSlaMissed", cluster="bad"}', value: 1}
+          - {labels: '{alertname="DynamoSlaMissed", dynamo_cluster="bad"}', value: 1}
+          - {labels: '{alertname="DynamoClusterNeedsAction", namespace="bad"}', value: 1}
+          - {labels: '{alertname="DynamoClusterNeedsAction", cluster="bad"}', value: 1}
+          - {labels: '{alertname="DynamoClusterNeedsAction", dynamo_cluster="bad"}', value: 1}
+          - {labels: '{alertname="DynamoClusterNeedsAttention", namespace="bad"}', value: 1}
+          - {labels: '{alertname="DynamoClusterNeedsAttention", cluster="bad"}', value: 1}
+          - {labels: '{alertname="DynamoClusterNeedsAttention", dynamo_cluster="bad"}', value: 1}
+
+  - name: Each cluster label separates down nodes
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'up{job="dynamo", namespace="down"}', values: '0x90'}
+      - {series: 'up{job="dynamo", cluster="down"}', values: '0x90'}
+      - {series: 'up{job="dynamo", dynamo_cluster="down"}', values: '0x90'}
+      # The failing targets of the other clusters must not explain these down members.
+      - {series: 'up{job="dynamo", namespace="bad"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", namespace="bad", liveness="down"}', values: '1x90'}
+      - {series: 'up{job="dynamo", cluster="bad"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", cluster="bad", liveness="down"}', values: '1x90'}
+      - {series: 'up{job="dynamo", dynamo_cluster="bad"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", dynamo_cluster="bad", liveness="down"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, namespace, cluster, dynamo_cluster) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoAllNodesDown", namespace="down"}', value: 1}
+          - {labels: '{alertname="DynamoAllNodesDown", cluster="down"}', value: 1}
+          - {labels: '{alertname="DynamoAllNodesDown", dynamo_cluster="down"}', value: 1}
+          - {labels: '{alertname="DynamoNodeDown", namespace="down"}', value: 1}
+          - {labels: '{alertname="DynamoNodeDown", cluster="down"}', value: 1}
+          - {labels: '{alertname="DynamoNodeDown", dynamo_cluster="down"}', value: 1}
+          - {labels: '{alertname="DynamoMemberDown", namespace="bad"}', value: 1}
+          - {labels: '{alertname="DynamoMemberDown", cluster="bad"}', value: 1}
+          - {labels: '{alertname="DynamoMemberDown", dynamo_cluster="bad"}', value: 1}
 
   - name: DynamoBackupIsOld
     interval: 1m

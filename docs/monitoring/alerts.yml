@@ -1,17 +1,34 @@
 # Alert rules for Dynamo. docs/operate/monitoring.md explains how to load them.
+#
+# Several clusters may share a Prometheus, even with equal instance names. A rule about one node therefore keeps all
+# target labels, by `without` and `ignoring`. A rule about a cluster groups by job, namespace, cluster and dynamo_cluster.
 groups:
   - name: dynamo
     rules:
+      # A few forwarded writes fail whenever a peer dies. Fewer than five failures count only if they recur: see the next rule.
       - alert: DynamoRequestsFail
         expr: |
-          sum by (job, instance) (rate(dynamo_request_seconds_count{outcome=~"failed|unknown"}[5m]))
-          / sum by (job, instance) (rate(dynamo_request_seconds_count{outcome!="invalid"}[5m])) > 0.01
+          (sum without (operation, protocol, outcome) (increase(dynamo_request_seconds_count{outcome=~"failed|unknown"}[5m])) >= 5)
+          / sum without (operation, protocol, outcome) (increase(dynamo_request_seconds_count{outcome!="invalid"}[5m])) > 0.01
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "More than 1 % of reads and writes fail at {{ $labels.instance }}."
           reason: Quorums hide the loss of one node, so failures mean several faults or overload.
           first_step: Find the most frequent kind in dynamo_request_problems_total, and look it up in docs/use/errors.md.
+
+      # `for` exceeds the window, so a single burst, such as the requests that a restart interrupts, does not count.
+      - alert: DynamoOperationFails
+        expr: |
+          sum without (protocol, outcome) (rate(dynamo_request_seconds_count{outcome=~"failed|unknown"}[5m]))
+          / sum without (protocol, outcome) (rate(dynamo_request_seconds_count{outcome!="invalid"}[5m])) > 0.01
+          unless ignoring (operation, alertname, alertstate, severity) ALERTS{alertname="DynamoRequestsFail", alertstate="firing"}
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "More than 1 % of the {{ $labels.operation }} requests fail at {{ $labels.instance }}."
+          reason: The failures keep recurring, although they are few compared with all requests or the node is nearly idle.
+          first_step: Find the operation's most frequent kind in dynamo_request_problems_total, and look it up in docs/use/errors.md.
 
       - alert: DynamoStorageStopped
         expr: dynamo_storage_stopped == 1
@@ -24,9 +41,9 @@ groups:
       # The requests of all nodes count together. Fewer than five misses decide nothing.
       - alert: DynamoSlaMissed
         expr: |
-          (sum by (job, bucket) (increase(dynamo_sla_requests_total{outcome!="in_time"}[5m])) >= 5)
-          / sum by (job, bucket) (increase(dynamo_sla_requests_total[5m]))
-          > 1 - max by (job, bucket) (dynamo_sla_target_ratio)
+          (sum by (job, namespace, cluster, dynamo_cluster, bucket) (increase(dynamo_sla_requests_total{outcome!="in_time"}[5m])) >= 5)
+          / sum by (job, namespace, cluster, dynamo_cluster, bucket) (increase(dynamo_sla_requests_total[5m]))
+          > 1 - max by (job, namespace, cluster, dynamo_cluster, bucket) (dynamo_sla_target_ratio)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -37,7 +54,7 @@ groups:
       # The excluded findings have their own rules, with thresholds that you can adjust.
       - alert: DynamoClusterNeedsAction
         expr: |
-          max by (job, namespace, kind) (
+          max by (job, namespace, cluster, dynamo_cluster, kind) (
             dynamo_health_finding{level="act", kind!~"requests_fail|disk_failed|sla_missed|puts_refused"}) == 1
         for: 5m
         labels: {severity: critical}
@@ -46,9 +63,22 @@ groups:
           reason: Findings with the level `act` affect clients, even if few requests are failing now.
           first_step: Run `dynamo cluster health`, which explains the finding and suggests a fix.
 
+      # The excluded findings have their own rules here too.
+      - alert: DynamoClusterNeedsAttention
+        expr: |
+          max by (job, namespace, cluster, dynamo_cluster, kind) (
+            dynamo_health_finding{level="look", kind!~"node_down|network_cut|link_cut|disk_behind|disk_low|hint_space_low",
+              kind!~"transfer_stalled|refill_stalled|expiry_stalled|certificate_expires|sla_missed_in_hour"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has reported the health finding {{ $labels.kind }} for 30 minutes."
+          reason: The cluster still serves its clients, but the problem has not resolved itself.
+          first_step: Run `dynamo cluster health`, which explains the finding and suggests a fix.
+
       # Service discovery removes the targets of deleted pods, so `up` may be absent instead of 0.
       - alert: DynamoAllNodesDown
-        expr: max by (job, namespace) (up{job="dynamo"}) == 0 or absent(up{job="dynamo"})
+        expr: max by (job, namespace, cluster, dynamo_cluster) (up{job="dynamo"}) == 0 or absent(up{job="dynamo"})
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -68,8 +98,8 @@ groups:
       # Fires only if more members are down than DynamoNodeDown reports.
       - alert: DynamoMemberDown
         expr: |
-          max by (job, namespace) (dynamo_members{liveness="down"})
-          > sum by (job, namespace) (1 - up{job="dynamo"})
+          max by (job, namespace, cluster, dynamo_cluster) (dynamo_members{liveness="down"})
+          > sum by (job, namespace, cluster, dynamo_cluster) (1 - up{job="dynamo"})
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -78,7 +108,7 @@ groups:
           first_step: Run `dynamo cluster` to identify the member. Look for a pending or missing pod, or a network partition.
 
       - alert: DynamoMemberUnreachable
-        expr: dynamo_members_unreachable > on (job, instance) dynamo_members{liveness="down"}
+        expr: dynamo_members_unreachable > ignoring (liveness) dynamo_members{liveness="down"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -86,10 +116,11 @@ groups:
           reason: Other nodes reach the member, so a single link is broken.
           first_step: Ask the node's /readyz for the member's name, and check that UDP passes in both directions.
 
+      # Listings and change feeds may take long on a healthy node.
       - alert: DynamoRequestsSlow
         expr: |
-          histogram_quantile(0.99, sum by (job, instance, le) (
-            rate(dynamo_request_seconds_bucket{outcome="ok", operation!="list"}[5m]))) > 0.25
+          histogram_quantile(0.99, sum without (operation, protocol, outcome) (
+            rate(dynamo_request_seconds_bucket{outcome="ok", operation=~"get|multi_get|put|delete"}[5m]))) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -109,6 +140,16 @@ groups:
           summary: "The disk of {{ $labels.instance }} is nearly full, or will be within six hours."
           reason: Below storage.free_bytes_min the node refuses writes.
           first_step: Free space, or add a node.
+
+      # A node always reports its reserve, but omits the other figures of the disk if it cannot read them.
+      - alert: DynamoDiskMetricsMissing
+        expr: dynamo_storage_free_bytes_min unless dynamo_storage_free_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not report its free disk space."
+          reason: DynamoDiskFillsUp cannot fire for this node, and DynamoStorageStopped may not either.
+          first_step: Read the node's log, and check that its data directory is still mounted.
 
       - alert: DynamoDiskFallsBehind
         expr: |
@@ -133,9 +174,9 @@ groups:
 
       - alert: DynamoHintsNotDelivered
         expr: |
-          sum by (job, instance) (dynamo_hints) > 0
-          and on (job, instance) rate(dynamo_hints_delivered_total[5m]) == 0
-          and on (job, instance) dynamo_members_unreachable == 0
+          sum without (node) (dynamo_hints) > 0
+          and rate(dynamo_hints_delivered_total[5m]) == 0
+          and dynamo_members_unreachable == 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -146,7 +187,7 @@ groups:
       - alert: DynamoRefillStalled
         expr: |
           dynamo_incomplete_partitions > 0 and changes(dynamo_incomplete_partitions[15m]) == 0
-          and on (job, instance) dynamo_members_unreachable == 0
+          and dynamo_members_unreachable == 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -173,8 +214,12 @@ groups:
           reason: Expired data is removed only after all nodes have stayed connected, so the disk may fill up.
           first_step: Run `dynamo cluster health`. Look for a node that is away or restarts often, and for transfers.
 
+      # `increase` misses the rows that a starting node finds before its first scrape.
       - alert: DynamoCorruptRows
-        expr: increase(dynamo_rows_damaged_total[1h]) > 0
+        expr: |
+          increase(dynamo_rows_damaged_total[1h]) > 0
+          or (dynamo_rows_damaged_total > 0 or dynamo_meta_rows_damaged_total > 0)
+            and time() - process_start_time_seconds < 3600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found corrupt rows."
@@ -182,10 +227,13 @@ groups:
           first_step: Read the machine's kernel log and the disk's SMART data.
 
       - alert: DynamoDamagedMessages
-        expr: increase(dynamo_gossip_refused_total[15m]) + increase(dynamo_datagrams_refused_total[15m]) > 0
+        expr: |
+          increase(dynamo_gossip_refused_total[15m]) > 0
+          or increase(dynamo_datagrams_refused_total[15m]) > 0
+          or increase(dynamo_undecodable_peer_frames_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} receives damaged messages about members."
+          summary: "{{ $labels.instance }} receives damaged messages from another node."
           reason: QUIC rules out the network, so the sender's memory or software is broken.
           first_step: Check the node that was changed last, or the only one without this alert.
 

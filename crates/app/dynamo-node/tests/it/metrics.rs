@@ -26,7 +26,8 @@ fn every_metric_has_its_own_help_and_the_alerts_use_only_metrics_that_exist() {
     let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/monitoring/alerts.yml");
     let rules = std::fs::read_to_string(rules).unwrap();
     let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    for used in words.filter(|word| word.starts_with("dynamo_")) {
+    // `dynamo_cluster` is a target label.
+    for used in words.filter(|word| word.starts_with("dynamo_") && *word != "dynamo_cluster") {
         assert!(
             names.contains(used.trim_end_matches("_bucket").trim_end_matches("_count")),
             "{used}"
