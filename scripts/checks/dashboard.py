@@ -1,4 +1,4 @@
-"""Checks that every query of a Grafana dashboard returns data from a real Prometheus.
+"""Checks that every query of a Grafana dashboard selects one cluster, and returns data from a real Prometheus.
 
 `cargo xtask dashboard` runs this script against a scratch cluster. The script writes to the bucket `dashboard`.
 """
@@ -21,7 +21,10 @@ from typing import Any
 from urllib.parse import urlencode
 
 JOB = "dynamo"
-# The values that Grafana would substitute, with all instances selected.
+# Prometheus scrapes each node twice: with these optional target labels, and without them.
+LABELS = {"namespace": "shop", "cluster": "east", "dynamo_cluster": "carts"}
+NO_LABELS = dict.fromkeys(LABELS, "")
+# The other values that Grafana would substitute, with all instances selected.
 VARIABLES = {"job": JOB, "instance": ".*", "__rate_interval": "1m"}
 POLL_SECONDS = 0.5
 
@@ -45,6 +48,11 @@ def variable_queries(dashboard: dict[str, Any]) -> Iterator[tuple[str, str]]:
             yield name, f"count by ({call[2]}) ({call[1]}) unless vector(0)"
 
 
+def selects_one_cluster(query: str) -> bool:
+    selectors = re.findall(r"\b(?:up|dynamo_\w+|process_\w+)\b(\{.*?\})?", query)
+    return all(f'{label}="${label}"' in selector for selector in selectors for label in ["job", *LABELS])
+
+
 def request(address: str, method: str, path: str, body: bytes | None = None) -> tuple[int, bytes]:
     with closing(HTTPConnection(address, timeout=30)) as connection:
         connection.request(method, path, body)
@@ -57,7 +65,8 @@ def prometheus(nodes: list[str], deadline: float) -> Iterator[str]:
     """Runs a Prometheus that scrapes the nodes, and yields its address once it is ready."""
     with tempfile.TemporaryDirectory(prefix="dynamo-dashboard-") as directory:
         config, log = Path(directory, "prometheus.yml"), Path(directory, "log")
-        job = {"job_name": JOB, "scrape_interval": "1s", "static_configs": [{"targets": nodes}]}
+        targets = [{"targets": nodes, "labels": LABELS}, {"targets": nodes}]
+        job = {"job_name": JOB, "scrape_interval": "1s", "static_configs": targets}
         config.write_text(json.dumps({"scrape_configs": [job]}))
         options = [f"--config.file={config}", f"--storage.tsdb.path={directory}/data"]
         with log.open("w") as output:
@@ -86,7 +95,7 @@ def send_traffic(node: str) -> None:
 
 def has_data(server: str, name: str, query: str) -> bool:
     """One finite sample is enough, because the percentiles of unused operations are NaN."""
-    parameters = urlencode({"query": Template(query).substitute(VARIABLES)})
+    parameters = urlencode({"query": query})
     status, body = request(server, "GET", f"/api/v1/query?{parameters}")
     if status != 200:
         sys.exit(f"error: Prometheus rejected the query of {name}: {query}\n{body.decode()}")
@@ -101,10 +110,16 @@ def main() -> None:
     arguments = parser.parse_args()
 
     dashboard = json.loads(arguments.dashboard.read_text())
-    queries = list(panel_queries(dashboard))
-    if not queries:
+    panels = list(panel_queries(dashboard))
+    if not panels:
         sys.exit(f"error: {arguments.dashboard} has no panel with a query")
-    queries.extend(variable_queries(dashboard))
+    if mixed := [f"  {name}: {query}" for name, query in panels if not selects_one_cluster(query)]:
+        sys.exit("\n".join([f"error: these queries mix clusters; select job, {', '.join(LABELS)}:", *mixed]))
+    queries = [
+        (name, Template(query).substitute(VARIABLES | labels))
+        for labels, templates in [(LABELS, [*panels, *variable_queries(dashboard)]), (NO_LABELS, panels)]
+        for name, query in templates
+    ]
 
     deadline = time.monotonic() + arguments.timeout
     with prometheus(arguments.nodes, deadline) as server:
