@@ -48,8 +48,20 @@ def check_dashboard() -> None:
     demand_refusal("--set-file", "helm", "template", CHART, IMAGE, f"--set=grafana.dashboard={DASHBOARD}")
 
 
+def check_release_labels() -> None:
+    """The targets and the chart's own alerts must differ from those of another release."""
+    objects = render(*ALL_OPTIONS, *PROMETHEUS, "--namespace=shop", "--show-only=templates/prometheus.yaml")
+    for text in [
+        '{targetLabel: dynamo_cluster, replacement: "other"}',
+        'absent(up{job="dynamo", namespace="shop", dynamo_cluster="other"})',
+        'labels: {"dynamo_cluster":"other","namespace":"shop","severity":"warning"}',
+    ]:
+        demand(text in objects, f"the objects for Prometheus lack {text}")
+
+
 def check() -> None:
     check_dashboard()
+    check_release_labels()
     for options in [[], ALL_OPTIONS]:
         output_of("helm", "lint", "--strict", CHART, IMAGE, *options, *PROMETHEUS)
         output_of(*DRY_RUN, given=render(*options))
