@@ -1,5 +1,5 @@
 # In each test, the alert must fire for the instance or bucket `bad` and stay quiet for `good`.
-rule_files: [alerts.yml, backup-alerts.yml]
+rule_files: [alerts.yml]
 tests:
   - name: DynamoRequestsFail
     interval: 1m
@@ -530,16 +530,3 @@ tests:
           - {labels: '{alertname="DynamoMemberDown", namespace="bad"}', value: 1}
           - {labels: '{alertname="DynamoMemberDown", cluster="bad"}', value: 1}
           - {labels: '{alertname="DynamoMemberDown", dynamo_cluster="bad"}', value: 1}
-
-  - name: DynamoBackupIsOld
-    interval: 1m
-    input_series:
-      - *scraped
-      # The test's clock begins at 0, so these backups are 26 and 24 hours old when it starts.
-      - {series: 'dynamo_backup_last_success_timestamp_seconds{job="node", instance="bad"}', values: '-93600x90'}
-      - {series: 'dynamo_backup_last_success_timestamp_seconds{job="node", instance="good"}', values: '-86400x90'}
-      - {series: 'dynamo_backup_last_success_timestamp_seconds{job="node", instance="first-run"}', values: '_x50 -999999x40'}
-    promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 80m
-        exp_samples: [{labels: '{alertname="DynamoBackupIsOld", instance="bad"}', value: 1}]

@@ -5,7 +5,8 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
-rule_files: [alerts.yml, backup-alerts.yml]
+# Add backup-alerts.yml if you schedule backups.
+rule_files: [alerts.yml]
 
 scrape_configs:
   - job_name: dynamo

@@ -30,10 +30,11 @@ pub(crate) struct Options {
 pub(crate) fn alerts(workspace: &Workspace) -> Result<()> {
     provide(&[PROMTOOL])?;
     let directory = workspace.root().join("docs/monitoring");
-    for arguments in [["check", "config", "prometheus.yml"], ["test", "rules", "alerts.test.yml"]] {
-        must_succeed(Command::new("promtool").args(arguments).current_dir(&directory))?;
-    }
-    Ok(())
+    let promtool = |arguments: &[&str]| {
+        must_succeed(Command::new("promtool").args(arguments).current_dir(&directory))
+    };
+    promtool(&["check", "config", "prometheus.yml"])?;
+    promtool(&["test", "rules", "alerts.test.yml", "backup-alerts.test.yml"])
 }
 
 /// Checks that every query of the Grafana dashboard returns data. This function starts the cluster.

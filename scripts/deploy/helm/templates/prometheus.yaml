@@ -67,7 +67,7 @@ spec:
             summary: The last whole backup of {{ $.Release.Name }} is too old.
             reason: A restore would lose all writes since then.
             first_step: Read the events and the log of the last Job of {{ $.Release.Name }}-backup.
-        - alert: DynamoBackupMetricsMissing
+        - alert: DynamoBackupMetricIsMissing
           expr: |
             absent(kube_cronjob_created{{ $job }})
           for: 1h
