@@ -81,13 +81,13 @@ class Bucket:
         return f"quorum=strict&r={self._json(f'/v1/buckets/{self.name}')['n'] // 2 + 1}"
 
     def keys(self, quorum: str) -> Iterator[bytes]:
-        after = ""
+        cursor = ""
         while True:
-            page = self._json(f"/v1/kv/{self.name}?{quorum}&limit=1000{after}")
+            page = self._json(f"/v1/kv/{self.name}?{quorum}&limit=1000{cursor}")
             yield from map(decode_key, page["keys"])
             if not page["more"]:
                 return
-            after = f"&after={page['next']}"
+            cursor = f"&cursor={page['cursor']}"
 
     def versions(self, key: bytes, quorum: str) -> list[Version]:
         status, headers, body = self._get(f"/v1/kv/{self.name}/{quote(key, safe='')}?{quorum}", (200, 300, 404))

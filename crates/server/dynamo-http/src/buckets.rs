@@ -1,6 +1,7 @@
 //! Shows, lists and changes the settings of buckets.
 
 pub(crate) mod contents;
+pub(crate) mod deletion;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -21,7 +22,9 @@ use utoipa::{PartialSchema as _, ToSchema};
 
 use crate::access::Client;
 use crate::body;
-use crate::openapi::parameters::{AllBuckets, InBucket, QuorumSizes, StrictQuorum, Timeout};
+use crate::openapi::parameters::{
+    AllBuckets, Cursor, InBucket, QuorumSizes, StrictQuorum, Timeout,
+};
 use crate::openapi::schemas::{QuorumSize, optional_retention, optional_u64};
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, json_response, unexpected};
@@ -85,6 +88,9 @@ struct BucketsBody<'a> {
     /// The `after` parameter of the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<&'a str>,
+    /// The `cursor` parameter of the next page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
 }
 
 /// A bucket in a list. It has a size only with `all=true`.
@@ -342,7 +348,7 @@ fn bucket_response(
 /// A token that is limited to some buckets gets only those.
 #[utoipa::path(
     get, path = "/v1/buckets", operation_id = "list_buckets",
-    params(AllBuckets, QuorumSizes, StrictQuorum, Timeout),
+    params(AllBuckets, QuorumSizes, StrictQuorum, Timeout, Cursor),
     responses((status = 200, description = "The buckets, sorted by name.", body = BucketsBody<'_>)),
 )]
 pub(crate) async fn list(
@@ -370,7 +376,12 @@ pub(crate) async fn list(
                     size: None,
                 }
             });
-            Ok(json(&BucketsBody { buckets: bodies.collect(), more: None, next: None }))
+            Ok(json(&BucketsBody {
+                buckets: bodies.collect(),
+                more: None,
+                next: None,
+                cursor: None,
+            }))
         }
         other => Err(unexpected(other)),
     }

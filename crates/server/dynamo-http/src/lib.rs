@@ -5,8 +5,9 @@
 //!   describes them. `page` serves the page for people.
 //! - `router` takes each request through the common checks. `access` checks its token, and `audit`
 //!   writes its line of the audit log.
-//! - `problem` defines all errors and their bodies. `target` parses paths and queries, `body`
-//!   receives request bodies, and `limits` answers those that find no room.
+//! - `problem` defines all errors and their bodies. `target` parses paths and queries, and
+//!   `cursor` the positions of paged requests. `body` receives request bodies, and `limits` answers
+//!   those that find no room.
 //! - `browsers` keeps foreign web pages out, and `write_headers` refuses headers that a write
 //!   cannot honour. `conditions` handles the entity tags of linearizable buckets.
 //!   `deadline` refuses requests that arrive too late.
@@ -28,6 +29,7 @@ mod buckets;
 mod changes;
 mod cluster;
 mod conditions;
+mod cursor;
 mod deadline;
 mod explain;
 mod feed;

@@ -57,7 +57,7 @@ routes! {
     buckets::list => Some(Read),
     buckets::get => Some(Read),
     buckets::put => Some(Admin),
-    buckets::contents::delete => Some(Admin),
+    buckets::deletion::delete => Some(Admin),
     buckets::measurements => Some(Monitor),
     cluster::members => Some(Read),
     cluster::ring => Some(Read),

@@ -14,6 +14,7 @@ use dynamo_messages::Options;
 use dynamo_messages::feed::FEED_WAIT_MS_MAX;
 use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX, TIMEOUT_MS_MAX};
 use dynamo_types::{Bucket, Expiry, Key, ObjectName, QuorumScope, Replication};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 
 use crate::problem::{Problem, ProblemKind};
 
@@ -21,6 +22,16 @@ use crate::problem::{Problem, ProblemKind};
 const LIST_LIMIT_DEFAULT: u32 = 100;
 
 const BROKEN_ESCAPE: &str = "`%` needs two hexadecimal digits; write a percent sign as `%25`";
+
+/// The bytes that a query cannot contain (RFC 3986 §3.4), and `&`, `+` and `;`, to which parsers and
+/// proxies give a meaning. A key without these bytes survives a client that encodes it again.
+const ESCAPED_IN_QUERY: &AsciiSet = &{
+    let (mut escaped, mut literal) = (NON_ALPHANUMERIC.remove(b'-'), b"._~!$'()*,=:@/?".as_slice());
+    while let [byte, rest @ ..] = literal {
+        (escaped, literal) = (escaped.remove(*byte), rest);
+    }
+    escaped
+};
 
 /// Path prefix of objects.
 pub(crate) const OBJECTS: &str = "/v1/kv/";
@@ -203,7 +214,7 @@ impl Query {
     /// The key or the bucket after which a page begins.
     pub(crate) fn after<T, E: Display>(
         &mut self,
-        check: fn(Bytes) -> Result<T, E>,
+        check: impl FnOnce(Bytes) -> Result<T, E>,
     ) -> Result<Option<T>, Problem> {
         self.take("after").map(check).transpose().map_err(|why| invalid(format!("`after`: {why}")))
     }
@@ -224,7 +235,7 @@ impl Query {
 
 /// A key as the value of a parameter.
 pub(crate) fn encoded(key: &Key) -> String {
-    percent_encoding::percent_encode(key.as_bytes(), percent_encoding::NON_ALPHANUMERIC).to_string()
+    percent_encoding::percent_encode(key.as_bytes(), ESCAPED_IN_QUERY).to_string()
 }
 
 pub(crate) fn invalid(detail: String) -> Problem {
@@ -249,6 +260,17 @@ mod tests {
         ] {
             assert_eq!(&object(path, OBJECTS).unwrap().key.as_bytes()[..], expected, "{path}");
         }
+    }
+
+    #[test]
+    fn an_encoded_key_has_few_escapes_and_fits_a_query_and_a_json_string() {
+        let key = Key::new("alice/2027-01-05T10:00:00Z_a.b@c=d").unwrap();
+        assert_eq!(encoded(&key).as_bytes(), &key.as_bytes()[..]);
+        let key = Key::new(Vec::from_iter(0..=u8::MAX)).unwrap();
+        let text = encoded(&key);
+        let uri: http::Uri = format!("/?after={text}").parse().unwrap();
+        assert_eq!(Query::parse(uri.query()).unwrap().key("after"), Ok(Some(key)));
+        assert_eq!(serde_json::to_string(&text).unwrap(), format!("\"{text}\""));
     }
 
     #[test]

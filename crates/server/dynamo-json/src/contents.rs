@@ -28,13 +28,23 @@ pub struct DeletionBody<'a> {
     bucket: &'a str,
     deleted: u64,
     more: bool,
+    /// The `after` parameter of the next call, percent-encoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
+    /// The `cursor` parameter of the next call, at any node. It needs no percent-encoding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
 }
 
 impl<'a> DeletionBody<'a> {
     /// `next` is the `after` parameter of the next call, if keys may remain.
     pub fn new(bucket: &'a Bucket, deleted: u64, next: Option<String>) -> Self {
-        Self { bucket: bucket.as_str(), deleted, more: next.is_some(), next }
+        Self { bucket: bucket.as_str(), deleted, more: next.is_some(), next, cursor: None }
+    }
+
+    /// Adds the `cursor` parameter of the next call.
+    #[must_use]
+    pub fn with_cursor(self, cursor: String) -> Self {
+        Self { cursor: Some(cursor), ..self }
     }
 }

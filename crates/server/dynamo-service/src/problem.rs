@@ -61,7 +61,7 @@ problems! {
     HttpsRequired = BAD_REQUEST, "https-required", "This port serves only HTTPS";
     /// Malformed commands for a typed value.
     InvalidCommand = BAD_REQUEST, "invalid-command", "A command is malformed";
-    /// A feed's cursor that is damaged, or belongs to another bucket or cluster.
+    /// A cursor that is damaged, or belongs to another bucket, listing or cluster.
     InvalidCursor = BAD_REQUEST, "invalid-cursor", "The cursor is invalid";
     /// No credential, or an unknown one.
     Unauthorized = UNAUTHORIZED, "unauthorized", "A valid credential is needed";

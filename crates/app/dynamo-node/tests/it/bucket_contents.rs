@@ -1,9 +1,15 @@
 //! Real nodes find all buckets and delete one, over HTTP and through the command.
 
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use dynamo_messages::{Reply, Request};
+use dynamo_types::{BucketSettings, Key, Position, Profile, Replication};
 use serde_json::{Value, json};
 
 use crate::backups::{dynamo, try_dynamo};
 use crate::cluster::{Cluster, until};
+use crate::fake_node::FakeNode;
 use crate::hints::PATIENT;
 use crate::http_client::{get, request};
 
@@ -52,6 +58,58 @@ fn buckets_are_found_and_deleted_with_their_settings() {
     dynamo(&cluster, "bucket list --all".split(' '));
     until("one bucket is left", || all_buckets(&cluster) == [sessions.clone()]);
     assert_eq!(get(cluster.http(3), &format!("/v1/kv/carts/k0?{PATIENT}")).status, 404);
+}
+
+/// A node whose bucket has these keys, and tombstones for the deleted ones. A page scans ten of them.
+fn node_with_keys(all: Vec<Key>, live: Arc<Mutex<BTreeSet<Key>>>) -> FakeNode {
+    FakeNode::start(move |request| match request {
+        Request::DeleteKeys { bucket, after, .. } => {
+            let position = |key: &Key| Position::of(&bucket, key);
+            let after = after.as_ref().map(position);
+            let mut rest = Vec::from_iter(all.iter().filter(|key| Some(position(key)) > after));
+            rest.sort_by_key(|key| position(key));
+            let deleted = rest.iter().take(10).filter(|key| live.lock().unwrap().remove(key));
+            let deleted = deleted.count().try_into().unwrap();
+            Some(Reply::KeysDeleted { deleted, next: rest.get(10).map(|_| rest[9].clone()) })
+        }
+        Request::RemoveBucket { bucket } => {
+            let n = Replication::new(3).unwrap();
+            let settings = BucketSettings::of_profile(Profile::default(), n);
+            Some(Reply::Bucket { bucket, settings, version: 0 })
+        }
+        other => panic!("{other:?}"),
+    })
+}
+
+#[test]
+fn a_deletion_ends_only_when_no_key_is_left() {
+    // These keys have the greatest length, so the cursors are longer than any key.
+    let all = Vec::from_iter((0..45).map(|it| Key::new(format!("é {it:01021}")).unwrap()));
+    let live = Arc::new(Mutex::new(BTreeSet::new()));
+    let node = node_with_keys(all.clone(), Arc::clone(&live));
+    let continuations: [fn(&str, &str) -> String; 3] = [
+        |_, cursor| format!("cursor={cursor}"),
+        |next, _| format!("after={next}"),
+        // The client garbles the keys, as a URL library does that encodes `next` again.
+        |next, _| format!("after={}", next.replace("%20000000", "%2520")),
+    ];
+    for (index, continuation) in continuations.into_iter().enumerate() {
+        live.lock().unwrap().extend(all.clone());
+        let mut query = String::new();
+        let has_ended = (0..100).any(|call| {
+            let target = format!("/v1/buckets/b?{query}");
+            let page = request(node.address, "DELETE", &target, &[], None).json();
+            if call == 0 {
+                // The keys of the first page are written again.
+                live.lock().unwrap().extend(all.clone());
+            }
+            if let Some((next, cursor)) = page["next"].as_str().zip(page["cursor"].as_str()) {
+                query = continuation(next, cursor);
+            }
+            !page["more"].as_bool().unwrap()
+        });
+        assert_eq!((has_ended, live.lock().unwrap().len()), (true, 0), "continuation {index}");
+    }
 }
 
 #[test]

@@ -236,7 +236,8 @@ fn a_page_of_keys_says_how_to_get_the_next() {
     let expected = serde_json::json!({
         "keys": ["plain", {"base64": "/2J5dGVz"}, "a+b c/d"],
         "more": true,
-        "next": "a%2Bb%20c%2Fd",
+        "next": "a%2Bb%20c/d",
+        "cursor": page["cursor"].as_str().unwrap(),
     });
     assert_eq!(page, expected);
     let Some(Request::List { bucket, after, prefix, limit, options }) =

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::fake_node::{FakeNode, object, settings};
+use crate::hints::PATIENT;
 use crate::http_client::{Response, get, request};
 use crate::linearizable_commands::with_client;
 
@@ -69,6 +70,42 @@ fn every_kind_of_bucket_serves_ranges_and_values() {
         let found = client.get_many(&bucket, ["absent", "a", "a"].map(key)).await.unwrap();
         assert_eq!(Vec::from_iter(found.iter().map(|it| it.siblings.len())), [0, 1, 1]);
     });
+}
+
+#[test]
+fn a_cursor_continues_only_its_own_listing_at_any_node() {
+    let cluster = Cluster::start(3);
+    for key in ["a/%20", "a/%25", "a/%26", "a/%2B", "a/%C3%A9", "a/%FF", "other"] {
+        let target = format!("/v1/kv/b/{key}?w=3&{PATIENT}");
+        assert_eq!(request(cluster.http(1), "PUT", &target, &[], Some(b"v")).status, 204);
+    }
+    for order in ["", "&order=asc", "&order=desc", "&order=desc&values=true"] {
+        let listing = format!("/v1/kv/b?prefix=a/&{PATIENT}{order}");
+        let whole = get(cluster.http(1), &listing).json();
+        assert_eq!(json!([whole["more"], whole["cursor"]]), json!([false, null]));
+        let (mut keys, mut cursor) = (Vec::new(), String::new());
+        for node in [1, 2, 3].into_iter().cycle().take(10) {
+            let page = get(cluster.http(node), &format!("{listing}&limit=2{cursor}")).json();
+            keys.extend(page["keys"].as_array().unwrap().clone());
+            let Some(text) = page["cursor"].as_str() else { break };
+            assert!(text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)), "{text}");
+            cursor = format!("&cursor={text}");
+        }
+        assert_eq!((keys.len(), &json!(keys)), (6, &whole["keys"]), "{order}");
+
+        let other_order = if order == "&order=asc" { "desc" } else { "asc" };
+        for (method, target, problem) in [
+            ("GET", listing.replace("/b?", "/c?"), "invalid-cursor"),
+            ("GET", listing.replace("prefix=a/", ""), "invalid-cursor"),
+            ("GET", format!("/v1/kv/b?prefix=a/&order={other_order}"), "invalid-cursor"),
+            ("GET", "/v1/buckets?all=true".to_owned(), "invalid-cursor"),
+            ("DELETE", "/v1/buckets/b?".to_owned(), "invalid-cursor"),
+            ("GET", format!("{listing}&after=a"), "invalid-parameter"),
+        ] {
+            let refused = request(cluster.http(1), method, &format!("{target}{cursor}"), &[], None);
+            assert_eq!((refused.status, refused.problem().as_str()), (400, problem), "{target}");
+        }
+    }
 }
 
 #[test]

@@ -64,4 +64,6 @@ fn the_end_of_a_page_of_buckets_names_no_other_bucket() {
         format!("{} {}", names.collect::<String>(), page["next"]).replace('"', "")
     };
     assert_eq!(["", "&after=c", "&after=g"].map(page), ["c c", "g g", " null"]);
+    let first = request_as("shop", node.address, ("GET", "/v1/buckets?all=true"), "").json();
+    assert_eq!(page(&format!("&cursor={}", first["cursor"].as_str().unwrap())), "g g");
 }

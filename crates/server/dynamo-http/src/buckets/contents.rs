@@ -1,22 +1,20 @@
-//! What buckets hold: the list of all buckets with their sizes, and the deletion of a bucket.
+//! The list of all buckets with their sizes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::State;
 use dynamo_config::access::BucketScope;
-use dynamo_json::{DeletionBody, SizeBody};
+use dynamo_json::SizeBody;
 use dynamo_messages::{BucketSize, Options, Reply, Request};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Key, Profile};
-use http::{Response, Uri};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Profile};
+use http::Response;
 
 use super::{BucketBody, BucketsBody, ListedBucketBody};
-use crate::openapi::parameters::{AfterKey, InBucket, QuorumSizes, StrictQuorum, Timeout};
-use crate::problem::{Problem, ProblemKind};
+use crate::cursor::{Kind, Scope};
+use crate::problem::Problem;
 use crate::router::{json, unexpected};
 use crate::state::HttpState;
-use crate::target::{self, Query};
+use crate::target::Query;
 
 /// A page of the buckets that hold values, and the bucket after which the next page begins.
 pub(crate) async fn sizes(
@@ -57,7 +55,8 @@ pub(super) async fn list_all(
     scope: &BucketScope,
     mut query: Query,
 ) -> Result<Response<Body>, Problem> {
-    let after = query.after(Bucket::parse)?;
+    let pages = Scope::new(Kind::Buckets, None, b"");
+    let after = pages.take_after(&mut query, Bucket::parse)?;
     let options = query.options(state.known_replication()?)?;
     query.finish()?;
     let (sizes, next) = sizes_within(state, scope, after.clone(), options).await?;
@@ -92,45 +91,6 @@ pub(super) async fn list_all(
         buckets.entry(bucket).or_insert_with(plain).size = Some(size);
     }
     let (buckets, next) = (buckets.into_values().collect(), next.as_ref().map(Bucket::as_str));
-    Ok(json(&BucketsBody { buckets, more: Some(next.is_some()), next }))
-}
-
-/// Delete a bucket
-///
-/// One call deletes a page of keys. After the last page, it also removes the settings.
-#[utoipa::path(
-    delete, path = "/v1/buckets/{bucket}", operation_id = "delete_bucket",
-    params(InBucket, AfterKey, QuorumSizes, StrictQuorum, Timeout),
-    tag = "buckets",
-    responses((status = 200, description = "Call again while `more` is true.", body = DeletionBody<'_>)),
-)]
-pub(crate) async fn delete(
-    State(state): State<Arc<HttpState>>,
-    uri: Uri,
-) -> Result<Response<Body>, Problem> {
-    let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
-    let mut query = Query::parse(uri.query())?;
-    let after = query.after(Key::new)?;
-    let options = query.options(state.known_replication()?)?;
-    query.finish()?;
-    let reply = state.ask(Request::DeleteKeys { bucket: bucket.clone(), after, options }).await?;
-    let Reply::KeysDeleted { deleted, next } = reply else { return Err(unexpected(reply)) };
-    if next.is_none() {
-        let removal = state.ask(Request::RemoveBucket { bucket: bucket.clone() }).await;
-        match removal.map(|reply| reply.into_parts().0) {
-            Ok(Reply::Bucket { .. }) => {}
-            other => {
-                let mut problem = other.map_or_else(|problem| problem, unexpected);
-                // `deadline-passed` would promise that nothing was applied.
-                if problem.kind == ProblemKind::DeadlinePassed {
-                    problem = Problem::new(ProblemKind::OutcomeUnknown, "the deadline has passed");
-                }
-                problem
-                    .detail
-                    .insert_str(0, "the objects are deleted, but the settings may remain: ");
-                return Err(problem);
-            }
-        }
-    }
-    Ok(json(&DeletionBody::new(&bucket, deleted.into(), next.as_ref().map(target::encoded))))
+    let cursor = next.map(|name| pages.cursor(name.as_bytes()));
+    Ok(json(&BucketsBody { buckets, more: Some(next.is_some()), next, cursor }))
 }

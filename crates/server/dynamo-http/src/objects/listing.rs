@@ -15,8 +15,10 @@ use utoipa::ToSchema;
 
 use super::batches::{Deadline, Reads, milliseconds};
 use super::objects_body::{KeyedObject, ObjectsWriter};
+use crate::cursor::{Kind, Scope};
 use crate::openapi::parameters::{
-    AfterKey, InBucket, PageOfKeys, QuorumSizes, SortedRange, StrictQuorum, Timeout, WithValues,
+    AfterKey, Cursor, InBucket, PageOfKeys, QuorumSizes, SortedRange, StrictQuorum, Timeout,
+    WithValues,
 };
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json_response, unexpected};
@@ -33,7 +35,7 @@ const INDEX_RETRY_AFTER_MS: u32 = 1000;
 #[utoipa::path(
     get, path = "/v1/kv/{bucket}", operation_id = "list_keys", tag = "objects",
     params(InBucket, PageOfKeys, AfterKey, QuorumSizes, StrictQuorum, Timeout, SortedRange,
-        WithValues),
+        WithValues, Cursor),
     responses(
         (status = 200, description = "A page of keys.", body = PageBody<'_>),
         (status = 413, description = "The value of the first key is too large to read."),
@@ -52,7 +54,8 @@ pub(crate) async fn list(
         // A slow listing returns a partial page at its timeout, and the gets need the other half.
         options.timeout_ms = Some(milliseconds(deadline.timeout / 2));
     }
-    let (keys, next) = match state.ask(request_of(query, bucket.clone(), options)?).await? {
+    let (request, scope) = request_of(query, bucket.clone(), options)?;
+    let (keys, next) = match state.ask(request).await? {
         Reply::Page(ListPage { keys, more }) => {
             let next = keys.last().filter(|_| more).cloned();
             (keys, next)
@@ -65,7 +68,7 @@ pub(crate) async fn list(
         other => return Err(unexpected(other)),
     };
     let Some(deadline) = values_by else {
-        let body = page_body(&keys, next.as_ref());
+        let body = page_body(&keys, next.as_ref(), &scope);
         return Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()));
     };
     // A local or degraded get could miss the value of a listed key, which would drop the key.
@@ -77,28 +80,39 @@ pub(crate) async fn list(
     let writer = reads.run(&state, &keys, ObjectsWriter::for_listing()).await?;
     let (handled, unread) = keys.split_at(writer.handled());
     let next = if unread.is_empty() { next.as_ref() } else { handled.last() };
-    Ok(json_response(writer.finish(next.is_some(), next)))
+    Ok(json_response(writer.finish(next.is_some(), next.map(|key| (key, &scope)))))
 }
 
 /// Consumes the parameters that select the keys.
-fn request_of(mut query: Query, bucket: Bucket, options: Options) -> Result<Request, Problem> {
-    let (limit, prefix, after) = (query.limit()?, query.prefix()?, query.after(Key::new)?);
-    let (order, from, below) = (query.take("order"), query.key("from")?, query.key("below")?);
-    query.finish()?;
-    let mut range = KeyRange::new(match order.as_deref() {
-        Some(b"asc") => Order::Ascending,
-        Some(b"desc") => Order::Descending,
+fn request_of(
+    mut query: Query,
+    bucket: Bucket,
+    options: Options,
+) -> Result<(Request, Scope), Problem> {
+    let (limit, prefix) = (query.limit()?, query.prefix()?);
+    let (from, below) = (query.key("from")?, query.key("below")?);
+    let (kind, order) = match query.take("order").as_deref() {
+        Some(b"asc") => (Kind::Ascending, Some(Order::Ascending)),
+        Some(b"desc") => (Kind::Descending, Some(Order::Descending)),
         Some(_) => return Err(target::invalid("`order` must be `asc` or `desc`".to_owned())),
         None if from.is_some() || below.is_some() => {
             let detail = "`from` and `below` need sorted keys; add `order=asc` or `order=desc`";
             return Err(target::invalid(detail.to_owned()));
         }
-        None => return Ok(Request::List { bucket, after, prefix, limit, options }),
-    });
+        None => (Kind::RingOrder, None),
+    };
+    // The bounds are not part of the scope, because clients compute them from the current time.
+    let scope = Scope::new(kind, Some(&bucket), &prefix);
+    let after = scope.take_after(&mut query, Key::new)?;
+    query.finish()?;
+    let Some(order) = order else {
+        return Ok((Request::List { bucket, after, prefix, limit, options }, scope));
+    };
+    let mut range = KeyRange::new(order);
     (range.prefix, range.from, range.below, range.after) = (prefix, from, below, after);
     let mut request = RangeRequest::new(bucket, range, limit);
     request.options = options;
-    Ok(Request::ListRange(request))
+    Ok((Request::ListRange(request), scope))
 }
 
 #[derive(Serialize, ToSchema)]
@@ -109,6 +123,9 @@ struct PageBody<'a> {
     /// The `after` parameter of the next page, percent-encoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
+    /// The `cursor` parameter of the next page, at any node. It needs no percent-encoding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
     /// With `values=true`: one object for each of `keys`, in the same order.
     // Only for the schema, because `ObjectsWriter` encodes the pages that have values.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -116,9 +133,11 @@ struct PageBody<'a> {
     objects: Option<()>,
 }
 
-fn page_body(keys: &[Key], next: Option<&Key>) -> Bytes {
+fn page_body(keys: &[Key], next: Option<&Key>, scope: &Scope) -> Bytes {
+    let cursor = next.map(|key| scope.cursor(key.as_bytes()));
     let (keys, next) = (keys.iter().map(KeyBody::of).collect(), next.map(target::encoded));
-    let body = serde_json::to_vec(&PageBody { keys, more: next.is_some(), next, objects: None });
+    let body =
+        serde_json::to_vec(&PageBody { keys, more: next.is_some(), next, cursor, objects: None });
     // Give spare capacity back, because a response counts by its length.
     body.expect("strings can be written").into_boxed_slice().into()
 }
@@ -131,7 +150,10 @@ mod tests {
     fn a_page_shows_text_as_text_and_bytes_as_base64() {
         let key = |bytes: &'static [u8]| Key::new(bytes).unwrap();
         let keys = [key(b"a b"), key(b"\xff/")];
-        let expected = r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF%2F"}"#;
-        assert_eq!(page_body(&keys, keys.last()), expected);
+        let scope = Scope::new(Kind::RingOrder, None, b"");
+        let expected =
+            r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF/","cursor":"C"}"#;
+        let expected = expected.replace('C', &scope.cursor(b"\xff/"));
+        assert_eq!(page_body(&keys, keys.last(), &scope), expected);
     }
 }

@@ -20,6 +20,7 @@ use dynamo_versioning::Dot;
 use hyper::body::{Body, Frame, SizeHint};
 use utoipa::ToSchema;
 
+use crate::cursor::Scope;
 use crate::siblings::{self, Sibling};
 use crate::target;
 
@@ -187,7 +188,7 @@ impl ObjectsWriter {
         Ok(())
     }
 
-    pub(super) fn finish(self, more: bool, next: Option<&Key>) -> axum::body::Body {
+    pub(super) fn finish(self, more: bool, next: Option<(&Key, &Scope)>) -> axum::body::Body {
         let mut chunks = VecDeque::new();
         if self.is_listing {
             chunks.extend(self.keys.into_chunks(r#"{"keys":["#));
@@ -195,7 +196,13 @@ impl ObjectsWriter {
         } else {
             chunks.extend(self.objects.into_chunks(r#"{"objects":["#));
         }
-        let next = next.map(|key| format!(r#","next":"{}""#, target::encoded(key)));
+        let next = next.map(|(key, scope)| {
+            format!(
+                r#","next":"{}","cursor":"{}""#,
+                target::encoded(key),
+                scope.cursor(key.as_bytes())
+            )
+        });
         chunks.push_back(format!(r#"],"more":{more}{}}}"#, next.unwrap_or_default()).into());
         axum::body::Body::new(Chunks(chunks))
     }

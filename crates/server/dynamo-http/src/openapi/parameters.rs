@@ -54,10 +54,14 @@ groups! {
     StrictQuorum {
         Query "quorum": one_of(&["strict"]), "Counts no fallbacks.";
     }
+    Cursor {
+        Query "cursor": text(),
+            "The `cursor` of the previous page. Repeat the other parameters, except `after`.";
+    }
     AfterKey {
         Query "after": key(),
-            "Begin after this key: the `next` of the previous page. `next` is percent-encoded, so \
-             decode it first if your client encodes parameters.";
+            "Begin after this key. To get the next page, prefer `cursor`: `next` is percent-encoded, \
+             so a client that encodes parameters must decode it first.";
     }
     SortedRange {
         Query "order": one_of(&["asc", "desc"]), "Sort the keys as unsigned bytes.";
