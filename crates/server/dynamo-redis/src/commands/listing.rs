@@ -238,10 +238,7 @@ pub(super) fn delete_matching(session: &Session, bucket: Bucket, pattern: Bytes)
 }
 
 async fn delete_all(shared: &Shared, buckets: &[Bucket]) -> Result<(), Error> {
-    // By default every replica must answer, since a degraded write may have a single copy. Then one
-    // stopped node would fail every flush, and a majority finds all that a get would find.
-    let majority = shared.replication().majority();
-    let options = Options { r: Some(majority), ..Options::default() };
+    let mut options = Options::default();
     for bucket in buckets {
         let mut after: Option<Key> = None;
         loop {
@@ -254,6 +251,15 @@ async fn delete_all(shared: &Shared, buckets: &[Bucket]) -> Result<(), Error> {
                 && reply.as_ref().is_err_and(|error| error.kind == ProblemKind::Unsupported)
             {
                 break;
+            }
+            // By default every replica must answer, since a degraded write may have a single copy.
+            // One stopped node would then fail every flush, so the flush continues with a majority.
+            let lacks_replicas = reply.as_ref().is_err_and(|error| {
+                matches!(error.kind, ProblemKind::NotEnoughReplicas | ProblemKind::OutcomeUnknown)
+            });
+            if lacks_replicas && options.r.is_none() && !bucket.is_linearizable() {
+                options.r = Some(shared.replication().majority());
+                continue;
             }
             match reply.map_err(partly_deleted)? {
                 messages::Reply::KeysDeleted { next: None, .. } => break,

@@ -89,3 +89,22 @@ async fn flushall_passes_over_databases_that_the_token_or_the_format_lacks() {
         client.expect(expected).await;
     }
 }
+
+#[tokio::test]
+async fn a_flush_settles_for_a_majority_only_if_replicas_are_missing() {
+    let (stage, mut node) = start(|_| {});
+    let mut client = stage.connect().await;
+    let missing = || Reply::Failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 });
+    let done = Reply::KeysDeleted { deleted: 1, next: None };
+    for (last, expected) in [(done, "+OK|"), (missing(), "-ERR outcome-unknown")] {
+        client.send("FLUSHDB|").await;
+        for (r, reply) in [(None, missing()), (Some(2), last)] {
+            let asked = node.next().await;
+            assert!(
+                matches!(&asked.request, Request::DeleteKeys { options, .. } if options.r == r)
+            );
+            asked.reply(reply);
+        }
+        client.expect(expected).await;
+    }
+}
