@@ -159,6 +159,35 @@ fn a_table_of_another_dialect_is_refused_without_its_option_and_read_with_it() {
 }
 
 #[test]
+fn the_unnamed_row_names_of_pandas_and_r_can_be_the_key() {
+    let keyed_by =
+        |key: &str, file: &[u8]| read_with(&Reader::new(Csv, vec![key.to_owned()]).unwrap(), file);
+    let rows = [r#"0={"a":"x","column_1":"0"}"#, r#"1={"a":"y","column_1":"1"}"#];
+    for file in [
+        ",a\n0,x\n1,y\n",
+        "\ta\n0\tx\n1\ty\n",
+        "\"\";\"a\"\n\"0\";\"x\"\n\"1\";\"y\"\n",
+        ",a\n0,x\n,a\n1,y\n",
+    ] {
+        for saved in as_saved(file) {
+            assert_eq!(keyed_by("column_1", &saved), rows, "{file}");
+        }
+        for key in ["", "1", "Unnamed: 0"] {
+            let said = keyed_by(key, file.as_bytes()).remove(0);
+            assert!(said.ends_with("--key column_1") && !said.contains("-header"), "{said}");
+        }
+    }
+    for (key, file, message) in [
+        ("column_1", "id,a\n1,x\n,y\n2,z\n", "found no header"),
+        ("column_1", ",a\n,x\n", "line 2: the key `column_1` is empty"),
+        ("1", "a,b\n1,x,y\n", "begin it with a separator"),
+    ] {
+        let said = keyed_by(key, file.as_bytes()).remove(0);
+        assert!(said.contains(message), "{said}");
+    }
+}
+
+#[test]
 fn a_title_or_a_short_row_hides_no_separator_and_no_stray_quote() {
     let no_header = Dialect { has_header: Some(false), ..Dialect::default() };
     let numbered = Reader::new(Csv, vec!["1".to_owned()]).unwrap().with_dialect(no_header);

@@ -41,14 +41,20 @@ pub(super) fn read(
     }
     let separators = dialect.separator.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
     let is_whole = (start.len() as u64) < START_BYTES_MAX;
-    let tables =
+    let tables: Tables =
         separators.into_iter().map(|it| (it, first_rows(&start, is_whole, it, dialect))).collect();
+    let unnamed = advice_on_row_names(&tables);
     let header = match dialect.has_header {
         Some(false) => Header::numbered(tables, key_fields)?,
         Some(true) | None => Header::find(tables, key_fields)?,
     };
     let mut doubts = Doubts::new(header.separator, dialect);
-    doubts.check_names(header.line, header.key_columns.iter().map(|it| &*header.names[*it]))?;
+    let key_names = header.key_columns.iter().map(|it| &*header.names[*it]);
+    doubts.check_names(header.line, key_names).map_err(|error| match unnamed {
+        // `--key 1` has matched the number of a row.
+        Some((line, advice)) if line < header.line => anyhow::anyhow!(advice),
+        _ => error,
+    })?;
     let mut rows = Rows::new(Cursor::new(start).chain(text), header.separator, dialect);
     let (mut titles, mut total_line) = (0, None);
     while let Some(Row { line, cells }) = rows.next()? {
@@ -129,7 +135,7 @@ impl Header {
         found.sort_by_key(|header| std::cmp::Reverse(header.names.len()));
         let mut found = found.into_iter();
         let Some(header) = found.next() else {
-            return Err(missing_header(tables.into_iter().flat_map(|(_, rows)| rows), key_fields));
+            return Err(missing_header(&tables, key_fields));
         };
         let (line, columns) = (header.line, header.names.len());
         if let Some(other) = found.find(|other| columns > 1 && other.names.len() == columns) {
@@ -149,9 +155,17 @@ impl Header {
     /// its place if the row below the title is not of the title's width.
     fn among(rows: &[Row], separator: u8, key_fields: &[String]) -> Option<Self> {
         let mut candidates = rows.iter().enumerate().filter_map(|(index, row)| {
-            let names = names(row.cells.as_ref().ok()?);
+            let cells = row.cells.as_ref().ok()?;
+            let names = names(cells);
             let column = |field: &String| names.iter().position(|other| *other == name(field));
             let key_columns: Vec<usize> = key_fields.iter().map(column).collect::<Option<_>>()?;
+            // An empty cell below an equally wide row is a missing key, not an unnamed column.
+            let mut above = rows[..index].iter().filter_map(|row| row.cells.as_ref().ok());
+            if key_columns.iter().any(|column| name(&cells[*column].text).is_empty())
+                && above.any(|cells| width(cells) >= names.len())
+            {
+                return None;
+            }
             let header = Self { line: row.line, separator, names, key_columns };
             let below = rows.get(index + 1).and_then(|row| row.cells.as_ref().ok());
             let fits = below.is_none_or(|cells| header.fits(cells));
@@ -169,7 +183,7 @@ impl Header {
     /// Whether a row is the header, which files that were joined have several times.
     fn is_repeated_by(&self, cells: &[Cell]) -> bool {
         let is_name = |&column: &usize| {
-            cells.get(column).is_some_and(|cell| name(&cell.text) == self.names[column])
+            cells.get(column).is_some_and(|cell| column_name(column, cell) == self.names[column])
         };
         self.line > 0 && self.key_columns.iter().all(is_name) && names(cells) == self.names
     }
@@ -228,36 +242,72 @@ fn first_rows(start: &[u8], is_whole: bool, separator: u8, dialect: Dialect) -> 
 }
 
 /// The error for a table without the key's columns. It shows the row that looks most like a header.
-fn missing_header(rows: impl Iterator<Item = Row>, key_fields: &[String]) -> anyhow::Error {
+fn missing_header(tables: &Tables, key_fields: &[String]) -> anyhow::Error {
     let problem = match key_fields {
         [] => "name the key with --key COLUMN".to_owned(),
         fields => format!("found no header with {} for --key", listed(fields)),
     };
-    let rows: Vec<Row> = rows.collect();
-    let readable = rows.iter().filter_map(|row| Some((row.line, row.cells.as_ref().ok()?)));
-    let widest = readable.min_by_key(|(line, cells)| (std::cmp::Reverse(width(cells)), *line));
+    let rows: Vec<&Row> = tables.iter().flat_map(|(_, rows)| rows).collect();
+    let widest = widest_row(tables).map(|(line, cells, _)| (line, cells));
     // The header itself may be unreadable. It is then so with every separator.
     let is_unreadable = |line| rows.iter().all(|row| row.line != line || row.cells.is_err());
     let above = |row: &&Row| widest.is_none_or(|(line, _)| row.line < line);
-    match (rows.iter().filter(above).find(|row| is_unreadable(row.line)), widest) {
+    match (rows.iter().copied().filter(above).find(|row| is_unreadable(row.line)), widest) {
         (Some(Row { line, cells: Err(error) }), _) => anyhow::anyhow!("line {line}: {error}"),
         (_, Some((line, cells))) => {
             let columns = listed(&names(cells));
-            anyhow::anyhow!(
-                "{problem}; line {line} has the columns {columns}; if that is data, add --no-header"
-            )
+            let advice = advice_on_row_names(tables).map_or_else(
+                || "if that is data, add --no-header".to_owned(),
+                |(_, advice)| advice,
+            );
+            anyhow::anyhow!("{problem}; line {line} has the columns {columns}; {advice}")
         }
         (_, None) => anyhow::anyhow!(problem),
     }
 }
 
-/// The names that a row gives its columns. A column without one is named by its number.
+/// The first of the widest rows under any separator: its line, its cells, and the row above it.
+fn widest_row(tables: &Tables) -> Option<(u64, &[Cell], Option<&Row>)> {
+    let rows = tables
+        .iter()
+        .flat_map(|(_, rows)| rows.iter().zip([None].into_iter().chain(rows.iter().map(Some))));
+    let readable =
+        rows.filter_map(|(row, above)| Some((row.line, &row.cells.as_ref().ok()?[..], above)));
+    readable.min_by_key(|(line, cells, _)| (std::cmp::Reverse(width(cells)), *line))
+}
+
+/// The header's line and how to select the first column, if that column seems to have no name. pandas
+/// and R write the row names there. R's `write.table` even omits the header's cell.
+fn advice_on_row_names(tables: &Tables) -> Option<(u64, String)> {
+    let (line, cells, above) = widest_row(tables)?;
+    if name(&cells.first()?.text).is_empty() {
+        let advice =
+            format!("the first column has no name in line {line}; select it with --key column_1");
+        return Some((line, advice));
+    }
+    let Row { line, cells: Ok(above) } = above? else { return None };
+    let advice = format!(
+        "if line {line} is a header that omits the first column, begin it with a separator and use \
+         --key column_1; if there is no header, add --no-header"
+    );
+    (width(above) > 1 && width(above) + 1 == width(cells)).then_some((*line, advice))
+}
+
+/// The names that a row gives its columns.
 fn names(cells: &[Cell]) -> Vec<String> {
-    let named = |(number, cell): (usize, &Cell)| match name(&cell.text) {
-        name if name.is_empty() => format!("column_{number}"),
+    cells[..width(cells)]
+        .iter()
+        .enumerate()
+        .map(|(column, cell)| column_name(column, cell))
+        .collect()
+}
+
+/// A column without a name is named by its number, from 1.
+fn column_name(column: usize, cell: &Cell) -> String {
+    match name(&cell.text) {
+        name if name.is_empty() => format!("column_{}", column + 1),
         name => name,
-    };
-    (1..).zip(&cells[..width(cells)]).map(named).collect()
+    }
 }
 
 fn name(text: &str) -> String {
