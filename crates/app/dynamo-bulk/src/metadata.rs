@@ -1,4 +1,4 @@
-//! Reads the membership, bucket settings and revocations from a majority of the members.
+//! Reads the membership, transfers, bucket settings and revocations from a majority of the members.
 //!
 //! Each node answers these requests from its own state, which is stale during a network partition.
 //! A settings change is acknowledged once a majority has stored it, so a value on which a majority
@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use dynamo_client::{
     Bucket, BucketDetails, Client, ClusterView, DescribeError, Invalid, NodeId, Replication,
+    TransfersView,
 };
 use tokio::task::JoinSet;
 
@@ -24,6 +25,9 @@ use voters::{Replies, View, Voters};
 
 /// A revocation is acknowledged without a majority, so slower members get this long to report theirs.
 const REVOCATIONS_GRACE: Duration = Duration::from_secs(1);
+
+/// Slower members get this long to report their transfers, so that they can outvote a stale one.
+const TRANSFERS_GRACE: Duration = Duration::from_millis(500);
 
 /// Reads cluster metadata on which a majority of the members agrees.
 #[derive(Debug)]
@@ -90,6 +94,16 @@ impl Metadata {
             now.get()
         );
         Ok(())
+    }
+
+    /// Whether a majority of the members knows of no unfinished membership change.
+    pub async fn are_transfers_done(&self) -> anyhow::Result<bool> {
+        let ask = |client: Client, node| async move {
+            client.transfers_at(node).await.map(|view| is_settled(&view))
+        };
+        let is_enough = |replies: &Replies<bool>| self.is_quorum(replies);
+        let replies = self.poll_voters(TRANSFERS_GRACE, ask, is_enough).await?;
+        Ok(self.voters().is_quorum(&replies, |is_done| *is_done))
     }
 
     /// A bucket's settings, with r and w for the N of [`Self::cluster`].
@@ -284,6 +298,12 @@ impl Poller {
             }
         }
     }
+}
+
+/// Whether, in one node's view, all partitions are in place and no member is leaving.
+#[must_use]
+pub fn is_settled(view: &TransfersView) -> bool {
+    view.transfers.is_empty() && view.settled >= view.partitions && view.leaving.is_empty()
 }
 
 /// The items that any node has listed, in order.

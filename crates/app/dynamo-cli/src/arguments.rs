@@ -71,7 +71,7 @@ pub enum Command {
     /// as text on a terminal, and as JSON otherwise. If the key has no value, the exit code is 4. A
     /// set, hash or sorted set is printed with one entry per line.
     Get(GetArguments),
-    /// Extends an object's TTL without rewriting its value.
+    /// Extends an object's TTL without sending its value again.
     ///
     /// Renewing never shortens the TTL, and a concurrent put or delete always wins. The exit code is 3
     /// if the object has siblings, and 4 if the key has no value.
@@ -351,6 +351,8 @@ pub enum BucketCommand {
     /// Lists the buckets that have their own settings. With --all, lists every bucket.
     List(BucketListArguments),
     /// Deletes all objects in a bucket, and the bucket's settings.
+    ///
+    /// Stop all writes to the bucket first. The command fails if any key has a value afterwards.
     Delete(BucketDeleteArguments),
 }
 
@@ -593,7 +595,7 @@ pub struct TransfersArguments {
     /// longer owns.
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
-    /// Shows progress until all transfers are done.
+    /// Shows progress until a majority of the members reports that all transfers are done.
     #[arg(long, short = 'w')]
     pub watch: bool,
     /// Prints JSON.
@@ -722,16 +724,21 @@ impl ObjectArguments {
     /// # Errors
     /// The text is not base64, or the key is empty or too long.
     pub fn key(&self) -> anyhow::Result<Key> {
-        use base64::Engine as _;
-        let bytes = if self.key_base64 {
-            base64::engine::general_purpose::STANDARD
-                .decode(&self.key)
-                .context("the key is not standard base64")?
-        } else {
-            self.key.clone().into_bytes()
-        };
-        Ok(Key::new(bytes)?)
+        decode_key(&self.key, self.key_base64, "key")
     }
+}
+
+/// Decodes an argument that --key-base64 applies to. Errors call it `what`.
+fn decode_key(text: &str, is_base64: bool, what: &str) -> anyhow::Result<Key> {
+    use base64::Engine as _;
+    let bytes = if is_base64 {
+        base64::engine::general_purpose::STANDARD
+            .decode(text)
+            .with_context(|| format!("the {what} is not standard base64"))?
+    } else {
+        text.as_bytes().to_vec()
+    };
+    Ok(Key::new(bytes)?)
 }
 
 #[cfg(test)]

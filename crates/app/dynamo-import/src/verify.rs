@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use dynamo_bulk::comparing::{follows_expiry, same_values};
 use dynamo_bulk::metadata::Metadata;
 use dynamo_bulk::progress::Progress;
@@ -77,6 +77,7 @@ pub async fn verify(client: &Client, options: VerifyOptions) -> anyhow::Result<b
     let connected = client.connected_nodes();
     if reachable {
         names.retain(|node, _| connected.contains(node));
+        ensure!(!names.is_empty(), "cannot compare anything: no node with data can be reached");
     }
     if let Some((_, name)) = names.iter().find(|(node, _)| !connected.contains(node)) {
         bail!(

@@ -7,7 +7,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args};
 use dynamo_client::{Bucket, FeedSetting, Key, KeyError, Order, Retention};
 
-use super::{bucket, path};
+use super::{bucket, decode_key, path};
 
 /// How to print keys.
 #[derive(Debug, Clone, Copy, Args)]
@@ -67,7 +67,10 @@ pub struct DeletePrefixArguments {
     pub bucket: Bucket,
     /// The text with which the keys begin. It is not a pattern, and must not be empty.
     #[arg(value_parser = prefix)]
-    pub prefix: Key,
+    pub prefix: String,
+    /// Decodes PREFIX from base64, for keys that are not text.
+    #[arg(long)]
+    pub key_base64: bool,
     /// How many replicas must list and read each key. The default is enough to find every acknowledged
     /// put. With fewer, some keys may not be deleted.
     #[arg(long, short = 'r', value_parser = clap::value_parser!(u8).range(1..))]
@@ -83,12 +86,19 @@ pub struct DeletePrefixArguments {
     pub json: bool,
 }
 
+impl DeletePrefixArguments {
+    /// The prefix as typed or decoded.
+    pub(crate) fn decoded_prefix(&self) -> anyhow::Result<Key> {
+        decode_key(&self.prefix, self.key_base64, "prefix")
+    }
+}
+
 /// An unset shell variable gives an empty prefix, which would match every key.
-fn prefix(text: &str) -> Result<Key, String> {
+fn prefix(text: &str) -> Result<String, String> {
     if text.is_empty() {
         return Err("an empty prefix matches every key; use `dynamo bucket delete` for that".into());
     }
-    bound(text).map_err(|error| error.to_string())
+    Ok(text.to_owned())
 }
 
 /// An unset shell variable gives an empty command, which would succeed and discard every key.

@@ -180,6 +180,10 @@ fn committed(
     resize: Option<ResizeBody>,
     as_json: bool,
 ) -> anyhow::Result<ExitCode> {
+    // With --yes, the user has not seen the plan.
+    if let Some(loss) = lost_partitions(plan) {
+        output::note(&format!("warning: {loss}"));
+    }
     if as_json {
         output::json(&dynamo_json::plan(plan).with_resize(resize))?;
         return Ok(ExitCode::SUCCESS);
@@ -346,12 +350,15 @@ fn show(plan: &PlanView, view: &ClusterView, resize: Option<&ResizeBody>) -> any
     };
     let rows: Vec<Vec<String>> = plan.nodes.iter().map(row).collect();
     output::table(&["name", "id", "before", "after", "received", "sent"], &rows)?;
-    if plan.out_of_reach > 0 {
-        output::line(&format!(
+    Ok(lost_partitions(plan).map_or(Ok(()), |loss| output::line(&loss))?)
+}
+
+fn lost_partitions(plan: &PlanView) -> Option<String> {
+    (plan.out_of_reach > 0).then(|| {
+        format!(
             "no node that is up has a copy of {} partitions: their data is given up until a node \
              with a copy returns",
             plan.out_of_reach
-        ))?;
-    }
-    Ok(())
+        )
+    })
 }

@@ -5,9 +5,10 @@
 
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use dynamo_bulk::metadata::Metadata;
 use dynamo_bulk::reading::{listing, next_page};
 use dynamo_bulk::retries::{ObjectError, RequestError as _, SHORT_PATIENCE, repeat};
@@ -19,7 +20,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::change::confirm;
-use super::list::count_first_page;
+use super::list::{count_first_page, ensure_none_left};
 use crate::arguments::DeletePrefixArguments;
 use crate::output::{self, counted, harmless};
 use crate::progress::Progress;
@@ -27,16 +28,14 @@ use crate::progress::Progress;
 /// Enough deletes to share syncs. Each reads its value first, so more would queue behind large values.
 const CONCURRENT_DELETES_MAX: usize = 32;
 
-/// With a lowered r or w, the second listing may ask a replica that is still storing the last deletes.
-const RECHECK_PAUSE: Duration = Duration::from_secs(1);
-
 const QUORUM_REMEDY: &str = "if nodes are down, start them, or use fewer replicas with -r and -w";
 
 pub(super) async fn delete_prefix(
     client: &Client,
     arguments: DeletePrefixArguments,
 ) -> anyhow::Result<ExitCode> {
-    let DeletePrefixArguments { bucket, prefix, r, w, yes, json } = arguments;
+    let prefix = arguments.decoded_prefix().context("nothing was deleted")?;
+    let DeletePrefixArguments { bucket, key_base64, r, w, yes, json, .. } = arguments;
     ensure!(
         yes || io::stdin().is_terminal(),
         "nothing was deleted: there is no terminal to confirm on; pass --yes"
@@ -67,22 +66,17 @@ pub(super) async fn delete_prefix(
     outcome.with_context(|| {
         format!("stopped after at least {keys}; repeat the command to go on; {QUORUM_REMEDY}")
     })?;
-    let left = find_remaining(list).await.with_context(|| {
-        format!("deleted {keys}, but cannot check that none is left; repeat the command")
-    })?;
-    if let Some(key) = left {
-        bail!(
-            "deleted {keys}, but `{}` has a value; stop all writes {shown}, and repeat the command",
-            harmless(key.as_bytes())
-        );
-    }
+    ensure_none_left(list, &keys, &shown).await?;
     if let Some(metadata) = metadata {
         metadata.ensure_same_replication().await?;
     }
     if json {
-        let prefix = String::from_utf8_lossy(prefix.as_bytes());
+        let (field, prefix) = match key_base64 {
+            true => ("prefix_base64", STANDARD.encode(prefix.as_bytes())),
+            false => ("prefix", String::from_utf8_lossy(prefix.as_bytes()).into_owned()),
+        };
         output::json(
-            &json!({"bucket": bucket.as_str(), "prefix": prefix, "deleted": progress.done()}),
+            &json!({"bucket": bucket.as_str(), field: prefix, "deleted": progress.done()}),
         )?;
     } else {
         output::line(&format!("deleted {keys} {shown} from {bucket}"))?;
@@ -97,18 +91,6 @@ fn listing_quorum(bucket: &BucketDetails, n: Replication, w: Option<u8>) -> u8 {
     let keeps_w = policy.quorum == QuorumScope::Any && policy.degraded == Degraded::Refuse;
     let copies = if keeps_w { settings.w.min(w.unwrap_or(u8::MAX)) } else { 1 };
     settings.r.max((n.get() + 1).saturating_sub(copies))
-}
-
-async fn find_remaining(list: List) -> anyhow::Result<Option<Key>> {
-    let first = async || {
-        let page = next_page(list.clone(), SHORT_PATIENCE).await?;
-        anyhow::Ok(page.and_then(|(keys, _)| keys.into_iter().next()))
-    };
-    if first().await?.is_none() {
-        return Ok(None);
-    }
-    tokio::time::sleep(RECHECK_PAUSE).await;
-    first().await
 }
 
 #[derive(Clone)]

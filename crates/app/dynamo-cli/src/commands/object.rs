@@ -251,6 +251,10 @@ fn read_value(typed: &str) -> anyhow::Result<Vec<u8>> {
     let (mut value, limit) = (Vec::new(), VALUE_BYTES_CEILING as u64 + 1);
     if typed == "-" {
         io::stdin().take(limit).read_to_end(&mut value).context("cannot read stdin")?;
+        if value.is_empty() {
+            // An unset shell variable as the value also leads here, because `-` is the default.
+            output::note("warning: stdin is empty, so the value is empty");
+        }
     } else if let Some(path) = typed.strip_prefix('@') {
         let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut value));
         read.with_context(|| format!("cannot read {path}"))?;

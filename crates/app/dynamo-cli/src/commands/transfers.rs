@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
+use dynamo_bulk::metadata::{Metadata, is_settled};
+use dynamo_bulk::retries::LONG_PATIENCE;
 use dynamo_client::{Client, DescribeError, NodeId, TransferView, TransfersView};
 use indicatif::HumanDuration;
 
@@ -47,6 +49,7 @@ async fn watch(source: &Source<'_>, as_json: bool) -> anyhow::Result<ExitCode> {
         (!as_json).then(|| Progress::new("more partitions settled", Some(open.into())));
     let mut reported = None;
     let mut printed: Option<TransfersView> = None;
+    let mut doubt = Some("waiting: other members still report transfers");
     loop {
         if let Some(progress) = &mut progress {
             settled_before = settled_before.min(view.settled);
@@ -64,7 +67,11 @@ async fn watch(source: &Source<'_>, as_json: bool) -> anyhow::Result<ExitCode> {
             printed = Some(view.clone());
         }
         if source.is_done(&view) {
-            break;
+            // The node may not have heard of the latest change, as during a network partition.
+            if source.is_majority_done().await.context("cannot confirm that nothing moves")? {
+                break;
+            }
+            doubt.take().into_iter().for_each(output::note);
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
         view = source.fetch().await?;
@@ -117,8 +124,11 @@ impl<'a> Source<'a> {
 
     fn is_done(&self, view: &TransfersView) -> bool {
         let has_orphaned_data = self.node.is_some() && view.left_over.partitions > 0;
-        let is_settled = view.transfers.is_empty() && view.settled >= view.partitions;
-        is_settled && view.leaving.is_empty() && !has_orphaned_data
+        is_settled(view) && !has_orphaned_data
+    }
+
+    async fn is_majority_done(&self) -> anyhow::Result<bool> {
+        Metadata::discover(self.client, None, LONG_PATIENCE).await?.are_transfers_done().await
     }
 
     /// The progress of all transfers, in one line.

@@ -268,6 +268,21 @@ fn transfers_are_shown_until_all_are_done() {
 }
 
 #[test]
+fn a_node_that_has_missed_a_change_does_not_end_the_watch() {
+    let store = FakeStore::start(3);
+    store.begin_moves(4);
+    store.hide_moves_from(2);
+    assert_says(&store.dynamo(&["transfers", "--node", "node-2", "--watch"]), 0, "other members");
+    assert_eq!(store.json(&["transfers", "--node", "node-1", "--json"])["settled"], 8);
+}
+
+#[test]
+fn a_commit_without_a_prompt_still_reports_lost_partitions() {
+    let commit = ["cluster", "commit", "--remove", "node-2", "--yes"];
+    assert_says(&FakeStore::start(3).dynamo(&commit), 0, "their data is given up");
+}
+
+#[test]
 fn the_suggested_commit_quotes_names_for_a_shell() {
     let plan = FakeStore::start(1).dynamo(&["cluster", "plan", "--join", "rack 2"]);
     assert!(text(&plan.stdout).contains("--join 'rack 2' --plan"), "{}", text(&plan.stdout));

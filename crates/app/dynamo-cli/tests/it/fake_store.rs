@@ -418,7 +418,9 @@ impl Store {
             Request::Measurements { .. } | Request::Activity => {
                 panic!("only real nodes report this")
             }
-            Request::BucketSizes { .. } | Request::DeleteKeys { .. } | Request::ListFrom { .. } => {
+            // As if a writer recreated each key immediately.
+            Request::DeleteKeys { .. } => Reply::KeysDeleted { deleted: 0, next: None },
+            Request::BucketSizes { .. } | Request::ListFrom { .. } => {
                 panic!("real nodes serve the tests of whole buckets")
             }
             Request::Renew { .. } => panic!("real nodes serve the tests of renewals"),

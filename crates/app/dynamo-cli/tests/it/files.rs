@@ -236,3 +236,12 @@ fn changing_one_setting_does_not_bring_back_the_others_from_a_stale_node() {
         assert_eq!(store.json(&["export", "b", "--settings"])["settings"]["expiry_ms"], 90_000);
     }
 }
+
+#[test]
+fn verify_fails_if_it_reaches_only_nodes_without_data() {
+    let store = FakeStore::start(2);
+    store.set_joining(&[1]);
+    let _silent = store.make_unreachable(2);
+    let verify = ["verify", "b", "-", "--reachable"];
+    assert_says(&store.dynamo_with_input(&verify, records(1).as_bytes()), 1, "no node with data");
+}

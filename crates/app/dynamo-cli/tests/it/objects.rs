@@ -305,3 +305,10 @@ fn a_percentile_that_looks_like_a_fraction_causes_a_warning() {
     assert_says(&set("0.999"), 0, "0.999 means 0.999 %");
     assert!(!text(&set("99.9").stderr).contains("warning"));
 }
+
+#[test]
+fn a_put_warns_if_it_falls_back_to_an_empty_stdin() {
+    let store = FakeStore::start(1);
+    assert_says(&store.dynamo_with_input(&["put", "b", "k"], b""), 0, "stdin is empty");
+    assert_eq!(text(&store.must(&["put", "b", "other", ""]).stderr), "");
+}

@@ -1,4 +1,4 @@
-//! `delete-prefix`.
+//! `delete-prefix`, and the check that it shares with `bucket delete`.
 
 use serde_json::json;
 
@@ -40,12 +40,31 @@ fn all_pages_and_all_siblings_are_deleted() {
 }
 
 #[test]
+fn a_binary_prefix_is_given_in_base64() {
+    let store = store_with(&["/w==1"]);
+    store.add("b", b"\xff1", "v", "text/plain");
+    let delete = |prefix| ["delete-prefix", "b", prefix, "--key-base64", "--yes", "--json"];
+    assert_says(&store.dynamo(&delete("old/1")), 1, "the prefix is not standard base64");
+    assert_says(&store.dynamo(&delete("")), 2, "matches every key");
+    let expected = json!({"bucket": "b", "prefix_base64": "/w==", "deleted": 1});
+    assert_eq!(store.json(&delete("/w==")), expected);
+    assert_eq!(keys(&store), "/w==1\n");
+}
+
+#[test]
 fn the_command_fails_while_a_key_remains() {
     let store = store_with(&["old/1", "old/2"]);
     store.add_after_next_read("b", "old/2", "concurrent");
     assert_says(&store.dynamo(&DELETE_NOW), 1, "`old/2` has a value");
     store.must(&DELETE_NOW);
     assert_eq!(keys(&store), "");
+}
+
+#[test]
+fn a_bucket_deletion_fails_while_a_key_remains() {
+    let store = store_with(&["k"]);
+    assert_says(&store.dynamo(&["bucket", "delete", "b", "--yes"]), 1, "`k` has a value");
+    store.must(&["bucket", "delete", "empty", "--yes"]);
 }
 
 #[test]

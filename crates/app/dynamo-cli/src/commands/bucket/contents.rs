@@ -8,7 +8,7 @@ use dynamo_json::{BucketBody, DeletionBody, SizeBody};
 use serde::Serialize;
 
 use super::super::change::confirm;
-use super::super::list::count_first_page;
+use super::super::list::{count_first_page, ensure_none_left};
 use crate::arguments::{BucketDeleteArguments, BucketListArguments};
 use crate::output;
 use crate::output::counted;
@@ -66,6 +66,7 @@ pub(super) async fn delete(
         (list, deletion) = (list.r(r), deletion.r(r));
     }
     if !yes {
+        let mut list = list.clone();
         if r.is_none() {
             // If the bucket's r is 1, one stale replica could make a full bucket look empty.
             let metadata = Metadata::discover(client, None, SHORT_PATIENCE).await?;
@@ -99,6 +100,7 @@ pub(super) async fn delete(
         _ => "repeat the command to go on",
     };
     outcome.with_context(|| format!("stopped after at least {keys}; {remedy}"))?;
+    ensure_none_left(list, &keys, &format!("to {bucket}")).await?;
     if json {
         return Ok(output::json(&DeletionBody::new(&bucket, progress.done(), None))?);
     }

@@ -17,6 +17,8 @@ pub(super) struct StaleNodes {
     /// Nodes that fail every request for settings or revocations.
     failing: BTreeSet<NodeId>,
     replaces_members_at_next_get: bool,
+    /// A node that reports no transfers.
+    uninformed: Option<NodeId>,
 }
 
 impl FakeStore {
@@ -30,6 +32,11 @@ impl FakeStore {
     pub(crate) fn freeze_n(&self, node: u64, n: u8) {
         let n = Replication::new(n).unwrap();
         self.store.lock().unwrap().stale.replication.insert(NodeId(node), n);
+    }
+
+    /// The node has not heard of any transfer.
+    pub(crate) fn hide_moves_from(&self, node: u64) {
+        self.store.lock().unwrap().stale.uninformed = Some(NodeId(node));
     }
 
     /// Makes these nodes joining nodes without data.
@@ -82,6 +89,12 @@ impl Store {
                 if self.stale.failing.contains(&node) =>
             {
                 Some(Reply::Failed(Failure::NotEnoughReplicas { reached: 0, needed: 1 }))
+            }
+            Request::Transfers if self.stale.uninformed == Some(node) => {
+                let moving = std::mem::take(&mut self.moving);
+                let view = self.transfers();
+                self.moving = moving;
+                Some(Reply::Transfers(view))
             }
             Request::Cluster => {
                 let replication = *self.stale.replication.get(&node)?;
