@@ -28,13 +28,15 @@ const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 125_000;
 /// What is read of a refusal. Its code and message stand at the start.
 const REFUSAL_BYTES_MAX: u64 = 16 << 10;
 /// Parts of the codes by which servers ask for another attempt, whatever the status.
-const PASSING_CODES: [&str; 9] = [
+const PASSING_CODES: [&str; 10] = [
     "BadDigest",
     "ConditionalRequestConflict",
     "IDPCommunicationError",
     // STS also returns this for a valid token, when it cannot fetch the identity provider's keys.
     "InvalidIdentityToken",
     "LimitExceeded",
+    // Another operation on the same object is in progress, such as an attempt that timed out.
+    "OperationAborted",
     "RequestTimeout",
     "SlowDown",
     "Throttl",

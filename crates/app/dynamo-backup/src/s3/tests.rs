@@ -52,6 +52,16 @@ fn throttling_is_repeated_whatever_its_status_and_other_refusals_are_not() {
 }
 
 #[test]
+fn a_conflict_with_another_operation_is_retried_and_still_detects_a_second_writer() {
+    for (second, expected) in [(200, Some("\"tag\"".to_owned())), (412, None)] {
+        let answers = [refusal(409, "OperationAborted"), (second, String::new())];
+        let mut answers = answers.into_iter();
+        let server = TestServer::start(move |_| answers.next().unwrap_or((200, "other".into())));
+        assert_eq!(s3(&server.variables()).put("k", &NEW, &Replaces::Nothing).unwrap(), expected);
+    }
+}
+
+#[test]
 fn a_put_asks_for_encryption_under_its_signature() {
     let server = TestServer::start(|_| (200, String::new()));
     put_over(&s3(&format!("{} AWS_SSE_KMS_KEY_ID=alias/backups", server.variables())), "tag");
