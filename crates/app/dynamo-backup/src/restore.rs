@@ -4,9 +4,10 @@ mod objects;
 mod present_keys;
 mod resume;
 mod revocations;
+mod samples;
 mod target;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use dynamo_bulk::metadata::Metadata;
@@ -46,6 +47,8 @@ struct Setup {
     settings: Option<SavedSettings>,
     /// `None` if the bucket had no feed, or if an earlier release made the backup.
     retention: Option<Retention>,
+    /// False if the bucket is empty, or if an earlier run has restored all its objects.
+    has_objects: bool,
 }
 
 /// `restore --check`: verifies a backup and its chain, or all backups of a series, and reports what
@@ -110,31 +113,12 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     if let Some(w) = options.w.filter(|w| *w > n) {
         bail!("-w is {w}, but the cluster has only {n} replicas of a key");
     }
-    let mut resume_file = match &options.resume {
-        Some(path) => Some(ResumeFile::open(path, client, &metadata, options).await?),
-        None => None,
-    };
-    let position = resume_file.as_ref().map(ResumeFile::position).transpose()?.flatten();
-    let depth = match position {
-        _ if options.check_first => Depth::Checksums,
-        // The first run has checked the backup, and each part is verified again when it is read.
-        Some(_) => Depth::Sizes,
-        None => options.location.default_depth(),
-    };
-    let mut chain = open(options, depth).await?;
-    if let Some(defect) = chain.defect().filter(|_| !options.salvage) {
-        bail!("nothing was restored from {name}: {defect}; --salvage restores what is intact");
-    }
-    if let Some(file) = &mut resume_file {
-        file.begin(&chain.newest).await?;
-    }
-    reporter::note(&format!("{} {chain}", if options.dry_run { "comparing" } else { "restoring" }));
-    if let Some((bucket, key)) = position {
-        chain.skip_through(&bucket, key)?;
-        let finished = resume_file.as_ref().map_or(0, |file| file.counts().selected);
-        let finished = counted(finished, "object");
-        reporter::note(&format!("resuming in {bucket}; earlier runs have processed {finished}"));
-    }
+    let mut resume_file = options
+        .resume
+        .as_ref()
+        .map(|path| ResumeFile::open(path, &metadata, options))
+        .transpose()?;
+    let mut chain = open_for_writing(client, &metadata, options, resume_file.as_mut()).await?;
     let objects = chain.objects();
     if options.salvage && chain.is_increment() {
         reporter::note(
@@ -169,6 +153,12 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     // Also after refusals: once their cause is fixed, the next run must not skip those objects.
     resume_file.map(ResumeFile::finish).transpose()?;
     summarise(&counts, &progress, options.dry_run)?;
+    if counts.selected == 0 && options.prefix.is_none() {
+        reporter::note(
+            "warning: the backup holds no objects to restore; `dynamo backups` lists the other \
+             backups of a series",
+        );
+    }
 
     chain.newest.add_damaged_parts(counts.damaged_parts);
     if let Some(defect) = chain.defect() {
@@ -194,6 +184,44 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
         counted(failed_revocations, "revoked certificate")
     );
     Ok(counts.refused)
+}
+
+/// Checks the backup, and returns what is left to restore of it.
+async fn open_for_writing(
+    client: &Client,
+    metadata: &Metadata,
+    options: &RestoreOptions,
+    resume_file: Option<&mut ResumeFile>,
+) -> anyhow::Result<Chain> {
+    let file = resume_file.as_deref();
+    let open_intact = async |depth| {
+        let chain = open(options, depth).await?;
+        if let Some(defect) = chain.defect().filter(|_| !options.salvage) {
+            let name = &options.location;
+            bail!("nothing was restored from {name}: {defect}; --salvage restores what is intact");
+        }
+        file.map(|file| file.ensure_belongs_to(&chain.newest)).transpose()?;
+        Ok(chain)
+    };
+    let full_depth =
+        if options.check_first { Depth::Checksums } else { options.location.default_depth() };
+    let position = file.map(ResumeFile::position).transpose()?.flatten();
+    // The first run has checked the backup, and each part is verified again when it is read.
+    let depth = if position.is_some() && !options.check_first { Depth::Sizes } else { full_depth };
+    let mut chain = open_intact(depth).await?;
+    let mut lost = BTreeSet::new();
+    if let Some(file) = file {
+        let found = file.lost_buckets(&chain, client, metadata, options).await;
+        lost = found.context("cannot check what the earlier runs have restored")?;
+    }
+    if !lost.is_empty() && depth != full_depth {
+        chain = open_intact(full_depth).await?;
+    }
+    reporter::note(&format!("{} {chain}", if options.dry_run { "comparing" } else { "restoring" }));
+    if let Some(file) = resume_file {
+        file.begin(&mut chain, &lost, options).await?;
+    }
+    Ok(chain)
 }
 
 fn check_target(options: &RestoreOptions) -> anyhow::Result<()> {
@@ -253,7 +281,8 @@ fn read(
     buckets.sort_by(|(a, _), (b, _)| chain::restore_order(a, b));
     for (bucket, saved) in buckets {
         let retention = saved.heading.changes_ms.map(Retention::of_milliseconds).transpose()?;
-        let setup = Setup { settings: saved.heading.settings, retention };
+        let setup =
+            Setup { settings: saved.heading.settings, retention, has_objects: saved.has_parts() };
         let mut merge = Merge::new(&bucket, &saved);
         let objects = std::iter::from_fn(|| merge.next().transpose()).map(|objects| {
             anyhow::Ok(objects?.map_or_else(Step::Damage, |it| Step::Objects(bucket.clone(), it)))

@@ -1,18 +1,19 @@
 //! A backup together with the earlier backups that it needs. A backup without a parent is a chain of one.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use dynamo_bulk::text::counted;
-use dynamo_client::{Bucket, Key};
+use dynamo_client::{Bucket, Key, WallTime};
 use dynamo_types::Position;
 
 use super::check::{self, Depth, Report};
 use super::folder::Folder;
 use super::manifest::{Heading, Link};
+use super::merge::Merge;
 use super::part::{Damage, Part};
 use super::series::folder_name;
 
@@ -38,6 +39,7 @@ pub(crate) struct Chain {
     earlier_damage: Option<String>,
 }
 
+#[derive(Clone)]
 pub(crate) struct ChainedBucket {
     /// From the newest backup that has the bucket.
     pub(crate) heading: Heading,
@@ -52,7 +54,14 @@ pub(crate) struct ChainedBucket {
     pub(super) skips_through: Option<Key>,
 }
 
+impl ChainedBucket {
+    pub(crate) fn has_parts(&self) -> bool {
+        self.layers.iter().any(|layer| !layer.parts.is_empty())
+    }
+}
+
 /// The intact parts that one backup has of a bucket, in the order of the ring.
+#[derive(Clone)]
 pub(super) struct Layer {
     pub(super) folder: Arc<dyn Folder>,
     pub(super) parts: Vec<Part>,
@@ -172,8 +181,21 @@ impl Chain {
     }
 
     /// Omits a saved object and everything that a restore writes before it. Parts that hold only such
-    /// objects are never read.
-    pub(crate) fn skip_through(&mut self, bucket: &Bucket, key: Key) -> anyhow::Result<()> {
+    /// objects are never read. The buckets in `except` stay whole, and all buckets keep their settings.
+    pub(crate) fn skip_through(
+        &mut self,
+        bucket: &Bucket,
+        key: Key,
+        except: &BTreeSet<Bucket>,
+    ) -> anyhow::Result<()> {
+        for (other, saved) in &mut self.buckets {
+            if restore_order(other, bucket).is_lt() && !except.contains(other) {
+                saved.layers.clear();
+            }
+        }
+        if except.contains(bucket) {
+            return Ok(());
+        }
         let saved = self.buckets.get_mut(bucket);
         let saved =
             saved.with_context(|| format!("cannot resume: the backup has no bucket {bucket}"))?;
@@ -189,8 +211,23 @@ impl Chain {
             parts.drain(..finished);
         }
         saved.skips_through = Some(key);
-        self.buckets.retain(|other, _| restore_order(other, bucket).is_ge());
         Ok(())
+    }
+
+    /// Whether a restore at this time would write any object. Reads parts until it finds one.
+    pub(crate) fn has_value_at(&self, now: WallTime) -> anyhow::Result<bool> {
+        for (bucket, saved) in &self.buckets {
+            let mut merge = Merge::new(bucket, saved);
+            while let Some(objects) = merge.next()? {
+                let mut objects = objects?;
+                while let Some(object) = objects.next()? {
+                    if object.has_value_at(now) {
+                        return Ok(true);
+                    }
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// The most objects that a restore writes. A key counts once for each backup that has it.

@@ -40,6 +40,15 @@ impl SavedObject {
     pub(super) fn is_deleted(&self) -> bool {
         self.versions.is_empty()
     }
+
+    /// When the last version expires, or `None` if any version never does.
+    pub(crate) fn expires_at(&self) -> Option<WallTime> {
+        self.versions.iter().try_fold(WallTime(0), |last, (_, at)| Some(last.max((*at)?)))
+    }
+
+    pub(crate) fn has_value_at(&self, now: WallTime) -> bool {
+        self.expires_at().is_none_or(|moment| moment > now)
+    }
 }
 
 /// The objects of a part that is not written yet.

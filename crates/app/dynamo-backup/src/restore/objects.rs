@@ -68,6 +68,12 @@ pub(super) struct Counts {
 }
 
 impl Counts {
+    pub(super) fn has_left_out_any(&self) -> bool {
+        self.refused + self.lacking_siblings > 0
+            || !self.refused_buckets.is_empty()
+            || !self.refused_feeds.is_empty()
+    }
+
     fn add(&mut self, change: Change) {
         match change {
             Change::Created => self.created += 1,

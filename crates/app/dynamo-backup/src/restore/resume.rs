@@ -4,6 +4,7 @@
 //! object that has begun, and is saved only once that object and all earlier ones have finished. The
 //! file is replaced atomically, so after a kill it may be behind the cluster, but never ahead.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,13 +14,15 @@ use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_bulk::metadata::Metadata;
-use dynamo_bulk::text::harmless;
+use dynamo_bulk::text::counted;
 use dynamo_bulk::writing::Destination;
 use dynamo_bulk::{atomic_file, clock, reporter};
 use dynamo_client::{Bucket, Client, Key, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::objects::Counts;
+use super::samples::Samples;
+use crate::files::chain::{Chain, restore_order};
 use crate::files::check::Report;
 use crate::files::series::folder_name;
 use crate::options::RestoreOptions;
@@ -27,7 +30,10 @@ use crate::options::RestoreOptions;
 const FORMAT: u32 = 1;
 /// The time between checkpoints within a part. A kill repeats about this much work.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
-/// Only the lists of bucket names grow, and this is enough for tens of thousands.
+/// The buckets whose samples the file holds, at most 24 kB each. The file is rewritten at every
+/// checkpoint, so a resumed run takes the samples of any other buckets from the backup.
+const SAMPLED_BUCKETS_MAX: usize = 256;
+/// Enough for the samples, and for tens of thousands of names of refused buckets.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 const START_OVER: &str = "to start from the beginning, delete that file or choose another";
 
@@ -48,7 +54,11 @@ struct State {
     position: Option<Name>,
     /// What was left out up to `position`.
     counts: Counts,
-    sample: Option<Sample>,
+    /// By the name of the target bucket. Release 0.1.5 recorded none.
+    #[serde(default)]
+    samples: BTreeMap<String, Samples>,
+    /// Only release 0.1.5 has written this.
+    sample: Option<OnlySample>,
 }
 
 /// The options that decide what a restore writes. The other options may differ between runs.
@@ -69,11 +79,10 @@ struct Name {
     key_base64: String,
 }
 
-/// An object that the cluster must still hold, unless it has lost the restored data. Of the restored
-/// objects that expire last, it is the most recent one.
+/// One restored object of any bucket.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Sample {
+struct OnlySample {
     name: Name,
     expires_at: Option<u64>,
 }
@@ -98,9 +107,8 @@ pub(super) struct ResumeFile {
 
 impl ResumeFile {
     /// Reads the file if it exists, and checks that it fits the cluster and the options. Changes nothing.
-    pub(super) async fn open(
+    pub(super) fn open(
         path: &Path,
-        client: &Client,
         metadata: &Metadata,
         options: &RestoreOptions,
     ) -> anyhow::Result<Self> {
@@ -115,6 +123,7 @@ impl ResumeFile {
             number: None,
             position: None,
             counts: Counts::default(),
+            samples: BTreeMap::new(),
             sample: None,
         };
         let unusable = || format!("cannot resume from {}", path.display());
@@ -123,13 +132,6 @@ impl ResumeFile {
         if let Some(earlier) = earlier {
             earlier.ensure_matches(&state).with_context(unusable)?;
             state = earlier;
-        }
-        if let Some(sample) = &state.sample
-            && let Some(doubt) =
-                sample.doubt(client, metadata, options).await.with_context(unusable)?
-        {
-            reporter::note(&format!("warning: {doubt}, so the restore starts from the beginning"));
-            (state.position, state.sample, state.counts) = (None, None, Counts::default());
         }
         let (path, saved_at) = (path.to_owned(), clock::now());
         Ok(Self { path, state, is_resumed, pending: None, saved_at })
@@ -146,22 +148,96 @@ impl ResumeFile {
         self.state.counts.clone()
     }
 
-    /// Checks that the file belongs to this backup, and writes it, so that an unwritable file stops the
-    /// restore before it changes the cluster.
-    pub(super) async fn begin(&mut self, backup: &Report) -> anyhow::Result<()> {
-        if self.is_resumed {
-            let advice = self.state.number.map_or(String::new(), |number| {
-                format!("to resume, restore the folder {} of its series; ", folder_name(number))
-            });
-            ensure!(
-                self.state.backup == backup.last_check,
-                "cannot resume from {}: it belongs to another backup; {advice}{START_OVER}",
-                self.path.display()
-            );
+    /// Fails if an earlier run has written the file for another backup.
+    pub(super) fn ensure_belongs_to(&self, backup: &Report) -> anyhow::Result<()> {
+        let advice = self.state.number.map_or(String::new(), |number| {
+            format!("to resume, restore the folder {} of its series; ", folder_name(number))
+        });
+        ensure!(
+            !self.is_resumed || self.state.backup == backup.last_check,
+            "cannot resume from {}: it belongs to another backup; {advice}{START_OVER}",
+            self.path.display()
+        );
+        Ok(())
+    }
+
+    /// The saved buckets of which the cluster lacks a key that the earlier runs have restored.
+    pub(super) async fn lost_buckets(
+        &self,
+        chain: &Chain,
+        client: &Client,
+        metadata: &Metadata,
+        options: &RestoreOptions,
+    ) -> anyhow::Result<BTreeSet<Bucket>> {
+        let mut lost = BTreeSet::new();
+        let Some((current, last_key)) = self.position()? else { return Ok(lost) };
+        let r = metadata.cluster.replication.majority().min(options.w.unwrap_or(u8::MAX));
+        let begun = chain.buckets.iter().filter(|(it, _)| restore_order(it, &current).is_le());
+        for (source, saved) in begun {
+            let bucket = options.into.as_ref().unwrap_or(source).clone();
+            let mut samples = if let Some(samples) = self.state.samples.get(bucket.as_str()) {
+                samples.clone()
+            } else {
+                let (source, saved) = (source.clone(), saved.clone());
+                let prefix = options.prefix.clone().unwrap_or_default();
+                let last = (source == current).then(|| last_key.clone());
+                let read = move || Samples::of_backup((&source, &saved), &prefix, last.as_ref());
+                tokio::task::spawn_blocking(read).await??
+            };
+            if let Some(OnlySample { name, expires_at }) = &self.state.sample
+                && name.bucket == bucket.as_str()
+            {
+                samples.offer(&name.parse()?.1, expires_at.map(WallTime));
+            }
+            let (client, patience) = (client.clone(), options.patience());
+            let destination = Destination { client, bucket, r, w: None, patience };
+            if !samples.are_held_by(&destination).await? {
+                reporter::note(&format!(
+                    "warning: the cluster lacks keys of {} that an earlier run restored, so that \
+                     bucket is restored again",
+                    destination.bucket
+                ));
+                lost.insert(source.clone());
+            }
         }
-        self.state.backup.clone_from(&backup.last_check);
-        self.state.number = backup.link.as_ref().map(|link| link.number);
-        self.save().await
+        Ok(lost)
+    }
+
+    /// Removes from the chain what the earlier runs have finished, except the `lost` buckets. Writes the
+    /// file, so that an unwritable file stops the restore before it changes the cluster.
+    pub(super) async fn begin(
+        &mut self,
+        chain: &mut Chain,
+        lost: &BTreeSet<Bucket>,
+        options: &RestoreOptions,
+    ) -> anyhow::Result<()> {
+        // The counts are not kept by bucket, so a repeated bucket would be counted twice.
+        if !lost.is_empty() && self.state.counts.has_left_out_any() {
+            reporter::note("warning: the restore starts from the beginning");
+            (self.state.position, self.state.counts) = (None, Counts::default());
+        }
+        self.state.backup.clone_from(&chain.newest.last_check);
+        self.state.number = chain.newest.link.as_ref().map(|link| link.number);
+        self.save().await?;
+
+        // The new samples reach the file only with the next position, which lies beyond a lost bucket
+        // only once that bucket is complete again.
+        let position = self.position()?;
+        for source in chain.buckets.keys() {
+            let is_begun =
+                position.as_ref().is_some_and(|(it, _)| restore_order(source, it).is_le());
+            let name = options.into.as_ref().unwrap_or(source).to_string();
+            let samples = &mut self.state.samples;
+            if (!is_begun || lost.contains(source))
+                && (samples.len() < SAMPLED_BUCKETS_MAX || samples.contains_key(&name))
+            {
+                samples.insert(name, Samples::default());
+            }
+        }
+        let Some((bucket, key)) = position else { return Ok(()) };
+        let finished = counted(self.state.counts.selected, "object");
+        reporter::note(&format!("resuming in {bucket}; earlier runs have processed {finished}"));
+        chain.skip_through(&bucket, key, lost)
     }
 
     /// Whether to [start a checkpoint](Self::start_checkpoint) after the current object.
@@ -197,7 +273,9 @@ impl ResumeFile {
         key: &Key,
         expires_at: Option<WallTime>,
     ) {
-        Sample::offer(&mut self.state.sample, (bucket, key), expires_at.map(|moment| moment.0));
+        if let Some(samples) = self.state.samples.get_mut(bucket.as_str()) {
+            samples.offer(key, expires_at);
+        }
     }
 
     /// Saves the checkpoint if all its writes have finished.
@@ -269,44 +347,6 @@ impl Name {
     }
 }
 
-impl Sample {
-    /// Makes a restored object the sample, unless the current sample expires later.
-    fn offer(sample: &mut Option<Self>, (bucket, key): (&Bucket, &Key), expires_at: Option<u64>) {
-        let end = |expires_at: Option<u64>| expires_at.unwrap_or(u64::MAX);
-        if sample.as_ref().is_none_or(|it| end(it.expires_at) <= end(expires_at)) {
-            *sample = Some(Self { name: Name::of(bucket, key), expires_at });
-        }
-    }
-
-    /// Why the earlier runs cannot be trusted, or `None` if the cluster still holds the object. It may
-    /// have vanished because the disks were wiped, and a cluster keeps its id then. If a client has
-    /// deleted the object instead, the false alarm costs only time.
-    async fn doubt(
-        &self,
-        client: &Client,
-        metadata: &Metadata,
-        options: &RestoreOptions,
-    ) -> anyhow::Result<Option<String>> {
-        if self.expires_at.is_some_and(|moment| moment <= clock::wall().0) {
-            let doubt = "the keys that the earlier run restored have expired, and cannot show whether \
-                         the cluster has lost data since";
-            return Ok(Some(doubt.to_owned()));
-        }
-        let (bucket, key) = self.name.parse()?;
-        let r = metadata.cluster.replication.majority().min(options.w.unwrap_or(u8::MAX));
-        let (client, patience) = (client.clone(), options.patience());
-        let destination = Destination { client, bucket, r, w: None, patience };
-        let is_absent = if destination.bucket.is_typed() {
-            destination.read_typed(&key).await?.is_none()
-        } else {
-            destination.read(&key).await?.siblings.is_empty()
-        };
-        let bucket = harmless(&self.name.bucket);
-        Ok(is_absent
-            .then(|| format!("the cluster lacks a key of {bucket} that the earlier run restored")))
-    }
-}
-
 /// Returns `None` if the file is absent or empty.
 fn read(path: &Path) -> anyhow::Result<Option<State>> {
     let found = match fs::metadata(path) {
@@ -317,25 +357,4 @@ fn read(path: &Path) -> anyhow::Result<Option<State>> {
     ensure!(found.is_file() && found.len() <= FILE_BYTES_MAX, other_file);
     let text = fs::read(path)?;
     (!text.is_empty()).then(|| serde_json::from_slice(&text).context(other_file)).transpose()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_sample_is_the_most_recent_object_that_expires_last() {
-        let (mut sample, key) = (None, Key::new(b"k".to_vec()).unwrap());
-        for (bucket, expires_at, expected) in [
-            ("a", Some(20), "a"),
-            ("b", Some(10), "a"),
-            ("c", Some(20), "c"),
-            ("d", None, "d"),
-            ("e", Some(30), "d"),
-            ("f", None, "f"),
-        ] {
-            Sample::offer(&mut sample, (&Bucket::parse(bucket).unwrap(), &key), expires_at);
-            assert_eq!(sample.as_ref().unwrap().name.bucket, expected);
-        }
-    }
 }

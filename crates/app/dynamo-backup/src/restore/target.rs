@@ -36,7 +36,7 @@ impl Target {
         client: &Client,
         options: &RestoreOptions,
         metadata: &Metadata,
-        (source, Setup { settings: saved, retention }): (&Bucket, Setup),
+        (source, Setup { settings: saved, retention, has_objects }): (&Bucket, Setup),
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         let (bucket, patience) = (options.into.as_ref().unwrap_or(source), options.patience());
@@ -109,13 +109,13 @@ impl Target {
         if options.missing && (keeps_one_version || bucket.is_typed()) {
             r = r.max(settings.r).max(replication.get() - settings.w + 1);
         }
-        if options.missing && keeps_one_version {
+        if has_objects && options.missing && keeps_one_version {
             progress.note(&format!(
                 "warning: the last write wins in {bucket}, so a client's write can be lost if it \
                  arrives while its key is restored"
             ));
         }
-        if bucket.is_linearizable() && !options.missing && !is_empty().await? {
+        if has_objects && bucket.is_linearizable() && !options.missing && !is_empty().await? {
             progress.note(&format!(
                 "warning: {bucket} is in use: the restore gives its locks back to their earlier \
                  holders, and sets back its counters, fencing tokens too; --missing keeps the \

@@ -149,14 +149,14 @@ fn skipping_through_any_object_leaves_exactly_the_later_ones() {
         assert_eq!(all.len(), 9);
         for (index, (bucket, object)) in all.iter().enumerate() {
             let mut chain = whole();
-            chain.skip_through(bucket, object.key.clone()).unwrap();
+            chain.skip_through(bucket, object.key.clone(), &[].into()).unwrap();
             assert_eq!(in_restore_order(&chain).unwrap(), all[index + 1..]);
             assert!(index < 8 || chain.objects() == 1, "only the last part is read");
         }
 
         let (mut chain, deleted) = (whole(), Key::new("u").unwrap());
-        assert!(chain.skip_through(&bucket("c"), deleted.clone()).is_err());
-        chain.skip_through(&bucket("a"), deleted).unwrap();
+        assert!(chain.skip_through(&bucket("c"), deleted.clone(), &[].into()).is_err());
+        chain.skip_through(&bucket("a"), deleted, &[].into()).unwrap();
         assert!(in_restore_order(&chain).unwrap_err().to_string().contains("lacks the key"));
     });
 }

@@ -39,7 +39,9 @@ fn a_restore_that_is_interrupted_at_90_percent_resumes_there() {
     assert_eq!(fs::read(&file).unwrap(), before);
 
     let requests = || target.metric(1, PUTS) + target.metric(1, GETS);
-    let earlier = requests();
+    // The run also reads back the samples.
+    let samples = String::from_utf8(before).unwrap().matches("expires_at").count() as u64;
+    let earlier = requests() + samples;
     dynamo(&target, restore);
     assert!(requests() - earlier <= 6, "{} requests", requests() - earlier);
     assert!(contents(&target) == contents(&source));
@@ -106,16 +108,60 @@ fn a_resumed_restore_reports_earlier_refusals_and_starts_over_on_a_wiped_cluster
     assert_eq!((contents(&target).len(), file.exists()), (6, false));
 
     crate::cluster::replace(&target.path("node-1/dynamo.toml"), "= 100", "= 200");
-    let mut state: serde_json::Value = serde_json::from_slice(&interrupted).unwrap();
-    // The second time, the sample has expired, so its absence proves nothing.
-    for expires_at in [None, Some(1)] {
+    fs::write(&file, interrupted).unwrap();
+    for is_of_release_0_1_5 in [false, true] {
         target.kill(1);
         fs::remove_dir_all(target.path("node-1/data")).unwrap();
         fs::remove_file(target.path("node-1/identity/has-run")).unwrap();
         target = target.run_all();
-        state["sample"]["expires_at"] = serde_json::json!(expires_at);
-        fs::write(&file, state.to_string()).unwrap();
+        let interrupted = fs::read(&file).unwrap();
+        if is_of_release_0_1_5 {
+            rewrite_as_release_0_1_5(&file);
+        }
         dynamo(&target, restore);
-        assert_eq!(contents(&target), contents(&source), "expiry {expires_at:?}");
+        assert_eq!(contents(&target), contents(&source), "0.1.5: {is_of_release_0_1_5}");
+        fs::write(&file, interrupted).unwrap();
+    }
+}
+
+/// That release kept a single sample. This one has expired, so its absence proves nothing.
+fn rewrite_as_release_0_1_5(file: &Path) {
+    let mut state: serde_json::Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+    state.as_object_mut().unwrap().remove("samples").unwrap();
+    state["sample"] = json!({"name": state["position"], "expires_at": 1});
+    fs::write(file, state.to_string()).unwrap();
+}
+
+#[test]
+fn a_resumed_restore_repeats_only_the_buckets_that_were_deleted_meanwhile() {
+    let cluster = Cluster::start_with_replication(1);
+    let names = ["a", "b", "c", "d"];
+    dynamo(&cluster, "bucket set a-empty --expiry-seconds 600".split(' '));
+    names.iter().for_each(|name| fill(&cluster, name, 3));
+    let (backup, file) = (cluster.path("backup"), cluster.path("progress"));
+    dynamo(&cluster, ["backup", text(&backup)]);
+    let (saved, restore) = (contents(&cluster), restore(&backup, &file));
+    for is_of_release_0_1_5 in [false, true] {
+        interrupt(&cluster, &restore, || is_in(&file, "c"));
+        if is_of_release_0_1_5 {
+            rewrite_as_release_0_1_5(&file);
+        }
+        for name in ["a", "a-empty", "c"] {
+            dynamo(&cluster, ["bucket", "delete", name, "--yes"]);
+        }
+        // A client writes most keys of `a` again, so a single sample could miss the deletion.
+        let last = with_client(&cluster, async |client| {
+            let last = client.list(&bucket("b")).next_page().await.unwrap().unwrap().pop().unwrap();
+            client.put(&bucket("b"), &last, "newer").await.unwrap();
+            for number in 1..3 {
+                client.put(&bucket("a"), &key(number), "newer").await.unwrap();
+            }
+            (bucket("b"), last)
+        });
+        dynamo(&cluster, restore);
+        let (mut found, mut expected) = (contents(&cluster), saved.clone());
+        assert_ne!(found.remove(&last), expected.remove(&last), "b is not restored again");
+        assert_eq!(found, expected);
+        assert_ne!(get(cluster.http(1), "/v1/buckets/a-empty").json()["version"], 0);
     }
 }
