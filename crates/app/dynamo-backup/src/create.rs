@@ -1,9 +1,11 @@
 //! `backup`: chooses the buckets, and writes what `buckets` reads.
 
 mod buckets;
+mod copies;
+mod environment_file;
 mod feed;
 mod incremental;
-mod metrics_file;
+pub(crate) mod metrics_file;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +31,8 @@ use crate::files::writer::{Saved, Writer};
 use crate::options::BackupOptions;
 use crate::status;
 use buckets::Backup;
-use incremental::Series;
+use incremental::{Emptied, Series};
+use metrics_file::LastSuccess;
 
 /// Steps that wait for the disk. One is enough to read and to write at the same time.
 const WAITING_STEPS_MAX: usize = 1;
@@ -47,22 +50,39 @@ enum Step {
 #[error("{0:#}; the backup is unfinished, and the same command resumes it")]
 struct Unfinished(anyhow::Error);
 
-/// Applies `quiet` and creates a missing metrics file. Call it before connecting to the cluster, so
-/// that the file exists even if the cluster is unreachable.
+/// Applies `quiet`, creates a missing metrics file, and checks the environment. Call it before
+/// connecting to the cluster, so that the file exists even if the cluster is unreachable.
 ///
 /// # Errors
-/// The metrics file cannot be written, for another reason than a full disk.
+/// The metrics file cannot be written, for another reason than a full disk, or the environment is
+/// not what its file says.
 pub fn prepare_backup(options: &BackupOptions) -> anyhow::Result<()> {
     status::set_quiet(options.quiet);
-    let Some(path) = &options.metrics_file else { return Ok(()) };
-    match metrics_file::initialize(path, &options.location) {
-        // The backup may still make room by pruning, and then writes the file.
-        Err(error) if incremental::is_disk_full(&error) => {
-            reporter::note(&format!("warning: {error:#}"));
-            Ok(())
+    if let Some(path) = &options.metrics_file {
+        match metrics_file::initialize(path, &options.location.to_string()) {
+            // The backup may still make room by pruning, and then writes the file.
+            Err(error) if incremental::is_disk_full(&error) => {
+                reporter::note(&format!("warning: {error:#}"));
+            }
+            initialized => initialized?,
         }
-        initialized => initialized,
     }
+    // A file that was lost, or has lost a line, must not move the backups to the default destination.
+    if let Some(file) = &options.check_environment
+        && !environment_file::check(file)?
+        && let Some(path) = &options.metrics_file
+        && let Some(last) = LastSuccess::read(path)?.filter(|it| !it.is_at(&options.location))
+    {
+        bail!(
+            "the last backup went to {}, but {} does not set BACKUP_DESTINATION now; set it, or \
+             delete {} to continue in {}",
+            last.label,
+            file.file_name().unwrap_or_default().display(),
+            path.display(),
+            options.location
+        );
+    }
+    Ok(())
 }
 
 /// Writes a backup, or resumes an unfinished one. [`prepare_backup`] must have run before.
@@ -78,12 +98,13 @@ pub async fn backup(client: &Client, mut options: BackupOptions) -> anyhow::Resu
     let folder = location.folder(patience).with_context(|| failure(location))?;
     let lowered_r = options.r.filter(|_| !options.incremental);
     let metadata = Metadata::discover(client, lowered_r, patience).await?;
+    let mut added = None;
     if options.incremental {
-        Series { client, options: &options, metadata: &metadata, root: folder.into() }
-            .update()
-            .await?;
+        let series = Series { client, options: &options, metadata: &metadata, root: folder.into() };
+        added = Some(series.update().await?);
     } else {
-        let saved = save(client, &options, &metadata, (folder, location.to_string()), None).await?;
+        let destination = (folder, location.to_string());
+        let saved = save(client, &options, &metadata, destination, None, async || Ok(true)).await?;
         if let Some(earlier) = saved.resumed_from {
             began = earlier;
             reporter::note(&format!(
@@ -94,7 +115,7 @@ pub async fn backup(client: &Client, mut options: BackupOptions) -> anyhow::Resu
         }
     }
     if let Some(path) = &options.metrics_file {
-        metrics_file::write(path, location, began)
+        metrics_file::write(path, &location.to_string(), began, added.as_ref())
             .context("the backup is complete, but was not recorded")?;
     }
     Ok(())
@@ -104,13 +125,15 @@ fn failure(place: impl std::fmt::Display) -> String {
     format!("cannot back up to {place}")
 }
 
-/// Writes one backup into a folder of this name. Fails unless the backup is whole.
+/// Writes one backup into a folder of this name. Fails unless the backup is whole. A backup without any
+/// value is finished only if `may_be_empty` agrees.
 async fn save(
     client: &Client,
     options: &BackupOptions,
     metadata: &Metadata,
     (folder, name): (Box<dyn Folder>, String),
     plan: Option<&Plan>,
+    may_be_empty: impl AsyncFnOnce() -> anyhow::Result<bool>,
 ) -> anyhow::Result<Saved> {
     let cluster = &metadata.cluster;
     let BackupOptions { concurrency, r, timeout, .. } = *options;
@@ -122,10 +145,12 @@ async fn save(
         (existing(client, metadata, &only, plan, r, patience).await?, None)
     };
     ensure!(
-        !buckets.is_empty() || plan.is_none_or(|plan| plan.last_buckets.is_empty()),
-        "{}: all buckets are gone, and a restore would take this empty backup; restore them, or \
-         choose another directory",
-        failure(&name)
+        !buckets.is_empty()
+            || options.allow_empty
+            || plan.is_none_or(|plan| plan.last_buckets.is_empty()),
+        "{}: {}",
+        failure(&name),
+        Emptied("buckets")
     );
     // Linearizable buckets need a majority, and release 0.1.2 reads no further than the first of
     // them. They go last, so that `--salvage` restores all other buckets in both cases.
@@ -166,14 +191,27 @@ async fn save(
         plan,
         steps,
         progress,
+        has_values: false,
+        partly_read: Vec::new(),
     };
-    let read = backup.save_all(&buckets, earlier).await;
+    let read = async {
+        backup.save_all(&buckets, earlier).await?;
+        if backup.is_empty().await? {
+            ensure!(may_be_empty().await?, Emptied("objects"));
+            backup.progress.note("warning: the backup holds no objects");
+        }
+        backup.finish().await
+    };
+    let read = read.await;
     let Backup { progress, steps, .. } = backup;
     drop(steps);
     progress.finish();
     // If the disk has failed, reading has only stopped for that reason.
     let written = writing.await?.with_context(|| format!("cannot write to {name}"));
-    let saved = written.and_then(|saved| read.map(|()| saved)).map_err(Unfinished)?;
+    let saved = match written.and_then(|saved| read.map(|()| saved)) {
+        Err(error) if error.is::<Emptied>() => return Err(error.context(failure(&name))),
+        saved => saved.map_err(Unfinished)?,
+    };
 
     let Saved { objects, buckets, missing, .. } = &saved;
     status::note(&format!(
@@ -208,8 +246,14 @@ async fn all_buckets(
     let buckets = repeat(patience, || request.clone()).await;
     let buckets = buckets.context("cannot find out which buckets exist")?;
     // The sizes come from a quorum, but the empty buckets in this list come from a single node.
-    let with_objects = buckets.into_iter().filter(|usage| usage.keys > 0 || !usage.is_exact);
-    let mut sizes = BTreeMap::from_iter(with_objects.map(|usage| (usage.info.bucket, usage.keys)));
+    let mut sizes = BTreeMap::new();
+    for usage in buckets {
+        let bucket = usage.info.bucket;
+        // A sample without any value says nothing about the rest of the bucket.
+        if usage.keys > 0 || !usage.is_exact && has_keys(client, &bucket, r, patience).await? {
+            sizes.insert(bucket, usage.keys);
+        }
+    }
     for bucket in metadata.configured_buckets().await? {
         sizes.entry(bucket).or_default();
     }
@@ -228,8 +272,7 @@ async fn existing(
 ) -> anyhow::Result<Vec<Bucket>> {
     let mut found = Vec::new();
     for bucket in only {
-        let page = next_page(listing(client, bucket, None, r), patience).await;
-        if page.with_context(|| format!("cannot list the keys of {bucket}"))?.is_some()
+        if has_keys(client, bucket, r, patience).await?
             || metadata.settings(bucket).await?.version > 0
         {
             found.push(bucket.clone());
@@ -238,6 +281,16 @@ async fn existing(
         }
     }
     Ok(found)
+}
+
+async fn has_keys(
+    client: &Client,
+    bucket: &Bucket,
+    r: Option<u8>,
+    patience: Duration,
+) -> anyhow::Result<bool> {
+    let page = next_page(listing(client, bucket, None, r), patience).await;
+    Ok(page.with_context(|| format!("cannot list the keys of {bucket}"))?.is_some())
 }
 
 fn write(mut writer: Writer, mut steps: mpsc::Receiver<Step>) -> anyhow::Result<Saved> {

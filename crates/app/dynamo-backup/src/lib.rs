@@ -22,6 +22,7 @@ mod restore;
 mod s3;
 mod status;
 
+pub use create::metrics_file::initialize as initialize_metrics_file;
 pub use create::{backup, prepare_backup};
 pub use files::folder::Location;
 pub use files::survey::Summary;

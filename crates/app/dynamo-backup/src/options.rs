@@ -21,6 +21,12 @@ pub struct BackupOptions {
     pub full_every: Duration,
     /// How long a series keeps its backups. With `None`, nothing is pruned.
     pub keep: Option<Duration>,
+    /// Lets a series take an empty backup after a backup with data.
+    pub allow_empty: bool,
+    /// Fails instead of starting a new series.
+    pub require_series: bool,
+    /// The systemd `EnvironmentFile` that should have set this process's variables.
+    pub check_environment: Option<PathBuf>,
     /// Suppresses progress and status messages, but not warnings.
     pub quiet: bool,
     /// The file that records the time of the last successful backup, for Prometheus.

@@ -1,7 +1,7 @@
 //! The commands, one module for each kind.
 
 mod activity;
-mod backups;
+pub(crate) mod backups;
 mod bucket;
 mod change;
 mod changes;

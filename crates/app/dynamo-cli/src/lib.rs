@@ -58,6 +58,9 @@ pub fn run() -> ExitCode {
 
 /// Prints help or the parser's error, which quotes a misplaced URL with its password.
 fn exit_with(error: &clap::Error) -> ! {
+    if error.use_stderr() {
+        commands::backups::record_usage_error(std::env::args_os());
+    }
     let message = error.to_string();
     let harmless = dynamo_import::without_passwords(message.clone(), std::env::args_os());
     let is_long_error = error.use_stderr() && message.len() > dynamo_text::PRINTED_ERROR_BYTES_MAX;

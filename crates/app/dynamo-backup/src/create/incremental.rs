@@ -4,13 +4,16 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use dynamo_bulk::metadata::Metadata;
 use dynamo_bulk::{clock, reporter};
 use dynamo_client::Client;
 use tokio::task::spawn_blocking;
 
+use super::copies::Copies;
+use super::metrics_file::LastSuccess;
 use super::{Unfinished, failure, save};
+use crate::files::chain::{self, Scope};
 use crate::files::check::Depth;
 use crate::files::folder::{Folder, Location};
 use crate::files::writer::Saved;
@@ -25,9 +28,23 @@ pub(super) struct Series<'a> {
     pub(super) root: Arc<dyn Folder>,
 }
 
+/// The backup that a run has added last.
+pub(super) struct Added {
+    pub(super) number: u64,
+    pub(super) copies: Copies,
+}
+
+/// The refusal of an empty backup, with the things that are gone.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "all {0} are gone, and a restore would take this empty backup; restore them, or back up once \
+     with --allow-empty"
+)]
+pub(super) struct Emptied(pub(super) &'static str);
+
 impl Series<'_> {
     /// On success, the newest backup has every write that was acknowledged before this call.
-    pub(super) async fn update(&self) -> anyhow::Result<()> {
+    pub(super) async fn update(&self) -> anyhow::Result<Added> {
         let majority = self.metadata.cluster.replication.majority();
         if let Some(r) = self.options.r.filter(|r| *r < majority) {
             bail!(
@@ -35,8 +52,50 @@ impl Series<'_> {
                  leave out -r, or back up to another directory without --incremental"
             );
         }
-        retry_if_disk_full(|| self.catch_up_or_discard(), || self.prune(Depth::Checksums)).await?;
-        self.prune_after_backup().await
+        self.ensure_present().await.with_context(|| failure(&self.options.location))?;
+        let (number, saved) =
+            retry_if_disk_full(|| self.catch_up_or_discard(), || self.prune(Depth::Checksums))
+                .await?;
+        let interval = if saved.bytes_in_full.is_empty() {
+            None
+        } else {
+            let root = Arc::clone(&self.root);
+            let interval = spawn_blocking(move || series::interval(&*root)).await?;
+            interval.context("the backup is complete, but the earlier ones cannot be read")?
+        };
+        let copies = Copies::of(&saved, interval);
+        if let Some(warning) = copies.warning(self.options.keep, self.options.full_every) {
+            reporter::note(&warning);
+        }
+        self.prune_after_backup().await?;
+        Ok(Added { number, copies })
+    }
+
+    /// Fails if the destination lacks backups that it should have. If its disk is not mounted, a new
+    /// series would otherwise begin in the directory beneath the mount point.
+    async fn ensure_present(&self) -> anyhow::Result<()> {
+        let BackupOptions { location, metrics_file, require_series, .. } = self.options;
+        let last = metrics_file.as_deref().map(LastSuccess::read).transpose()?.flatten();
+        let recorded = metrics_file.as_ref().zip(last.filter(|last| last.is_at(location)));
+        if recorded.is_none() && !require_series {
+            return Ok(());
+        }
+        let root = Arc::clone(&self.root);
+        let found = spawn_blocking(move || series::last_number(&*root)).await??;
+        if let Some((path, last)) = recorded
+            && found < Some(last.number.unwrap_or(1))
+        {
+            bail!(
+                "the last successful backup is no longer there; check that its disk is mounted, or \
+                 delete {} to continue without that backup",
+                path.display()
+            );
+        }
+        ensure!(
+            found.is_some(),
+            "it holds no series; check the destination, or start a series without --require-series"
+        );
+        Ok(())
     }
 
     async fn prune_after_backup(&self) -> anyhow::Result<()> {
@@ -45,15 +104,16 @@ impl Series<'_> {
     }
 
     /// Leaves no unfinished backup on a full disk. Finishing it later would need room for a catch-up
-    /// increment too, which is a second copy of every bucket without a change feed.
-    async fn catch_up_or_discard(&self) -> anyhow::Result<()> {
+    /// increment too, which is a second copy of every bucket without a change feed. A refused empty
+    /// backup is discarded too, because the next run would finish it.
+    async fn catch_up_or_discard(&self) -> anyhow::Result<(u64, Saved)> {
         let error = match self.catch_up().await {
-            Err(error) if is_disk_full(&error) => error,
+            Err(error) if is_disk_full(&error) || error.is::<Emptied>() => error,
             other => return other,
         };
         let error = error.downcast().map_or_else(|error| error, |Unfinished(cause)| cause);
         // The series does not exist if the disk had no room for its directory.
-        if matches!(&self.options.location, Location::Directory(path) if path.exists()) {
+        if !matches!(&self.options.location, Location::Directory(path) if !path.exists()) {
             let root = Arc::clone(&self.root);
             let discarded = spawn_blocking(move || prune::discard_unfinished(&*root)).await?;
             if let Err(failure) = discarded {
@@ -65,39 +125,55 @@ impl Series<'_> {
         Err(error)
     }
 
-    async fn catch_up(&self) -> anyhow::Result<()> {
+    async fn catch_up(&self) -> anyhow::Result<(u64, Saved)> {
         // Restarting an interrupted backup would also give current data, but then a large backup
         // that is interrupted regularly would never finish.
-        if self.add(self.options.full_every).await?.resumed_from.is_some() {
+        let (number, saved) = self.add(self.options.full_every).await?;
+        if saved.resumed_from.is_some() {
             // Prune now, because a schedule with a deadline may never let the second backup finish.
             if let Err(error) = self.prune_after_backup().await {
                 reporter::note(&format!("warning: {error:#}"));
             }
             status::note("saving the changes since the interrupted run");
-            self.add(Duration::MAX).await?;
+            return self.add(Duration::MAX).await;
         }
-        Ok(())
+        Ok((number, saved))
     }
 
-    /// Writes the next backup, or finishes an interrupted one.
-    async fn add(&self, full_every: Duration) -> anyhow::Result<Saved> {
+    /// Writes the next backup, or finishes an interrupted one. Returns its number too.
+    async fn add(&self, full_every: Duration) -> anyhow::Result<(u64, Saved)> {
         let Self { client, options, metadata, root } = self;
         let (shared, id, only) =
             (Arc::clone(root), metadata.cluster.cluster, options.buckets.clone());
         let plan =
             spawn_blocking(move || plan::plan(&*shared, id, &only, full_every, clock::wall()));
         let plan = plan.await?.with_context(|| failure(&options.location))?;
-        let folder = series::folder_name(plan.link.number);
+        let number = plan.link.number;
+        let folder = series::folder_name(number);
         let name = root.name_of(&folder);
         let kind = if plan.link.parent.is_some() { "an increment" } else { "a full backup" };
         status::note(&format!("writing {kind} to {name}"));
         let destination = (root.inside(&folder), name.clone());
-        let saved = save(client, options, metadata, destination, Some(&plan)).await?;
+        let may_be_empty = async || match plan.last.filter(|_| !options.allow_empty) {
+            Some(last) => Ok(!self.has_values(last).await?),
+            None => Ok(true),
+        };
+        let saved = save(client, options, metadata, destination, Some(&plan), may_be_empty).await?;
 
         let root = Arc::clone(root);
         let linked = spawn_blocking(move || plan::ensure_still_linked(&*root, &plan.link)).await?;
         linked.with_context(|| format!("cannot rely on {name}"))?;
-        Ok(saved)
+        Ok((number, saved))
+    }
+
+    /// Whether a backup has values that have not expired, or may have had some before it was damaged.
+    async fn has_values(&self, number: u64) -> anyhow::Result<bool> {
+        let folder = self.root.inside(&series::folder_name(number));
+        let reading = spawn_blocking(move || {
+            let chain = chain::check(folder, &[], Depth::Sizes, Scope::Needed, drop)?;
+            Ok(chain.defect().is_some() || chain.has_value_at(clock::wall())?)
+        });
+        reading.await?
     }
 
     /// Returns the number of removed chains.
@@ -109,10 +185,10 @@ impl Series<'_> {
 }
 
 /// A full disk is the only failure that permits pruning, because no backup could succeed otherwise.
-async fn retry_if_disk_full(
-    mut back_up: impl AsyncFnMut() -> anyhow::Result<()>,
+async fn retry_if_disk_full<T>(
+    mut back_up: impl AsyncFnMut() -> anyhow::Result<T>,
     prune: impl AsyncFnOnce() -> anyhow::Result<usize>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<T> {
     let mut error = match back_up().await {
         Err(error) if is_disk_full(&error) => error,
         other => return other,

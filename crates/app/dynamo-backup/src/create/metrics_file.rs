@@ -1,6 +1,8 @@
-//! `--metrics-file`: the time of the last successful backup, in the Prometheus text format.
+//! `--metrics-file`: the last successful backup, in the Prometheus text format.
+//!
+//! The file is also the only record of a series outside its destination, so the next run reads it.
 
-use std::io::{self, Write as _};
+use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,32 +10,84 @@ use anyhow::Context as _;
 use dynamo_bulk::atomic_file;
 use dynamo_client::WallTime;
 
+use super::incremental::Added;
 use crate::files::folder::Location;
 
-const METRIC: &str = "dynamo_backup_last_success_timestamp_seconds";
+const TIME: &str = "dynamo_backup_last_success_timestamp_seconds";
+const NUMBER: &str = "dynamo_backup_last_success_number";
+
+/// The successful backup that a metrics file records.
+pub(super) struct LastSuccess {
+    /// The destination, escaped as a label value.
+    pub(super) label: String,
+    /// Its number in the series. Release 0.1.5 and single backups record none.
+    pub(super) number: Option<u64>,
+}
+
+impl LastSuccess {
+    /// Returns `None` if the file is absent, or records no success.
+    pub(super) fn read(path: &Path) -> anyhow::Result<Option<Self>> {
+        if !path.is_file() {
+            return Ok(None);
+        }
+        let text = dynamo_text::read(path)
+            .with_context(|| format!("cannot read the metrics file {}", path.display()))?;
+        let gauge = |name: &str| {
+            let line = text.lines().find_map(|it| it.strip_prefix(name))?;
+            let (label, value) = line.strip_prefix("{destination=\"")?.rsplit_once("\"} ")?;
+            Some((label, value.parse::<u64>().ok()?))
+        };
+        let number = gauge(NUMBER).map(|(_, number)| number);
+        let success = gauge(TIME).filter(|(_, seconds)| *seconds > 0);
+        Ok(success.map(|(label, _)| Self { label: label.to_owned(), number }))
+    }
+
+    /// Ignores trailing slashes.
+    pub(super) fn is_at(&self, destination: &Location) -> bool {
+        Path::new(&self.label) == Path::new(&label(&destination.to_string()))
+    }
+}
 
 /// Creates a missing file with the time 0, so that a schedule that never succeeds raises the alert too.
-pub(super) fn initialize(path: &Path, destination: &Location) -> anyhow::Result<()> {
+///
+/// # Errors
+/// The file cannot be written.
+pub fn initialize(path: &Path, destination: &str) -> anyhow::Result<()> {
     let has_value = path.metadata().is_ok_and(|found| found.is_file() && found.len() > 0);
-    if has_value { Ok(()) } else { write(path, destination, WallTime(0)) }
+    if has_value { Ok(()) } else { write(path, destination, WallTime(0), None) }
 }
 
 /// Replaces the file atomically, so that a scrape never sees a partial one.
-pub(super) fn write(path: &Path, destination: &Location, began: WallTime) -> anyhow::Result<()> {
-    let label =
-        destination.to_string().replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    let seconds = Duration::from_micros(began.0).as_secs();
-    let text = format!(
-        "# HELP {METRIC} Start time of the last successful backup, or 0 if none has succeeded.\n\
-         # TYPE {METRIC} gauge\n\
-         {METRIC}{{destination=\"{label}\"}} {seconds}\n"
-    );
-    replace(path, &text)
+pub(super) fn write(
+    path: &Path,
+    destination: &str,
+    began: WallTime,
+    added: Option<&Added>,
+) -> anyhow::Result<()> {
+    let (label, mut text) = (label(destination), String::new());
+    let mut gauge = |name: &str, help: &str, value: u64| {
+        let heading = format!("# HELP {name} {help}\n# TYPE {name} gauge");
+        writeln!(text, "{heading}\n{name}{{destination=\"{label}\"}} {value}")
+    };
+    if let Some(Added { number, copies }) = added {
+        gauge(NUMBER, "Number of the last successful backup in its series.", *number)?;
+        gauge(
+            "dynamo_backup_copied_buckets",
+            "Buckets that every backup saves in full, because their change feed is off or too short.",
+            copies.buckets,
+        )?;
+        gauge(
+            "dynamo_backup_copied_bytes",
+            "What these buckets add to every backup.",
+            copies.bytes,
+        )?;
+    }
+    let help = "Start time of the last successful backup, or 0 if none has succeeded.";
+    gauge(TIME, help, Duration::from_micros(began.0).as_secs())?;
+    atomic_file::write(path, &text)
         .with_context(|| format!("cannot write the metrics file {}", path.display()))
 }
 
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let (mut file, replacement) = atomic_file::create(path)?;
-    file.write_all(text.as_bytes())?;
-    replacement.map_or(Ok(()), atomic_file::Replacement::commit)
+fn label(destination: &str) -> String {
+    destination.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
 }

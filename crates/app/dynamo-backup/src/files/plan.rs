@@ -17,7 +17,7 @@ use crate::status;
 
 /// The backups of one chain. A restore holds a part of each in memory, and each run reads all their
 /// manifests. Hourly backups of a week fit.
-const CHAIN_LENGTH_MAX: u64 = 200;
+pub(crate) const CHAIN_LENGTH_MAX: u64 = 200;
 
 /// The next backup of a series.
 #[derive(Debug)]
@@ -29,6 +29,8 @@ pub(crate) struct Plan {
     pub(crate) final_cursors: manifest::FinalCursors,
     /// The buckets that the last backup has saved or selected, even if a new chain begins.
     pub(crate) last_buckets: BTreeSet<Bucket>,
+    /// The number of that backup.
+    pub(crate) last: Option<u64>,
 }
 
 /// Refuses a root that holds other backups than this command would write. `only` has the buckets
@@ -49,6 +51,7 @@ pub(crate) fn plan(
     let numbers = series::numbers(root)?;
     let mut next = numbers.last().map_or(1, |last| last + 1);
     let (mut has_earlier, mut is_resumed, mut last_buckets) = (false, false, BTreeSet::new());
+    let mut last = None;
     for number in numbers.iter().rev().copied() {
         let report = series::read(&*root.inside(&folder_name(number)))?;
         if Some(&number) == numbers.last() && report.as_ref().is_none_or(Report::is_unfinished) {
@@ -65,6 +68,7 @@ pub(crate) fn plan(
         if number < next {
             ensure_covers(only, &report, number)?;
             last_buckets.extend(report.buckets.into_keys());
+            last = Some(number);
             break;
         }
         // An interrupted full backup goes on, whatever made it a full one.
@@ -76,7 +80,7 @@ pub(crate) fn plan(
     } else {
         continued(root, next, full_every, now)?.unwrap_or_else(|| Plan::full(next))
     };
-    Ok(Plan { last_buckets, ..plan })
+    Ok(Plan { last_buckets, last, ..plan })
 }
 
 fn own_link(report: &Report, number: u64, cluster: ClusterId) -> anyhow::Result<&Link> {
@@ -154,7 +158,7 @@ impl Plan {
     fn full(number: u64) -> Self {
         let link = Link { number, first: number, parent: None };
         let (cursors, final_cursors, last_buckets) = Default::default();
-        Self { link, cursors, final_cursors, last_buckets }
+        Self { link, cursors, final_cursors, last_buckets, last: None }
     }
 }
 

@@ -3,7 +3,8 @@
 //! The numbers give the order of the backups, whatever the clocks said. Only the last backup can be
 //! unfinished, because each run goes on with it before it adds a folder.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
 
 use anyhow::bail;
 use dynamo_bulk::reporter;
@@ -11,6 +12,9 @@ use dynamo_bulk::reporter;
 use super::check::Report;
 use super::folder::Folder;
 use super::{manifest, part};
+
+/// The latest backups from which [`interval`] is taken. A few manual runs do not move their median.
+const INTERVAL_BACKUPS_MAX: usize = 8;
 
 pub(crate) fn folder_name(number: u64) -> String {
     format!("{number:06}")
@@ -60,6 +64,33 @@ pub(crate) fn cluster(root: &dyn Folder) -> anyhow::Result<Option<String>> {
         }
     }
     Ok(None)
+}
+
+/// The number of the newest backup that has begun, or `None` if `root` is absent or holds none.
+pub(crate) fn last_number(root: &dyn Folder) -> anyhow::Result<Option<u64>> {
+    let is_absent = |error: &io::Error| error.kind() == ErrorKind::NotFound;
+    let numbers = match numbers(root) {
+        Err(error) if error.downcast_ref().is_some_and(is_absent) => return Ok(None),
+        numbers => numbers?,
+    };
+    for number in numbers.into_iter().rev() {
+        if read(&*root.inside(&folder_name(number)))?.is_some() {
+            return Ok(Some(number));
+        }
+    }
+    Ok(None)
+}
+
+/// The median time between the starts of the latest backups, or `None` if there are fewer than four.
+pub(crate) fn interval(root: &dyn Folder) -> anyhow::Result<Option<Duration>> {
+    let mut starts = Vec::new();
+    for number in numbers(root)?.into_iter().rev().take(INTERVAL_BACKUPS_MAX) {
+        let began = read(&*root.inside(&folder_name(number)))?.and_then(|report| report.began);
+        starts.extend(began.as_deref().map(super::moment).transpose()?);
+    }
+    let mut gaps = Vec::from_iter(starts.windows(2).map(|pair| pair[0].0.abs_diff(pair[1].0)));
+    gaps.sort_unstable();
+    Ok((gaps.len() >= 3).then(|| Duration::from_micros(gaps[gaps.len() / 2])))
 }
 
 /// Whether the folder is one backup, as opposed to the root of a series.

@@ -31,6 +31,8 @@ pub(crate) struct Saved {
     pub(crate) resumed_from: Option<WallTime>,
     /// The latest cursor of each bucket that has one.
     pub(crate) final_cursors: manifest::FinalCursors,
+    /// For each bucket that is saved in full and has objects: the retention of its feed, and its size.
+    pub(crate) bytes_in_full: Vec<(Option<u64>, u64)>,
     /// The size of each part, in the order of their numbers.
     parts: Vec<u64>,
 }
@@ -195,7 +197,7 @@ impl Writer {
                 break;
             }
             has_reads_after_cursor = matches!(&entry, Entry::Part(part) if part.cursor.is_none());
-            self.saved.count(&entry)?;
+            self.saved.count(&entry, self.link.as_ref())?;
             self.place = reader.place().clone();
         }
         if let Some(before) = before_changes {
@@ -212,7 +214,7 @@ impl Writer {
     fn append(&mut self, entry: &Entry, part_bytes: u64) -> anyhow::Result<()> {
         let line = self.encode(entry)?;
         self.manifest.append(&line, part_bytes)?;
-        self.saved.count(entry)
+        self.saved.count(entry, self.link.as_ref())
     }
 
     fn encode(&mut self, entry: &Entry) -> anyhow::Result<Vec<u8>> {
@@ -231,7 +233,7 @@ impl Saved {
         self.parts.iter().sum()
     }
 
-    fn count(&mut self, entry: &Entry) -> anyhow::Result<()> {
+    fn count(&mut self, entry: &Entry, link: Option<&Link>) -> anyhow::Result<()> {
         match entry {
             Entry::Start(_) | Entry::End { .. } => {}
             Entry::Bucket(heading) | Entry::LinearizableBucket(heading) => {
@@ -246,6 +248,12 @@ impl Saved {
                 self.parts.push(part.bytes);
                 if part.cursor.is_some() {
                     self.final_cursors.insert(self.heading.name.clone(), part.cursor.clone());
+                }
+                if !self.heading.is_of_changes(link) {
+                    match self.bytes_in_full.last_mut().filter(|_| self.key.is_some()) {
+                        Some((_, bytes)) => *bytes += part.bytes,
+                        None => self.bytes_in_full.push((self.heading.changes_ms, part.bytes)),
+                    }
                 }
                 self.objects += part.objects;
                 self.missing += part.missing;

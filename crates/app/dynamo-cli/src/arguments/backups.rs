@@ -53,10 +53,21 @@ pub struct BackupArguments {
     /// backup from before this period is kept too.
     #[arg(long, value_name = "TIME", requires = "incremental")]
     pub keep: Option<Period>,
+    /// Accepts an empty backup although the previous backup of the series has data.
+    #[arg(long, requires = "incremental")]
+    pub allow_empty: bool,
+    /// Fails if DIR holds no series yet, for example because its disk is not mounted.
+    #[arg(long, requires = "incremental")]
+    pub require_series: bool,
+    /// Fails unless systemd has passed on the variables of this `EnvironmentFile` as they were meant.
+    #[arg(long, value_name = "FILE", value_parser = path())]
+    pub check_environment: Option<PathBuf>,
     /// Prints only warnings and errors.
     #[arg(long, short = 'q')]
     pub quiet: bool,
     /// Writes the time of the last successful backup to FILE, for node_exporter's textfile collector.
+    ///
+    /// An incremental backup fails if DIR no longer holds the backup that FILE records.
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub metrics_file: Option<PathBuf>,
     /// How many objects to read concurrently. A lower number puts less load on the cluster.

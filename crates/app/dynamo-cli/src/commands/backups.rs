@@ -1,8 +1,9 @@
 //! `backup`, `restore`, `backups` and `prune-backups`, which `dynamo-backup` carries out.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use dynamo_backup::{BackupOptions, PruneOptions, RestoreOptions, Summary};
+use dynamo_backup::{BackupOptions, Location, PruneOptions, RestoreOptions, Summary};
 use dynamo_client::Client;
 use indicatif::HumanBytes;
 
@@ -20,6 +21,25 @@ pub(super) fn prepare(arguments: &BackupArguments) -> anyhow::Result<()> {
     dynamo_backup::prepare_backup(&backup_options(arguments))
 }
 
+/// Creates the missing metrics file of a `backup` whose command line was rejected, so that a schedule
+/// with a mistake in its options raises the alert.
+pub(crate) fn record_usage_error(words: impl Iterator<Item = OsString>) {
+    let words = Vec::from_iter(words.skip_while(|word| word != "backup"));
+    let word = |index: usize| words.get(index)?.to_str();
+    let file =
+        (0..words.len()).find_map(|index| match word(index)?.strip_prefix("--metrics-file")? {
+            "" => word(index + 1),
+            rest => rest.strip_prefix('='),
+        });
+    let Some(file) = file.filter(|file| !file.is_empty() && !file.starts_with('-')) else { return };
+    // A rejected URL may hold a password.
+    let location = word(1).filter(|it| !it.starts_with('-')).map(|it| Location::parse(it.into()));
+    let destination = location.and_then(Result::ok).map(|it| it.to_string()).unwrap_or_default();
+    if let Err(error) = dynamo_backup::initialize_metrics_file(file.as_ref(), &destination) {
+        output::note(&format!("warning: {error:#}"));
+    }
+}
+
 pub(super) async fn backup(
     client: &Client,
     arguments: &BackupArguments,
@@ -35,6 +55,9 @@ fn backup_options(arguments: &BackupArguments) -> BackupOptions {
         incremental: arguments.incremental,
         full_every: arguments.full_every.duration,
         keep: arguments.keep.map(|keep| keep.duration),
+        allow_empty: arguments.allow_empty,
+        require_series: arguments.require_series,
+        check_environment: arguments.check_environment.clone(),
         quiet: arguments.quiet,
         metrics_file: arguments.metrics_file.clone(),
         concurrency: arguments.concurrency,

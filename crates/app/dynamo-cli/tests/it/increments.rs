@@ -187,3 +187,31 @@ fn the_list_shows_broken_chains_and_only_a_success_removes_them() {
     assert_says(&back_up(&store, &["--keep", "0s"]), 0, "chain that began with 000001");
     assert_eq!(states(), ["000004 full finished", "000005 increment finished"]);
 }
+
+#[test]
+fn a_series_refuses_an_empty_backup_although_the_bucket_keeps_its_settings() {
+    for options in [&[][..], &["--full-every", "0s"]] {
+        let store = store_with_feed();
+        assert_says(&back_up(&store, options), 0, "");
+        store.must(&["delete", "b", "first"]);
+        (0..2).for_each(|_| assert_says(&back_up(&store, options), 1, "all objects are gone"));
+        assert!(!store.path("root/000002").exists());
+        let restore = || FakeStore::start(1).dynamo(&["restore", argument(&store.path("root"))]);
+        assert_says(&restore(), 0, "1 object written");
+
+        assert_says(&back_up(&store, &[options, &["--allow-empty"]].concat()), 0, "no objects");
+        assert_says(&back_up(&store, options), 0, "warning: the backup holds no objects");
+        assert_says(&restore(), 0, "warning: the backup holds no objects");
+    }
+}
+
+#[test]
+fn an_empty_backup_may_follow_a_backup_whose_values_have_all_expired() {
+    let store = FakeStore::start(1);
+    // The fake store's clock stands in 2007, and it never removes a value.
+    store.must(&["bucket", "set", "b", "--expiry-seconds", "60"]);
+    store.must(&["put", "b", "first", "1"]);
+    assert_says(&back_up(&store, &[]), 0, "saved 1 object");
+    store.must(&["delete", "b", "first"]);
+    assert_says(&back_up(&store, &[]), 0, "the backup holds no objects");
+}

@@ -411,3 +411,17 @@ fn each_backup_of_a_chain_restores_what_the_buckets_held_then() {
         assert_eq!(get(target.http(1), "/v1/buckets/carts").json()["changes_ms"], 3_600_000);
     }
 }
+
+#[test]
+fn a_series_refuses_an_empty_backup_after_more_deletes_than_a_size_estimate_samples() {
+    let cluster = Cluster::start_with_replication(1);
+    let (file, root) = (cluster.path("keys.ndjson"), cluster.path("series"));
+    let line = |number| format!("{{\"key\":\"k{number}\",\"value\":1}}\n");
+    fs::write(&file, String::from_iter((0..3000).map(line))).unwrap();
+    dynamo(&cluster, ["import", "a", text(&file)]);
+    let back_up = ["backup", text(&root), "--incremental"];
+    dynamo(&cluster, back_up);
+    dynamo(&cluster, ["bucket", "delete", "a", "--yes"]);
+    assert_fails(try_dynamo(&cluster, back_up), "all buckets are gone");
+    assert!(!root.join("000002").exists());
+}

@@ -225,6 +225,104 @@ fn only_a_success_advances_the_metric_that_the_alert_reads() {
 }
 
 #[test]
+fn a_series_that_has_vanished_or_lost_its_last_backup_fails_the_run() {
+    let store = store_with_feed();
+    let (root, file) = (store.path("root"), store.path("backup.prom"));
+    let run = || back_up(&store, &["--metrics-file", argument(&file)]);
+    assert_says(&back_up(&store, &["--require-series"]), 1, "it holds no series");
+    (0..2).for_each(|_| assert_says(&run(), 0, ""));
+    let recorded = fs::read_to_string(&file).unwrap();
+
+    fs::rename(&root, store.path("unmounted")).unwrap();
+    assert_says(&run(), 1, "check that its disk is mounted");
+    assert!(!root.exists());
+    // An older series lies beneath the mount point.
+    assert_says(&back_up(&store, &[]), 0, "000001");
+    assert_says(&run(), 1, "check that its disk is mounted");
+    assert_eq!(fs::read_to_string(&file).unwrap(), recorded);
+
+    // Release 0.1.5 recorded only the time.
+    fs::write(&file, recorded.lines().last().unwrap()).unwrap();
+    fs::remove_dir_all(root.join("000001")).unwrap();
+    assert_says(&run(), 1, "check that its disk is mounted");
+    fs::rename(store.path("unmounted"), &root).unwrap();
+    assert_says(&run(), 0, "000003");
+    assert_says(&back_up(&store, &["--require-series"]), 0, "000004");
+
+    fs::remove_dir_all(&root).unwrap();
+    fs::remove_file(&file).unwrap();
+    assert_says(&run(), 0, "000001");
+}
+
+#[test]
+fn the_service_uses_its_default_destination_only_if_that_was_meant() {
+    let store = store_with_feed();
+    let [file, metrics, default, chosen] =
+        ["backup.env", "backup.prom", "default", "chosen"].map(|name| store.path(name));
+    let unit = include_str!(
+        "../../../../dynamo-node/package/files/lib/systemd/system/dynamo-backup.service"
+    );
+    let line = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/dynamo "));
+    // `destination` is what systemd makes of the file.
+    let run = |contents: &str, destination: &PathBuf| {
+        fs::write(&file, contents).unwrap();
+        let words = line.unwrap().split(' ').map(|word| match word {
+            "${BACKUP_DESTINATION}" => argument(destination),
+            "${CREDENTIALS_DIRECTORY}/backup.env" => argument(&file),
+            "/var/lib/dynamo-backup/backup.prom" => argument(&metrics),
+            "$BACKUP_OPTIONS" => "--bucket=b",
+            word => word,
+        });
+        let mut command = store.command(&Vec::from_iter(words));
+        command.env("BACKUP_DESTINATION", destination).output().unwrap()
+    };
+    let assignment = format!("BACKUP_DESTINATION={}\n", chosen.display());
+    for start in ["export ", "\u{feff}"] {
+        assert_says(&run(&format!("{start}{assignment}"), &default), 1, "was not understood");
+        assert!(!default.exists() && fs::read_to_string(&metrics).unwrap().ends_with(" 0\n"));
+    }
+    (0..2).for_each(|_| assert_says(&run("\n", &default), 0, ""));
+    assert_says(&run(&assignment, &chosen), 0, "");
+    assert_says(&run("\n", &default), 1, "does not set BACKUP_DESTINATION now");
+}
+
+#[test]
+fn a_mistake_in_the_options_still_creates_the_metric() {
+    let store = store_with_feed();
+    let file = store.path("backup.prom");
+    for mistake in [&["--kep", "30d"][..], &["--keep", "30"], &["--quiet", "--quiet"]] {
+        let options = [&["--metrics-file", argument(&file)], mistake].concat();
+        assert_says(&back_up(&store, &options), 2, "error");
+        assert!(fs::read_to_string(&file).unwrap().ends_with("root\"} 0\n"));
+        fs::remove_file(&file).unwrap();
+    }
+}
+
+#[test]
+fn a_bucket_that_every_backup_saves_in_full_is_reported_with_its_cost() {
+    let store = FakeStore::start(1);
+    store.add("b", b"first", "1", "application/json");
+    let file = store.path("backup.prom");
+    let run = || back_up(&store, &["--quiet", "--keep", "30d", "--metrics-file", argument(&file)]);
+    let copied_buckets = || {
+        let page = fs::read_to_string(&file).unwrap();
+        let line = page.lines().find(|line| line.starts_with("dynamo_backup_copied_buckets"));
+        line.unwrap().rsplit_once(' ').unwrap().1.to_owned()
+    };
+    for (number, day) in [(1, 1), (2, 2), (3, 3)] {
+        assert_says(&run(), 0, "60 minutes apart, --keep will retain up to 888 copies");
+        edit_manifest(&store, &format!("root/{number:06}"), |entries| {
+            entries[0]["start"]["at"] = json!(format!("2020-01-0{day}T00:00:00Z"));
+        });
+    }
+    assert_says(&run(), 0, "up to 37 copies");
+    assert_eq!(copied_buckets(), "1");
+    store.must(&["bucket", "set", "b", "--changes-seconds", "172800"]);
+    assert_says(&run(), 0, "");
+    assert_eq!(copied_buckets(), "0");
+}
+
+#[test]
 fn a_resumed_run_prunes_before_it_saves_the_later_changes() {
     let store = series_aged(&[50, 40, 0]);
     edit_manifest(&store, "root/000003", |entries| drop(entries.pop()));
