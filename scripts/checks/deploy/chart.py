@@ -13,7 +13,7 @@ DRY_RUN = ["kubectl", "apply", "--dry-run=server", "--validate=strict", "--warni
 # Takes the other branch of each condition in the templates.
 ALL_OPTIONS = [
     "--set=backup.schedule=0 3 * * *,backup.destination=s3://backups/shop,backup.serviceAccountName=default",
-    "--set=backup.incremental=true,backup.fullEvery=3d,backup.keep=30d",
+    "--set=backup.incremental=true,backup.fullEvery=3d,backup.keep=30d,backup.requireSeries=true",
     "--set=https=true,distinctMachines=false,storage.className=fast,imagePullSecrets[0].name=registry",
     "--set=nodeSelector.disk=ssd,tolerations[0].operator=Exists,podAnnotations.team=shop",
     "--set=imagePullPolicy=Always,user=any,spreadOverZones=true,backup.authority=text",
@@ -70,7 +70,7 @@ def check() -> None:
     demand_refusal("replica", "helm", "template", CHART, IMAGE, "--set=replica=4")
     demand_refusal("backup.incremental", "helm", "template", CHART, IMAGE, ALL_OPTIONS[0], "--set=backup.keep=30d")
     whole = render(*ALL_OPTIONS, *PROMETHEUS)
-    incremental = '["backup","s3://backups/shop","--incremental","--full-every","3d","--keep","30d"]'
+    incremental = '["backup","s3://backups/shop","--incremental","--full-every","3d","--keep","30d","--require-series"]'
     demand(incremental in whole, "the backups are not incremental")
     for text in ['value: "1000000"', "kind: PodMonitor", "DynamoNodeDown", "DynamoBackupIsOld"]:
         demand(text in whole, f"the objects lack {text}")

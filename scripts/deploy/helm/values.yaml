@@ -55,8 +55,10 @@ backup:
   incremental: false
   # With `incremental`: the time between two full backups. If empty, it is 7d.
   fullEvery: ""
-  # With `incremental`: removes chains whose newest backup is older, such as 30d. If empty, all backups stay.
+  # With `incremental`: removes chains whose newest backup is older, such as 30d or 6months. If empty, all backups stay.
   keep: ""
+  # With `incremental`: fails instead of starting a new series. Set it after the first backup.
+  requireSeries: false
   # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and any other variable of docs/operate/backup.md.
   secret: ""
   # Or a service account to which your platform gives a role.

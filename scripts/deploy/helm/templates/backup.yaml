@@ -20,8 +20,9 @@ data:
   {{- $arguments = list "backup" $destination "--incremental" }}
   {{- with .fullEvery }}{{ $arguments = concat $arguments (list "--full-every" .) }}{{ end }}
   {{- with .keep }}{{ $arguments = concat $arguments (list "--keep" .) }}{{ end }}
-{{- else if or .fullEvery .keep }}
-  {{- fail "`backup.fullEvery` and `backup.keep` apply only to incremental backups; set `backup.incremental=true`" }}
+  {{- if .requireSeries }}{{ $arguments = append $arguments "--require-series" }}{{ end }}
+{{- else if or .fullEvery .keep .requireSeries }}
+  {{- fail "`backup.fullEvery`, `backup.keep` and `backup.requireSeries` apply only to incremental backups; set `backup.incremental=true`" }}
 {{- end }}
 ---
 apiVersion: batch/v1
