@@ -106,13 +106,13 @@ pub enum Command {
     Ring(JsonArguments),
     /// Shows which versions each replica of an object holds, and which replicas are stale.
     Explain(ExplainArguments),
-    /// Shows the hottest keys, the largest values and the keys with the most siblings.
+    /// Shows the busiest clients and buckets, and the hottest, largest and most conflicted keys.
     ///
     /// The figures come from recent client requests at all nodes, so a key that no client uses does not appear.
     Top(ActivityArguments),
     /// Shows the most recent failed, rejected and slow requests at all nodes.
     ///
-    /// A read or write is slow if it takes at least the node's log.slow_threshold, which is 100 ms by default.
+    /// A request is slow if it takes at least the node's log.slow_threshold, which is 100 ms by default.
     Slowlog(ActivityArguments),
     /// Imports an export file, CSV, JSON, another database's dump or a Redis database into a bucket.
     ///
@@ -607,7 +607,7 @@ pub struct TransfersArguments {
 #[derive(Debug, Args)]
 #[non_exhaustive]
 pub struct ActivityArguments {
-    /// The most rows in each table. Nodes report up to 50 keys and 128 requests for a table.
+    /// The most rows in each table. Nodes report up to 50 keys for a table, and 128 rows for other tables.
     #[arg(long, default_value = "10")]
     pub limit: std::num::NonZeroUsize,
     /// Prints JSON.

@@ -10,7 +10,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 use crate::window::Window;
 use crate::{HotKey, ReportedKey};
 
-const PERIOD: Duration = Duration::from_secs(30);
+pub(crate) const PERIOD: Duration = Duration::from_secs(30);
 /// A key with 1 % of the requests gets a second sample before the table drops it.
 const KEYS_MAX: usize = 512;
 /// Each second begins by sampling every request, and halves that probability after this many samples. A quiet
@@ -46,15 +46,15 @@ impl HotKeys {
         }
     }
 
-    /// Returns whether the request is in the sample.
+    /// Returns how many requests this one stands for, or 0 if it is not in the sample.
     #[inline]
-    pub(crate) fn count(&mut self, now: Instant, name: &ObjectName, request: &Request) -> bool {
+    pub(crate) fn count(&mut self, now: Instant, name: &ObjectName, request: &Request) -> u64 {
         if now >= self.second_ends {
             (self.second_ends, self.samples_this_second) = (now + Duration::from_secs(1), 0);
         }
         let weight: u64 = 1 << (self.samples_this_second / SAMPLES_PER_LEVEL);
         if self.random.next_u64() & (weight - 1) != 0 {
-            return false;
+            return 0;
         }
         self.samples_this_second += 1;
         let (reads, all) = match request {
@@ -72,7 +72,15 @@ impl HotKeys {
             counts.samples += 1;
             counts.is_estimate |= weight > 1;
         });
-        true
+        weight
+    }
+
+    /// Turns counted writes into reads.
+    pub(crate) fn correct_to_reads(&mut self, name: &ObjectName, writes: u64) {
+        if let Some(counts) = self.counts.get_mut(name) {
+            let moved = writes.min(counts.writes);
+            (counts.reads, counts.writes) = (counts.reads + moved, counts.writes - moved);
+        }
     }
 
     pub(crate) fn report(&mut self, now: Instant) -> Vec<HotKey> {

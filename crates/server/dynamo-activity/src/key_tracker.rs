@@ -34,6 +34,8 @@ pub struct TrackedRequest {
     name: ObjectName,
     written_bytes: usize,
     is_sampled: bool,
+    /// The writes that were counted for scripts. Only the reply shows whether a script has written.
+    script_writes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -68,14 +70,21 @@ impl KeyTracker {
             }
             _ => 0,
         };
-        let is_sampled = self.hot.count(now, name, request);
-        Some(TrackedRequest { name: name.clone(), written_bytes, is_sampled })
+        let weight = self.hot.count(now, name, request);
+        let scripts = match request {
+            Request::Update(update) if weight > 0 => {
+                update.commands.iter().filter(|it| it.is_script() && !it.is_read()).count()
+            }
+            _ => 0,
+        };
+        let (is_sampled, script_writes) = (weight > 0, weight * scripts as u64);
+        Some(TrackedRequest { name: name.clone(), written_bytes, is_sampled, script_writes })
     }
 
     /// Notes what the reply shows about the key.
     #[inline]
     pub fn end(&mut self, now: Instant, request: &TrackedRequest, reply: &Reply) {
-        let TrackedRequest { name, written_bytes, is_sampled } = request;
+        let TrackedRequest { name, written_bytes, is_sampled, script_writes } = request;
         let bytes = match reply.plain() {
             Reply::Object(object) => {
                 if object.siblings.len() > 1 {
@@ -85,6 +94,9 @@ impl KeyTracker {
             }
             Reply::Stored { .. } => *written_bytes,
             Reply::Updated(updated) => {
+                if *script_writes > 0 && updated.receipt.is_none() && !updated.is_repeat {
+                    self.hot.correct_to_reads(name, *script_writes);
+                }
                 updated.outcomes.iter().map(Outcome::size).fold(*written_bytes, usize::max)
             }
             Reply::Failed(Failure::Invalid { reason: Invalid::TooManySiblings, .. }) => {

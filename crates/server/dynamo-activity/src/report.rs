@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::request_log::REQUESTS_MAX;
-use crate::{LoggedRequest, ReportedKey};
+use crate::{Load, LoggedRequest, ReportedKey};
 
 /// The rows in each list of keys: more than fit on a screen.
 pub(crate) const KEYS_MAX: usize = 50;
 
-/// Recent slow and failed requests, and the most notable keys.
+/// Recent slow and failed requests, the busiest clients and buckets, and the most notable keys.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Activity {
     /// The members whose requests are not included, because they did not answer or run an older release.
     pub missing_nodes: Vec<String>,
-    /// Reads and writes that succeeded, but took at least `log.slow_threshold`. The newest is first.
+    /// Requests that succeeded, but took at least `log.slow_threshold`. The newest is first.
     pub slow: Vec<LoggedRequest>,
     /// Requests that the cluster could not serve, or whose outcome is unknown. The newest is first.
     pub failed: Vec<LoggedRequest>,
@@ -33,6 +33,8 @@ pub struct Activity {
     pub largest: Vec<LargeValue>,
     /// The keys with the most siblings in the last 5 to 10 minutes. Those that rejected puts are first.
     pub most_siblings: Vec<ConflictedKey>,
+    /// Null in the report of release 0.1.5.
+    pub load: Option<Load>,
 }
 
 /// A key with its estimated request rates.
@@ -89,7 +91,7 @@ impl Activity {
     /// Adds up the figures of each key, sorts all lists, and shortens them to their bounds.
     #[must_use]
     pub fn merged(reports: Vec<Self>) -> Self {
-        let mut all = Self::default();
+        let (mut all, mut loads) = (Self::default(), Vec::new());
         for report in reports {
             all.missing_nodes.extend(report.missing_nodes);
             all.slow.extend(report.slow);
@@ -98,7 +100,9 @@ impl Activity {
             all.hottest.extend(report.hottest);
             all.largest.extend(report.largest);
             all.most_siblings.extend(report.most_siblings);
+            loads.extend(report.load);
         }
+        all.load = (!loads.is_empty()).then(|| Load::merged(loads));
         for list in all.request_lists() {
             list.sort_by_key(|request| Reverse(request.time));
         }
@@ -133,12 +137,13 @@ impl Activity {
         all
     }
 
-    /// Keeps at most this many rows of each list of requests or keys.
+    /// Keeps at most this many rows of each list.
     pub fn truncate(&mut self, rows: usize) {
         self.request_lists().into_iter().for_each(|list| list.truncate(rows));
         self.hottest.truncate(rows.min(KEYS_MAX));
         self.largest.truncate(rows.min(KEYS_MAX));
         self.most_siblings.truncate(rows.min(KEYS_MAX));
+        self.load.iter_mut().for_each(|load| load.truncate(rows));
     }
 
     /// Removes what a caller may not see. `visibility` gets `None` for a request without a bucket.
@@ -154,10 +159,11 @@ impl Activity {
         self.hottest.retain(|row| shows_keys(&row.bucket));
         self.largest.retain(|row| shows_keys(&row.bucket));
         self.most_siblings.retain(|row| shows_keys(&row.bucket));
+        self.load.iter_mut().for_each(|load| load.restrict(&visibility));
     }
 
     /// Encodes the report, and halves its lists until it fits. The first row of each list always stays, and
-    /// these rows take at most 48 KiB.
+    /// these rows take at most 52 KiB.
     #[must_use]
     pub fn into_json(mut self, bytes_max: usize) -> String {
         let mut rows = REQUESTS_MAX;

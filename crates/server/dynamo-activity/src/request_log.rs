@@ -36,7 +36,7 @@ pub struct LoggedRequest {
     /// When the request ended, by that node's clock.
     #[schema(value_type = String, format = DateTime)]
     pub time: Timestamp,
-    /// Microseconds from the request's arrival to its answer.
+    /// Microseconds from the request's arrival to its answer, without the `wait_ms` of a change feed.
     pub duration_us: u64,
     /// `http`, `native` or `redis`.
     pub protocol: String,
@@ -82,6 +82,16 @@ impl LoggedRequest {
             request_id: None,
         }
     }
+
+    /// Whether the entries differ only in their times and the client's port.
+    fn repeats(&self, earlier: &Self) -> bool {
+        fn facts(it: &LoggedRequest) -> impl PartialEq {
+            let host = it.client.rsplit_once(':').map(|(host, _)| host);
+            let request = (&it.bucket, &it.operation, &it.protocol, &it.error, &it.request_id);
+            (request, &it.principal, host)
+        }
+        facts(self) == facts(earlier)
+    }
 }
 
 /// Keeps the newest 128 entries of each kind.
@@ -94,8 +104,16 @@ pub struct RequestLog {
 
 impl RequestLog {
     /// Adds an entry, and drops the oldest one of its kind if the list is full.
+    ///
+    /// An entry without a bucket replaces an earlier one that says the same. Monitoring tools repeat such
+    /// requests for ever, and would otherwise displace those of applications.
     pub fn add(&mut self, trouble: Trouble, request: LoggedRequest) {
         let list = &mut self.lists[trouble as usize];
+        if request.bucket.is_none()
+            && let Some(place) = list.iter().position(|earlier| request.repeats(earlier))
+        {
+            list.remove(place);
+        }
         list.truncate(REQUESTS_MAX - 1);
         list.push_front(LoggedRequest { id: self.next_id, ..request });
         self.next_id += 1;

@@ -100,3 +100,84 @@ fn a_flood_of_long_keys_hides_no_other_kind_and_fits_a_message() {
     assert!(json.len() <= 64 << 10);
     assert_eq!((sent.slow, &sent.rejected[..]), (whole.slow, &whole.rejected[..8]));
 }
+
+#[test]
+fn a_monitor_that_repeats_a_mistake_takes_one_entry() {
+    let mut log = RequestLog::default();
+    (0..2).for_each(|_| log.add(Trouble::Rejected, logged(Some("carts"), b"a")));
+    for port in 0..1_000 {
+        let client = format!("10.0.0.{}:{port}", port % 2);
+        log.add(Trouble::Rejected, LoggedRequest { client, ..logged(None, b"") });
+    }
+    let clients: Vec<_> = log.report("a").rejected.into_iter().map(|it| it.client).collect();
+    assert_eq!(clients, ["10.0.0.1:999", "10.0.0.0:998", "[::1]:1", "[::1]:1"]);
+}
+
+fn count(
+    tracker: &mut LoadTracker,
+    client: ClientName<'_>,
+    bucket: &str,
+    trouble: Option<Trouble>,
+) {
+    let bucket = (bucket.as_bytes(), || Bucket::new(bucket.to_owned()).ok());
+    tracker.count(client, bucket, Usage::of_request(trouble, 10, 100));
+}
+
+/// The subject and the request rate of each row.
+fn rates(rows: &[LoadRow]) -> Vec<(String, f64)> {
+    let subject = |row: &LoadRow| {
+        [&row.client, &row.bucket].map(|it| it.clone().unwrap_or_default()).concat()
+    };
+    rows.iter().map(|row| (subject(row), row.requests_per_second)).collect()
+}
+
+#[test]
+fn a_flood_stands_out_whether_it_spreads_over_buckets_or_over_addresses() {
+    let mut tracker = LoadTracker::new(7);
+    for number in 0..10_000_u32 {
+        count(&mut tracker, ClientName::Principal("crawler"), &format!("b{number}"), None);
+        let address = ClientName::Address(std::net::Ipv4Addr::from_bits(number).into());
+        count(&mut tracker, address, "carts", Some(Trouble::Failed));
+    }
+    let load = tracker.report(second(10));
+    assert_eq!([&load.clients, &load.buckets, &load.clients_by_bucket].map(Vec::len), [128; 3]);
+    assert_eq!(rates(&load.clients[..1]), [("crawler".into(), 1_000.0)]);
+    assert_eq!(rates(&load.buckets[..1]), [("carts".into(), 1_000.0)]);
+    let LoadRow { failed_per_second, received_bytes_per_second, sent_bytes_per_second, .. } =
+        load.buckets[0];
+    assert_eq!(
+        [failed_per_second, received_bytes_per_second, sent_bytes_per_second],
+        [1e3, 1e4, 1e5]
+    );
+}
+
+#[test]
+fn the_load_expires_although_nobody_asks_for_a_report() {
+    let mut tracker = LoadTracker::new(7);
+    count(&mut tracker, ClientName::Principal("shop"), "carts", None);
+    tracker.advance(second(30));
+    assert_eq!(rates(&tracker.report(second(50)).clients), [("shop".into(), 0.02)]);
+    assert_eq!(tracker.report(second(60)), Load::default());
+}
+
+#[test]
+fn the_load_of_nodes_adds_up_and_a_tenant_sees_only_the_use_of_its_buckets() {
+    let mut tracker = LoadTracker::new(7);
+    for (client, bucket) in [("ops", "carts"), ("ops", "wages"), ("ops", ""), ("hr", "wages")] {
+        count(&mut tracker, ClientName::Principal(client), bucket, None);
+    }
+    let new = Activity { load: Some(tracker.report(second(1))), ..Activity::default() };
+    let old = r#"{"missing_nodes": [], "slow": [], "failed": [], "rejected": [], "hottest": [],
+                  "largest": [], "most_siblings": []}"#;
+    let old = Activity::from_json(old).unwrap();
+    assert_eq!(old.load, None);
+    let mut all = Activity::merged(vec![new.clone(), old, new]);
+    assert_eq!(
+        rates(&all.load.as_ref().unwrap().clients),
+        [("ops".into(), 6.0), ("hr".into(), 2.0)]
+    );
+    all.restrict(|it| if it == Some("carts") { Visibility::Keys } else { Visibility::Nothing });
+    let Load { clients, buckets, clients_by_bucket, .. } = all.load.unwrap();
+    let expected = ["ops", "carts", "opscarts"].map(|subject| (subject.to_owned(), 2.0));
+    assert_eq!(rates(&[clients, buckets, clients_by_bucket].concat()), expected);
+}

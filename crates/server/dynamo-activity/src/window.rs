@@ -5,9 +5,21 @@ use std::time::Duration;
 
 use dynamo_types::{Instant, ObjectName};
 
+/// What a [`Window`] keeps figures for.
+pub(crate) trait Name: Ord {
+    /// A copy that keeps no request's buffer alive.
+    fn to_stored(&self) -> Self;
+}
+
+impl Name for ObjectName {
+    fn to_stored(&self) -> Self {
+        self.detached()
+    }
+}
+
 /// Holds the current period and the previous one, so a figure stays for one to two periods.
 #[derive(Debug)]
-pub(crate) struct Window<T> {
+pub(crate) struct Window<T, K = ObjectName> {
     period: Duration,
     /// The most keys in one period.
     capacity: usize,
@@ -17,14 +29,19 @@ pub(crate) struct Window<T> {
     number: u64,
     /// The highest rank that the current period has dropped.
     floor: u64,
-    current: BTreeMap<ObjectName, T>,
-    previous: BTreeMap<ObjectName, T>,
+    current: BTreeMap<K, T>,
+    previous: BTreeMap<K, T>,
 }
 
-impl<T: Default> Window<T> {
+impl<T: Default, K: Name> Window<T, K> {
     pub(crate) fn new(period: Duration, capacity: usize, rank: fn(&T) -> u64) -> Self {
         let (current, previous) = Default::default();
         Self { period, capacity, rank, number: 0, floor: 0, current, previous }
+    }
+
+    /// Whether [`advance`](Self::advance) would begin a new period.
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        now.saturating_since(Instant::ZERO).as_secs() / self.period.as_secs() > self.number
     }
 
     /// Begins a new period if one is due. Returns the time that the table then covers.
@@ -47,14 +64,19 @@ impl<T: Default> Window<T> {
         rank > self.floor
     }
 
-    pub(crate) fn update(&mut self, name: &ObjectName, change: impl FnOnce(&mut T)) {
+    pub(crate) fn update(&mut self, name: &K, change: impl FnOnce(&mut T)) {
         if let Some(figure) = self.current.get_mut(name) {
             return change(figure);
         }
         if self.current.len() == self.capacity {
             self.drop_lower_half();
         }
-        change(self.current.entry(name.detached()).or_default());
+        change(self.current.entry(name.to_stored()).or_default());
+    }
+
+    /// The figure of the current period, if the key has one.
+    pub(crate) fn get_mut(&mut self, name: &K) -> Option<&mut T> {
+        self.current.get_mut(name)
     }
 
     fn drop_lower_half(&mut self) {
@@ -68,7 +90,7 @@ impl<T: Default> Window<T> {
     }
 
     /// A key appears once for each period in which it has a figure.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&ObjectName, &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &T)> {
         self.previous.iter().chain(&self.current)
     }
 }

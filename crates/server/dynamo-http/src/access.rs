@@ -31,6 +31,11 @@ impl Client {
         self.0.as_ref().map(|credential| credential.principal.as_str())
     }
 
+    /// `None` if the client is unknown.
+    pub(crate) fn identity(&self) -> Option<&Credential> {
+        self.0.as_deref()
+    }
+
     /// Fails with 401 if the client is unknown.
     pub(crate) fn credential(&self) -> Result<&Credential, Problem> {
         self.0.as_deref().ok_or_else(|| {

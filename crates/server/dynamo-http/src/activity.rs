@@ -1,21 +1,22 @@
-//! Describes HTTP requests for the request log, and serves the activity of all members.
+//! Describes HTTP requests for the request log and the load tables, and serves the activity of all members.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::State;
 use dynamo_activity::Activity;
 use dynamo_config::access::Credential;
 use dynamo_messages::{Reply, Request};
+use dynamo_service::load::Exchange;
 use dynamo_service::metrics::Route;
 use dynamo_service::request_log::{RequestDetails, visibility};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri};
 
 use crate::access::Client;
 use crate::problem::{Problem, ProblemKind};
-use crate::router::{json_response, unexpected};
+use crate::router::{Connection, json_response, unexpected};
 use crate::state::HttpState;
 use crate::target::{self, Query};
 
@@ -23,7 +24,7 @@ use crate::target::{self, Query};
 static REQUEST_ID_HEADERS: [HeaderName; 2] =
     [HeaderName::from_static("x-request-id"), HeaderName::from_static("traceparent")];
 
-/// Get recent slow and failed requests, and the most notable keys
+/// Get recent slow and failed requests, the busiest clients, and notable keys
 ///
 /// Keys appear only if the token may read their bucket.
 #[utoipa::path(
@@ -67,14 +68,37 @@ pub(crate) fn details<'a>(
     client: &'a Client,
     request_id: Option<&'a HeaderValue>,
 ) -> RequestDetails<'a> {
-    let mut details = RequestDetails::new(route.name(), address, client.credential().ok());
-    if let Some(rest) =
-        target::BEFORE_BUCKET.into_iter().find_map(|prefix| path.strip_prefix(prefix))
-    {
+    let mut details = RequestDetails::new(route.name(), address, client.identity());
+    if let Some(rest) = from_bucket_on(path) {
         details.bucket = rest.split('/').next().and_then(|name| target::bucket(name, "").ok());
         let has_key = matches!(route, Route::Get | Route::Put | Route::Delete | Route::Explain);
         details.key = target::object(rest, "").ok().filter(|_| has_key).map(|name| name.key);
     }
     details.request_id = request_id.map(HeaderValue::as_bytes);
     details
+}
+
+/// Counts an answered request for its client and its bucket.
+pub(crate) fn count_load(
+    connection: &Connection,
+    client: &Client,
+    path: &str,
+    (body, problem): (&Body, Option<ProblemKind>),
+) {
+    let exchange = Exchange {
+        credential: client.identity(),
+        address: &connection.address,
+        problem,
+        received_bytes: connection.phase.take_received_bytes(),
+        sent_bytes: body.size_hint().lower(),
+    };
+    let rest = from_bucket_on(path).unwrap_or_default();
+    let name = &rest[..rest.bytes().position(|byte| byte == b'/').unwrap_or(rest.len())];
+    let load = connection.state.door.metrics().load();
+    load.count_unparsed(exchange, name.as_bytes(), || target::bucket(name, "").ok());
+}
+
+/// The rest of a path, from the name of its bucket on.
+fn from_bucket_on(path: &str) -> Option<&str> {
+    target::BEFORE_BUCKET.iter().find_map(|prefix| path.strip_prefix(prefix))
 }

@@ -76,6 +76,11 @@ pub(crate) async fn page(
     Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
 }
 
+/// How long a request asks to wait; 0 if its query is invalid, which the handler reports.
+pub(crate) fn wait_ms(uri: &Uri) -> u32 {
+    Query::parse(uri.query()).and_then(|mut query| query.wait_ms()).unwrap_or(0)
+}
+
 /// The problem for any reply other than a page.
 fn refusal(reply: Reply) -> Problem {
     match reply {

@@ -72,7 +72,7 @@ pub(crate) async fn overview(
         ("q" = Option<String>, Query, description = "A node, a bucket, or `bucket/key`."),
         ("prefix" = Option<String>, Query, description = "With a bucket: shows only keys that begin with this."),
         ("after" = Option<String>, Query, description = "With a bucket: shows only keys after this one."),
-        ("activity" = Option<String>, Query, description = "Shows slow and failed requests, and notable keys."),
+        ("activity" = Option<String>, Query, description = "Shows slow and failed requests, busy clients and notable keys."),
         ("refresh" = Option<String>, Query, description = "Leaves out style and script."),
     ),
     responses((status = 200, description = "The page, or without a session the sign-in form.",
@@ -165,14 +165,18 @@ pub(crate) async fn sign_out(
     std::future::ready(back_to_page(&session::end(session::is_secure(&state, &headers)))).await
 }
 
-/// The overview, without the buckets and keys that the reader may not know.
+/// The overview, without the buckets, keys and clients that the reader may not know.
 async fn ask(state: &HttpState, reader: &Credential) -> Result<Arc<Overview>, Problem> {
     let overview = state.node.overview().await.map_err(|error| Problem::of_ask(error, false))?;
     let (scope, shows_keys) = (reader.buckets(), reader.check(Permission::Read, None).is_ok());
     if !scope.is_limited() && (shows_keys || overview.findings.is_empty()) {
         return Ok(overview);
     }
-    Ok(Arc::new(overview.restricted(|bucket| scope.contains(bucket), shows_keys)))
+    Ok(Arc::new(overview.restricted(
+        |bucket| scope.contains(bucket),
+        shows_keys,
+        !scope.is_limited(),
+    )))
 }
 
 async fn signed_out(state: &HttpState, was_refused: bool) -> View {

@@ -27,7 +27,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::routes::{self, Routes, Shortcut};
 use crate::state::HttpState;
 use crate::watched::{ConnectionPhase, HangUp, WatchedBody};
-use crate::{activity, audit, browsers, deadline, objects, target, write_headers};
+use crate::{activity, audit, browsers, deadline, feed, objects, target, write_headers};
 
 /// What all requests of one connection share.
 pub(crate) struct Connection {
@@ -86,6 +86,9 @@ async fn respond(
     let Connection { state, routes, abandoned, slot, .. } = &*connection;
     let mut ticket = Ticket::new(route, state.clock.monotonic());
     state.door.measure(&mut ticket, || target::bucket_of_object(request.uri().path()));
+    if route == Route::Changes {
+        ticket.excuse_wait(feed::wait_ms(request.uri()));
+    }
     let client = Client::of(state, request.headers());
     // A health check needs no regular slot, so it displaces no other connection.
     if route != Route::Health || slot.status() == Status::Regular {
@@ -133,7 +136,9 @@ async fn respond(
     let problem = response.extensions().get::<ProblemKind>().copied();
     let took = state.door.finish(ticket, problem);
     let in_batch = response.extensions().get::<WorstFailure>();
-    state.door.log_request(route, took, problem.or(in_batch.map(|worst| worst.kind)), || {
+    let worst = problem.or(in_batch.map(|worst| worst.kind));
+    activity::count_load(&connection, &client, uri.path(), (response.body(), worst));
+    state.door.log_request(route, took, worst, || {
         let id = request_id.as_ref();
         let mut details = activity::details((route, uri.path()), connection.address, &client, id);
         details.key = details.key.or_else(|| in_batch.map(|worst| worst.key.clone()));

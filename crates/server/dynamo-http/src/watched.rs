@@ -11,7 +11,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -23,9 +23,9 @@ use tokio::time::Sleep;
 
 use crate::problem::{Problem, ProblemKind};
 
-/// What a connection is doing.
+/// What a connection is doing, and the bytes that it has received since its last response.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionPhase(AtomicU8);
+pub(crate) struct ConnectionPhase(AtomicU8, AtomicU64);
 
 /// Between requests: nothing of the next one has arrived.
 const IDLE: u8 = 0;
@@ -42,6 +42,11 @@ impl ConnectionPhase {
     /// A request arrived.
     pub(crate) fn request(&self) {
         self.0.store(SERVING, Ordering::Relaxed);
+    }
+
+    /// The bytes that have arrived since the previous call. Unlike `Content-Length`, a client cannot overstate them.
+    pub(crate) fn take_received_bytes(&self) -> u64 {
+        self.1.swap(0, Ordering::Relaxed)
     }
 
     /// Whether every request that has reached a handler has its whole response.
@@ -284,6 +289,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for WatchedIo<T> {
         };
         if buffer.filled().len() > before {
             self.phase.change(IDLE, READING_HEAD);
+            self.phase.1.fetch_add((buffer.filled().len() - before) as u64, Ordering::Relaxed);
         }
         if !self.phase.is_reading_head() {
             self.head_timer = None;

@@ -72,13 +72,19 @@ impl Overview {
     /// findings and `may_stop` still take all buckets into account.
     #[must_use]
     pub fn naming_only(&self, is_known: impl Fn(&str) -> bool) -> Self {
-        self.restricted(is_known, true)
+        self.restricted(is_known, true, false)
     }
 
     /// Like [`naming_only`](Self::naming_only), for a reader who may also lack the permission to see keys.
+    /// `shows_clients` is for a reader who may know every bucket.
     #[must_use]
-    pub fn restricted(&self, is_known: impl Fn(&str) -> bool, shows_keys: bool) -> Self {
-        let mut summary = Summary::of(&self.facts);
+    pub fn restricted(
+        &self,
+        is_known: impl Fn(&str) -> bool,
+        shows_keys: bool,
+        shows_clients: bool,
+    ) -> Self {
+        let mut summary = Summary { shows_clients, ..Summary::of(&self.facts) };
         summary.divergent_keys.retain(|name| {
             shows_keys && name.split_once('/').is_some_and(|(bucket, _)| is_known(bucket))
         });

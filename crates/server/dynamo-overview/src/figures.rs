@@ -32,6 +32,10 @@ pub struct Figures {
     pub traffic_seconds: f64,
     /// For how long requests have kept failing.
     pub failing_seconds: u64,
+    /// The requests per second of the member's busiest clients. Empty unless requests fail there.
+    pub busiest_clients: BTreeMap<String, f64>,
+    /// Release 0.1.5 and earlier ones do not report this.
+    pub process: Option<ProcessFigures>,
     /// Members without a link, and for how long they were unlinked without being judged down.
     pub unlinked: BTreeMap<u64, u64>,
     pub hints: BTreeMap<u64, Backlog>,
@@ -85,6 +89,16 @@ impl Figures {
     pub fn per_second(&self, count: u64) -> f64 {
         count as f64 / self.traffic_seconds.max(1.0)
     }
+}
+
+/// The resources that a member's process uses. A figure is `None` if the system does not tell it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProcessFigures {
+    /// The average of the last ten seconds, where 100 is one core.
+    pub cpu_percent: Option<f64>,
+    pub resident_bytes: Option<u64>,
+    pub uptime_seconds: u64,
 }
 
 /// What one member has measured of a bucket with an SLA.
@@ -183,14 +197,16 @@ pub struct Backlog {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Traffic {
-    /// All requests, by an upper bound of their latency in microseconds.
+    /// All reads and writes, by an upper bound of their latency in microseconds.
     pub latencies: BTreeMap<u64, u64>,
-    /// The failed requests, by problem.
+    /// The failed requests of all kinds, by problem.
     pub problems: BTreeMap<String, u64>,
+    /// The requests that are neither reads nor writes, such as those for settings.
+    pub others: u64,
 }
 
 impl Traffic {
-    /// All requests, failed or not.
+    /// All reads and writes, failed or not.
     pub fn requests(&self) -> u64 {
         self.latencies.values().sum()
     }
@@ -207,7 +223,7 @@ impl Traffic {
     }
 
     /// The lowest latency bound that at most one in so many requests exceeded. It may be [`UNBOUNDED`].
-    pub(crate) fn bound_exceeded_by_one_in(&self, requests: u64) -> Option<u64> {
+    pub fn bound_exceeded_by_one_in(&self, requests: u64) -> Option<u64> {
         let (allowed, mut slower) = (self.requests() / requests, 0);
         self.latencies.iter().rev().find_map(|(bound, count)| {
             slower += count;
@@ -233,6 +249,7 @@ impl Traffic {
             let own = self.problems.entry(problem.clone()).or_default();
             *own = operation(*own, *count);
         }
+        self.others = operation(self.others, other.others);
         self
     }
 }

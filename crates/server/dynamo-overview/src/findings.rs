@@ -141,7 +141,7 @@ impl Judge<'_> {
         let seconds = self.facts.reports().map(|(_, figures)| figures.failing_seconds).max()?;
         let traffic = self.facts.traffic();
         let (problem, _) = traffic.problems.iter().max_by_key(|(_, count)| **count)?;
-        let share = match (traffic.failed(), traffic.requests()) {
+        let share = match (traffic.failed(), traffic.requests() + traffic.others) {
             (failed, all) if failed < all / 100 => "Fewer than 1".to_owned(),
             (failed, all) => percent(failed, all).to_string(),
         };
@@ -150,9 +150,29 @@ impl Judge<'_> {
             level: Level::Act,
             kind: "requests_fail",
             title: format!("{share} of 100 requests fail: {problem}"),
-            detail: format!("They fail on {}.", list(&failing)),
+            detail: format!(
+                "They fail on {}.{}",
+                list(&failing),
+                self.busiest_client().unwrap_or_default()
+            ),
             since: Some(self.facts.time.before(seconds)),
             commands: Vec::new(),
+        })
+    }
+
+    /// A sentence about the busiest client of the members at which requests fail, after a space.
+    fn busiest_client(&self) -> Option<String> {
+        let mut rates = std::collections::BTreeMap::<&str, f64>::new();
+        for (client, rate) in self.facts.reports().flat_map(|(_, it)| &it.busiest_clients) {
+            *rates.entry(client).or_default() += rate;
+        }
+        let (client, rate) = rates.into_iter().max_by(|a, b| a.1.total_cmp(&b.1))?;
+        self.summary.shows_clients.then(|| {
+            format!(
+                " In the last minute, the busiest client there was {client}, with {} requests a second. \
+                 `dynamo top` lists the others.",
+                crate::words::decimal(rate)
+            )
         })
     }
 

@@ -33,6 +33,9 @@ pub struct Summary {
     /// The divergent keys that the reader may see, as `bucket/key`.
     #[serde(skip)]
     pub(crate) divergent_keys: BTreeSet<String>,
+    /// Whether the reader may know the clients of all buckets.
+    #[serde(skip)]
+    pub(crate) shows_clients: bool,
 }
 
 /// The figures of all members that answered.
@@ -118,6 +121,7 @@ impl Summary {
             transfers: transfers(facts),
             slas: slas::of(facts),
             hidden_slas: Vec::new(),
+            shows_clients: true,
             divergent_keys: facts.reports().flat_map(|(_, f)| f.divergent_keys.clone()).collect(),
         }
     }

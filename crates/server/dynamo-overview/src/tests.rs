@@ -108,12 +108,27 @@ fn divergent_keys_are_named_once_and_only_the_first_ten() {
 }
 
 #[test]
+fn failing_requests_name_the_busiest_client_only_to_readers_of_all_buckets() {
+    let overview = six_nodes(|facts| {
+        for (number, other) in [(1, "shop"), (2, "mail")] {
+            let figures = figures(facts, number);
+            figures.traffic.problems = [("overloaded".into(), 9)].into();
+            figures.failing_seconds = 10;
+            figures.busiest_clients = [("crawler".into(), 600.0), (other.into(), 700.0)].into();
+        }
+    });
+    assert!(overview.verdict.detail.contains("was crawler, with 1,200 requests a second"));
+    let limited = overview.naming_only(|bucket| bucket == "carts");
+    assert_eq!(limited.verdict.detail, "They fail on node-1 and node-2.");
+}
+
+#[test]
 fn divergent_keys_are_shown_only_to_readers_of_their_bucket() {
     let keys = ["carts/alice", "wages/bob"];
     let overview =
         six_nodes(|facts| figures(facts, 1).divergent_keys = keys.map(String::from).into());
     for shows_keys in [true, false] {
-        let verdict = overview.restricted(|bucket| bucket == "carts", shows_keys).verdict;
+        let verdict = overview.restricted(|bucket| bucket == "carts", shows_keys, false).verdict;
         assert_eq!(verdict.kind, "values_diverge");
         assert_eq!(keys.map(|key| verdict.detail.contains(key)), [shows_keys, false]);
     }
@@ -346,7 +361,7 @@ fn each_rule_applies_from_its_threshold_on() {
     };
     check("7 of 100 requests fail: overloaded", 10, |f, seconds| {
         let problems = [("overloaded".into(), 10), ("storage full".into(), 4)].into();
-        f.traffic = Traffic { latencies: [(500, 200)].into(), problems };
+        f.traffic = Traffic { latencies: [(500, 150)].into(), problems, others: 50 };
         f.failing_seconds = seconds;
     });
     check("node-4 takes no writes: its disk failed", 1, |f, n| f.storage_stopped = n == 1);

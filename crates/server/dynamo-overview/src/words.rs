@@ -59,6 +59,29 @@ pub fn duration(seconds: u64) -> String {
     }
 }
 
+/// A setting in the largest unit that keeps it exact: `1,500 ms`, `90 min`, `7 days`.
+pub fn exact_duration(milliseconds: u64) -> String {
+    let units = [(86_400_000, "day"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
+    match units.into_iter().find(|(unit, _)| milliseconds > 0 && milliseconds.is_multiple_of(*unit))
+    {
+        Some((unit, "day")) => count(milliseconds / unit, "day"),
+        Some((unit, name)) => format!("{} {name}", number(milliseconds / unit)),
+        None => format!("{} ms", number(milliseconds)),
+    }
+}
+
+/// A key or an object's name, in which only invisible characters stay escaped. The `Display` of those types also
+/// escapes quotes and backslashes.
+pub fn readable(name: &impl std::fmt::Display) -> String {
+    let escaped = name.to_string();
+    let (mut text, mut rest) = (String::new(), escaped.chars().peekable());
+    while let Some(character) = rest.next() {
+        let visible = rest.next_if(|next| character == '\\' && matches!(next, '\'' | '"' | '\\'));
+        text.push(visible.unwrap_or(character));
+    }
+    text
+}
+
 /// `a`, `a and b`, `a, b, c and 7 more`.
 pub fn list(names: &[impl AsRef<str>]) -> String {
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();

@@ -43,7 +43,7 @@ use crate::error::{Error, QUOTED_BYTES_MAX, quoted};
 use crate::pipeline::Envelope;
 use crate::plan::Plan;
 use crate::reply::Reply;
-use crate::request::{Request, Skipped};
+use crate::request::{Request, Skipped, WORD_OVERHEAD};
 use crate::session::Session;
 use table::COMMANDS;
 
@@ -150,6 +150,7 @@ fn plan(
     let (mut route, mut bytes) = (None, request.bytes);
     let found = find(&request.words);
     let command = found.as_ref().ok().map(|spec| spec.name);
+    let envelope = envelope_of(session, &request, command);
     if let Ok(spec) = found {
         session.shared.metrics.count_command(spec.name);
         route = spec.route().filter(|_| session.transaction.is_none() || !spec.waits_for_exec());
@@ -181,7 +182,20 @@ fn plan(
             plan
         }
     };
-    (plan, Envelope { version: session.version, route, bytes, command })
+    (
+        plan,
+        Envelope { version: session.version, route: route.or(envelope.route), bytes, ..envelope },
+    )
+}
+
+/// The envelope of a request that is neither a read nor a write. `command` is `None` if [`find`] has refused it.
+fn envelope_of(session: &Session, request: &Request, command: Option<&'static str>) -> Envelope {
+    Envelope {
+        command,
+        name: command.or_else(|| known_name(&request.words)),
+        received_bytes: request.bytes.saturating_sub(request.words.len() * WORD_OVERHEAD),
+        ..Envelope::of_request(session.version)
+    }
 }
 
 /// About how many steps the plan of a request may have: one for each word that may be a key.
@@ -217,17 +231,29 @@ pub(crate) fn receive_while_closing(
     reason: Error,
 ) -> (Plan, Envelope) {
     let spec = find(&request.words).ok();
-    let (route, command) = (spec.and_then(Spec::route), spec.map(|spec| spec.name));
+    let envelope = envelope_of(session, request, spec.map(|spec| spec.name));
     let plan = refuse_request(session, request, reason);
-    (plan, Envelope { route, command, ..Envelope::new(session.version) })
+    (plan, Envelope { route: spec.and_then(Spec::route).or(envelope.route), ..envelope })
 }
 
-fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
+/// The name of a request's command in the form of [`Spec::name`], and its container if it has one.
+fn name_of(words: &[Bytes]) -> (String, Option<&'static str>) {
     let mut name = quoted(&words[0]).to_ascii_lowercase();
     let container = CONTAINERS.into_iter().find(|container| *container == name);
     if let Some((container, subcommand)) = container.zip(words.get(1)) {
         name = format!("{container}|{}", quoted(subcommand).to_ascii_lowercase());
     }
+    (name, container)
+}
+
+/// The name of a refused command, if Redis has it. Any other word could be a token, and must not be logged.
+fn known_name(words: &[Bytes]) -> Option<&'static str> {
+    let (name, container) = name_of(words);
+    BY_NAME.get(name.as_str()).map(|spec| spec.name).or_else(|| refused::name(&name)).or(container)
+}
+
+fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
+    let (name, container) = name_of(words);
     // A subcommand takes two words, so `client|id` as one word is no command.
     let found = BY_NAME.get(name.as_str()).filter(|_| !words[0].contains(&b'|'));
     let Some(spec) = found else {
@@ -342,7 +368,8 @@ impl Spec {
 
     fn route(&self) -> Option<Route> {
         match self.class {
-            Class::Handshake | Class::Connection | Class::Control | Class::Flush => None,
+            Class::Handshake | Class::Connection | Class::Control => None,
+            Class::Flush => Some(Route::Buckets),
             Class::Read => Some(Route::Get),
             Class::List => Some(Route::List),
             Class::Write => Some(Route::Put),

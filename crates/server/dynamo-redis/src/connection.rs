@@ -20,7 +20,6 @@ use dynamo_service::tenants;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::Sleep;
 
-use crate::commands;
 use crate::error::Error;
 use crate::metrics::Closure;
 use crate::output::Output;
@@ -31,6 +30,7 @@ use crate::request::{Parsed, Parser, Request};
 use crate::room::Room;
 use crate::session::Session;
 use crate::shared::Shared;
+use crate::{accounting, commands};
 
 /// The free space that a read gets.
 const READ_BYTES: usize = 16 << 10;
@@ -273,7 +273,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     Err(error) => {
                         self.shared.metrics.count_closure(Closure::Malformed);
                         self.phase = Phase::Closing;
-                        let envelope = Envelope::new(self.session.version);
+                        let envelope = Envelope::of_request(self.session.version);
                         (Plan::reply(Error::naming(format!("Protocol error: {error}"))), envelope)
                     }
                 };
@@ -414,6 +414,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.output.undo_push(encoded);
         }
         let error = Error::reply_dropped();
+        accounting::count_dropped_reply(&self.session, error.kind);
         let is_of_script = matches!(reply, Reply::Encoded(_));
         self.output.push(&Reply::Error(if is_of_script { error.loud() } else { error }), version);
     }

@@ -14,6 +14,7 @@
 //!
 //! This crate knows nothing of replication, and `dynamo-datatypes` decides what a command does.
 
+mod accounting;
 mod arguments;
 mod budget;
 mod commands;

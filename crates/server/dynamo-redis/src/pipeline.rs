@@ -4,24 +4,22 @@
 //! leave in the order of the commands.
 
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::{mem, vec};
 
-use dynamo_config::access::Credential;
 use dynamo_datatypes::{Command, Outcome};
 use dynamo_service::memory::{discard, discard_outcomes};
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
-use dynamo_service::request_log::RequestDetails;
 use dynamo_service::slices::Allowance;
 use dynamo_service::{SHORT_ELEMENTS_MAX, Ticket};
-use dynamo_types::{Bucket, Instant, Key};
+use dynamo_types::Instant;
 use tokio::sync::oneshot;
 
+use crate::accounting::{Ending, Origin};
 use crate::budget::{Budget, ReplyWork};
 use crate::error::Error;
 use crate::plan::{Finish, Plan, Task};
@@ -47,24 +45,35 @@ pub(crate) struct Pipeline {
     /// The size of the outcomes that the first call has collected.
     outcome_bytes: usize,
     window: Window,
+    /// The finished parts of the oldest request.
+    ending: Ending,
 }
 
 /// What the pipeline keeps of a request besides its plan.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Envelope {
     pub(crate) version: Version,
-    /// How the metrics count the request, if it reads or writes keys.
+    /// How the metrics count the request. `None` for a wait or a part, which the rest of its request follows.
     pub(crate) route: Option<Route>,
     /// The memory that the request is charged with.
     pub(crate) bytes: usize,
     /// The command to which the metrics add the time until the reply.
     pub(crate) command: Option<&'static str>,
+    /// The name for the request log, which a refused command has too.
+    pub(crate) name: Option<&'static str>,
+    /// The length of the request's words.
+    pub(crate) received_bytes: usize,
 }
 
 impl Envelope {
     /// For a reply that is neither counted nor charged.
     pub(crate) fn new(version: Version) -> Self {
-        Self { version, route: None, bytes: 0, command: None }
+        Self { version, route: None, bytes: 0, command: None, name: None, received_bytes: 0 }
+    }
+
+    /// For a whole request of which nothing is known.
+    pub(crate) fn of_request(version: Version) -> Self {
+        Self { route: Some(Route::Other), ..Self::new(version) }
     }
 }
 
@@ -78,25 +87,6 @@ struct Call {
     bytes: usize,
     ready_bytes: usize,
     writes: bool,
-}
-
-/// What the request log needs of a command. The session may have changed by the time of the reply.
-struct Origin {
-    peer: SocketAddr,
-    credential: Option<Arc<Credential>>,
-    bucket: Bucket,
-    /// The key of the first step. Other words of a command may be values or tokens.
-    key: Option<Key>,
-}
-
-impl Origin {
-    fn details(&self, command: Option<&'static str>, route: Route) -> RequestDetails<'_> {
-        let operation = command.unwrap_or(route.name());
-        let mut details = RequestDetails::new(operation, self.peer, self.credential.as_deref());
-        details.bucket = (route != Route::Other || self.key.is_some()).then(|| self.bucket.clone());
-        details.key.clone_from(&self.key);
-        details
-    }
 }
 
 enum Work {
@@ -147,6 +137,7 @@ impl Pipeline {
             request_bytes: 0,
             ready_bytes: 0,
             outcome_bytes: 0,
+            ending: Ending::default(),
         }
     }
 
@@ -173,11 +164,13 @@ impl Pipeline {
 
     /// Ends the commands in progress, because their client has gone. Their queues then skip them.
     pub(crate) fn give_up(&mut self) {
-        let (door, problem) = (&self.shared.door, Some(ProblemKind::Overloaded));
         for call in &mut self.calls {
             let Some(ticket) = call.ticket.take() else { continue };
-            let (route, took) = (ticket.route(), door.finish(ticket, problem));
-            door.log_request(route, took, problem, || call.origin.details(call.command, route));
+            call.origin.finish(
+                &self.shared.door,
+                ticket,
+                Ending::of_problem(ProblemKind::Overloaded),
+            );
         }
         discard(mem::take(&mut self.calls));
     }
@@ -195,17 +188,7 @@ impl Pipeline {
     /// Adds a command for the selected bucket, and submits its steps if the window allows.
     pub(crate) fn push(&mut self, plan: Plan, envelope: Envelope, session: &Session) {
         let writes = plan.writes();
-        let name = if let Plan::Steps(steps, _) = &plan {
-            steps.first().map(|step| &step.name)
-        } else {
-            None
-        };
-        let origin = Origin {
-            peer: session.peer,
-            credential: session.identity(),
-            bucket: name.map_or(session.bucket(), |name| &name.bucket).clone(),
-            key: name.map(|name| name.key.clone()),
-        };
+        let origin = Origin::new(&plan, &envelope, session);
         let work = match plan {
             Plan::Reply(reply) => Work::Done(reply),
             Plan::Alone(task) => Work::Alone(task),
@@ -232,7 +215,7 @@ impl Pipeline {
                 return last.into_iter().for_each(|plan| self.push(plan, envelope, session));
             }
         };
-        let Envelope { version, route, bytes, command } = envelope;
+        let Envelope { version, route, bytes, command, .. } = envelope;
         let began = self.shared.store.clock.monotonic();
         let ticket = route.map(|route| {
             let mut ticket = Ticket::new(route, began);
@@ -339,16 +322,12 @@ impl Pipeline {
             Work::Steps(steps) => (steps.finish)(steps.answered),
             Work::Alone(_) => unreachable!("the task has just been replaced by its reply"),
         };
-        let (door, problem) = (&self.shared.door, reply.problem());
-        let (route, took) = match call.ticket {
-            Some(ticket) => (ticket.route(), door.finish(ticket, problem)),
-            None => {
-                (Route::Other, self.shared.store.clock.monotonic().saturating_since(call.began))
+        self.ending.add(&call.origin, &reply);
+        if let Some(ticket) = call.ticket {
+            let took = call.origin.finish(&self.shared.door, ticket, mem::take(&mut self.ending));
+            if let Some(command) = call.command {
+                self.shared.metrics.add_time(command, took);
             }
-        };
-        door.log_request(route, took, problem, || call.origin.details(call.command, route));
-        if let Some(command) = call.command {
-            self.shared.metrics.add_time(command, took);
         }
         self.started = self.started.saturating_sub(1);
         self.request_bytes -= call.bytes;

@@ -70,11 +70,14 @@ impl Reply {
         Self::Integer(count.try_into().unwrap_or(i64::MAX))
     }
 
-    /// The kind of the first error, for the metrics.
+    /// The kind of the first of the most severe errors, for the metrics.
     pub(crate) fn problem(&self) -> Option<ProblemKind> {
         match self {
             Self::Error(error) => Some(error.kind),
-            Self::Sequence(replies) => replies.iter().find_map(Self::problem),
+            Self::Sequence(replies) => {
+                let problems = replies.iter().rev().filter_map(Self::problem);
+                problems.max_by_key(|kind| dynamo_service::metrics::Outcome::of(Some(*kind)))
+            }
             Self::Encoded(bytes) if bytes.starts_with(b"-") => Some(ProblemKind::InvalidParameter),
             _ => None,
         }

@@ -316,7 +316,8 @@ mod tests {
         let mut requests = RecentRequests::default();
         let mut look = |at: u64| {
             let problems = [("overloaded".to_owned(), at.min(15))].into();
-            requests.observe(second(at), Traffic { latencies: [(500, at * 7)].into(), problems });
+            let latencies = [(500, at * 7)].into();
+            requests.observe(second(at), Traffic { latencies, problems, others: 0 });
             let figures = requests.figures();
             let rate = figures.per_second(figures.traffic.requests());
             (rate, figures.traffic.failed(), figures.failing_seconds)

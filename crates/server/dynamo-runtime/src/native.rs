@@ -66,6 +66,7 @@ pub(crate) struct Call {
     operation: &'static str,
     bucket: Option<Bucket>,
     key: Option<Key>,
+    frame_bytes: usize,
     /// The memory that the lists of an update take beyond their frame.
     lists: Share,
     /// Only the few requests that the audit log records have a note.
@@ -153,6 +154,9 @@ impl NativeServer {
         if id & BULK_ID_BIT == 0 {
             self.door.measure(&mut ticket, || bucket_of_object(&request));
         }
+        if let Request::Changes(feed) = request.plain() {
+            ticket.excuse_wait(feed.wait_ms);
+        }
         let lists = list_memory(&request, frame_bytes);
         // A frame that is never paused must not make others pause either.
         if lists > QUICK_LIST_BYTES_MAX
@@ -172,6 +176,7 @@ impl NativeServer {
             operation: operation.name,
             bucket: request.bucket().cloned(),
             key: request.object().map(|name| name.key.clone()),
+            frame_bytes,
             lists: lists.unwrap_or_default(),
             note,
         };

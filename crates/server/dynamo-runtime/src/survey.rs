@@ -7,6 +7,7 @@
 
 mod disk_state;
 mod finding_log;
+mod process;
 mod reports;
 mod slas;
 mod topics;
@@ -24,7 +25,7 @@ use dynamo_overview::advice::Tools;
 use dynamo_overview::facts::{Facts, Member, Needs, Resizing, Time};
 use dynamo_overview::figures::{DIVERGENT_KEYS_MAX, Figures, Traffic, UNBOUNDED};
 use dynamo_overview::timeline::Timeline;
-use dynamo_overview::words::natural_order;
+use dynamo_overview::words::{natural_order, readable};
 use dynamo_protocol::Node;
 use dynamo_service::SharedExpiries;
 use dynamo_service::metrics::Outcome;
@@ -42,6 +43,7 @@ use crate::peers::Peers;
 use crate::waiters::Waiter;
 use disk_state::{DiskState, DiskStateReader};
 use finding_log::FindingLog;
+use process::ProcessMeter;
 use reports::ReportRounds;
 use slas::MeasuredBuckets;
 pub(crate) use topics::Topic;
@@ -55,6 +57,8 @@ const UNASKED_ROUND: u64 = u64::MAX;
 const ROUND_TIMEOUT: Duration = Duration::from_millis(800);
 /// Bound on the clients that wait for one round: far more than the people who watch a cluster.
 const VIEWERS_MAX: usize = 256;
+/// A client that is the busiest of the cluster is almost always among this many at each member that it uses.
+const BUSIEST_CLIENTS_MAX: usize = 5;
 /// The time between health checks. It equals the time that a member's traffic figures cover.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Every member asks all others, so larger clusters check less often: a node answers at most twice a second.
@@ -105,6 +109,7 @@ pub(crate) struct Survey {
     check_at: Instant,
     timeline: Timeline,
     history: History,
+    process: ProcessMeter,
     round: Option<Round>,
     latest: Option<Arc<Overview>>,
     measured: MeasuredBuckets,
@@ -134,6 +139,7 @@ impl Survey {
             check_at: Instant::ZERO,
             timeline: Timeline::default(),
             history: History::default(),
+            process: ProcessMeter::default(),
             round: None,
             latest: None,
             measured: MeasuredBuckets::default(),
@@ -254,6 +260,8 @@ impl Survey {
 
     fn observe(&mut self, shell: &Shell<'_>) {
         self.disk.refresh(&self.engine);
+        self.process.observe(shell.now.monotonic);
+        shell.native.door.metrics().load().advance(shell.now.monotonic);
         self.history.observe(shell.now, self.own, shell.node, shell.totals());
     }
 
@@ -267,8 +275,11 @@ impl Survey {
         let endpoint = shell.peers.endpoint();
         let expiring = self.expiries.get().into_iter().flat_map(|all| all.near(shell.now.wall));
         let divergent = shell.node.divergent_keys().take(DIVERGENT_KEYS_MAX);
+        let recent = self.history.figures(shell.now.monotonic);
         Figures {
-            divergent_keys: divergent.map(|(name, _)| name.to_string()).collect(),
+            busiest_clients: shell.busiest_clients(&recent.traffic),
+            process: Some(self.process.figures(shell.now.monotonic)),
+            divergent_keys: divergent.map(|(name, _)| readable(&name)).collect(),
             expiring_certificates: expiring
                 .map(|(name, left)| (name.into(), left.as_secs()))
                 .collect(),
@@ -295,7 +306,7 @@ impl Survey {
             free_bytes_min,
             storage_stopped: stopped || shell.node.is_stopped(),
             buckets: self.measured.figures(shell),
-            ..self.history.figures(shell.now.monotonic)
+            ..recent
         }
     }
 
@@ -379,17 +390,31 @@ impl Shell<'_> {
     fn totals(&self) -> Traffic {
         let mut all = Traffic::default();
         for (series, histogram) in self.native.door.metrics().each() {
+            if let Some(problem) = series.problem.filter(|_| series.outcome != Outcome::Invalid) {
+                *all.problems.entry(problem.slug().to_owned()).or_default() += histogram.count();
+            }
+            if !series.is_read_or_write() {
+                all.others += histogram.count();
+                continue;
+            }
             let buckets = histogram.buckets().map(|(bound, n)| (bound.as_micros() as u64, n));
             let mut faster = 0;
             for (bound, within) in buckets.chain([(UNBOUNDED, histogram.count())]) {
                 *all.latencies.entry(bound).or_default() += within - faster;
                 faster = within;
             }
-            if let Some(problem) = series.problem.filter(|_| series.outcome != Outcome::Invalid) {
-                *all.problems.entry(problem.slug().to_owned()).or_default() += histogram.count();
-            }
         }
         all
+    }
+
+    /// Only the finding for failing requests needs them.
+    fn busiest_clients(&self, recent: &Traffic) -> BTreeMap<String, f64> {
+        if recent.failed() == 0 {
+            return BTreeMap::new();
+        }
+        let clients = self.native.door.metrics().load().report(self.now.monotonic).clients;
+        let busiest = clients.into_iter().take(BUSIEST_CLIENTS_MAX);
+        busiest.filter_map(|row| Some((row.client?, row.requests_per_second))).collect()
     }
 
     fn is_member(&self, id: NodeId) -> bool {

@@ -222,7 +222,7 @@ impl Door {
     ) {
         let log = self.metrics.request_log();
         if let Some(trouble) = log.trouble(route, took, problem) {
-            log.add(self.clock.now(), self.protocol, (trouble, took, problem), details());
+            log.add(self.clock.now(), (self.protocol, route), (trouble, took, problem), details());
         }
     }
 
@@ -237,6 +237,11 @@ impl Ticket {
     /// A request that has no place yet.
     pub fn new(route: Route, arrived: Instant) -> Self {
         Self { route, arrived, place: Share::default(), meter: None }
+    }
+
+    /// Leaves the time that a long poll has asked to wait out of its latency.
+    pub fn excuse_wait(&mut self, wait_ms: u32) {
+        self.arrived = self.arrived + Duration::from_millis(wait_ms.into());
     }
 
     /// The kind of the request.

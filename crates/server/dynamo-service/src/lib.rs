@@ -32,7 +32,7 @@
 //!    encodes what is long.
 //! 6. [`Door::finish`] counts the request, with the [`problem::ProblemKind`] of a refusal or failure.
 //!    A listener waits for the reply and counts it even if the client has given up.
-//!    [`Door::log_request`] then records it if it was slow or has failed.
+//!    [`Door::log_request`] then records it if it was slow or has failed, and [`load`] counts it for its client.
 //! 7. [`Door::audit`] logs a refusal, a sign-in, or a request that needs the permission `admin`.
 
 pub mod audit;
@@ -42,6 +42,7 @@ pub mod deadline;
 mod door;
 mod expiries;
 pub mod input;
+pub mod load;
 pub mod log_queue;
 pub mod log_repeats;
 pub mod mailbox;

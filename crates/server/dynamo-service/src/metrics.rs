@@ -58,8 +58,7 @@ pub enum Route {
 }
 
 impl Route {
-    /// Of native requests, metrics distinguish only those that read or write objects. Feeds have a
-    /// route too, because their replies need memory.
+    /// Of native requests, metrics distinguish only reads and writes.
     pub fn of_native(request: &Request) -> Self {
         match request.plain() {
             Request::Get { .. } => Self::Get,

@@ -88,8 +88,7 @@ impl SharedRequestLog {
         problem: Option<ProblemKind>,
     ) -> Option<Trouble> {
         match Outcome::of(problem) {
-            // Other requests, such as long polls, are slow by design.
-            Outcome::Ok => (took >= *self.slow_threshold.get()? && route.is_read_or_write())
+            Outcome::Ok => (took >= *self.slow_threshold.get()? && route != Route::Health)
                 .then_some(Trouble::Slow),
             Outcome::Invalid => Some(Trouble::Rejected),
             // A probe that reports "not ready" has done its job.
@@ -103,7 +102,7 @@ impl SharedRequestLog {
     pub(crate) fn add(
         &self,
         now: Now,
-        protocol: Protocol,
+        (protocol, route): (Protocol, Route),
         (trouble, took, problem): (Trouble, Duration, Option<ProblemKind>),
         details: RequestDetails<'_>,
     ) {
@@ -120,7 +119,7 @@ impl SharedRequestLog {
 
         let mut state = self.state();
         state.log.add(trouble, entry);
-        state.slow_requests += u64::from(trouble == Trouble::Slow);
+        state.slow_requests += u64::from(trouble == Trouble::Slow && route.is_read_or_write());
         if let Some(kind) = problem.filter(|_| trouble == Trouble::Failed)
             && let Some(failures) = state.count_failure(now.monotonic, kind)
         {

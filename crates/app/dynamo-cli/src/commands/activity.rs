@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use dynamo_activity::{Activity, LoggedRequest, ReportedKey};
+use dynamo_activity::{Activity, Load, LoadRow, LoggedRequest, ReportedKey};
 use dynamo_client::Client;
 use serde_json::json;
 
@@ -14,16 +14,29 @@ pub(super) async fn top(
     client: &Client,
     arguments: &ActivityArguments,
 ) -> anyhow::Result<ExitCode> {
-    let Activity { missing_nodes, hottest, largest, most_siblings, .. } =
+    let Activity { missing_nodes, hottest, largest, most_siblings, load, .. } =
         fetch(client, arguments).await?;
+    match load.as_ref().map(|load| load.missing_nodes.join(", ")) {
+        None => output::note("warning: the answering node is too old to list clients and buckets"),
+        Some(names) if names.is_empty() => {}
+        Some(names) => output::note(&format!(
+            "warning: the tables of clients and buckets lack the requests at {names}, whose release is too old"
+        )),
+    }
     if arguments.json {
         output::json(&json!({
             "missing_nodes": missing_nodes,
+            "load": load,
             "hottest": hottest,
             "largest": largest,
             "most_siblings": most_siblings,
         }))?;
         return Ok(ExitCode::SUCCESS);
+    }
+    if let Some(Load { clients, buckets, clients_by_bucket, .. }) = load {
+        load_section("Busiest clients", &["client"], clients)?;
+        load_section("Busiest buckets", &["bucket"], buckets)?;
+        load_section("Busiest clients by bucket", &["client", "bucket"], clients_by_bucket)?;
     }
     let rows = hottest.into_iter().map(|it| {
         let [reads, writes] =
@@ -40,6 +53,19 @@ pub(super) async fn top(
     let head = ["siblings", "rejected puts", "bucket", "key"];
     section("\nMost siblings in the last 5 to 10 minutes", &head, rows)?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn load_section(title: &str, subjects: &[&str], rows: Vec<LoadRow>) -> std::io::Result<()> {
+    let head = ["requests/s", "failed/s", "rejected/s", "bytes in/s", "bytes out/s"];
+    let rows = rows.into_iter().map(|it| {
+        let requests = [it.requests_per_second, it.failed_per_second, it.rejected_per_second];
+        let bytes = [it.received_bytes_per_second, it.sent_bytes_per_second];
+        let figures = requests.iter().map(|rate| format!("{rate:.2}"));
+        let figures = figures.chain(bytes.iter().map(|rate| format!("{rate:.0}")));
+        figures.chain(it.client).chain(it.bucket).collect()
+    });
+    section(&format!("{title} in the last minute"), &[&head, subjects].concat(), rows)?;
+    output::line("")
 }
 
 pub(super) async fn slowlog(

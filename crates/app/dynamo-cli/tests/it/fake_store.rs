@@ -59,7 +59,7 @@ struct Store {
     read_ms: u32,
     /// Objects of which this node keeps a hint.
     hinted: Vec<(NodeId, Key)>,
-    /// The overviews to give, one for each request. The last one repeats.
+    /// The overviews or activity reports to give, one for each request. The last one repeats.
     overviews: Vec<String>,
     /// Changes that were committed, one after the other.
     changes: Vec<ClusterChange>,
@@ -415,9 +415,8 @@ impl Store {
             Request::Revoke { .. } => panic!("real nodes serve revocations"),
             Request::Time => Reply::Time(WallTime(0)),
             Request::Revocations => Reply::Revocations(Vec::new()),
-            Request::Measurements { .. } | Request::Activity => {
-                panic!("only real nodes report this")
-            }
+            Request::Measurements { .. } => panic!("only real nodes report this"),
+            Request::Activity => Reply::Activity(self.overviews[0].clone()),
             // As if a writer recreated each key immediately.
             Request::DeleteKeys { .. } => Reply::KeysDeleted { deleted: 0, next: None },
             Request::BucketSizes { .. } | Request::ListFrom { .. } => {

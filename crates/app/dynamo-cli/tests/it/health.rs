@@ -1,4 +1,4 @@
-//! `cluster health` and `cluster wait`.
+//! `cluster health`, `cluster wait` and `top`.
 
 use serde_json::{Value, json};
 
@@ -58,4 +58,22 @@ fn wait_fails_at_its_timeout() {
     store.give_overviews(&[overview("look", &["node-2 is not up"], 0)]);
     let wait = store.dynamo(&["cluster", "wait", "--timeout", "100ms"]);
     assert_says(&wait, 1, "has not settled in 100ms");
+}
+
+#[test]
+fn top_lists_clients_and_warns_of_nodes_that_do_not_count_them() {
+    let store = FakeStore::start(1);
+    let lists =
+        ["missing_nodes", "slow", "failed", "rejected", "hottest", "largest", "most_siblings"];
+    let mut report = Value::from_iter(lists.map(|list| (list, json!([]))));
+    store.give_overviews(std::slice::from_ref(&report));
+    assert!(text(&store.must(&["top"]).stderr).contains("too old to list clients"));
+    let clients = json!([{"client": "crawler", "requests_per_second": 12.5}]);
+    report["load"] = json!({"missing_nodes": ["b"], "clients": clients});
+    store.give_overviews(&[report]);
+    let top = store.must(&["top"]);
+    assert!(
+        text(&top.stdout).lines().any(|line| line.contains("12.50") && line.ends_with("crawler"))
+    );
+    assert!(text(&top.stderr).contains("lack the requests at b"));
 }

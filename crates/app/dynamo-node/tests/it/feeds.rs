@@ -162,6 +162,9 @@ async fn a_closed_connection_ends_its_wait() {
     native.close().await;
     // This gives up long before the waits would end by themselves.
     until("no request waits", || waiting() == before);
+    for protocol in ["http", "native"] {
+        assert_eq!(crate::metrics::counted(cluster.http(1), "changes", protocol, &["failed"]), 0);
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use dynamo_messages::range::{KeyRange, Order, RangePage, RangeRequest};
 use dynamo_messages::{Reply, Request};
+use dynamo_overview::words::exact_duration;
 use dynamo_page::FoundBucket;
 use dynamo_types::{Bucket, Key};
 use serde_json::Value;
@@ -28,14 +29,14 @@ pub(super) async fn find(
     Ok(FoundBucket::new(bucket, settings, prefix, keys))
 }
 
-/// The settings that have a value, with the names that the HTTP interface uses.
+/// The settings that have a value, with the names that the HTTP interface uses. Times carry their own unit.
 async fn settings(state: &HttpState, bucket: &Bucket) -> Result<Vec<(String, String)>, Problem> {
     let request = Request::GetBucket { bucket: bucket.clone() };
     let reply = state.ask(request.for_replication(Some(state.replication()))).await?;
-    let body = match reply.into_parts() {
+    let (body, sla) = match reply.into_parts() {
         (Reply::Bucket { settings, version, .. }, extras) => {
-            dynamo_json::BucketBody::new(bucket, settings, extras.policy(0), version)
-                .with_retention(extras.retention(0))
+            let body = dynamo_json::BucketBody::new(bucket, settings, extras.policy(0), version);
+            (body.with_retention(extras.retention(0)), extras.policy(0).sla)
         }
         (other, _) => return Err(unexpected(other)),
     };
@@ -44,8 +45,13 @@ async fn settings(state: &HttpState, bucket: &Bucket) -> Result<Vec<(String, Str
     let mut fields: Vec<_> =
         fields.filter(|(name, value)| *name != "bucket" && !value.is_null()).collect();
     fields.sort_by_key(|(name, _)| !matches!(name.as_str(), "profile" | "r" | "w"));
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
-    Ok(fields.into_iter().map(|(name, value)| (name.clone(), text(value))).collect())
+    let row = |(name, value): (&String, &Value)| match name.strip_suffix("_ms").zip(value.as_u64())
+    {
+        Some((name, milliseconds)) => (name.to_owned(), exact_duration(milliseconds)),
+        None if let Some(sla) = sla.filter(|_| name == "sla") => (name.clone(), sla.to_string()),
+        None => (name.clone(), value.as_str().map_or_else(|| value.to_string(), String::from)),
+    };
+    Ok(fields.into_iter().map(row).collect())
 }
 
 /// The error is a reason for people.

@@ -82,6 +82,12 @@ pub(super) fn refusal(name: &str) -> Option<Error> {
     Some(refuse(&format!("'{name}'"), reason))
 }
 
+/// The same name, if the listener refuses its command on purpose.
+pub(super) fn name(name: &str) -> Option<&'static str> {
+    let lists = REFUSED.iter().map(|(_, names)| *names).chain([CLUSTER]);
+    lists.flat_map(str::split_whitespace).find(|refused| *refused == name)
+}
+
 /// The error for a command that works, but not with these arguments. Like any refusal, it comes before the
 /// command is queued, and so makes its transaction fail as a whole.
 pub(super) fn refusal_of_form(name: &str, words: &[Bytes]) -> Option<Error> {

@@ -8,6 +8,7 @@ use dynamo_messages::encoding::{ClientFrame, encode_client};
 use dynamo_messages::{Failure, Invalid, Reply, Updated};
 use dynamo_service::Door;
 use dynamo_service::audit::{Entry, Occasion};
+use dynamo_service::load::Exchange;
 use dynamo_service::memory::discard;
 use dynamo_service::metrics::Route;
 use dynamo_service::problem::ProblemKind;
@@ -149,7 +150,7 @@ fn send(
     let mut problem = None;
     // The metrics count the reply that was encoded last.
     let mut encode = |reply: Reply| {
-        problem = match &reply {
+        problem = match reply.plain() {
             Reply::Failed(failure) => Some(ProblemKind::of_failure(failure)),
             Reply::RangeRefused { .. } => Some(ProblemKind::IndexBuilding),
             Reply::ChangesRefused { reason, .. } => Some(ProblemKind::of_feed_refusal(*reason)),
@@ -162,6 +163,7 @@ fn send(
         let memory = share.map_or_else(|| door.reserve_reply(frame.len()), Ok);
         frame = memory.map_or_else(|_| encode(refusal.clone()), |memory| memory.tie_to(frame));
     }
+    let sent_bytes = frame.len() as u64;
     let sent = outlet.map(|outlet| {
         let error = match outlet.queue(REPLY_LANE, frame.clone()) {
             Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
@@ -195,7 +197,15 @@ fn send(
     }
     drop(call.lists);
     let (route, client) = (call.ticket.route(), &*call.client);
+    // The state machine ends the long poll of a client that has disconnected with this refusal.
+    problem.take_if(|kind| {
+        *kind == ProblemKind::Overloaded && route == Route::Changes && sent.is_none()
+    });
     let took = door.finish(call.ticket, problem);
+    let (credential, address) = (Some(&client.credential), &client.address);
+    let received_bytes = call.frame_bytes as u64;
+    let exchange = Exchange { credential, address, problem, received_bytes, sent_bytes };
+    door.metrics().load().count(exchange, call.bucket.as_ref());
     door.log_request(route, took, problem, || {
         let operation = if route == Route::Other { call.operation } else { route.name() };
         let mut details = RequestDetails::new(operation, client.address, Some(&client.credential));

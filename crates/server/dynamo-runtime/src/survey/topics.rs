@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dynamo_activity::Activity;
+use dynamo_activity::{Activity, Load};
 use dynamo_json::SlaBody;
 use dynamo_json::measurements::{Measurements, MeasuringNode};
 use dynamo_membership::Member;
@@ -75,7 +75,9 @@ impl Topic {
             Self::Measurements(bucket) => encode(&measured.report(shell, bucket)),
             Self::Activity => {
                 let name = shell.peers.name(shell.peers.own());
-                let requests = shell.native.door.metrics().request_log().report(&name);
+                let metrics = shell.native.door.metrics();
+                let mut requests = metrics.request_log().report(&name);
+                requests.load = Some(metrics.load().report(shell.now.monotonic));
                 let keys = shell.keys.report(shell.now.monotonic);
                 let share = ACTIVITY_BYTES_MAX / shell.members().count().max(1);
                 Activity::merged(vec![requests, keys])
@@ -106,7 +108,13 @@ impl Topic {
                 let (mut found, mut missing) = (Vec::new(), Vec::new());
                 for (id, member) in members {
                     match decode(reports, id, Activity::from_json) {
-                        Some(report) => found.push(report),
+                        Some(mut report) => {
+                            if report.load.is_none() {
+                                let load = report.load.insert(Load::default());
+                                load.missing_nodes.push(member.details.name.clone());
+                            }
+                            found.push(report);
+                        }
                         None => missing.push(member.details.name.clone()),
                     }
                 }

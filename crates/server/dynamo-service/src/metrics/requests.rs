@@ -1,4 +1,4 @@
-//! Latency and outcome of reads and writes, over every protocol.
+//! Latency and outcome of requests, over every protocol.
 //!
 //! A request counts once, at the node that its client asked. Refused requests count too.
 
@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use super::text::TextFormat;
 use super::{Histogram, Route};
+use crate::load::SharedLoad;
 use crate::problem::ProblemKind;
 use crate::request_log::SharedRequestLog;
 use crate::sla::Meters;
 
-/// The routes that read or write objects. A batch write counts as its puts and deletes.
-const OPERATIONS: [Route; 5] =
-    [Route::Get, Route::Put, Route::Delete, Route::List, Route::MultiGet];
+/// The routes that read or write stored data. A batch write counts as its puts and deletes.
+const OPERATIONS: [Route; 6] =
+    [Route::Get, Route::Put, Route::Delete, Route::List, Route::MultiGet, Route::Changes];
 
 impl Route {
     pub(crate) fn is_read_or_write(self) -> bool {
@@ -86,7 +87,7 @@ impl Outcome {
 /// The requests that one histogram counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Series {
-    /// `get`, `put`, `delete`, `list` or `multi_get`.
+    /// The [name of the route](Route::name).
     pub operation: &'static str,
     /// `http`, `native` or `redis`.
     pub protocol: &'static str,
@@ -94,6 +95,14 @@ pub struct Series {
     pub outcome: Outcome,
     /// `None` for requests that succeeded.
     pub problem: Option<ProblemKind>,
+}
+
+impl Series {
+    /// Whether the latencies matter. Other requests, such as a survey of all members, may be slow by design.
+    #[must_use]
+    pub fn is_read_or_write(&self) -> bool {
+        OPERATIONS.iter().any(|route| route.name() == self.operation)
+    }
 }
 
 type Histograms = BTreeMap<(Route, Protocol, Option<ProblemKind>), Histogram>;
@@ -104,13 +113,14 @@ pub trait ListenerMetrics: Debug + Send + Sync {
     fn render(&self, page: &mut TextFormat);
 }
 
-/// All reads and writes since the start of the process. Clones share the figures.
+/// All requests since the start of the process. Clones share the figures.
 #[derive(Debug, Clone, Default)]
 pub struct RequestMetrics {
     histograms: Arc<Mutex<Histograms>>,
     listeners: Arc<Mutex<Vec<Arc<dyn ListenerMetrics>>>>,
     slas: Meters,
     request_log: Arc<SharedRequestLog>,
+    load: Arc<SharedLoad>,
 }
 
 impl RequestMetrics {
@@ -131,7 +141,14 @@ impl RequestMetrics {
         &self.request_log
     }
 
-    /// Counts an answered request, if it reads or writes objects.
+    /// The recent requests of each client and bucket.
+    #[inline]
+    #[must_use]
+    pub fn load(&self) -> &SharedLoad {
+        &self.load
+    }
+
+    /// Counts an answered request, unless it is a health check.
     pub(crate) fn record(
         &self,
         route: Route,
@@ -139,8 +156,13 @@ impl RequestMetrics {
         problem: Option<ProblemKind>,
         took: Duration,
     ) {
-        if route.is_read_or_write() {
-            let problem = problem.filter(|_| Outcome::of(problem) != Outcome::Ok);
+        if route != Route::Health {
+            let problem = problem.filter(|_| match Outcome::of(problem) {
+                Outcome::Ok => false,
+                // Clients probe for paths and commands that do not exist.
+                Outcome::Invalid => route.is_read_or_write(),
+                Outcome::Failed | Outcome::Unknown => true,
+            });
             let mut histograms = self.histograms.lock().unwrap_or_else(PoisonError::into_inner);
             histograms.entry((route, protocol, problem)).or_default().record(took);
         }
@@ -163,7 +185,11 @@ impl RequestMetrics {
             for outcome in
                 [Outcome::Ok, Outcome::Invalid, Outcome::Failed].into_iter().chain(unknown)
             {
-                let serves = |it: &Protocol| route != Route::MultiGet || *it == Protocol::Http;
+                let serves = |it: &Protocol| match it {
+                    Protocol::Http => true,
+                    Protocol::Native => route != Route::MultiGet,
+                    Protocol::Redis => !matches!(route, Route::MultiGet | Route::Changes),
+                };
                 for protocol in Protocol::ALL.into_iter().filter(serves) {
                     by_outcome
                         .insert((route.name(), protocol.name(), outcome), Histogram::default());
@@ -171,9 +197,12 @@ impl RequestMetrics {
             }
         }
         let name = "dynamo_request_problems_total";
-        page.head(name, "counter", "Reads and writes that did not succeed, by kind of problem.");
-        for (Series { operation, protocol, outcome, problem }, histogram) in self.each() {
-            by_outcome.entry((operation, protocol, outcome)).or_default().add(&histogram);
+        page.head(name, "counter", "Requests that did not succeed, by kind of problem.");
+        for (series, histogram) in self.each() {
+            let Series { operation, protocol, outcome, problem } = series;
+            if series.is_read_or_write() {
+                by_outcome.entry((operation, protocol, outcome)).or_default().add(&histogram);
+            }
             if let Some(kind) = problem {
                 let labels =
                     [("operation", operation), ("protocol", protocol), ("kind", kind.slug())];
@@ -209,6 +238,9 @@ mod tests {
             (Route::Put, ProblemKind::InvalidKey, 1),
             (Route::Get, ProblemKind::Unsupported, 1),
             (Route::Health, ProblemKind::NotReady, 1),
+            (Route::Changes, ProblemKind::Overloaded, 1),
+            (Route::Buckets, ProblemKind::NotEnoughReplicas, 1),
+            (Route::Other, ProblemKind::NotFound, 1),
         ] {
             metrics.record(route, Protocol::Http, Some(kind), Duration::from_millis(milliseconds));
         }
@@ -224,9 +256,12 @@ mod tests {
             r#"bucket{operation="put",protocol="http",outcome="failed",le="0.001"} 1"#,
             r#"bucket{operation="put",protocol="http",outcome="failed",le="0.005"} 2"#,
             r#"problems_total{operation="put",protocol="http",kind="storage-full"} 1"#,
+            r#"count{operation="changes",protocol="http",outcome="failed"} 1"#,
+            r#"problems_total{operation="buckets",protocol="http",kind="not-enough-replicas"} 1"#,
         ] {
             assert!(page.lines().any(|line| line.ends_with(expected)), "{expected}");
         }
         assert!(!page.contains("not-ready") && !page.contains("no-such-object"));
+        assert!(!page.contains("not-found") && !page.contains(r#"count{operation="buckets""#));
     }
 }
