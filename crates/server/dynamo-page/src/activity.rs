@@ -1,6 +1,6 @@
-//! The view of notable keys, and of slow and failed requests.
+//! The view of slow and failed requests, busy clients and buckets, and notable keys.
 
-use dynamo_activity::{Activity, LoggedRequest, ReportedKey};
+use dynamo_activity::{Activity, Load, LoadRow, LoggedRequest, ReportedKey};
 use dynamo_overview::facts::Time;
 use dynamo_overview::words::{decimal, list, number};
 
@@ -15,20 +15,53 @@ pub(crate) fn view(report: &Activity, shows_keys: bool) -> Html {
     let missing = (!missing.is_empty())
         .then(|| html!("No report from {}, whose requests are missing here.", list(missing)));
     html!(
-        "<div class=activity><p class=alarm>{}</p>{}{}{}{}</div>",
+        "<div class=activity><p class=alarm>{}</p>{}{}{}{}{}</div>",
         all(missing),
+        requests("Slow requests", "They took at least log.slow_threshold.", &report.slow),
+        requests("Failed requests", "The cluster could not serve them.", &report.failed),
+        all(report.load.as_ref().map(load)),
         if shows_keys {
             keys(report)
         } else {
             html!("<p class=quiet>To see keys, sign in with the permission <code>read</code>.</p>")
         },
-        requests("Failed requests", "The cluster could not serve them.", &report.failed),
         requests(
             "Rejected requests",
             "They were invalid, not permitted or over a limit.",
             &report.rejected
-        ),
-        requests("Slow requests", "They took at least log.slow_threshold.", &report.slow)
+        )
+    )
+}
+
+fn load(load: &Load) -> Html {
+    let mut note = "Per second, in the last minute.".to_owned();
+    if !load.missing_nodes.is_empty() {
+        note += &format!(" Without {}, whose release is too old.", list(&load.missing_nodes));
+    }
+    let head = |subject: &str| {
+        html!(
+            "<th>{}<th class=number>Requests<th class=number>Failed<th class='number wide'>Rejected\
+             <th class='number wide'>Received<th class='number wide'>Sent",
+            subject
+        )
+    };
+    let row = |row: &LoadRow| {
+        html!(
+            "<tr><th>{}{}<td class=number>{}<td class=number>{}<td class='number wide'>{}\
+             <td class='number wide'>{}<td class='number wide'>{}</tr>",
+            row.client.as_deref().unwrap_or_default(),
+            all(row.bucket.as_deref().map(bucket_link)),
+            format!("{:.2}", row.requests_per_second),
+            format!("{:.2}", row.failed_per_second),
+            format!("{:.2}", row.rejected_per_second),
+            bytes(row.received_bytes_per_second as u64),
+            bytes(row.sent_bytes_per_second as u64)
+        )
+    };
+    html!(
+        "<div class='top load'>{}{}</div>",
+        table("Busiest clients", &note, &head("Client"), load.clients.iter().map(row)),
+        table("Busiest buckets", &note, &head("Bucket"), load.buckets.iter().map(row))
     )
 }
 

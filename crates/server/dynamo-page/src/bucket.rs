@@ -4,7 +4,7 @@ use bytes::Bytes;
 use dynamo_messages::range::RangePage;
 use dynamo_types::Bucket;
 
-use crate::html::{Html, all, encoded, html, key_link};
+use crate::html::{Html, all, encoded, html, key_link, prose};
 
 /// A bucket that the reader has opened.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl FoundBucket {
 
     fn key_list(&self) -> Html {
         let page = match &self.keys {
-            Err(why) => return html!("<p class=alarm>Cannot list the keys: {}</p>", why),
+            Err(why) => return html!("<p class=alarm>Cannot list the keys: {}</p>", prose(why)),
             Ok(page) if page.keys.is_empty() && page.next.is_none() => {
                 return html!("<p class=quiet>No keys found.</p>");
             }

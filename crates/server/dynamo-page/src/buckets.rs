@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use dynamo_messages::BucketSize;
 use dynamo_overview::words::{decimal, number};
 
-use crate::html::{Html, all, bucket_link, html};
+use crate::html::{Html, all, bucket_link, html, prose};
 
 /// The rows that fit below the nodes. The command lists all buckets.
 const ROWS_MAX: usize = 12;
@@ -29,7 +29,7 @@ pub enum Buckets {
 pub(crate) fn section(buckets: &Buckets) -> Html {
     let body = match buckets {
         Buckets::Hidden => return html!("<section class=buckets></section>"),
-        Buckets::Unknown(why) => html!("<p class=quiet>Not known now: {}</p>", why),
+        Buckets::Unknown(why) => html!("<p class=quiet>Not known now: {}</p>", prose(why)),
         Buckets::Found { sizes, more: false } if sizes.is_empty() => {
             html!("<p class=quiet>No bucket holds a value.</p>")
         }

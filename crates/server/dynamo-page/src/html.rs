@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use dynamo_overview::advice::Command;
 use dynamo_overview::facts::Time;
+use dynamo_overview::words::readable;
 use dynamo_types::Key;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
@@ -55,6 +56,18 @@ pub(crate) fn all(parts: impl IntoIterator<Item = Html>) -> Html {
     Html(parts.into_iter().map(|part| part.0).collect())
 }
 
+/// A message that is also printed at terminals, with the parts between backticks as code.
+pub(crate) fn prose(mut text: &str) -> Html {
+    let mut parts = Vec::new();
+    while let Some((before, rest)) = text.split_once('`')
+        && let Some((code, after)) = rest.split_once('`')
+    {
+        parts.push(html!("{}<code>{}</code>", before, code));
+        text = after;
+    }
+    html!("{}{}", all(parts), text)
+}
+
 /// A time in UTC, which the script turns into the reader's time.
 pub(crate) fn time(time: Time) -> Html {
     let text = time.to_string();
@@ -80,5 +93,10 @@ pub(crate) fn bucket_link(bucket: &str) -> Html {
 
 /// The link's text shows control characters as escapes.
 pub(crate) fn key_link(bucket: &str, key: &Key) -> Html {
-    html!("<a href='?q={}/{}'>{}</a>", encoded(bucket.as_bytes()), encoded(key.as_bytes()), key)
+    html!(
+        "<a href='?q={}/{}'>{}</a>",
+        encoded(bucket.as_bytes()),
+        encoded(key.as_bytes()),
+        readable(key)
+    )
 }

@@ -11,7 +11,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::bucket::FoundBucket;
 use crate::buckets::{self, Buckets};
-use crate::html::{Html, all, command, html, time};
+use crate::html::{Html, all, command, html, prose, time};
 use crate::key::FoundKey;
 use crate::{activity, charts, nodes, ring, sites, slas};
 
@@ -123,7 +123,7 @@ pub fn cluster(
         Search::Nodes => (Some(nodes::search(overview, text.trim(), reader)), None),
         Search::Key(key) => (Some(key.section(overview)), Some(key)),
         Search::Failed(why) => {
-            (Some(html!("<h2>Cannot look up {}</h2><p>{}</p>", text, why)), None)
+            (Some(html!("<h2>Cannot look up {}</h2><p>{}</p>", text, prose(why))), None)
         }
     };
     let top = match result {
@@ -198,7 +198,7 @@ pub fn signed_out(not_ready: Option<String>, was_refused: bool) -> View {
          {}<p class='alarm unencrypted'>Over plain HTTP, others on the network can read the token.</p>\
          <p class=quiet>The sign-in lasts 12 hours. It opens this page, never values or changes.</p>\
          </main>",
-        not_ready.map_or_else(|| "ready".to_owned(), |why| format!("not ready: {why}")),
+        prose(&not_ready.map_or_else(|| "ready".to_owned(), |why| format!("not ready: {why}"))),
         all(was_refused.then_some(refusal))
     );
     View { title: "Sign in".into(), level, refresh_seconds: None, body }
@@ -209,7 +209,7 @@ fn verdict(overview: &Overview) -> Html {
     let explanation = |finding: &Finding| {
         let ago = |since| duration(overview.time.seconds_since(since));
         let since = finding.since.map(|since| html!("Since {}, {} ago. ", time(since), ago(since)));
-        html!("{}{}", all(since), finding.detail)
+        html!("{}{}", all(since), prose(&finding.detail))
     };
     let others = overview.findings.iter().skip(1).map(|finding| {
         let commands = finding.commands.iter().filter(|new| !verdict.commands.contains(new));
@@ -322,7 +322,8 @@ fn transfers(overview: &Overview) -> Html {
 }
 
 fn fills(fills: &[Fill]) -> Html {
-    let lines = fills.iter().take(TRANSFERS_MAX).map(|fill| html!("<li>{}</li>", fill.text));
+    let lines =
+        fills.iter().take(TRANSFERS_MAX).map(|fill| html!("<li>{}</li>", prose(&fill.text)));
     let more = fills.len().saturating_sub(TRANSFERS_MAX) as u64;
     let more = (more > 0).then(|| html!("<li>and {}</li>", count(more, "more node")));
     let section = html!("<h2>Progress</h2><ul>{}</ul>", all(lines.chain(more)));

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use dynamo_membership::MemberStatus;
 use dynamo_overview::Overview;
+use dynamo_overview::figures::{Figures, UNBOUNDED};
 use dynamo_overview::summary::{NodeSummary, Presence};
 use dynamo_overview::words::{count, decimal, duration, gigabytes, number};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::buckets::bytes;
 use crate::html::{Html, all, html};
 use crate::layout::Reader;
 
@@ -67,6 +69,7 @@ pub(crate) fn search(overview: &Overview, text: &str, reader: Reader) -> Html {
 }
 
 fn details(overview: &Overview, node: &NodeSummary, reader: Reader) -> Html {
+    let member = overview.facts.members.iter().find(|member| member.id == node.node);
     let advice = match (node.is_up(), node.may_stop) {
         (true, true) => "It may stop: reads and writes go on.".to_owned(),
         (true, false) => {
@@ -76,7 +79,7 @@ fn details(overview: &Overview, node: &NodeSummary, reader: Reader) -> Html {
         (false, _) => "It reports no figures until it is within reach again.".to_owned(),
     };
     html!(
-        "<h2>{0}</h2><p>{1}</p>{2}<p>Zone {3}, version {4}, id <code>{5}</code>.<br>\
+        "<h2>{0}</h2><p>{1}</p>{2}{8}<p>Zone {3}, version {4}, id <code>{5}</code>.<br>\
          <a href='{7}://{6}/'>The cluster as {0} sees it, at {6}</a></p>",
         node.name,
         advice,
@@ -85,8 +88,32 @@ fn details(overview: &Overview, node: &NodeSummary, reader: Reader) -> Html {
         node.version.as_deref().unwrap_or("unknown"),
         node.id,
         node.http_address,
-        reader.scheme()
+        reader.scheme(),
+        all(member.and_then(|member| member.figures.as_ref()).map(resources))
     )
+}
+
+/// A dash stands for a figure that the node's release does not report, or for a latency without requests.
+fn resources(figures: &Figures) -> Html {
+    let process = figures.process;
+    let latency = |one_in| {
+        figures.traffic.bound_exceeded_by_one_in(one_in).map(|bound| match bound {
+            UNBOUNDED => "several seconds".to_owned(),
+            _ => format!("{} ms", bound as f64 / 1e3),
+        })
+    };
+    let cpu = process.and_then(|it| it.cpu_percent);
+    let rows = [
+        ("CPU", cpu.map(|percent| format!("{} % of a core", decimal(percent)))),
+        ("Memory", process.and_then(|it| it.resident_bytes).map(bytes)),
+        ("50 % answered in", latency(2)),
+        ("99 % answered in", latency(100)),
+        ("Uptime", process.map(|it| duration(it.uptime_seconds))),
+    ];
+    let rows = rows.map(|(label, value)| {
+        html!("<div><dt>{}</dt><dd><b>{}</b></dd></div>", label, value.as_deref().unwrap_or("–"))
+    });
+    html!("<dl class=settings>{}</dl>", all(rows))
 }
 
 fn table(overview: &Overview, nodes: &[&NodeSummary]) -> Html {

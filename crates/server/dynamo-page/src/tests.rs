@@ -84,6 +84,18 @@ fn of_300_nodes_only_those_in_trouble_have_an_open_row() {
 }
 
 #[test]
+fn keys_keep_their_quotes_and_commands_in_messages_are_code() {
+    let link = crate::html::key_link("b", &Key::new("O'Brien \"a\\n\n").unwrap());
+    assert!(link.0.ends_with(r">O&#39;Brien &quot;a\n\n</a>"), "{}", link.0);
+    let failed = page(cluster(3, 8), "", &Search::Failed("try `<a>` or `".into()));
+    assert!(failed.contains("try <code>&lt;a&gt;</code> or `<"), "{failed}");
+    let mut facts = cluster(3, 8);
+    facts.members[0].figures.as_mut().unwrap().hits_sibling_limit = true;
+    let finding = page(facts, "", &Search::Nothing);
+    assert!(finding.contains("<code>dynamo top</code>") && !finding.contains('`'), "{finding}");
+}
+
+#[test]
 fn a_refill_shows_its_progress() {
     assert!(!page(cluster(3, 8), "", &Search::Nothing).contains("Progress"));
     let mut facts = cluster(3, 8);
