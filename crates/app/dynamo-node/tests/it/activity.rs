@@ -200,29 +200,26 @@ fn failing_feed_requests_reach_the_metrics_and_the_health_finding_names_their_cl
     let ask = |name, line, body| request_as(&token(name), http, line, body);
     assert_eq!(ask("follower", ("PUT", "/v1/buckets/b"), r#"{"changes_ms": 600000}"#).status, 200);
     let cursor = ask("follower", ("GET", "/v1/changes/b"), "").json()["cursor"].take();
-    let poll = format!(
-        "GET /v1/changes/b?wait_ms=50000&cursor={} HTTP/1.1\r\nAuthorization: Bearer {}\r\n\r\n",
-        cursor.as_str().unwrap(),
-        token("follower")
-    );
+    let target = |wait_ms: u32| {
+        format!("/v1/changes/b?wait_ms={wait_ms}&cursor={}", cursor.as_str().unwrap())
+    };
+    let authorization = format!("Authorization: Bearer {}", token("follower"));
+    let poll = format!("GET {} HTTP/1.1\r\n{authorization}\r\n\r\n", target(50_000));
     // More long polls than a node admits.
     let mut polls: Vec<_> = (0..300).map(|_| Connection::open(http)).collect();
     polls.iter_mut().for_each(|connection| connection.send(&poll));
+    let series = r#"problems_total{operation="changes",protocol="http",kind="overloaded"}"#;
+    until("a refusal", || ask("follower", ("GET", "/metrics"), "").text().contains(series));
     let finding = |name| {
         let findings = ask(name, ("GET", "/v1/overview"), "").json()["findings"].take();
         findings.as_array().unwrap().iter().find(|it| it["kind"] == "requests_fail").cloned()
     };
     until("the finding", || {
-        (0..3).for_each(|_| drop(ask("follower", ("GET", "/v1/changes/b"), "")));
+        request_as(&token("follower"), http, ("GET", &target(100)), "");
         finding("follower")
             .is_some_and(|it| it["detail"].to_string().contains("was follower, with"))
     });
     assert_eq!(finding("shop").unwrap()["detail"], "They fail on node-1.");
-    let metrics = ask("follower", ("GET", "/metrics"), "").text();
-    assert!(
-        metrics
-            .contains(r#"problems_total{operation="changes",protocol="http",kind="overloaded"}"#)
-    );
 }
 
 #[test]
