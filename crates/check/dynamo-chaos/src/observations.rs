@@ -267,7 +267,7 @@ impl Recorder {
         let (key, ended) = (begun.key, self.now());
         let opened = if values.is_empty() { None } else { self.open(key, &context) };
         let mut observations = self.lock();
-        let seen: Vec<Seen> = values.iter().map(|shown| see(key, &shown.bytes)).collect();
+        let seen: Vec<Seen> = values.iter().map(|shown| value::see(key, &shown.bytes)).collect();
         if let Some(opened) = opened {
             observations.note_versions(key, &values, &seen, opened);
         }
@@ -276,15 +276,6 @@ impl Recorder {
         observations.history.reads.push(read);
         observations.counts[0] += 1;
         Known { context, parents }
-    }
-}
-
-/// Finds the write that a value belongs to.
-fn see(key: KeyIndex, bytes: &[u8]) -> Seen {
-    match value::decode(bytes) {
-        Ok(provenance) if provenance.key == key => Seen::Write(provenance.write),
-        Ok(provenance) => Seen::Invention(format!("a value of another key: {provenance:?}")),
-        Err(error) => Seen::Invention(error.to_string()),
     }
 }
 

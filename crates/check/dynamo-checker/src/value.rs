@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
-use crate::history::{KeyIndex, WriteId};
+use crate::history::{KeyIndex, Seen, WriteId};
 
 /// Marks a value that the workload wrote.
 const MAGIC: u32 = 0xd1a0_5eed;
@@ -76,6 +76,16 @@ pub fn decode(bytes: &[u8]) -> Result<Provenance, DamagedValue> {
     let parents: Result<Vec<WriteId>, DamagedValue> =
         (0..parent_count).map(|i| word(12 + 4 * i).map(WriteId)).collect();
     Ok(Provenance { write: WriteId(word(4)?), key, parents: parents? })
+}
+
+/// Finds the write that a value of this key belongs to.
+#[must_use]
+pub fn see(key: KeyIndex, bytes: &[u8]) -> Seen {
+    match decode(bytes) {
+        Ok(provenance) if provenance.key == key => Seen::Write(provenance.write),
+        Ok(provenance) => Seen::Invention(format!("a value of another key: {provenance:?}")),
+        Err(error) => Seen::Invention(error.to_string()),
+    }
 }
 
 #[cfg(test)]

@@ -556,17 +556,8 @@ impl Cluster {
         (r, strict, invoked): (u8, bool, Instant),
         object: ObjectReply,
     ) -> Known {
-        let values: Vec<Seen> = object
-            .siblings
-            .iter()
-            .map(|sibling| match value::decode(&sibling.value) {
-                Ok(provenance) if provenance.key == key => Seen::Write(provenance.write),
-                Ok(provenance) => {
-                    Seen::Invention(format!("a value of another key: {provenance:?}"))
-                }
-                Err(error) => Seen::Invention(error.to_string()),
-            })
-            .collect();
+        let values: Vec<Seen> =
+            object.siblings.iter().map(|sibling| value::see(key, &sibling.value)).collect();
         self.markers.hit_if(Marker::Siblings, values.len() > 1);
         let read = Read {
             key,
