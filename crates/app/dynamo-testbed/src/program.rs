@@ -2,11 +2,11 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 
-use crate::process::confined;
+use crate::process::{confined, output_of};
 
 /// What a node runs.
 #[derive(Debug, Clone)]
@@ -65,11 +65,7 @@ impl NodeProgram {
     pub fn make(&self, line: &str, directory: &Path) -> Result<()> {
         let mut command = Command::new(&self.path);
         command.args(line.split_whitespace()).arg("--dir").arg(directory);
-        let made = command.stdin(Stdio::null()).output();
-        let made = made.with_context(|| format!("cannot run {}", self.path.display()))?;
-        let errors = String::from_utf8_lossy(&made.stderr);
-        ensure!(made.status.success(), "`dynamo-node {line}` failed: {errors}");
-        Ok(())
+        output_of(&mut command).map(drop).with_context(|| format!("`dynamo-node {line}`"))
     }
 
     /// The [`confined`] command that runs a node with this configuration file.

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_testbed::clock;
+use dynamo_testbed::process::output_of;
 
 use super::contender::Contender;
 use super::options::{Options, Side};
@@ -192,9 +193,8 @@ impl Counter<'_> {
         for id in servers.process_ids() {
             let mut vgdb = Command::new("vgdb");
             vgdb.arg(valgrind::pipes(self.output)).arg(format!("--pid={id}"));
-            let told = vgdb.args(command.split(' ')).output().context("cannot start vgdb")?;
-            let errors = String::from_utf8_lossy(&told.stderr);
-            ensure!(told.status.success(), "`vgdb {command}` failed: {errors}");
+            output_of(vgdb.args(command.split(' ')))
+                .with_context(|| format!("`vgdb {command}`"))?;
         }
         Ok(())
     }

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
+use dynamo_testbed::process::output_of;
 use fs_err::OpenOptions;
 
 use crate::cluster::NodeProgram;
@@ -17,9 +18,7 @@ pub(super) fn attach(mut program: NodeProgram, directory: &Path) -> Result<NodeP
     fs_err::write(&source, include_str!("slow_disk.c"))?;
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o"]).args([&library, &source]);
-    let output = compiler.output().context("cannot run `cc`; install a C compiler")?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "cannot compile {}: {errors}", source.display());
+    output_of(&mut compiler).context("the slow disk needs a C compiler")?;
     set_delay(directory, 0)?;
     program.environment.extend([
         ("LD_PRELOAD".into(), library.into()),
