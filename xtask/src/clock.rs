@@ -1,16 +1,12 @@
 //! The one place that reads the clock and sleeps: everything else waits on a condition.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+pub(crate) use dynamo_testbed::clock::now;
 
 /// The pause between two checks of a condition: short for a person, long for a processor.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Now, on the monotonic clock.
-#[expect(clippy::disallowed_methods, reason = "this module is the program's clock")]
-pub(crate) fn now() -> Instant {
-    Instant::now()
-}
 
 /// Sleeps for one polling interval.
 #[expect(clippy::disallowed_methods, reason = "the pause inside every wait on a condition")]
