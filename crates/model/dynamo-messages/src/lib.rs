@@ -65,9 +65,9 @@ pub use needs::Needs;
 pub use patches::{PATCHES_FROM, VersionName};
 pub use peer::{
     AskCollected, BACKLOGS_FROM, ClockReport, Envelope, HintFor, KnownBy, KnownRequest,
-    OperationId, PeerMessage, PiecePlace, REGISTERS_PER_MESSAGE, ReadOutcome, ReplicaRead,
-    ReplicaReadReply, ReplicaScan, ReplicaScanReply, ReplicaWrite, ReplicaWriteReply, ScannedKey,
-    WriteOutcome,
+    OperationId, PeerMessage, PiecePlace, REGISTERS_PER_MESSAGE, REPAIR_PAUSES_FROM, ReadOutcome,
+    ReplicaRead, ReplicaReadReply, ReplicaScan, ReplicaScanReply, ReplicaWrite, ReplicaWriteReply,
+    ScannedKey, WriteOutcome,
 };
 pub use repair::RepairMessage;
 pub use revocation::{REVOCATIONS_FROM, Revocation};

@@ -16,8 +16,8 @@ use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
 use crate::listing::{BucketScanReply, LISTING_FROM, ROW_SIZES_FROM};
 use crate::patches::{PATCHES_FROM, has_patchable};
 use crate::peer::{
-    BACKLOGS_FROM, FORWARDED_SETTINGS_FROM, PeerMessage, ReadOutcome, ReplicaReadReply,
-    ReplicaScanReply,
+    BACKLOGS_FROM, FORWARDED_SETTINGS_FROM, PeerMessage, REPAIR_PAUSES_FROM, ReadOutcome,
+    ReplicaReadReply, ReplicaScanReply,
 };
 use crate::range::RANGES_FROM;
 use crate::repair::{CATCH_UP_FROM, RepairMessage, StateMessage};
@@ -146,6 +146,7 @@ impl PeerMessage {
             Self::Health(_) => Needs::Link(HEALTH_FROM),
             Self::AskActivity { .. } => Needs::Link(ACTIVITY_FROM),
             Self::AskBacklogs { .. } | Self::Backlogs { .. } => Needs::Link(BACKLOGS_FROM),
+            Self::PauseRepairs { .. } => Needs::Link(REPAIR_PAUSES_FROM),
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }

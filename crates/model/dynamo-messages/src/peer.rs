@@ -35,6 +35,9 @@ pub const FORWARDED_SETTINGS_FROM: Format = Format(4);
 /// The format that introduced [`PeerMessage::AskBacklogs`].
 pub const BACKLOGS_FROM: Format = Format(7);
 
+/// The format that introduced [`PeerMessage::PauseRepairs`].
+pub const REPAIR_PAUSES_FROM: Format = Format(7);
+
 /// Names one operation of the sending node; the reply repeats it. The name is unique within a
 /// process. Each process starts counting at a random number, so two processes of a node do not
 /// share names either.
@@ -287,6 +290,12 @@ pub enum PeerMessage {
         time: WallTime,
         /// The sender holds all versions that are concurrent with these.
         dots: DotSet,
+    },
+    /// Asks the receiver to send no hints, orphaned data or read repairs for a while, because the sender has
+    /// reached its maximum repair rate.
+    PauseRepairs {
+        /// Replaces any earlier pause, so 0 ends one.
+        milliseconds: u32,
     },
     /// Asks how far the receiver has delivered its hints, which the GC watermark waits for (protocol rule 5).
     AskBacklogs {

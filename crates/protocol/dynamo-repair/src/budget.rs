@@ -17,13 +17,16 @@
 //! - **Least share.** The share never falls below 1: repair continues under any load.
 //! - **Floor for transfers.** Operators add nodes because requests are slow, and a partition that is being
 //!   refilled has one copy too few. So by default, transfers and refills get at least [`TRANSFER_SHARE_MIN`].
-//! - **Configured rates.** An operator can raise or lower that floor, and cap the bytes that anti-entropy
-//!   reads and stores: see [`RepairRates`].
+//! - **Configured rates.** An operator can raise or lower that floor, and [limit](crate::rate_limit) the bytes
+//!   of all repair traffic: see [`RepairRates`].
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_types::Instant;
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Instant, NodeId};
+
+use crate::rate_limit::RateLimit;
 
 /// The full rate of background work, and how quickly the share adapts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,8 +65,8 @@ pub struct RepairRates {
     /// size plus [`BYTES_PER_UNIT`], because small records cost processor time rather than bandwidth.
     /// `None` means [`TRANSFER_SHARE_MIN`] percent of [`BudgetConfig::units_per_second`].
     pub bytes_per_second_min: Option<u64>,
-    /// The most bytes of records per second that anti-entropy reads from this node's disk or stores on
-    /// it, including transfers and refills. It also applies on an idle node, and overrides the minimum.
+    /// The most bytes of records per second that repair reads from this node's disk or stores on it, including
+    /// hints, read repairs, transfers and refills. It also applies on an idle node, and overrides the minimum.
     pub bytes_per_second_max: Option<u64>,
 }
 
@@ -128,9 +131,6 @@ const STEP: u8 = 1;
 const BURST: Duration = Duration::from_millis(2);
 /// At least this many units accumulate: otherwise no work could begin at a low share.
 const BURST_UNITS_MIN: i64 = 16;
-/// How long the unused allowance of a configured maximum accumulates. It covers the gaps in which a
-/// session waits for its peer, so that the average reaches the configured rate.
-const CAP_BURST: Duration = Duration::from_millis(250);
 /// Parts in a unit. At a rate of one unit a second, each nanosecond earns one part.
 const UNIT: i64 = 1_000_000_000;
 
@@ -213,8 +213,8 @@ pub struct Budget {
     /// One for each kind of [`Work`].
     allowances: [Allowance; 3],
     rates: RepairRates,
-    /// When the bytes counted so far are paid for at [`RepairRates::bytes_per_second_max`].
-    paid_at: Instant,
+    /// Enforces [`RepairRates::bytes_per_second_max`].
+    pub limit: RateLimit,
 }
 
 /// The work that may begin now, in parts of a unit. Negative after a large piece of work.
@@ -261,38 +261,21 @@ impl Budget {
             indebted_at: None,
             allowances: [Allowance { parts: BURST_UNITS_MIN * UNIT, filled_at: now }; 3],
             rates: RepairRates::default(),
-            paid_at: now,
+            limit: RateLimit::new(now),
         }
     }
 
-    /// Replaces the configured rates. Bytes counted under an earlier maximum no longer delay work.
-    pub fn set_rates(&mut self, now: Instant, rates: RepairRates) {
+    /// Replaces the configured rates. Returns the peers that [`RateLimit::set`] returns.
+    pub fn set_rates(&mut self, now: Instant, rates: RepairRates) -> Vec<NodeId> {
         self.fill(now);
-        if rates.bytes_per_second_max != self.rates.bytes_per_second_max {
-            self.paid_at = now;
-        }
         self.rates = rates;
+        self.limit.set(now, rates.bytes_per_second_max)
     }
 
     /// The configured rates.
     #[must_use]
     pub fn rates(&self) -> RepairRates {
         self.rates
-    }
-
-    /// Counts bytes of records that anti-entropy reads or stores.
-    pub fn count_bytes(&mut self, now: Instant, bytes: u64) {
-        let Some(rate) = self.rates.bytes_per_second_max else { return };
-        let nanoseconds = u128::from(bytes) * 1_000_000_000 / u128::from(rate.max(1));
-        let cost = Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(u64::MAX));
-        let unused = now.saturating_since(self.paid_at).saturating_sub(CAP_BURST);
-        self.paid_at = self.paid_at + unused + cost;
-    }
-
-    /// Until when the configured maximum delays the reads and stores of anti-entropy, if it does.
-    #[must_use]
-    pub fn capped_until(&self, now: Instant) -> Option<Instant> {
-        (self.paid_at > now).then_some(self.paid_at)
     }
 
     /// The share, from 1 to 100 percent.

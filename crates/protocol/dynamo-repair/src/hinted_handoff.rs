@@ -114,6 +114,15 @@ pub enum HandoffEvent {
     Taken(DeliveryId),
     /// The target refused the hint, or could not store it.
     Refused(DeliveryId),
+    /// The hint was not sent, because a maximum repair rate is reached. Nothing is sent before `until`.
+    Postponed {
+        /// That of [`HandoffEffect::Deliver`].
+        delivery: DeliveryId,
+        /// The hint, which stays in the present pass.
+        hint: HintRow,
+        /// When to try again.
+        until: Instant,
+    },
     /// The percentage of the usual window that may be used; 100 at the start. One hint is always
     /// allowed, because hints are copies of acknowledged writes.
     Budget(u8),
@@ -159,6 +168,10 @@ struct Target {
     in_flight: BTreeMap<DeliveryId, Instant>,
     window: usize,
     wait_until: Instant,
+    /// The end of the latest [postponement](HandoffEvent::Postponed).
+    postponed_until: Instant,
+    /// Whether the latest delivery that ended was refused or not answered.
+    is_refusing: bool,
     /// When the present pass began, unless it has failed to hand over a hint.
     pass_began: Option<Instant>,
     /// The target has taken all hints that were stored before this moment.
@@ -245,9 +258,11 @@ impl HintedHandoff {
             }
             HandoffEvent::Taken(delivery) => {
                 let Some((node, sent)) = self.ended(delivery) else { return };
-                let quick = now.saturating_since(sent) <= self.config.slow;
-                let most = self.config.window_max;
+                let HandoffConfig { slow, window_max: most, .. } = self.config;
                 let target = self.target(node);
+                // A window that grew during a postponement would end it with a burst.
+                let quick = now.saturating_since(sent) <= slow && now >= target.postponed_until;
+                target.is_refusing = false;
                 target.window =
                     if quick { (target.window + 1).min(most) } else { (target.window / 2).max(1) };
                 node
@@ -255,6 +270,14 @@ impl HintedHandoff {
             HandoffEvent::Refused(delivery) => {
                 let Some((node, _)) = self.ended(delivery) else { return };
                 self.refused(now, node);
+                node
+            }
+            HandoffEvent::Postponed { delivery, hint, until } => {
+                let Some((node, _)) = self.ended(delivery) else { return };
+                let target = self.target(node);
+                target.ready.push_front(hint);
+                target.window = (target.window / 2).max(1);
+                (target.wait_until, target.postponed_until) = (target.wait_until.max(until), until);
                 node
             }
             HandoffEvent::Budget(share) => {
@@ -319,6 +342,12 @@ impl HintedHandoff {
         target.delivered_until.map(|until| if target.is_at_rest() { now } else { until })
     }
 
+    /// Whether a maximum repair rate holds back hints that the target would take.
+    #[must_use]
+    pub fn is_postponed(&self, target: NodeId, now: Instant) -> bool {
+        self.targets.get(&target).is_some_and(|it| now <= it.postponed_until && !it.is_refusing)
+    }
+
     /// Whether the delivery is still unanswered.
     #[must_use]
     pub fn is_under_way(&self, delivery: DeliveryId) -> bool {
@@ -337,6 +366,8 @@ impl HintedHandoff {
             in_flight: BTreeMap::new(),
             window: FIRST_WINDOW,
             wait_until: Instant::ZERO,
+            postponed_until: Instant::ZERO,
+            is_refusing: false,
             pass_began: None,
             delivered_until: None,
         })
@@ -368,7 +399,7 @@ impl HintedHandoff {
     fn refused(&mut self, now: Instant, node: NodeId) {
         let pause = self.config.pause;
         let target = self.target(node);
-        target.window = (target.window / 2).max(1);
+        (target.window, target.is_refusing) = ((target.window / 2).max(1), true);
         target.pass_again(now + pause);
     }
 

@@ -10,6 +10,7 @@
 //! - [`send_window`]: bounds the bytes that are under way to a peer.
 //! - [`large_writes`]: keeps patches and reads behind a large write of their key.
 //! - [`budget`]: limits this background work while clients wait.
+//! - [`rate_limit`]: keeps all repair traffic within the configured maximum rate.
 //! - [`estimate`]: how long a transfer takes within that budget.
 //!
 //! Repair decides what to send and to which node. It neither sends nor stores. The receiving
@@ -24,6 +25,7 @@ pub mod estimate;
 pub mod hinted_handoff;
 pub mod kept_leaves;
 pub mod large_writes;
+pub mod rate_limit;
 pub mod read_repair;
 pub mod send_window;
 

@@ -209,6 +209,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(crate::attempt_messages::samples());
     let report = HealthReport::new(true, [NodeId(2), NodeId(3)]);
     messages.push(("health", PeerMessage::Health(report)));
+    messages.push(("pause_repairs", PeerMessage::PauseRepairs { milliseconds: 1500 }));
     messages.extend(crate::catch_up_messages::samples());
     messages.extend(crate::batch_messages::samples());
     messages.push((

@@ -117,6 +117,11 @@ impl HandoffState {
         self.machine.delivered_until(target, now).max(self.full_at.get(&target).copied())
     }
 
+    /// See [`HintedHandoff::is_postponed`].
+    pub(crate) fn is_postponed(&self, target: NodeId, now: Instant) -> bool {
+        self.machine.is_postponed(target, now)
+    }
+
     pub(crate) fn open_pieces(&self) -> usize {
         self.deliveries.values().map(|delivery| delivery.open.len()).sum()
     }
@@ -252,11 +257,16 @@ impl Handoff<'_> {
     /// Sends a hint to all nodes that get a copy of it, each sibling in a message of its own,
     /// as fast as the nodes take them.
     fn deliver_hint(&mut self, delivery: DeliveryId, intended: NodeId, hint: HintRow) {
+        let partition = self.registers.partition_of_object(&hint.name);
+        let copies = self.copies_for_hint(intended, partition);
+        let pauses = copies.iter().flatten().filter_map(|copy| self.base.repair_pause(copy.holder));
+        if let Some(until) = pauses.max() {
+            return self.handoff_event(HandoffEvent::Postponed { delivery, hint, until });
+        }
         let HintRow { row, name, record } = hint;
         let replaced = self.state.replaced.remove(&(intended, row));
-        let partition = self.registers.partition_of_object(&name);
         let may_go = replaced.is_none() || self.can_name_replaced(partition);
-        let Some(copies) = self.copies_for_hint(intended, partition).filter(|_| may_go) else {
+        let Some(copies) = copies.filter(|_| may_go) else {
             return self.handoff_event(HandoffEvent::Refused(delivery));
         };
         let own = copies.iter().filter(|copy| !copy.is_hint());
@@ -331,6 +341,7 @@ impl Handoff<'_> {
     /// the partition, else as a hint for a member that is away.
     fn keep_copy(&mut self, copy: Placement, name: &ObjectName, record: &Record) -> OperationId {
         let operation = self.base.new_operation();
+        self.base.count_repair_sent(copy.holder, record.encoded_len());
         let place = if copy.is_hint() { Place::Hint(copy.member) } else { Place::Own };
         let mut job = IncomingWrite::new(ReplyTo::Local(operation), record.pieces().collect());
         job.acknowledging = copy.is_hint();

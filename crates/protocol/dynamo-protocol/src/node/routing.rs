@@ -468,6 +468,9 @@ impl Node {
             PeerMessage::SettledPoint { partition, register, time, dots } => {
                 self.settling().point_received(from, partition, register, (&dots, time));
             }
+            PeerMessage::PauseRepairs { milliseconds } => {
+                self.base.repair_pause_requested(from, milliseconds);
+            }
             PeerMessage::AskBacklogs { asked_at } => self.settling().backlogs_asked(from, asked_at),
             PeerMessage::Backlogs { asked_at, ages_ms } => {
                 self.settling().backlogs_received(from, asked_at, &ages_ms);

@@ -341,6 +341,12 @@ impl Node {
         self.base.replica.hint_counts()
     }
 
+    /// Whether the hints for a member wait for a maximum repair rate, this node's or the member's.
+    #[must_use]
+    pub fn is_handoff_rate_limited(&self, member: NodeId) -> bool {
+        self.handoff.is_postponed(member, self.base.now.monotonic)
+    }
+
     /// Bytes of all hints; bounded by [`hint_bytes_max`](crate::NodeConfig::hint_bytes_max).
     #[must_use]
     pub fn hint_bytes(&self) -> u64 {

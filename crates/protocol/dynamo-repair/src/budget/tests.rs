@@ -283,17 +283,21 @@ fn a_configured_maximum_holds_on_an_idle_node_and_a_new_one_applies_immediately(
     world.budget.set_rates(world.now, rates(Some(1_000_000)));
     let mut bytes = 0;
     while world.now < Instant::ZERO + Duration::from_secs(10) {
-        world.budget.count_bytes(world.now, 50_000);
+        world.budget.limit.count_anti_entropy(world.now, 50_000);
         bytes += 50_000;
-        world.now = world.budget.capped_until(world.now).unwrap();
+        world.now = world.budget.limit.anti_entropy_paused_until(world.now).unwrap();
     }
     assert_eq!(bytes, 10_000_000);
     world.now = world.now + Duration::from_secs(3600);
-    world.budget.count_bytes(world.now, 1_250_000);
+    world.budget.limit.count_anti_entropy(world.now, 1_250_000);
     let paid_at = world.now + Duration::from_secs(1);
-    assert_eq!(world.budget.capped_until(world.now), Some(paid_at), "a rest earns little");
+    assert_eq!(
+        world.budget.limit.anti_entropy_paused_until(world.now),
+        Some(paid_at),
+        "a rest earns little"
+    );
     world.budget.set_rates(world.now, rates(None));
-    assert_eq!(world.budget.capped_until(world.now), None);
+    assert_eq!(world.budget.limit.anti_entropy_paused_until(world.now), None);
 }
 
 #[test]

@@ -179,3 +179,22 @@ fn what_other_nodes_refuse_is_offered_to_them_again() {
     handoff.handle_timeout(at(510));
     assert_eq!(effects(&mut handoff), [scan(None)]);
 }
+
+#[test]
+fn a_postponed_hint_stays_in_its_pass_and_hides_no_refusal() {
+    let mut handoff = begun();
+    handoff.handle(at(2), scanned(vec![row(1)], true));
+    let delivery = delivered(&effects(&mut handoff))[0];
+    handoff.handle(at(2), HandoffEvent::Postponed { delivery, hint: row(1), until: at(900) });
+    assert_eq!((effects(&mut handoff), handoff.poll_timeout()), (vec![], Some(at(900))));
+    assert_eq!((handoff.is_postponed(T, at(3)), handoff.delivered_until(T, at(3))), (true, None));
+
+    handoff.handle_timeout(at(900));
+    let delivery = delivered(&effects(&mut handoff))[0];
+    handoff.handle(at(901), HandoffEvent::Refused(delivery));
+    handoff.handle_timeout(at(2_000));
+    handoff.handle(at(2_001), scanned(vec![row(1)], true));
+    let delivery = delivered(&effects(&mut handoff))[0];
+    handoff.handle(at(2_001), HandoffEvent::Postponed { delivery, hint: row(1), until: at(3_000) });
+    assert!(!handoff.is_postponed(T, at(2_002)));
+}

@@ -30,6 +30,12 @@ fn total(script: &Script, count: fn(AntiEntropyCounters) -> u64) -> u64 {
     script.serving().into_iter().map(|host| count(script.node(host).anti_entropy())).sum()
 }
 
+fn set_cap(script: &mut Script, host: HostIndex, max: Option<u64>) {
+    let mut rates = RepairRates::default();
+    rates.bytes_per_second_max = max;
+    script.call(host, |node, now| node.set_repair_rates(now, rates));
+}
+
 #[test]
 fn a_node_that_has_missed_writes_catches_up_without_a_scan() {
     let (mut script, hosts) = cluster(100, "v");
@@ -52,11 +58,6 @@ fn a_node_that_has_missed_writes_catches_up_without_a_scan() {
 #[test]
 fn a_capped_refill_keeps_its_rate_and_its_session_until_the_cap_is_lifted() {
     let (mut script, hosts) = cluster(40, &"x".repeat(30_000));
-    let set_cap = |script: &mut Script, host, max| {
-        let mut rates = RepairRates::default();
-        rates.bytes_per_second_max = max;
-        script.call(host, |node, now| node.set_repair_rates(now, rates));
-    };
     // Nine records fill a page, so the sources read one page per minute.
     hosts[..2].iter().for_each(|host| set_cap(&mut script, *host, Some(4_500)));
     script.lose_disks(&[hosts[2]]);
@@ -69,4 +70,65 @@ fn a_capped_refill_keeps_its_rate_and_its_session_until_the_cap_is_lifted() {
     hosts[..2].iter().for_each(|host| set_cap(&mut script, *host, None));
     script.wait(10 * SECOND);
     assert_eq!((script.object_rows(hosts[2]), script.incomplete_partitions(hosts[2])), (40, 0));
+}
+
+/// Each hint takes a second at the cap. Only one side has the cap.
+#[test]
+fn the_cap_of_either_side_limits_hints_until_it_is_lifted() {
+    const BYTES: usize = 70_000;
+    for is_receiver_capped in [false, true] {
+        let mut script = Script::lockstep_with(5, 3, |options| {
+            options.partitions = PartitionCount::new(1).unwrap();
+            options.limits.value_bytes_max = BYTES;
+            options.hint_bytes_max = 1 << 30;
+        });
+        script.wait(3 * SECOND);
+        let (mut others, fallbacks) = script.replicas_of("k");
+        let away = others.remove(0);
+        others.extend(&fallbacks);
+        let hints = |script: &Script| -> u64 {
+            fallbacks.iter().flat_map(|at| script.node(*at).hints()).map(|(_, it)| it.rows).sum()
+        };
+        script.isolate(away, true);
+        script.wait(10 * SECOND);
+        for key in 0..60 {
+            script.write(others[0], &format!("k{key}"), &"x".repeat(BYTES), &[]);
+        }
+        script.wait(3 * SECOND);
+        assert_eq!(hints(&script), 60);
+
+        let capped = if is_receiver_capped { Vec::from([away]) } else { others };
+        capped.iter().for_each(|host| set_cap(&mut script, *host, Some(BYTES as u64)));
+        script.isolate(away, false);
+        script.wait(20 * SECOND);
+        let delivered = 60 - hints(&script);
+        assert!(
+            (5..=30).contains(&delivered),
+            "{delivered} hints came; the cap allows 20 and a window"
+        );
+        if is_receiver_capped {
+            assert!(script.object_rows(away) <= 30, "anti-entropy shares the cap");
+        }
+        capped.iter().for_each(|host| set_cap(&mut script, *host, None));
+        script.wait(3 * SECOND);
+        assert_eq!((hints(&script), script.object_rows(away)), (0, 60));
+    }
+}
+
+#[test]
+fn read_repair_stays_within_the_cap() {
+    let (mut script, hosts) = cluster(0, &"x".repeat(70_000));
+    script.isolate(hosts[2], true);
+    script.wait(10 * SECOND);
+    let keys = Vec::from_iter((0..20).map(|key| format!("k{key}")));
+    for key in &keys {
+        script.write(hosts[0], key, &"x".repeat(70_000), &[]);
+    }
+    hosts.iter().for_each(|host| set_cap(&mut script, *host, Some(1_000)));
+    script.isolate(hosts[2], false);
+    script.wait(10 * SECOND);
+    for key in &keys {
+        assert_eq!(script.read(hosts[2], key).values.len(), 1);
+    }
+    assert_eq!(script.counters(hosts[2]).read_repairs_sent, 1);
 }

@@ -6,15 +6,18 @@
 //! for waits like this node's own, and fewer of their exchanges are answered at once.
 
 use alloc::collections::BTreeMap;
+use core::time::Duration;
 
+use dynamo_messages::PeerMessage;
 use dynamo_repair::budget::{
     BYTES_PER_UNIT, Budget, BudgetConfig, RepairRates, Waited, Work, part_of,
 };
 use dynamo_repair::estimate;
-use dynamo_types::Instant;
+use dynamo_types::{Instant, NodeId};
+use dynamo_versioning::Record;
 
 use super::Base;
-use crate::effect::StoreId;
+use crate::effect::{Lane, StoreId};
 
 /// What a session of anti-entropy costs besides its records, in units: copies of a hash tree and
 /// two clocks, and about ten messages.
@@ -26,6 +29,8 @@ pub(crate) const RECONFIGURATION_UNITS: u32 = 64;
 pub(crate) const EPOCH_UNITS: u32 = 8;
 /// Scanned rows that cost one unit, as much as reading, decoding and sending one record.
 pub(crate) const ROWS_PER_UNIT: u64 = 16;
+/// How often paused work checks its pause, which a reload on either node may have ended early.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What reading or storing a record of this size costs, in units.
 pub(crate) fn units_of_record(bytes: usize) -> u32 {
@@ -44,6 +49,10 @@ pub(super) struct BackgroundBudget {
 impl BackgroundBudget {
     pub(crate) fn new(config: BudgetConfig, now: Instant) -> Self {
         Self { machine: Budget::new(config, now), stores: BTreeMap::new() }
+    }
+
+    pub(super) fn disconnected(&mut self, peer: NodeId) {
+        self.machine.limit.disconnected(peer);
     }
 }
 
@@ -67,7 +76,7 @@ impl Base {
     }
 
     /// A replica has answered a read after this time.
-    pub(crate) fn read_took(&mut self, took: core::time::Duration) {
+    pub(crate) fn read_took(&mut self, took: Duration) {
         self.budget.machine.waited(self.now.monotonic, Waited::Read, took);
     }
 
@@ -88,13 +97,47 @@ impl Base {
 
     /// See [`Budget::set_rates`].
     pub(crate) fn set_repair_rates(&mut self, rates: RepairRates) {
-        self.budget.machine.set_rates(self.now.monotonic, rates);
+        for peer in self.budget.machine.set_rates(self.now.monotonic, rates) {
+            self.request_repair_pause(peer, Duration::ZERO);
+        }
+    }
+
+    /// When to try again, if a maximum repair rate holds back the delayed writes to this node.
+    pub(crate) fn repair_pause(&self, to: NodeId) -> Option<Instant> {
+        let now = self.now.monotonic;
+        Some(self.budget.machine.limit.paused_until(now, to)?.min(now + PAUSE_CHECK_INTERVAL))
+    }
+
+    /// Counts a delayed write to a node, which may be this one, towards the maximum repair rate.
+    pub(crate) fn count_repair_sent(&mut self, to: NodeId, bytes: usize) {
+        self.budget.machine.limit.count_sent(self.now.monotonic, to, bytes as u64);
+    }
+
+    /// Counts a peer's delayed write towards the maximum repair rate, and asks for a pause if it is reached.
+    pub(crate) fn count_repair_received(&mut self, from: NodeId, pieces: &[Record]) {
+        let bytes = pieces.iter().map(Record::encoded_len).sum::<usize>() as u64;
+        if let Some(pause) =
+            self.budget.machine.limit.count_received(self.now.monotonic, from, bytes)
+        {
+            self.request_repair_pause(from, pause);
+        }
+    }
+
+    /// Replies to writes take the same lane, so the peer pauses before a reply lets it send more.
+    fn request_repair_pause(&mut self, peer: NodeId, pause: Duration) {
+        let milliseconds = u32::try_from(pause.as_millis()).unwrap_or(u32::MAX);
+        self.send(peer, Lane::Foreground(0), PeerMessage::PauseRepairs { milliseconds });
+    }
+
+    pub(crate) fn repair_pause_requested(&mut self, by: NodeId, milliseconds: u32) {
+        let until = self.now.monotonic + Duration::from_millis(milliseconds.into());
+        self.budget.machine.limit.pause_requested(by, until);
     }
 
     /// Charges anti-entropy for bytes of records that it reads or stores.
     pub(crate) fn spend_on_bytes(&mut self, work: Work, bytes: u64) {
         self.spend(work, u32::try_from(bytes / BYTES_PER_UNIT as u64).unwrap_or(u32::MAX));
-        self.budget.machine.count_bytes(self.now.monotonic, bytes);
+        self.budget.machine.limit.count_anti_entropy(self.now.monotonic, bytes);
     }
 
     /// Charges anti-entropy for scanned rows.
@@ -105,13 +148,13 @@ impl Base {
 
     /// Whether both the budget and the configured maximum rate allow another read or store of anti-entropy.
     pub(crate) fn has_repair_room(&mut self, work: Work) -> bool {
-        self.budget.machine.capped_until(self.now.monotonic).is_none()
+        self.budget.machine.limit.anti_entropy_paused_until(self.now.monotonic).is_none()
             && self.has_background_room(work)
     }
 
     /// When [`has_repair_room`](Self::has_repair_room) is worth asking again.
     pub(crate) fn next_repair_room(&self, work: Work) -> Instant {
-        let capped = self.budget.machine.capped_until(self.now.monotonic);
+        let capped = self.budget.machine.limit.anti_entropy_paused_until(self.now.monotonic);
         capped.unwrap_or_else(|| self.next_background_room(work))
     }
 

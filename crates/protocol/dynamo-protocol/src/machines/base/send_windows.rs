@@ -71,6 +71,7 @@ impl Base {
         self.health.disconnected(node, self.now.monotonic);
         self.send_windows.0.retain(|(to, _), _| *to != node);
         self.large_writes.disconnected(node);
+        self.budget.disconnected(node);
         self.counters.peers_lost += 1;
     }
 
@@ -85,6 +86,7 @@ impl Base {
     ) -> OperationId {
         let operation = self.new_operation();
         let bytes = piece.encoded_len();
+        self.count_repair_sent(copy.holder, bytes);
         let mut write = delayed(Some(operation), name, piece, Durability::Synced);
         // The hint that it replaces may have counted towards w, so this one counts too.
         let hint = HintFor { intended: copy.member, acknowledging: true };
@@ -114,10 +116,13 @@ impl Base {
         let durability = Durability::Buffered;
         let route = (to, Lane::Background);
         if let Some((base, patch)) = patch.filter(|(_, it)| it.encoded_len() <= AT_ONCE_BYTES) {
+            self.count_repair_sent(to, patch.encoded_len());
             let write = delayed(None, name, patch, durability);
             return self.send(to, route.1, PeerMessage::Patch { write, base });
         }
-        if pieces.iter().map(Record::encoded_len).sum::<usize>() <= AT_ONCE_BYTES {
+        let total = pieces.iter().map(Record::encoded_len).sum();
+        if total <= AT_ONCE_BYTES {
+            self.count_repair_sent(to, total);
             for piece in pieces {
                 let write = delayed(None, name, piece, durability);
                 self.send(to, route.1, PeerMessage::Write(write));
@@ -127,6 +132,7 @@ impl Base {
         if self.send_windows.0.get(&route).is_some_and(|window| window.waiting_bytes() > 0) {
             return;
         }
+        self.count_repair_sent(to, total);
         let until = Some(self.now.monotonic + PATIENCE);
         for piece in pieces {
             let operation = self.new_operation();

@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{
-    KnownRequest, OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, VersionName,
-    WriteOutcome,
+    KnownRequest, OperationId, PeerMessage, REPAIR_PAUSES_FROM, ReplicaWrite, ReplicaWriteReply,
+    VersionName, WriteOutcome,
 };
 use dynamo_register::requests;
 use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo};
@@ -98,6 +98,10 @@ impl Holder<'_> {
             }
             return;
         };
+        // An older release cannot pause. Counting its writes would stall anti-entropy without slowing them.
+        if write.register.is_none() && self.membership.may_ask(from, REPAIR_PAUSES_FROM) {
+            self.base.count_repair_received(from, &write.pieces);
+        }
         let job = IncomingWrite {
             reply_to,
             register: write.register,

@@ -398,6 +398,10 @@ impl Requests<'_> {
     ) {
         let (now, name) = (self.base.now.monotonic, &query.name);
         for write in self.state.read_repair.plan(now, name, merged, answers, without_value) {
+            // A later get or anti-entropy makes up for a repair that exceeds a maximum repair rate.
+            if self.base.repair_pause(write.node).is_some() {
+                continue;
+            }
             self.base.counters.read_repairs_sent += 1;
             if write.node != self.base.here {
                 let held = answers.iter().find(|(node, _)| *node == write.node);
@@ -406,6 +410,8 @@ impl Requests<'_> {
                 self.base.send_repair(write.node, name, write.pieces, patch);
                 continue;
             }
+            let bytes = write.pieces.iter().map(Record::encoded_len).sum();
+            self.base.count_repair_sent(write.node, bytes);
             let chains = &self.base.replica.chains;
             let is_shared = write.pieces.iter().all(|it| chains.holds((query.position, name), it));
             let mut job =

@@ -177,6 +177,9 @@ impl Transfers<'_> {
             // The next offer continues here, because `Taken` remembers how far each member is.
             return self.resume_when_budget_allows(Work::Upkeep);
         }
+        if let Some(until) = self.base.repair_pause(target) {
+            return self.resume_at(until);
+        }
         let (first, to) = rows::partition_range(self.registers.count(), id);
         let from = after.map_or(first, |row| rows::behind(&row));
         let scan = self.base.start_scan(ScanOwner::Transfers, (from, to), ROWS_MAX, BYTES_MAX);
