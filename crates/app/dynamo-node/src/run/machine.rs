@@ -4,6 +4,7 @@ use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 
+use dynamo_config::host::Host;
 use dynamo_config::settings::Settings;
 use dynamo_runtime::formats;
 use dynamo_storage::{StampError, directory, files};
@@ -13,13 +14,16 @@ use super::check::Checked;
 use super::error::{RunError, directory_error, system};
 use crate::processor;
 
-/// Checks the processor, the directories that the node writes to, and its ports. The node may be
+/// Checks the processor, the memory, the directories that the node writes to, and its ports. The node may be
 /// running, and then holds its locks and ports rightly.
 ///
 /// # Errors
 /// The error with which a start by the same user would fail. The database is not opened.
 pub fn check_machine(settings: &Settings, checked: &Checked) -> Result<(), RunError> {
     processor::check()?;
+    // Fitting logs the same warnings about memory and open files as a start.
+    let host = Host::detect().map_err(system("read the limits on memory and open files"))?;
+    let settings = &settings.fitted_to(&host);
     let data = &settings.data;
     let at_data = |step| move |source| StampError::Io { path: data.clone(), step, source };
     if let Some(format) = checked.stamp().inspect(data).map_err(directory_error)? {

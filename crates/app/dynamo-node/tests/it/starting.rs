@@ -260,3 +260,16 @@ fn an_unknown_argument_is_refused() {
     let output = run(&["run", "--config", "x", "--port", "1"]);
     assert_eq!(output.status.code(), Some(2));
 }
+
+#[test]
+fn the_check_warns_of_a_cache_that_exceeds_the_memory() {
+    let cluster = Cluster::create(3);
+    assert!(!errors(&cluster.check(1)).contains("MiB of memory"));
+    replace(
+        &cluster.path("node-1/dynamo.toml"),
+        "genesis =",
+        "storage.cache_bytes = '1TiB'\ngenesis =",
+    );
+    let checked = cluster.check(1);
+    assert!(checked.status.success() && errors(&checked).contains("MiB of memory"), "{checked:?}");
+}

@@ -3,8 +3,9 @@
 //! `/proc/self/cgroup` gives the process's path in each hierarchy, and `/proc/self/mountinfo` tells
 //! where a subtree of that hierarchy is mounted. A limit on any ancestor applies too.
 
-use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
+
+use super::read;
 
 #[derive(Clone, Copy)]
 enum Version {
@@ -101,22 +102,6 @@ fn lists_memory(names: &str) -> bool {
 fn unescape(path: &str) -> PathBuf {
     let escapes = [(r"\040", " "), (r"\011", "\t"), (r"\012", "\n"), (r"\134", r"\")];
     escapes.iter().fold(path.to_owned(), |path, (from, to)| path.replace(from, to)).into()
-}
-
-/// A missing file is normal: the root cgroup has no limits, and a controller may be disabled.
-fn read(path: &Path) -> Option<String> {
-    match std::fs::read(path) {
-        Ok(bytes) => Some(String::from_utf8_lossy(&bytes).into_owned()),
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
-        Err(error) => {
-            tracing::warn!(
-                path = %path.display(),
-                %error,
-                "cannot read a cgroup file, so automatic sizing may overlook a memory limit"
-            );
-            None
-        }
-    }
 }
 
 #[cfg(test)]

@@ -117,7 +117,7 @@ configuration files. An older file lacks that line, so its node uses the fixed d
 | `repair.bytes_per_second_min` | 10 MiB per core, from 20 to 100 MiB | 20 MiB | 80 MiB |
 | `repair.recent_writes_bytes` | a 64th of the memory | 32 MiB | 512 MiB |
 
-In this table, *memory* is the physical memory or the lowest memory limit of the node's cgroups (v1 or v2), whichever is less.
+In this table, *memory* is the least of the physical memory, `MemTotal` in `/proc/meminfo`, and the limits of the node's cgroups (v1 or v2).
 Container limits and systemd's `MemoryMax=` and `MemoryHigh=` therefore count. A container under cgroup v2 cannot see the limits
 of its parent groups, so give it a limit of its own. The *cores* are those that the CPU affinity and the cgroup's quota allow. The
 memory and the cores are both divided by `nodes_per_machine`. When the node derives `storage.compaction_threads` and
@@ -125,7 +125,8 @@ memory and the cores are both divided by `nodes_per_machine`. When the node deri
 cores.
 
 A node detects these resources when it starts, and logs them with the resulting settings in the line `resources`. Restart the
-node after you change its limits.
+node after you change its limits. At startup and in `config --check`, it warns if your settings raise its
+[memory bound](../use/limits.md#memory) above this memory.
 
 ## Reload
 

@@ -1,6 +1,7 @@
 //! Derives omitted settings from the host if `sizing` is `auto`, and fits all settings into its open files.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use dynamo_protocol::RepairRates;
 
@@ -16,6 +17,9 @@ const DEFAULT_CACHE_BYTES: u64 = 128 * MIB;
 /// Storage threads need buffers, so a core counts only if this much memory comes with it. A container
 /// with 2 GiB and no CPU limit thus keeps the default threads on any machine.
 const MEMORY_PER_CORE: u64 = 512 * MIB;
+
+/// The buffers of each read or compaction thread.
+const MEMORY_PER_THREAD: u64 = 64 * MIB;
 
 /// Files for everything else: the database's logs and compactions, health checks, name resolution.
 const OTHER_FILES: u32 = 128;
@@ -76,6 +80,15 @@ impl Settings {
         }
         fitted.repair_rates = self.repair_rates_on(host);
         fitted.divide_open_files(host.open_files);
+        if let Some(bound) = fitted.memory_bound_above(memory) {
+            tracing::warn!(
+                "these settings let the node use {} MiB of memory, but it has only {} MiB and may be \
+                 killed; lower the caches and buffers in `[storage]`, `{RECENT_WRITES}` or \
+                 `limits.bytes_in_flight_max`",
+                bound / MIB,
+                memory / MIB
+            );
+        }
         tracing::info!(
             memory_bytes = host.memory_bytes,
             cores = host.cores,
@@ -91,6 +104,22 @@ impl Settings {
             "resources"
         );
         fitted
+    }
+
+    /// The most memory that the node may use, if these settings raise it above `memory`. The default bound
+    /// needs extreme load, so a small host alone is no reason to warn.
+    fn memory_bound_above(&self, memory: u64) -> Option<u64> {
+        let of_defaults = Self::defaults(Path::new("")).adjustable_memory();
+        let bound = (DEFAULT_MEMORY_BOUND + self.adjustable_memory()).saturating_sub(of_defaults);
+        (bound > memory.max(DEFAULT_MEMORY_BOUND)).then_some(bound)
+    }
+
+    /// The part of the memory bound that follows the settings, by the rules of `docs/use/limits.md`.
+    fn adjustable_memory(&self) -> u64 {
+        let caches = self.cache_bytes + self.collection_cache_bytes + self.recent_writes_bytes;
+        let threads = self.read_threads as u64 + u64::from(self.compaction_threads);
+        (caches + self.write_buffer_bytes + 4 * self.bytes_in_flight_max) as u64
+            + threads * MEMORY_PER_THREAD
     }
 
     /// The repair rates on `host`, including an automatic minimum.
@@ -154,8 +183,6 @@ fn in_memory(amount: u64) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::config_file::load_without_file;
 
@@ -213,6 +240,21 @@ mod tests {
                 DEFAULT_MEMORY_BOUND + caches(&fitted) - caches(&defaults) + threads * 64 * MIB;
             assert!(bound <= host.memory_bytes, "{host:?}");
         }
+    }
+
+    #[test]
+    fn only_settings_that_raise_the_memory_bound_above_the_host_cause_a_warning() {
+        let bound = |arguments: &[&str], mebibytes| {
+            let host = host(mebibytes, 64);
+            let bound = load(arguments).fitted_to(&host).memory_bound_above(host.memory_bytes);
+            bound.map(|bytes| bytes / MIB)
+        };
+        for mebibytes in (256..8192).step_by(64) {
+            assert_eq!([bound(&[], mebibytes), bound(&AUTO, mebibytes)], [None; 2], "{mebibytes}");
+        }
+        assert_eq!(bound(&["storage.cache_bytes=8GiB"], 4096), Some(10_112));
+        assert_eq!(bound(&["storage.cache_bytes=2GiB"], 4096), None);
+        assert_eq!(bound(&["limits.bytes_in_flight_max=1GiB"], 4096), Some(5_120));
     }
 
     #[test]
