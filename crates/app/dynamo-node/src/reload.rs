@@ -17,6 +17,7 @@ use dynamo_config::host::Host;
 use dynamo_config::identity_files::{self, ClusterSecret, NodeIdentity, names};
 use dynamo_config::settings::{Settings, TlsSettings};
 use dynamo_config::{config_file, tls_files};
+use dynamo_runtime::SharedAccess;
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::{SharedExpiries, audit};
@@ -47,6 +48,7 @@ pub(crate) struct Reloader {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) tokens: AccessTable,
     pub(crate) expiries: SharedExpiries,
+    pub(crate) access: SharedAccess,
     pub(crate) tls: Option<Acceptor>,
     pub(crate) http_address: SocketAddr,
 }
@@ -189,7 +191,7 @@ impl Reloader {
 
     fn reload_identity(&self) -> Result<()> {
         let directory = &self.at_start.identity;
-        let NodeIdentity { identity, trust, secret, expiries, .. } =
+        let NodeIdentity { identity, trust, authorities, secret, expiries, .. } =
             identity_files::read(directory, &self.ca_fingerprint)?;
         ensure!(
             identity.peer() == self.endpoint.identity() && secret.0 == self.secret.0,
@@ -199,6 +201,7 @@ impl Reloader {
         identity_files::verify(directory, &identity, &trust)?;
         self.endpoint.renew(&identity, &trust)?;
         self.endpoint.close_retired_clients();
+        self.access.set_authorities(authorities);
         self.expiries
             .set(Expiries { https: self.expiries.get().and_then(|it| it.https), ..expiries });
         Ok(())

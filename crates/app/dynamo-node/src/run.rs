@@ -26,7 +26,7 @@ use dynamo_protocol::{Node, NodeConfig};
 use dynamo_redis::{LuaInterpreter, RedisServer};
 use dynamo_runtime::formats::DataFormat;
 use dynamo_runtime::{
-    Disk, InputQueue, OnPanic, Runtime, Threads, bind_quic, database, node_options,
+    Disk, InputQueue, OnPanic, Runtime, SharedAccess, Threads, bind_quic, database, node_options,
 };
 use dynamo_service::SharedExpiries;
 use dynamo_service::clock::Clock;
@@ -91,7 +91,7 @@ async fn serve_until_stopped(
     let (ca_fingerprint, secret) = (checked.genesis.ca_fingerprint, checked.secret);
     let http_address = checked.http;
     let supervise = |listening, background: &mut JoinSet<()>| {
-        let Listening { node, endpoint, tokens, expiries, tls, .. } = listening;
+        let Listening { node, endpoint, tokens, expiries, access, tls, .. } = listening;
         let reloader = Reloader {
             load,
             at_start,
@@ -103,6 +103,7 @@ async fn serve_until_stopped(
             endpoint,
             tokens,
             expiries,
+            access,
             tls,
             http_address,
         };
@@ -130,6 +131,7 @@ pub struct Listening {
     endpoint: Arc<Endpoint>,
     tokens: AccessTable,
     expiries: SharedExpiries,
+    access: SharedAccess,
     tls: Option<Acceptor>,
 }
 
@@ -218,6 +220,8 @@ pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
     };
     // All listeners share one table, so a reload replaces the tokens of all at once.
     let tokens = AccessTable::new(settings.http.credentials.clone());
+    let access = runtime.access.clone();
+    access.begin(&settings.http, secret, tokens.clone(), checked.authorities);
     let state =
         HttpState::with_tokens(handle.clone(), clock, facts, &settings, sources, tokens.clone());
     let tls = checked.https.map(Acceptor::new);
@@ -248,7 +252,8 @@ pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
     }
     listeners.spawn(server.run(stopped));
     let (node, redis, expiries) = (handle.clone(), redis_address, runtime.expiries.clone());
-    let listening = Listening { node, redis, endpoint: endpoint.clone(), tokens, expiries, tls };
+    let listening =
+        Listening { node, redis, endpoint: endpoint.clone(), tokens, expiries, access, tls };
     let stop_requested = supervise(listening, &mut background);
     let stopping = tokio::spawn(async move {
         stop_requested.await;

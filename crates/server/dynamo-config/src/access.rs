@@ -2,12 +2,13 @@
 
 mod buckets;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock, RwLockReadGuard};
 
 use thiserror::Error;
 
+use crate::identity_files::ClusterSecret;
 pub use buckets::BucketScope;
 
 /// What a credential allows. No permission includes another, except that `Read` includes `Monitor`.
@@ -111,16 +112,19 @@ impl Credential {
     /// Without a bucket, [`Permission::Admin`] changes the cluster. That can lose the data of any
     /// bucket, so a credential that is limited to some buckets does not allow it.
     pub fn check(&self, needed: Permission, bucket: Option<&str>) -> Result<(), Forbidden> {
-        let has = |permission| self.permissions.contains(&permission);
-        let is_permitted = has(needed) || needed == Permission::Monitor && has(Permission::Read);
         match bucket {
-            _ if !is_permitted => Err(Forbidden::Permission(needed)),
+            _ if !self.has(needed) => Err(Forbidden::Permission(needed)),
             Some(bucket) if !self.buckets.contains(bucket) => Err(Forbidden::Bucket),
             None if needed == Permission::Admin && self.buckets.is_limited() => {
                 Err(Forbidden::Cluster)
             }
             Some(_) | None => Ok(()),
         }
+    }
+
+    fn has(&self, needed: Permission) -> bool {
+        let is_listed = |permission| self.permissions.contains(&permission);
+        is_listed(needed) || needed == Permission::Monitor && is_listed(Permission::Read)
     }
 }
 
@@ -214,6 +218,27 @@ impl AccessTable {
         changes.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
+    /// The principal of each token in force, by a [fingerprint](ClusterSecret::fingerprint) of the token and
+    /// its rights. Neither names nor the order of entries affect a fingerprint.
+    #[must_use]
+    pub fn fingerprints(&self, secret: &ClusterSecret) -> BTreeMap<String, String> {
+        let credentials = self.credentials();
+        // As in `find`, the last entry of a token wins.
+        let by_token: BTreeMap<_, _> =
+            credentials.iter().filter_map(|it| Some((*it.digest?.as_bytes(), it))).collect();
+        let entry = |(digest, credential): ([u8; 32], &Arc<Credential>)| {
+            let granted = Permission::ALL.into_iter().filter(|it| credential.has(*it));
+            let words: Vec<&str> = granted
+                .map(|it| -> &str { it.name() })
+                .chain([""])
+                .chain(credential.buckets.patterns())
+                .collect();
+            let bytes = [&digest[..], words.join(" ").as_bytes()].concat();
+            (secret.fingerprint(&bytes), credential.principal.clone())
+        };
+        by_token.into_iter().map(entry).collect()
+    }
+
     /// Whether the table has no credentials, and so grants every request.
     #[must_use]
     pub fn is_open(&self) -> bool {
@@ -297,6 +322,32 @@ mod tests {
         table.replace(new.into()).unwrap();
         assert_eq!(table.refresh(&b).unwrap().permissions, [Permission::Write].into());
         assert_eq!(table.refresh(&c), None);
+    }
+
+    #[test]
+    fn a_fingerprint_depends_on_the_secret_the_token_and_its_rights_alone() {
+        let of = |secret, name: &str, token: &str, permissions: &[Permission], buckets: &[&str]| {
+            let replaced = Credential::new("replaced".into(), token.as_bytes(), BTreeSet::new());
+            let credential = Credential::new(
+                name.into(),
+                token.as_bytes(),
+                permissions.iter().copied().collect(),
+            )
+            .limited_to(BucketScope::parse(buckets).unwrap());
+            let table = AccessTable::new(vec![replaced, credential]);
+            Vec::from_iter(table.fingerprints(&ClusterSecret([secret; 32])).into_keys())
+        };
+        let (read, buckets) = (&[Permission::Read], &["a", "b"]);
+        let usual = of(1, "shop", "token", read, buckets);
+        assert_eq!(usual.len(), 1);
+        assert_eq!(
+            usual,
+            of(1, "x", "token", &[Permission::Monitor, Permission::Read], &["b", "a"])
+        );
+        assert_ne!(usual, of(2, "shop", "token", read, buckets));
+        assert_ne!(usual, of(1, "shop", "other", read, buckets));
+        assert_ne!(usual, of(1, "shop", "token", &[Permission::Write], buckets));
+        assert_ne!(usual, of(1, "shop", "token", read, &["a"]));
     }
 
     #[test]

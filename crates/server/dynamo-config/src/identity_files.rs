@@ -1,5 +1,6 @@
 //! A node's identity directory: certificate, key and cluster secret.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use dynamo_transport::certificates::{Certificate, IssueError, PeerKey};
@@ -107,15 +108,30 @@ pub struct NodeIdentity {
     pub identity: Identity,
     /// The cluster's authority.
     pub trust: Trust,
+    /// The digests of the trusted CAs' public keys.
+    pub authorities: AuthorityDigests,
     /// The cluster's secret.
     pub secret: ClusterSecret,
     /// When the certificate and the authority expire. The caller adds the expiry for HTTPS.
     pub expiries: Expiries,
 }
 
+/// Identifies a set of CAs.
+pub type AuthorityDigests = BTreeSet<[u8; 32]>;
+
 /// The cluster's secret; not shown in logs.
 #[derive(Clone, Copy)]
 pub struct ClusterSecret(pub [u8; SECRET_BYTES]);
+
+impl ClusterSecret {
+    /// 16 hexadecimal digits by which members compare confidential bytes. Without the secret, nobody can
+    /// test a guess of these bytes against the result.
+    #[must_use]
+    pub fn fingerprint(&self, bytes: &[u8]) -> String {
+        let key = blake3::derive_key("dynamo access fingerprint", &self.0);
+        blake3::keyed_hash(&key, bytes).to_hex()[..16].to_owned()
+    }
+}
 
 impl std::fmt::Debug for ClusterSecret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -180,7 +196,8 @@ pub fn read(directory: &Path, ca_fingerprint: &[u8; 32]) -> Result<NodeIdentity,
         authority: first_expiry(&authorities),
         https: None,
     };
-    Ok(NodeIdentity { node, identity, trust, secret, expiries })
+    let authorities = authorities.iter().map(Certificate::public_key_digest).collect();
+    Ok(NodeIdentity { node, identity, trust, authorities, secret, expiries })
 }
 
 /// Checks that peers would accept the certificate of this directory now.

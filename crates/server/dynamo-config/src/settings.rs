@@ -110,6 +110,8 @@ pub struct HttpSettings {
     pub address: ListenAddress,
     /// Whether to serve without credentials on an address that is not loopback.
     pub insecure: bool,
+    /// Whether health compares the tokens and TLS settings with those of other members.
+    pub compare_access: bool,
     /// Tokens and their permissions. Without any, everybody may do everything, which only a
     /// loopback address or `insecure` allows.
     pub credentials: Vec<Credential>,
@@ -277,6 +279,7 @@ impl Settings {
             http: HttpSettings {
                 address: ListenAddress::FromGenesis,
                 insecure: false,
+                compare_access: false,
                 credentials: Vec::new(),
                 token: None,
                 token_file: None,

@@ -38,7 +38,7 @@ pub struct Overview {
     #[serde(flatten)]
     pub summary: Summary,
     pub sites: Vec<Site>,
-    /// The nodes that are receiving partitions, sorted by name.
+    /// The nodes that are receiving partitions or missed writes, sorted by name.
     pub fills: Vec<Fill>,
     pub transfer_seconds_left: Option<u64>,
     pub events: Vec<Event>,
@@ -114,7 +114,7 @@ impl Overview {
             answered_by: facts.name(facts.own),
             time: facts.time,
             refresh_seconds: if summary.nodes.len() <= SMALL_CLUSTER_MAX { 2 } else { 5 },
-            verdict: findings.first().cloned().unwrap_or_else(|| judge.all_clear()),
+            verdict: findings.first().cloned().unwrap_or_else(|| judge.all_clear(&fills)),
             pending: pending(&facts, &summary, &findings),
             findings,
             beyond_cut: judge.beyond_cut().iter().map(|member| member.id).collect(),

@@ -9,7 +9,8 @@ use dynamo_json::measurements::Windows;
 use dynamo_types::PartitionId;
 use serde::{Deserialize, Serialize};
 
-use crate::fills::{CopySizes, Gain};
+use crate::access::Access;
+use crate::fills::{CopySizes, Gain, Size};
 
 /// The latency bound of requests that are slower than the histograms' last bucket.
 pub const UNBOUNDED: u64 = u64::MAX;
@@ -46,7 +47,10 @@ pub struct Figures {
     pub incomplete_copies: Option<PartitionSet>,
     /// Releases before 0.1.5 do not report the sizes.
     pub sizes: Option<CopySizes>,
-    /// The recent progress of refills and transfers to the member. `None` if there was none.
+    /// The member's complete copies of the partitions that each other member holds too, or will hold after
+    /// all transfers. Empty up to release 0.1.5, and if there are too many such members to report.
+    pub shared_sizes: BTreeMap<u64, Size>,
+    /// The recent progress of repairs, refills and transfers to the member. `None` if there was none.
     pub gain: Option<Gain>,
     /// The partitions for which the member has forgotten its promises.
     pub forgotten_promises: PartitionSet,
@@ -80,6 +84,8 @@ pub struct Figures {
     pub hits_sibling_limit: bool,
     /// The seconds left to each certificate near its end: `node`, `https` or `authority`.
     pub expiring_certificates: BTreeMap<String, u64>,
+    /// `None` up to release 0.1.5, and if `http.compare_access` is off.
+    pub access: Option<Access>,
     /// The buckets with an SLA, by name.
     pub buckets: BTreeMap<String, BucketFigures>,
 }

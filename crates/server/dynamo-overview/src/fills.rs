@@ -1,8 +1,8 @@
-//! The progress of nodes that are receiving partitions, during a refill or a transfer.
+//! The progress of nodes that are receiving data, during a refill, a transfer or a catch-up.
 //!
-//! A node does not know how much data it lacks. Keys are hashed, so all partitions have about the same
-//! size, and the average complete copy in the cluster gives the total. The share done compares the
-//! node's current size with that total. It needs no history, so it is correct after a restart.
+//! A node does not know how much data it lacks, but the other replicas of its partitions report the size
+//! of their copies. The share done compares the node's current size with that total. It needs no history,
+//! so it is correct after a restart. If only older releases report, their average copy gives the total.
 
 mod sizes;
 #[cfg(test)]
@@ -22,12 +22,14 @@ use crate::summary::Transfer;
 use crate::words::{byte_size, count, decimal, duration, list, percent};
 pub use sizes::{CopySizes, Gain, GainMeter, STALLED_AFTER, Size};
 
-/// The progress of one node that has incomplete partitions, or is going to receive partitions.
+/// The progress of one node that has incomplete partitions, is going to receive partitions, or has missed writes.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Fill {
     pub node: String,
     pub state: FillState,
-    /// The partitions that the node has yet to complete.
+    /// Whether the node has all its partitions, and is only receiving writes that it has missed.
+    pub is_catching_up: bool,
+    /// The partitions that the node has yet to complete, or to compare if it is catching up.
     pub partitions: u64,
     /// The share of its data that the node holds, counting both records and bytes.
     pub percent: Option<u64>,
@@ -56,7 +58,7 @@ pub enum FillState {
     Waiting,
     /// No data has arrived yet, or none in the last 10 seconds.
     Stalled,
-    /// The node does not report its sizes, or no member reports a complete copy.
+    /// The node does not report its sizes, no member reports a complete copy, or only hints are arriving.
     Unknown,
 }
 
@@ -74,7 +76,8 @@ pub(crate) fn of(facts: &Facts, awaiting_force: &[String]) -> Vec<Fill> {
     let fills = receivers.filter_map(|(member, figures)| {
         let incoming = incoming.remove(&member.id).unwrap_or_default();
         let needs_force = awaiting_force.contains(&member.name);
-        Receiver { facts, member, figures, incoming, needs_force }.fill(complete)
+        let receiver = Receiver { facts, member, figures, incoming, needs_force };
+        receiver.fill(complete).or_else(|| receiver.catch_up())
     });
     fills.collect()
 }
@@ -91,7 +94,7 @@ pub(crate) fn transfer_seconds_left(
         return by_partitions;
     }
     let of_receiver = |Transfer { to, .. }: &Transfer| {
-        match fills.iter().find(|fill| fill.node == *to) {
+        match fills.iter().find(|fill| fill.node == *to && !fill.is_catching_up) {
             Some(fill) if fill.state == FillState::Unknown => by_partitions,
             Some(fill) => fill.seconds_left,
             // A receiver that answered and has no fill already holds all its data.
@@ -131,7 +134,12 @@ impl Receiver<'_> {
         if partitions == 0 {
             return None;
         }
-        let estimate = sizes.zip(complete.scaled_to(partitions));
+        let estimate = sizes.and_then(|sizes| {
+            // Small partitions finish first, so the remaining ones are larger than the average.
+            let total = self.total_size(sizes.complete.copies.saturating_add(partitions));
+            let remaining = total.map(|total| total.minus(sizes.complete));
+            Some((sizes, remaining.or_else(|| complete.scaled_to(partitions))?))
+        });
         let work = estimate.and_then(|(sizes, expected)| Work::of(sizes, expected));
         let waits_for = self.waits_for();
         let state = match (estimate, work, gain) {
@@ -142,22 +150,62 @@ impl Receiver<'_> {
             (_, _, Some(gain)) if gain.size.units() == 0 => FillState::Comparing,
             _ => FillState::Copying,
         };
+        Some(Fill { partitions, waits_for, ..self.progress(state, work) }.described())
+    }
+
+    /// The progress of a member that is known to lack writes: others keep hints for it, or repair is storing
+    /// records on it after an absence.
+    fn catch_up(&self) -> Option<Fill> {
+        let Figures { sizes, gain, uncompared_partitions: partitions, .. } = *self.figures;
+        let has_hints =
+            self.facts.reports().any(|(_, it)| it.hints.contains_key(&self.member.id.0));
+        let gain = gain.filter(|_| partitions > 0);
+        if gain.is_none() && !has_hints {
+            return None;
+        }
+        let is_growing = gain.is_some_and(|gain| gain.size.data_units() > 0);
+        // A member that has missed deletes makes the other replicas look too small.
+        let work = sizes.filter(|_| is_growing || has_hints).and_then(|sizes| {
+            let held = CopySizes { incomplete: sizes.complete, ..CopySizes::default() };
+            Work::of(held, self.total_size(sizes.complete.copies)?)
+        });
+        let work = work.filter(|work| work.left.data_units() > 0);
+        let state = match work {
+            Some(_) if is_growing => FillState::Copying,
+            _ if has_hints => FillState::Unknown,
+            _ => FillState::Comparing,
+        };
+        Some(Fill { is_catching_up: true, partitions, ..self.progress(state, work) }.described())
+    }
+
+    /// The final size of all this member's copies, from the other replicas of the same partitions.
+    fn total_size(&self, copies: u64) -> Option<Size> {
+        let reported_by = |is_source: fn(&Figures) -> bool| {
+            let sources = self.facts.reports().filter(|(_, figures)| is_source(figures));
+            let shared = sources.filter_map(|(_, it)| it.shared_sizes.get(&self.member.id.0));
+            shared.copied().fold(Size::default(), Size::plus).scaled_to(copies)
+        };
+        // The complete copies of another receiver are its smallest ones.
+        reported_by(|it| it.incomplete_partitions.count == 0).or_else(|| reported_by(|_| true))
+    }
+
+    fn progress(&self, state: FillState, work: Option<Work>) -> Fill {
+        let gain = self.figures.gain;
         let seconds_left = gain.zip(work).and_then(|(gain, work)| gain.seconds_for(work.left));
-        let mut fill = Fill {
+        Fill {
             node: self.member.name.clone(),
             state,
-            partitions,
+            is_catching_up: false,
+            partitions: 0,
             percent: work.map(Work::percent),
             records_left: work.map(|work| work.left.records),
             bytes_left: work.map(|work| work.left.bytes),
             records_per_second: gain.map(|gain| gain.per_second(gain.size.records)),
             bytes_per_second: gain.map(|gain| gain.per_second(gain.size.bytes)),
             seconds_left: seconds_left.filter(|_| state == FillState::Copying),
-            waits_for,
+            waits_for: Vec::new(),
             text: String::new(),
-        };
-        fill.text = fill.describe();
-        Some(fill)
+        }
     }
 
     fn is_incomplete(&self, partition: usize) -> bool {
@@ -196,25 +244,30 @@ impl Work {
     /// `expected` is the final size of the copies that are not complete yet. Returns `None` if they are
     /// within 1 % of that size, as on an old disk. Any number of their records may then be stale.
     fn of(sizes: CopySizes, expected: Size) -> Option<Self> {
-        let left = Size {
-            copies: expected.copies,
-            records: expected.records.saturating_sub(sizes.incomplete.records),
-            bytes: expected.bytes.saturating_sub(sizes.incomplete.bytes),
-        };
-        let done = sizes.complete.plus(Size { copies: 0, ..sizes.incomplete });
+        let begun = Size { copies: 0, ..sizes.incomplete };
+        let (done, left) = (sizes.complete.plus(begun), expected.minus(begun));
         (left.data_units().saturating_mul(100) >= expected.data_units())
             .then_some(Self { done, left })
     }
 
+    /// Partitions count only in a cluster without data. The result is below 100, because work remains.
     fn percent(self) -> u64 {
-        percent(self.done.units(), self.done.plus(self.left).units())
+        let all = self.done.plus(self.left);
+        match all.data_units() {
+            0 => percent(self.done.copies, all.copies),
+            units => percent(self.done.data_units(), units).min(99),
+        }
     }
 }
 
 impl Fill {
-    fn describe(&self) -> String {
+    fn described(self) -> Self {
         let partitions = count(self.partitions, "partition");
         let mut text = match self.percent {
+            Some(percent) if self.is_catching_up => {
+                format!("{} is catching up: it has {percent} % of its data", self.node)
+            }
+            None if self.is_catching_up => format!("{} is catching up on missed writes", self.node),
             Some(percent) => format!("{} has {percent} % of its data", self.node),
             None => format!("{} has {partitions} to complete", self.node),
         };
@@ -234,6 +287,6 @@ impl Fill {
             (FillState::Stalled, _) => "no data is arriving".into(),
             (FillState::Unknown | FillState::Copying, _) => "the remaining time is unknown".into(),
         };
-        format!("{text}; {outlook}")
+        Self { text: format!("{text}; {outlook}"), ..self }
     }
 }

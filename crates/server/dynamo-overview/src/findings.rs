@@ -1,7 +1,7 @@
 //! The rules that say what is wrong, one function each. Slow work counts only once it stalls.
 //!
 //! The rules about requests that cannot succeed are in `serving.rs`, those about missing nodes in
-//! `absence.rs`, and those about SLAs in `slas.rs`.
+//! `absence.rs`, those about tokens and TLS in `access.rs`, and those about SLAs in `slas.rs`.
 
 use dynamo_membership::MemberStatus;
 use dynamo_membership::gossip::MEMBERS_JOINED_MAX;
@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use crate::advice::{Command, Remedy};
 use crate::facts::{Facts, Time};
 use crate::figures::{DIVERGENT_KEYS_MAX, Figures};
+use crate::fills::Fill;
 use crate::reach::Quorum;
 use crate::summary::{CUT_SECONDS, Presence, Summary};
 use crate::words::{clause, count, gigabytes, list, percent};
@@ -100,6 +101,9 @@ impl Judge<'_> {
             self.disk_low(),
             self.refill_stalled(),
             self.expiry_stalled(),
+            self.secrets_differ(),
+            self.tokens_differ(),
+            self.tls_differs(),
             certificates::expiring(self.facts),
             self.sla_missed_in_hour(),
             self.members_run_out(),
@@ -113,14 +117,25 @@ impl Judge<'_> {
     }
 
     /// The verdict of a cluster without findings.
-    pub(crate) fn all_clear(&self) -> Finding {
+    pub(crate) fn all_clear(&self, fills: &[Fill]) -> Finding {
         let Summary { nodes, ring, .. } = self.summary;
         let filling = self.facts.reporting(|figures| figures.incomplete_partitions.count > 0);
+        let behind = fills.iter().filter(|fill| fill.is_catching_up);
+        let behind: Vec<&str> = behind.map(|fill| fill.node.as_str()).collect();
+        // Both sides of a comparison report it, so it does not tell which of them lacks writes.
+        let is_comparing = self.facts.reports().any(|(_, f)| f.uncompared_partitions > 0);
         let copies = match ring.fewest_copies() {
             _ if !filling.is_empty() => {
                 clause(&filling, "still fills its partitions", "still fill their partitions")
             }
             (copies, _) if copies < ring.replication => "Some keys wait for a new copy".into(),
+            _ if !behind.is_empty() => format!(
+                "{}, so some keys lack a copy",
+                clause(&behind, "is catching up", "are catching up")
+            ),
+            _ if is_comparing => {
+                "Replicas are still comparing their data, so some keys may lack a copy".into()
+            }
             (1, _) => "Every key has its one copy within reach".into(),
             (copies, _) => format!("Every key has its {copies} copies within reach"),
         };

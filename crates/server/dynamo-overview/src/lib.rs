@@ -16,6 +16,7 @@
 )]
 
 mod absence;
+pub mod access;
 pub mod advice;
 mod certificates;
 mod copies;

@@ -33,7 +33,7 @@ pub struct Summary {
     /// The divergent keys that the reader may see, as `bucket/key`.
     #[serde(skip)]
     pub(crate) divergent_keys: BTreeSet<String>,
-    /// Whether the reader may know the clients of all buckets.
+    /// Whether the reader may know the clients of all buckets, and their principals.
     #[serde(skip)]
     pub(crate) shows_clients: bool,
 }

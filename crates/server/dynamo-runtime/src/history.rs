@@ -58,7 +58,7 @@ impl History {
         }
         self.unsettled.observe(now.monotonic, unsettled, is_busy);
         self.incomplete.observe(now.monotonic, node.incomplete_partitions() as u64, is_busy);
-        if self.incomplete.count == 0 && unsettled == 0 {
+        if self.incomplete.count == 0 && unsettled == 0 && node.uncompared_partitions() == 0 {
             self.gains = GainMeter::default();
         } else if is_sample_due {
             self.gains.observe(now.monotonic, crate::copy_sizes::of(node), counters.pieces_stored);
@@ -102,7 +102,7 @@ impl History {
             let is_down = node.liveness(id) == Liveness::Down;
             let seen = self.members.entry(id).or_insert_with(|| Seen::new(now));
             let rows = hints.get(&id).map_or(0, |hints| hints.rows);
-            seen.hints.observe(now.monotonic, rows, !is_linked);
+            seen.hints.observe(now.monotonic, rows, !is_linked || node.is_handoff_rate_limited(id));
             seen.missing_link.observe(now.monotonic, u64::from(!is_linked), is_down);
 
             let status = seen.change_status(member.status).filter(|_| !is_start);

@@ -52,4 +52,5 @@ mod zones;
 pub use event_loop::OnPanic;
 pub use options::node_options;
 pub use runtime::{Disk, InputQueue, Runtime, bind_quic};
+pub use survey::SharedAccess;
 pub use threads::Threads;

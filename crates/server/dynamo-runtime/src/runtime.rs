@@ -21,7 +21,7 @@ use crate::event_loop::{EventLoop, OnPanic, Sources};
 use crate::formats::DataFormat;
 use crate::native::NativeServer;
 use crate::peers::Peers;
-use crate::survey::Survey;
+use crate::survey::{SharedAccess, Survey};
 use crate::worker::Worker;
 use crate::{copies, seeds};
 
@@ -63,6 +63,8 @@ pub struct Runtime {
     pub names: MemberNames,
     /// The expiries that metrics and findings show. The caller keeps them current.
     pub expiries: SharedExpiries,
+    /// The tokens and TLS settings that members compare. The caller keeps them current.
+    pub access: SharedAccess,
     event_loop: EventLoop,
     sources: Sources,
     on_panic: OnPanic,
@@ -92,7 +94,7 @@ impl Runtime {
         let directory = peers.directory.clone();
         let native = NativeServer::new(&handle, settings, clock);
         let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
-        let expiries = survey.expiries.clone();
+        let (expiries, access) = (survey.expiries.clone(), survey.access.clone());
         let memory = handle.memory(settings.bytes_in_flight_max);
         let (worker, finished) = Worker::start(on_panic)?;
         let (executor, results) =
@@ -107,6 +109,7 @@ impl Runtime {
             handle,
             names,
             expiries,
+            access,
             event_loop,
             sources: Sources { inputs, results, finished, events },
             on_panic,

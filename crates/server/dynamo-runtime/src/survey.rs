@@ -5,6 +5,7 @@
 //!
 //! One figure cannot wait for a question: a member whose disk falls behind tells its delay unasked.
 
+mod access;
 mod disk_state;
 mod finding_log;
 mod process;
@@ -41,6 +42,7 @@ use crate::links::Links;
 use crate::native::{self, Call, NativeServer};
 use crate::peers::Peers;
 use crate::waiters::Waiter;
+pub use access::SharedAccess;
 use disk_state::{DiskState, DiskStateReader};
 use finding_log::FindingLog;
 use process::ProcessMeter;
@@ -103,6 +105,7 @@ pub(crate) struct Survey {
     tools: Tools,
     hint_bytes_max: u64,
     pub(crate) expiries: SharedExpiries,
+    pub(crate) access: SharedAccess,
     pub(crate) findings: FindingLog,
     /// Set by the first call of [`advance`](Self::advance).
     pub(crate) started_at: Option<WallTime>,
@@ -134,6 +137,7 @@ impl Survey {
             tools: Tools::of(&settings.genesis),
             hint_bytes_max: settings.hint_bytes_max,
             expiries: SharedExpiries::default(),
+            access: SharedAccess::default(),
             findings: FindingLog::default(),
             started_at: None,
             check_at: Instant::ZERO,
@@ -295,6 +299,8 @@ impl Survey {
             linearizable_requests: shell.node.counters().linearizable_requests,
             incomplete_copies: Some(shell.node.incomplete_copies().collect()),
             sizes: Some(crate::copy_sizes::of(shell.node)),
+            shared_sizes: crate::copy_sizes::shared(self.own, shell.node),
+            access: self.access.figures(),
             forgotten_promises: shell.node.forgotten_promises().collect(),
             restarting_transfers: shell.node.restarting_transfers() as u64,
             uncompared_partitions: shell.node.uncompared_partitions() as u64,

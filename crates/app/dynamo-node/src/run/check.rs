@@ -7,7 +7,7 @@ use dynamo_config::addresses::check_announced;
 use dynamo_config::expiry::{Expiries, Expiry};
 use dynamo_config::file_modes;
 use dynamo_config::genesis_file::{self, GenesisFile};
-use dynamo_config::identity_files::{self, ClusterSecret, NodeIdentity};
+use dynamo_config::identity_files::{self, AuthorityDigests, ClusterSecret, NodeIdentity};
 use dynamo_config::settings::{ListenAddress, Settings};
 use dynamo_config::tls_files::{self, TlsFilesError};
 use dynamo_membership::Genesis;
@@ -40,6 +40,7 @@ pub struct Checked {
     pub(super) announcement: Announcement,
     pub(super) identity: Identity,
     pub(super) trust: Trust,
+    pub(super) authorities: AuthorityDigests,
     pub(super) secret: ClusterSecret,
     pub(super) quic: SocketAddr,
     pub(super) http: SocketAddr,
@@ -85,7 +86,7 @@ pub(super) fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         file_modes::warn_if_exposed(path);
     }
     let GenesisFile { genesis, format } = genesis_file::read_whole(&settings.genesis)?;
-    let NodeIdentity { node, identity, trust, secret, expiries } =
+    let NodeIdentity { node, identity, trust, authorities, secret, expiries } =
         identity_files::read(&settings.identity, &genesis.ca_fingerprint)?;
     let own = genesis.members.iter().find(|member| member.node == node);
     let joins = if own.is_some() { None } else { Some(joining_member(node, settings)?) };
@@ -127,6 +128,7 @@ pub(super) fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         announcement,
         identity,
         trust,
+        authorities,
         secret,
         quic,
         http,

@@ -16,7 +16,7 @@ const KEY: &str = "node-1/identity/https-key.pem";
 const AUTHORITY: &str = "ca/certificate.pem";
 const SHOP: [(&str, &str); 1] = [("shop", "permissions = ['read', 'write']")];
 
-const HTTPS: &str = "
+pub(crate) const HTTPS: &str = "
 [http.tls]
 certificate = 'identity/https-certificate.pem'
 key = 'identity/https-key.pem'

@@ -48,3 +48,27 @@ fn the_cookie_opens_the_page_and_no_other_route() {
         assert_eq!(status(method, target), 401, "{target}");
     }
 }
+
+#[test]
+fn a_returning_node_is_reported_as_catching_up_with_its_share_of_the_data() {
+    let mut cluster = Cluster::start(3);
+    assert!(cluster.terminate(3).success());
+    for key in 0..100 {
+        let (target, value) = (format!("/v1/kv/b/{key}"), vec![0; 100_000]);
+        until("a put", || {
+            request(cluster.http(1), "PUT", &target, &[], Some(&value)).status == 204
+        });
+    }
+    let mut command = cluster.command(3);
+    command.arg("--set=repair.bytes_per_second_max=64KiB");
+    cluster.run_command(3, command);
+    until("node 3 is catching up", || {
+        let overview = get(cluster.http(1), "/v1/overview").json();
+        let (detail, fill) =
+            (overview["verdict"]["detail"].as_str().unwrap(), &overview["fills"][0]);
+        assert!(!detail.contains("Every key has"), "{overview}");
+        detail.starts_with("node-3 is catching up")
+            && fill["is_catching_up"] == true
+            && fill["percent"].as_u64().is_some_and(|percent| percent < 50)
+    });
+}

@@ -7,6 +7,8 @@ use dynamo_transport::certificates::{Authority, PeerKey};
 use dynamo_transport::{Identity, Role};
 
 use crate::cluster::{Cluster, errors, replace, until};
+use crate::http_client::request;
+use crate::https::HTTPS;
 
 #[test]
 fn tokens_and_log_filter_are_reloaded_together_or_not_at_all() {
@@ -103,4 +105,38 @@ fn the_repair_rates_are_reloaded_unless_the_file_is_invalid() {
     });
     assert_eq!(cluster.log(1).matches(APPLIED).count(), 2);
     assert!(!cluster.log(1).contains("other settings have changed"));
+}
+
+#[test]
+fn health_reports_a_token_that_was_not_rotated_everywhere_until_it_is() {
+    let mut cluster = Cluster::create_on_machines(3);
+    let (config, new) = (cluster.path("node-3/dynamo.toml"), "a-new-token-of-some-length");
+    let rotate = |cluster: &Cluster, number: usize| {
+        fs::write(cluster.path(&format!("node-{number}/http-token")), new).unwrap();
+    };
+    rotate(&cluster, 1);
+    cluster = cluster.run_all();
+    let address = cluster.http(1);
+    let await_verdict = |title: &str| {
+        let headers = [("authorization", &*format!("Bearer {new}"))];
+        until(title, || {
+            let overview = request(address, "GET", "/v1/overview", &headers, None).json();
+            overview["verdict"]["title"] == title && overview["verdict"]["level"] != "act"
+        });
+    };
+    await_verdict("node-1 has different tokens than node-2 and node-3");
+    rotate(&cluster, 2);
+    await_verdict("node-3 has different tokens than node-1 and node-2");
+
+    cluster.kill(3);
+    rotate(&cluster, 3);
+    fs::write(&config, fs::read_to_string(&config).unwrap() + HTTPS).unwrap();
+    cluster.run(3);
+    await_verdict("node-1 and node-2 serve plain HTTP, but node-3 serves HTTPS");
+
+    cluster.kill(3);
+    let mut command = cluster.command(3);
+    command.arg("--set=http.compare_access=false");
+    cluster.run_command(3, command);
+    await_verdict("All 3 nodes are up");
 }

@@ -1,5 +1,7 @@
 //! The buckets to which a token is limited.
 
+use std::collections::BTreeSet;
+
 use dynamo_types::Bucket;
 
 /// Some buckets, or by default all of them.
@@ -24,6 +26,11 @@ impl BucketScope {
                 .map_err(|error| format!("{pattern:?} matches no bucket: {error}"))?;
         }
         Ok(Self { patterns: patterns.iter().map(|pattern| (*pattern).to_owned()).collect() })
+    }
+
+    /// Sorted, and each once.
+    pub(super) fn patterns(&self) -> BTreeSet<&str> {
+        self.patterns.iter().map(String::as_str).collect()
     }
 
     /// Whether some buckets lie outside the scope.

@@ -258,6 +258,14 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.boolean().map(|v| s.http.insecure = v),
     },
     Setting {
+        key: "http.compare_access",
+        kind: Kind::Boolean,
+        default: "true",
+        reason: "Whether health compares this node's tokens and TLS settings with those of other \
+                 members. Turn it off on a node that differs on purpose.",
+        apply: |s, g| g.boolean().map(|v| s.http.compare_access = v),
+    },
+    Setting {
         key: "http.tls.certificate",
         kind: Kind::Path,
         default: "",
@@ -503,9 +511,9 @@ pub static SETTINGS: &[Setting] = &[
         key: "repair.bytes_per_second_max",
         kind: Kind::Bytes,
         default: "unlimited",
-        reason: "The most bytes of records per second that repairs, transfers and refills read \
-                 from this node's disk or store on it. It must be at least 64KiB. It also applies \
-                 on an idle node, and overrides the minimum. A reload applies it.",
+        reason: "The most bytes of records per second that repairs, hint delivery, transfers and \
+                 refills read from this node's disk or store on it. It must be at least 64KiB. It \
+                 also applies on an idle node, and overrides the minimum. A reload applies it.",
         apply: |s, g| {
             g.bytes_or_unlimited(64 << 10..=1 << 40)
                 .map(|v| s.repair_rates.bytes_per_second_max = v)

@@ -33,6 +33,14 @@ impl Size {
         }
     }
 
+    pub(super) fn minus(self, other: Self) -> Self {
+        Self {
+            copies: self.copies.saturating_sub(other.copies),
+            records: self.records.saturating_sub(other.records),
+            bytes: self.bytes.saturating_sub(other.bytes),
+        }
+    }
+
     /// The work of receiving these copies. It weighs records against bytes like the repair budget.
     pub(super) fn units(self) -> u64 {
         estimate::units(self.copies, self.records, self.bytes)
@@ -84,10 +92,16 @@ impl Gain {
         count as f64 * 1000.0 / self.milliseconds.max(1) as f64
     }
 
-    /// How long this much work takes at the same rate. `None` if nothing was gained.
+    /// How long this much work takes at the same rate. `None` if nothing was gained, or if data is left and
+    /// none has arrived.
     pub(super) fn seconds_for(self, work: Size) -> Option<u64> {
-        let milliseconds = scale(work.units(), self.milliseconds, self.size.units())?;
-        Some(milliseconds.div_ceil(1000))
+        let for_all = scale(work.units(), self.milliseconds, self.size.units())?;
+        // Empty copies complete quickly, which says nothing about the rate of data.
+        let for_data = match work.data_units() {
+            0 => 0,
+            units => scale(units, self.milliseconds, self.size.data_units())?,
+        };
+        Some(for_all.max(for_data).div_ceil(1000))
     }
 }
 

@@ -7,7 +7,7 @@ use dynamo_types::{NodeId, PartitionId};
 use super::{CopySizes, Fill, FillState, Gain, Size};
 use crate::Overview;
 use crate::facts::Facts;
-use crate::figures::Figures;
+use crate::figures::{Backlog, Figures};
 use crate::testing::{cluster, kill};
 
 /// The records of the whole cluster. Each has 1,024 bytes.
@@ -201,4 +201,65 @@ fn transfers_have_a_remaining_time_only_if_they_can_end() {
         facts.members[2].status = MemberStatus::Removed;
     });
     assert_eq!(replaced, Some(769));
+}
+
+/// 200 values of 100 kB in 1,024 partitions, of which node 3 gains 4 a second.
+fn sparse(held: CopySizes) -> Facts {
+    let mut facts = cluster(3, 1_024);
+    for number in [1, 2] {
+        let (source, complete) = (figures(&mut facts, number), large(1_024, 200));
+        source.sizes = Some(CopySizes { complete, ..CopySizes::default() });
+        source.shared_sizes = [(3 - number as u64, complete), (3, complete)].into();
+    }
+    let receiver = figures(&mut facts, 3);
+    (receiver.sizes, receiver.incomplete_partitions.count) = (Some(held), held.incomplete.copies);
+    receiver.gain = Some(Gain { size: large(held.complete.copies, 80), milliseconds: 20_000 });
+    facts
+}
+
+fn large(copies: u64, records: u64) -> Size {
+    Size { copies, records, bytes: records * 102_400 }
+}
+
+#[test]
+fn empty_partitions_that_finish_first_are_no_progress() {
+    let held = CopySizes { complete: large(920, 80), incomplete: large(104, 0) };
+    let fill = only_fill(sparse(held));
+    assert_eq!((fill.percent, fill.seconds_left), (Some(40), Some(30)));
+    assert_eq!(fill.bytes_left, Some(120 * 102_400));
+
+    let mut facts = sparse(CopySizes { complete: large(800, 0), incomplete: large(224, 0) });
+    figures(&mut facts, 3).gain = Some(Gain { size: large(800, 0), milliseconds: 2_000 });
+    let fill = only_fill(facts);
+    assert_eq!((fill.percent, fill.seconds_left), (Some(0), None));
+}
+
+#[test]
+fn a_catch_up_has_progress_and_withholds_the_claim_that_all_copies_exist() {
+    let returned = |change: fn(&mut Facts)| {
+        let mut facts = sparse(CopySizes { complete: large(1_024, 80), ..CopySizes::default() });
+        figures(&mut facts, 3).gain = Some(Gain { size: large(0, 80), milliseconds: 20_000 });
+        (1..=3).for_each(|number| figures(&mut facts, number).uncompared_partitions = 110);
+        change(&mut facts);
+        let Overview { verdict, fills, .. } = Overview::of(facts);
+        let texts: Vec<String> = fills.into_iter().map(|fill| fill.text).collect();
+        (verdict.detail.split_once('.').unwrap().0.to_owned(), texts.concat())
+    };
+    let (verdict, progress) = returned(|_| {});
+    assert_eq!(verdict, "node-3 is catching up, so some keys lack a copy");
+    assert_eq!(
+        progress,
+        "node-3 is catching up: it has 40 % of its data, and receives 410 kB (4.0 records) per second; \
+         about 30 s left"
+    );
+    let (verdict, progress) = returned(|facts| figures(facts, 3).gain = None);
+    assert!(verdict.ends_with("some keys may lack a copy") && progress.is_empty(), "{verdict}");
+
+    let (verdict, progress) = returned(|facts| {
+        (1..=3).for_each(|number| figures(facts, number).uncompared_partitions = 0);
+        (figures(facts, 3).gain, figures(facts, 3).sizes) = (None, None);
+        figures(facts, 1).hints = [(3, Backlog { count: 9, stalled_seconds: 0 })].into();
+    });
+    assert!(verdict.starts_with("node-3 is catching up"), "{verdict}");
+    assert_eq!(progress, "node-3 is catching up on missed writes; the remaining time is unknown");
 }

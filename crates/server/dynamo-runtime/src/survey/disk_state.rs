@@ -20,7 +20,7 @@ pub(super) struct DiskStateReader {
 impl DiskStateReader {
     /// Blocks for the first reading.
     pub(super) fn new(engine: &dyn StorageEngine) -> Self {
-        Self { latest: Arc::new(Mutex::new(read(engine))), reading: None }
+        Self { latest: Arc::new(Mutex::new(read(engine).unwrap_or_default())), reading: None }
     }
 
     /// Starts a reading, unless the previous one is still in progress.
@@ -29,7 +29,7 @@ impl DiskStateReader {
             // A queued reading must not keep the database of a stopped node open.
             let (engine, latest) = (Arc::downgrade(engine), Arc::clone(&self.latest));
             self.reading = Some(tokio::task::spawn_blocking(move || {
-                if let Some(state) = engine.upgrade().map(|engine| read(engine.as_ref())) {
+                if let Some(state) = engine.upgrade().and_then(|engine| read(engine.as_ref())) {
                     *latest.lock().unwrap_or_else(PoisonError::into_inner) = state;
                 }
             }));
@@ -41,12 +41,11 @@ impl DiskStateReader {
     }
 }
 
-fn read(engine: &dyn StorageEngine) -> DiskState {
-    match engine.statistics() {
-        Ok(all) => DiskState { free_bytes: all.free_bytes, stopped: all.stopped },
-        Err(error) => {
-            tracing::warn!(%error, "cannot read the statistics of the database");
-            DiskState::default()
-        }
-    }
+/// `None` after an error. The previous reading then stays, so that a failing disk does not end its findings.
+fn read(engine: &dyn StorageEngine) -> Option<DiskState> {
+    let all = engine
+        .statistics()
+        .inspect_err(|error| tracing::warn!(%error, "cannot read the statistics of the database"))
+        .ok()?;
+    Some(DiskState { free_bytes: all.free_bytes, stopped: all.stopped })
 }
