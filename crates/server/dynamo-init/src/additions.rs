@@ -10,7 +10,7 @@ use thiserror::Error;
 use crate::add_node::{Drafts, OnMachine};
 use crate::growth::{FirstNode, Growth};
 use crate::repeats::has_node;
-use crate::{AddNodeError, Machine, NodePlan, OperatorFileError, WriteError, report};
+use crate::{AddNodeError, Machine, NodePlan, OperatorFileError, WriteError, credentials, report};
 
 /// The plan of further nodes, each on a machine of its own.
 #[derive(Debug, Clone)]
@@ -146,13 +146,19 @@ pub fn add_machines(plan: &AdditionPlan) -> Result<AdditionReport, AdditionError
     // The edits follow from the files alone, so a repeated run completes an interrupted one.
     let edited = growth.iter().try_for_each(|growth| growth.apply_edits(&plan.directory));
     edited.map_err(AdditionError::Unfinished)?;
-    Ok(match growth {
+    // A single node may take its token from the environment, which the report on its growth covers.
+    let is_compared = growth.as_ref().is_none_or(|growth| growth.earlier_nodes > 1);
+    let mut report = match growth {
         Some(growth) if !added.is_empty() || growth.changes_files() => {
             report::of_growth(&plan.directory, &added, &joining, &growth)
         }
         _ if added.is_empty() => unchanged(&plan.directory),
         _ => report::of_machines(&plan.directory, &added),
-    })
+    };
+    if let Some((new, _)) = added.first().filter(|_| is_compared) {
+        report.warnings.extend(credentials::warnings(&plan.directory, &new.name, &drafts.known));
+    }
+    Ok(report)
 }
 
 /// Like [`add_node`](crate::add_node), with a report. `keep_existing` is as in [`AdditionPlan`].
@@ -169,7 +175,9 @@ pub fn add_local_node(
     }
     let added = drafts.add(plan, None)?;
     drafts.files.write().map_err(AddNodeError::from)?;
-    Ok(report::of_local_node(plan, &added, &drafts.genesis))
+    let mut report = report::of_local_node(plan, &added, &drafts.genesis);
+    report.warnings.extend(credentials::warnings(&plan.directory, &plan.name, &drafts.known));
+    Ok(report)
 }
 
 pub(crate) fn refuse_repeats(texts: impl Iterator<Item = String>) -> Result<(), AdditionError> {

@@ -13,6 +13,7 @@ mod add_client;
 mod add_node;
 mod additions;
 mod authorities;
+mod credentials;
 mod edits;
 mod files;
 mod growth;

@@ -7,7 +7,9 @@ use dynamo_messages::RESIZING_FROM;
 
 use crate::growth::Growth;
 use crate::machines::{TOKEN_FILE, shell_word};
-use crate::{AddedNode, AdditionReport, ClusterPlan, Machine, NodePlan, START_COMMANDS};
+use crate::{
+    AddedNode, AdditionReport, ClusterPlan, Machine, NodePlan, START_COMMANDS, credentials,
+};
 
 /// The N that a growing cluster should reach: the smallest that outlasts the loss of a node.
 const USUAL_REPLICATION: usize = 3;
@@ -91,6 +93,7 @@ pub(crate) fn of_local_node(
 ) -> AdditionReport {
     let mut report = AdditionReport::default();
     report.introduce(plan, added);
+    report.say(credentials::sources(&plan.directory, false));
     report.suggest_seeds(added);
     let file = shell_word(&added.directory.join("dynamo.toml"));
     report.say(format!("start it with: dynamo-node run --config {file}"));
@@ -109,6 +112,7 @@ pub(crate) fn of_local_node(
 pub(crate) fn of_machines(directory: &Path, added: &[(&Machine, AddedNode)]) -> AdditionReport {
     let mut report = AdditionReport::default();
     let plans: Vec<NodePlan> = added.iter().map(|(machine, _)| machine.plan(directory)).collect();
+    report.say(credentials::sources(directory, true));
     for ((machine, node), plan) in added.iter().zip(&plans) {
         report.introduce(plan, node);
         report.suggest_seeds(node);
@@ -126,6 +130,9 @@ pub(crate) fn of_growth(
     growth: &Growth,
 ) -> AdditionReport {
     let mut report = AdditionReport::default();
+    if !added.is_empty() {
+        report.say(credentials::sources(directory, true));
+    }
     for (machine, node) in added {
         report.introduce(&machine.plan(directory), node);
         report.explain_start(directory, machine, node);

@@ -351,3 +351,19 @@ fn a_port_from_the_command_line_reaches_the_client_file_and_survives_growth() {
     add(&place, "node-1=10.0.0.1 b=10.0.0.2");
     assert_eq!(seeds(), r#"seeds = ["10.0.0.1:7200", "10.0.0.2:7100"]"#);
 }
+
+#[test]
+fn the_report_gives_the_source_of_the_token_and_warns_of_nodes_that_differ() {
+    let place = on_machines("a=10.0.0.1 b=10.0.0.2");
+    let AdditionReport { text, warnings } = add_machines(&plan(&place, "c=10.0.0.3")).unwrap();
+    let source = format!("copied from {}", place.path().join("client/http-token").display());
+    assert!(text.contains(&source) && warnings.is_empty(), "{text} {warnings:?}");
+
+    fs::write(place.path().join("a/http-token"), TOKEN).unwrap();
+    let https = read(&place, "b/dynamo.toml") + "[http.tls]\ncertificate = 'c'\nkey = 'k'\n";
+    fs::write(place.path().join("b/dynamo.toml"), https).unwrap();
+    let warnings = add_machines(&plan(&place, "d=10.0.0.4")).unwrap().warnings;
+    let [tokens, https] = &warnings[..] else { panic!("{warnings:?}") };
+    assert!(tokens.starts_with("the files of a have other tokens"), "{tokens}");
+    assert!(https.starts_with("the files of b turn on HTTPS"), "{https}");
+}
