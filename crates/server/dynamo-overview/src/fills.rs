@@ -167,7 +167,8 @@ impl Receiver<'_> {
         // A member that has missed deletes makes the other replicas look too small.
         let work = sizes.filter(|_| is_growing || has_hints).and_then(|sizes| {
             let held = CopySizes { incomplete: sizes.complete, ..CopySizes::default() };
-            Work::of(held, self.total_size(sizes.complete.copies)?)
+            // The copies are complete, so only their data is work.
+            Work::of(held, Size { copies: 0, ..self.total_size(sizes.complete.copies)? })
         });
         let work = work.filter(|work| work.left.data_units() > 0);
         let state = match work {
