@@ -72,7 +72,7 @@ fn a_capped_refill_keeps_its_rate_and_its_session_until_the_cap_is_lifted() {
     assert_eq!((script.object_rows(hosts[2]), script.incomplete_partitions(hosts[2])), (40, 0));
 }
 
-/// Each hint takes a second at the cap. Only one side has the cap.
+/// Each hint takes four seconds at the cap, and half a second without it. Only one side has the cap.
 #[test]
 fn the_cap_of_either_side_limits_hints_until_it_is_lifted() {
     const BYTES: usize = 70_000;
@@ -98,19 +98,19 @@ fn the_cap_of_either_side_limits_hints_until_it_is_lifted() {
         assert_eq!(hints(&script), 60);
 
         let capped = if is_receiver_capped { Vec::from([away]) } else { others };
-        capped.iter().for_each(|host| set_cap(&mut script, *host, Some(BYTES as u64)));
+        capped.iter().for_each(|host| set_cap(&mut script, *host, Some(BYTES as u64 / 4)));
         script.isolate(away, false);
         script.wait(20 * SECOND);
         let delivered = 60 - hints(&script);
         assert!(
-            (5..=30).contains(&delivered),
-            "{delivered} hints came; the cap allows 20 and a window"
+            (1..=15).contains(&delivered),
+            "{delivered} hints came; the cap allows 5 and a window"
         );
         if is_receiver_capped {
-            assert!(script.object_rows(away) <= 30, "anti-entropy shares the cap");
+            assert!(script.object_rows(away) <= 25, "anti-entropy shares the cap");
         }
         capped.iter().for_each(|host| set_cap(&mut script, *host, None));
-        script.wait(3 * SECOND);
+        script.wait(40 * SECOND);
         assert_eq!((hints(&script), script.object_rows(away)), (0, 60));
     }
 }
