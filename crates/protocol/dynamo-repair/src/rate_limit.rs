@@ -19,6 +19,9 @@ const BURST: Duration = Duration::from_millis(250);
 /// The bytes of delayed writes in one turn. With a turn for each write, small hints would get almost
 /// nothing next to the pages of anti-entropy.
 const TURN_BYTES: u64 = 64 << 10;
+/// The longest pause. Orphaned data and old hints count without waiting, so an unbounded debt could stop
+/// all other repair for days.
+const DEBT_MAX: Duration = Duration::from_secs(300);
 
 /// The limit of one node. It keeps a few numbers for each connected peer.
 #[derive(Debug, Clone)]
@@ -118,7 +121,7 @@ impl RateLimit {
         let nanoseconds = u128::from(bytes) * 1_000_000_000 / u128::from(rate.max(1));
         let cost = Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(u64::MAX));
         let unused = now.saturating_since(self.paid_at).saturating_sub(BURST);
-        self.paid_at = self.paid_at + unused + cost;
+        self.paid_at = (self.paid_at + unused + cost).min(now + DEBT_MAX);
         Some(self.paid_at)
     }
 }
@@ -167,6 +170,14 @@ mod tests {
             }
         }
         assert_eq!(bytes.map(|bytes| bytes / TURN_BYTES), [21, 21, 20]);
+    }
+
+    #[test]
+    fn writes_that_do_not_wait_delay_anti_entropy_for_a_bounded_time() {
+        let mut limit = one_turn_a_second();
+        limit.count_sent(at(0), PEERS[0], 10 << 30);
+        limit.count_anti_entropy(at(0), 1);
+        assert_eq!(limit.anti_entropy_paused_until(at(0)), Some(at(0) + DEBT_MAX));
     }
 
     #[test]

@@ -269,6 +269,8 @@ impl Base {
     /// The shell sends on the link that it has when it polls, and that may lead to an older program.
     pub(crate) fn link_replaced(&mut self, node: NodeId, agreed: Format) {
         self.outbox.link_replaced(node, agreed);
+        // Pauses end with their link, because the new link may have a format without them.
+        self.budget.disconnected(node);
     }
 
     /// Turns the messages that wait for the end of the turn into effects.

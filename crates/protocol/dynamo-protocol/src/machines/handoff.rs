@@ -19,7 +19,7 @@
 //! If a hint cannot be read, the handoff skips it, so that the hints behind it get through, and
 //! removes it. Otherwise every pass would meet it again, and it would count as waiting forever.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -27,7 +27,7 @@ use bytes::Bytes;
 use dynamo_coordination::put::Placement;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{
-    KnownRequest, OperationId, PeerMessage, REPLACED_REQUESTS_FROM, WriteOutcome,
+    BACKLOGS_FROM, KnownRequest, OperationId, PeerMessage, REPLACED_REQUESTS_FROM, WriteOutcome,
 };
 use dynamo_repair::budget::Work;
 use dynamo_repair::hinted_handoff::{
@@ -51,6 +51,9 @@ const SCAN_BYTES_MAX: u32 = 1 << 20;
 /// How often to look for hints that other nodes can take, besides after each change of a replica
 /// set. A hint may have been on its way to the disk at that moment.
 const REROUTE_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a maximum repair rate may hold back a backlog of hints. The GC watermark waits twice as long,
+/// which leaves time to deliver the rest at full speed.
+pub(crate) const POSTPONEMENT_MAX: Duration = Duration::from_secs(12 * 3600);
 
 #[derive(Debug)]
 pub(crate) struct HandoffState {
@@ -65,6 +68,9 @@ pub(crate) struct HandoffState {
     refused_by_fallbacks: usize,
     /// When each node last refused one of its own hints because its disk was full.
     full_at: BTreeMap<NodeId, Instant>,
+    /// When this node last had no hints for each member, which bounds the age of its present hints. A
+    /// member has no entry while it has hints from before the start or the last change of a replica set.
+    empty_at: BTreeMap<NodeId, Instant>,
 }
 
 pub(crate) struct Handoff<'a> {
@@ -108,6 +114,7 @@ impl HandoffState {
             reroute_at: Instant::ZERO,
             refused_by_fallbacks: 0,
             full_at: BTreeMap::new(),
+            empty_at: BTreeMap::new(),
         }
     }
 
@@ -129,6 +136,9 @@ impl HandoffState {
     /// Looks for hints that other nodes can take in the next round, because a replica set has changed.
     pub(crate) fn reroute_soon(&mut self, now: Instant) {
         self.reroute_at = now;
+        // The GC watermark does not wait for hints whose target has left their replica set, so these
+        // must not queue behind postponed hints.
+        self.empty_at.clear();
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
@@ -186,6 +196,25 @@ impl Handoff<'_> {
         for node in intended {
             self.handoff_event(HandoffEvent::Reroute(node));
         }
+    }
+
+    /// Notes the members for which this node has no hints. Call it in every round.
+    pub(crate) fn note_empty_backlogs(&mut self) {
+        let waiting: BTreeSet<NodeId> =
+            self.base.replica.hint_counts().map(|(node, _)| node).collect();
+        for member in self.membership.other_members().filter(|node| !waiting.contains(node)) {
+            self.state.empty_at.insert(member, self.base.now.monotonic);
+        }
+    }
+
+    /// When to try again, if a maximum repair rate holds a hint back. A hint may wait only while the GC
+    /// watermark waits for it, or else its put could arrive after the tombstone was collected.
+    fn postponement(&self, intended: NodeId, copies: &[Placement]) -> Option<Instant> {
+        let age = self.base.now.monotonic.saturating_since(*self.state.empty_at.get(&intended)?);
+        let is_awaited = self.membership.format() >= BACKLOGS_FROM && age < POSTPONEMENT_MAX;
+        // A rerouted hint has several holders, whose pauses might never end together.
+        let is_direct = copies == [Placement::own(intended)];
+        self.base.repair_pause(intended).filter(|_| is_awaited && is_direct)
     }
 
     fn is_leaving(&self) -> bool {
@@ -259,8 +288,7 @@ impl Handoff<'_> {
     fn deliver_hint(&mut self, delivery: DeliveryId, intended: NodeId, hint: HintRow) {
         let partition = self.registers.partition_of_object(&hint.name);
         let copies = self.copies_for_hint(intended, partition);
-        let pauses = copies.iter().flatten().filter_map(|copy| self.base.repair_pause(copy.holder));
-        if let Some(until) = pauses.max() {
+        if let Some(until) = copies.as_ref().and_then(|it| self.postponement(intended, it)) {
             return self.handoff_event(HandoffEvent::Postponed { delivery, hint, until });
         }
         let HintRow { row, name, record } = hint;

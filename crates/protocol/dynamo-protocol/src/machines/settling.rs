@@ -20,7 +20,7 @@ use crate::config::SETTLING_PERIOD_DEFAULT;
 use crate::effect::Lane;
 use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::Base;
-use crate::machines::handoff::HandoffState;
+use crate::machines::handoff::{HandoffState, POSTPONEMENT_MAX};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::registers::Registers;
@@ -30,6 +30,7 @@ use backlogs::Backlogs;
 /// theirs. With w = 2, one of those had each acknowledged write too. A dead node must not fill the disks of
 /// all others with expired data.
 const DISTANT_WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
+const _: () = assert!(2 * POSTPONEMENT_MAX.as_secs() <= DISTANT_WAIT_MAX.as_secs());
 /// Notes in one settling period.
 const NOTES_PER_PERIOD: u32 = 30;
 /// A process that stood still for longer has not watched its links, which may have timed out.

@@ -227,10 +227,7 @@ impl Transfers<'_> {
 
     /// Resumes work that the background budget held back, as soon as the budget has room.
     fn resume_when_budget_allows(&mut self, work: Work) {
-        self.resume_at(self.base.next_background_room(work));
-    }
-
-    fn resume_at(&mut self, next: Instant) {
+        let next = self.base.next_background_room(work);
         self.state.resume_at = Some(self.state.resume_at.map_or(next, |at| at.min(next)));
     }
 

@@ -243,6 +243,7 @@ impl Node {
         }
         self.transfers().offer_orphans();
         self.handoff().reroute_hints();
+        self.handoff().note_empty_backlogs();
         if let Some(target_layout) = self.transfers().renewed_plan() {
             self.adopt_target_layout(target_layout, None);
         }

@@ -347,6 +347,12 @@ impl Node {
         self.handoff.is_postponed(member, self.base.now.monotonic)
     }
 
+    /// Whether anti-entropy, which also carries transfers and refills, waits for this node's maximum repair rate.
+    #[must_use]
+    pub fn is_anti_entropy_rate_limited(&self) -> bool {
+        self.base.is_anti_entropy_paused()
+    }
+
     /// Bytes of all hints; bounded by [`hint_bytes_max`](crate::NodeConfig::hint_bytes_max).
     #[must_use]
     pub fn hint_bytes(&self) -> u64 {

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_protocol::{AntiEntropyCounters, RepairRates};
-use dynamo_simulator::script::Script;
-use dynamo_types::PartitionCount;
+use dynamo_simulator::options::Programs;
+use dynamo_simulator::script::{self, Script, Traffic};
+use dynamo_types::{Format, PartitionCount};
 
-use super::SECOND;
+use super::{HOUR, SECOND, node};
+use crate::steps::committed;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -131,4 +133,83 @@ fn read_repair_stays_within_the_cap() {
         assert_eq!(script.read(hosts[2], key).values.len(), 1);
     }
     assert_eq!(script.counters(hosts[2]).read_repairs_sent, 1);
+}
+
+/// The GC watermark does not wait for orphaned data, so a delay could bring deleted keys back.
+#[test]
+fn orphaned_data_does_not_wait_for_the_cap() {
+    // Two pages, of which the first takes minutes at the cap.
+    const KEYS: usize = 20;
+    let mut script = Script::lockstep_with(4, 3, |options| {
+        options.founders = 3;
+        options.partitions = PartitionCount::new(1).unwrap();
+        options.limits.value_bytes_max = 70_000;
+    });
+    script.wait(3 * SECOND);
+    let [a, b, c, joining] = [1, 2, 3, 4].map(node);
+    for key in 0..KEYS {
+        script.write(a, &format!("k{key}"), &"x".repeat(70_000), &[]);
+    }
+    // Without votes, the transfer stays undecided and can be cancelled.
+    let links = [a, b, c, joining].into_iter().flat_map(|from| [a, b, c].map(|to| (from, to)));
+    let votes = links.map(|(from, to)| (from, to, Traffic::Reconfigurations));
+    script.faults().lost_messages.extend(votes);
+    committed(&script.change(a, &[script::join(joining), script::leave(c)]));
+    assert!(script.wait_for(MINUTE, SECOND / 10, |script| script.object_rows(joining) == KEYS));
+    set_cap(&mut script, joining, Some(1_000));
+    script.cancel(a);
+    let has_offered = |it: &Script| it.counters(joining).leftovers_offered >= 3 * KEYS as u64;
+    assert!(script.wait_for(2 * MINUTE, SECOND / 10, has_offered));
+}
+
+/// A replica returns after `meanwhile` has run for each fallback. The fallbacks have a cap at which
+/// its hints would take over 16 hours.
+fn capped_backlog(programs: Programs, meanwhile: fn(&mut Script, HostIndex)) -> Script {
+    let mut script = Script::lockstep_with(5, 3, |options| {
+        options.partitions = PartitionCount::new(1).unwrap();
+        options.limits.value_bytes_max = 70_000;
+        (options.hint_bytes_max, options.programs) = (1 << 30, programs);
+    });
+    script.wait(3 * SECOND);
+    let (replicas, fallbacks) = script.replicas_of("k");
+    script.isolate(replicas[0], true);
+    script.wait(10 * SECOND);
+    for key in 0..200 {
+        script.write(replicas[1], &format!("k{key}"), &"x".repeat(70_000), &[]);
+    }
+    script.wait(3 * SECOND);
+    for host in fallbacks {
+        meanwhile(&mut script, host);
+        script.wait(10 * SECOND);
+        set_cap(&mut script, host, Some(1));
+    }
+    assert!(has_hints(&script));
+    script.isolate(replicas[0], false);
+    script
+}
+
+fn has_hints(script: &Script) -> bool {
+    script.hosts().into_iter().any(|host| script.hints(host) > 0)
+}
+
+/// In format 6, the GC watermark waits for hints for only one settling period.
+#[test]
+fn hints_do_not_wait_for_the_cap_in_a_format_without_backlogs() {
+    let mut script = capped_backlog(Programs::Old(Format(6)), |_, _| {});
+    assert!(script.wait_for(2 * MINUTE, SECOND, |script| !has_hints(script)));
+}
+
+/// The GC watermark waits for a single fallback for only a day.
+#[test]
+fn hints_wait_for_the_cap_for_half_a_day_at_most() {
+    let mut script = capped_backlog(Programs::New, |_, _| {});
+    script.wait(HOUR);
+    assert!(has_hints(&script), "the cap holds young hints back");
+    assert!(script.wait_for(11 * HOUR + 5 * MINUTE, MINUTE, |script| !has_hints(script)));
+}
+
+#[test]
+fn hints_from_before_a_restart_do_not_wait_for_the_cap() {
+    let mut script = capped_backlog(Programs::New, Script::restart);
+    assert!(script.wait_for(2 * MINUTE, SECOND, |script| !has_hints(script)));
 }

@@ -146,10 +146,13 @@ impl Base {
         self.spend_on_bytes(work, bytes);
     }
 
+    pub(crate) fn is_anti_entropy_paused(&self) -> bool {
+        self.budget.machine.limit.anti_entropy_paused_until(self.now.monotonic).is_some()
+    }
+
     /// Whether both the budget and the configured maximum rate allow another read or store of anti-entropy.
     pub(crate) fn has_repair_room(&mut self, work: Work) -> bool {
-        self.budget.machine.limit.anti_entropy_paused_until(self.now.monotonic).is_none()
-            && self.has_background_room(work)
+        !self.is_anti_entropy_paused() && self.has_background_room(work)
     }
 
     /// When [`has_repair_room`](Self::has_repair_room) is worth asking again.

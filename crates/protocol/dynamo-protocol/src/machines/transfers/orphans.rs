@@ -9,6 +9,9 @@
 //! every member has taken everything: a joining node's copy may have counted in place of any one of
 //! theirs. A leaving node has nothing left to offer once every new member has compared its copy
 //! with it.
+//!
+//! The data counts towards a maximum repair rate, but never waits for it. The GC watermark does not wait
+//! for orphaned data, so a late put could arrive after its tombstone was collected.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -176,9 +179,6 @@ impl Transfers<'_> {
         if !self.base.has_background_room(Work::Upkeep) {
             // The next offer continues here, because `Taken` remembers how far each member is.
             return self.resume_when_budget_allows(Work::Upkeep);
-        }
-        if let Some(until) = self.base.repair_pause(target) {
-            return self.resume_at(until);
         }
         let (first, to) = rows::partition_range(self.registers.count(), id);
         let from = after.map_or(first, |row| rows::behind(&row));
