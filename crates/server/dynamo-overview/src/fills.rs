@@ -58,7 +58,7 @@ pub enum FillState {
     Waiting,
     /// No data has arrived yet, or none in the last 10 seconds.
     Stalled,
-    /// The node does not report its sizes, no member reports a complete copy, or only hints are arriving.
+    /// The node does not report its sizes, no member reports a complete copy, or hints are arriving.
     Unknown,
 }
 
@@ -153,16 +153,13 @@ impl Receiver<'_> {
         Some(Fill { partitions, waits_for, ..self.progress(state, work) }.described())
     }
 
-    /// The progress of a member that is known to lack writes: others keep hints for it, or repair is storing
-    /// records on it after an absence.
+    /// The progress of a member that is known to lack writes: others keep hints for it, or repair is enlarging
+    /// copies that are smaller than those of the other replicas.
     fn catch_up(&self) -> Option<Fill> {
         let Figures { sizes, gain, uncompared_partitions: partitions, .. } = *self.figures;
         let has_hints =
             self.facts.reports().any(|(_, it)| it.hints.contains_key(&self.member.id.0));
         let gain = gain.filter(|_| partitions > 0);
-        if gain.is_none() && !has_hints {
-            return None;
-        }
         let is_growing = gain.is_some_and(|gain| gain.size.data_units() > 0);
         // A member that has missed deletes makes the other replicas look too small.
         let work = sizes.filter(|_| is_growing || has_hints).and_then(|sizes| {
@@ -172,9 +169,11 @@ impl Receiver<'_> {
         });
         let work = work.filter(|work| work.left.data_units() > 0);
         let state = match work {
-            Some(_) if is_growing => FillState::Copying,
+            // The gain excludes hints, so it would overstate the remaining time.
             _ if has_hints => FillState::Unknown,
-            _ => FillState::Comparing,
+            Some(_) => FillState::Copying,
+            // Under steady writes, repair also stores a few records on healthy members.
+            None => return None,
         };
         Some(Fill { is_catching_up: true, partitions, ..self.progress(state, work) }.described())
     }

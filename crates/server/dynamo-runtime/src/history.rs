@@ -47,9 +47,11 @@ impl History {
         self.observe_members(now, own, node);
 
         // One large partition can take minutes, so records in transit count as progress too.
+        // So does the pause that a maximum repair rate imposes after them.
         let counters = node.anti_entropy();
         let records = counters.records_sent + counters.pieces_stored;
-        let is_busy = std::mem::replace(&mut self.records_exchanged, records) != records;
+        let is_busy = std::mem::replace(&mut self.records_exchanged, records) != records
+            || node.is_anti_entropy_rate_limited();
         let unsettled = node.unsettled_partitions() as u64;
         match (self.unsettled.count, unsettled) {
             (0, 1..) => self.note(now, "Transfers began".into()),

@@ -263,3 +263,29 @@ fn a_catch_up_has_progress_and_withholds_the_claim_that_all_copies_exist() {
     assert!(verdict.starts_with("node-3 is catching up"), "{verdict}");
     assert_eq!(progress, "node-3 is catching up on missed writes; the remaining time is unknown");
 }
+
+/// Node 3 has complete copies with this many of the 200 values, and is still comparing some of them.
+fn comparing(records: u64) -> Facts {
+    let mut facts = sparse(CopySizes { complete: large(1_024, records), ..CopySizes::default() });
+    figures(&mut facts, 3).uncompared_partitions = 110;
+    facts
+}
+
+#[test]
+fn a_node_that_has_all_its_data_is_not_catching_up() {
+    for gained in [0, 3] {
+        let mut facts = comparing(200);
+        figures(&mut facts, 3).gain = Some(Gain { size: large(0, gained), milliseconds: 20_000 });
+        let Overview { verdict, fills, .. } = Overview::of(facts);
+        assert!(fills.is_empty(), "{fills:?}");
+        assert!(verdict.detail.starts_with("Replicas are still comparing"), "{}", verdict.detail);
+    }
+}
+
+#[test]
+fn a_catch_up_with_hints_has_no_remaining_time() {
+    let mut facts = comparing(80);
+    figures(&mut facts, 1).hints = [(3, Backlog { count: 9, stalled_seconds: 0 })].into();
+    let fill = only_fill(facts);
+    assert_eq!((fill.state, fill.percent, fill.seconds_left), (FillState::Unknown, Some(40), None));
+}
