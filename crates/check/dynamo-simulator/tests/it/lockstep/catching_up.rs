@@ -203,9 +203,14 @@ fn hints_do_not_wait_for_the_cap_in_a_format_without_backlogs() {
 #[test]
 fn hints_wait_for_the_cap_for_half_a_day_at_most() {
     let mut script = capped_backlog(Programs::New, |_, _| {});
-    script.wait(HOUR);
-    assert!(has_hints(&script), "the cap holds young hints back");
-    assert!(script.wait_for(11 * HOUR + 5 * MINUTE, MINUTE, |script| !has_hints(script)));
+    // Running nodes would cause millions of events in these hours.
+    for (paused, is_held_back) in [(11 * HOUR, true), (HOUR, false)] {
+        script.hosts().into_iter().for_each(|host| script.pause(host));
+        script.wait(paused);
+        script.hosts().into_iter().for_each(|host| script.resume(host));
+        script.wait(3 * MINUTE);
+        assert_eq!(has_hints(&script), is_held_back);
+    }
 }
 
 #[test]
