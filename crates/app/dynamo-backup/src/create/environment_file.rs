@@ -10,6 +10,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
+use strsim::damerau_levenshtein as edits;
 
 use crate::files::folder::Location;
 
@@ -47,7 +48,7 @@ fn check_text(text: &str, received: &dyn Fn(&str) -> Option<String>) -> anyhow::
                 "the value of {name} contains another assignment; begin a new line with it"
             );
             ensure!(
-                !uses_a_default || !is_mistyped(name),
+                !uses_a_default || !is_mistyped(name, value),
                 "{name} is unknown; write {DESTINATION}=… or {OPTIONS}=…"
             );
             ensure!(
@@ -115,10 +116,19 @@ fn after_quotes(value: &str) -> Option<&str> {
     }
 }
 
-fn is_mistyped(name: &str) -> bool {
+/// Whether the name or the value suggests that one of the service's own variables was meant.
+fn is_mistyped(name: &str, value: &str) -> bool {
     let upper = name.to_ascii_uppercase();
+    let bare = upper.trim_start_matches("DYNAMO").trim_start_matches('_');
+    let resembles = |known: &&str| edits(bare, known) <= 3;
     ![DESTINATION, OPTIONS].contains(&name)
-        && (upper.starts_with("BACK") || upper.contains("DESTINATION") || upper == "OPTIONS")
+        && (bare.starts_with("BACK")
+            || bare == "OPTIONS"
+            || ["BACKUP", "DESTINATION"].iter().any(|word| bare.contains(word))
+            || bare.split('_').any(|word| edits(word, "BACKUP") <= 1)
+            || [DESTINATION, OPTIONS].iter().any(resembles)
+            || essence(value).take(2).eq(['-', '-'])
+            || essence(value).take(5).eq("s3://".chars()))
 }
 
 fn has_comment(value: &str) -> bool {
@@ -176,6 +186,24 @@ mod tests {
         }
         for text in ["", "AWS_SECRET_ACCESS_KEY=a#b", "#BACKUP_DESTINATION=/a"] {
             assert_eq!(checked(text, "/default"), Ok(false), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_mistyped_name_is_refused_but_the_variables_of_other_software_are_not() {
+        for line in [
+            "DYNAMO_BACKUP_OPTIONS=a#b",
+            "BAKUP_OPTIONS=a#b",
+            "BAKUPOPTION=a#b",
+            "BCAKUP_DIR=a#b",
+            "DYNAMO_OPTIONS=a#b",
+            "ARGS=\"--keep 365d\"",
+            "TARGET=s3://b/c",
+        ] {
+            assert!(checked(line, "/default").unwrap_err().contains("is unknown"), "{line}");
+        }
+        for name in ["DYNAMO_CONFIG", "RUST_BACKTRACE", "RES_OPTIONS", "AWS_REGION", "NO_PROXY"] {
+            assert_eq!(checked(&format!("{name}=a#b"), "/default"), Ok(false), "{name}");
         }
     }
 
