@@ -2,6 +2,7 @@
 
 mod buckets;
 mod copies;
+mod empty_guard;
 mod environment_file;
 mod feed;
 mod incremental;
@@ -10,7 +11,7 @@ pub(crate) mod metrics_file;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use dynamo_bulk::metadata::Metadata;
 use dynamo_bulk::progress::Progress;
 use dynamo_bulk::reading::{listing, next_page};
@@ -23,7 +24,7 @@ use indicatif::HumanBytes;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use crate::files::folder::Folder;
+use crate::files::folder::{Folder, ManifestLost};
 use crate::files::manifest::Heading;
 use crate::files::part::Draft;
 use crate::files::plan::Plan;
@@ -31,7 +32,8 @@ use crate::files::writer::{Saved, Writer};
 use crate::options::BackupOptions;
 use crate::status;
 use buckets::Backup;
-use incremental::{Emptied, Series};
+use empty_guard::{Emptied, EmptyGuard};
+use incremental::Series;
 use metrics_file::LastSuccess;
 
 /// Steps that wait for the disk. One is enough to read and to write at the same time.
@@ -104,7 +106,7 @@ pub async fn backup(client: &Client, mut options: BackupOptions) -> anyhow::Resu
         added = Some(series.update().await?);
     } else {
         let destination = (folder, location.to_string());
-        let saved = save(client, &options, &metadata, destination, None, async || Ok(true)).await?;
+        let saved = save(client, &options, &metadata, destination, None).await?;
         if let Some(earlier) = saved.resumed_from {
             began = earlier;
             reporter::note(&format!(
@@ -125,17 +127,16 @@ fn failure(place: impl std::fmt::Display) -> String {
     format!("cannot back up to {place}")
 }
 
-/// Writes one backup into a folder of this name. Fails unless the backup is whole. A backup without any
-/// value is finished only if `may_be_empty` agrees.
+/// Writes one backup into a folder of this name. Fails unless the backup is whole. `guard` is `None`
+/// without `--incremental`.
 async fn save(
     client: &Client,
     options: &BackupOptions,
     metadata: &Metadata,
     (folder, name): (Box<dyn Folder>, String),
-    plan: Option<&Plan>,
-    may_be_empty: impl AsyncFnOnce() -> anyhow::Result<bool>,
+    guard: Option<&EmptyGuard<'_>>,
 ) -> anyhow::Result<Saved> {
-    let cluster = &metadata.cluster;
+    let (cluster, plan) = (&metadata.cluster, guard.map(|guard| guard.plan));
     let BackupOptions { concurrency, r, timeout, .. } = *options;
     let (only, patience) = (options.buckets.clone(), options.patience());
     let (mut buckets, estimate) = if only.is_empty() {
@@ -144,17 +145,12 @@ async fn save(
     } else {
         (existing(client, metadata, &only, plan, r, patience).await?, None)
     };
-    ensure!(
-        !buckets.is_empty()
-            || options.allow_empty
-            || plan.is_none_or(|plan| plan.last_buckets.is_empty()),
-        "{}: {}",
-        failure(&name),
-        Emptied("buckets")
-    );
     // Linearizable buckets need a majority, and release 0.1.2 reads no further than the first of
     // them. They go last, so that `--salvage` restores all other buckets in both cases.
     buckets.sort_by_key(Bucket::is_linearizable);
+    if let Some(guard) = guard {
+        guard.check_start(&buckets).await.with_context(|| failure(&name))?;
+    }
 
     let revocations = metadata.revocations().await?.known;
     let (id, link) = (cluster.cluster, plan.map(|plan| plan.link.clone()));
@@ -192,12 +188,15 @@ async fn save(
         steps,
         progress,
         has_values: false,
-        partly_read: Vec::new(),
+        maybe_filled: Vec::new(),
     };
     let read = async {
         backup.save_all(&buckets, earlier).await?;
-        if backup.is_empty().await? {
-            ensure!(may_be_empty().await?, Emptied("objects"));
+        let has_data = match guard {
+            Some(guard) => guard.check_end(&backup.maybe_filled).await?,
+            None => false,
+        };
+        if !has_data && !backup.has_values {
             backup.progress.note("warning: the backup holds no objects");
         }
         backup.finish().await
@@ -210,6 +209,7 @@ async fn save(
     let written = writing.await?.with_context(|| format!("cannot write to {name}"));
     let saved = match written.and_then(|saved| read.map(|()| saved)) {
         Err(error) if error.is::<Emptied>() => return Err(error.context(failure(&name))),
+        Err(error) if error.is::<ManifestLost>() => return Err(error),
         saved => saved.map_err(Unfinished)?,
     };
 

@@ -26,13 +26,13 @@ fn prune_series(options: &PruneOptions) -> anyhow::Result<()> {
         .context("it holds no backup series; specify the directory of `backup --incremental`")?;
     let (keep, depth) = (options.keep, options.location.default_depth());
     let chains = if options.dry_run {
-        let chains = prune::expired(root, &cluster, keep, depth, clock::wall())?;
+        let chains = prune::expired(root, &cluster, keep, depth, clock::wall())?.chains;
         for number in chains.iter().flat_map(|chain| &chain.numbers) {
             reporter::result(&format!("would remove {}", series::folder_name(*number)))?;
         }
         chains.len()
     } else {
-        prune::prune(root, &cluster, keep, depth, clock::wall())?
+        prune::prune(root, &cluster, keep, depth, clock::wall())?.chains.len()
     };
     if chains == 0 {
         status::note("nothing to remove");

@@ -13,8 +13,8 @@ use dynamo_bulk::text::counted;
 use dynamo_client::{Bucket, BucketDetails, Client, Key, Replication, SiblingReply};
 use tokio::sync::mpsc;
 
+use super::Step;
 use super::feed::{self, ChangedKeys};
-use super::{Step, has_keys};
 use crate::files::manifest::Heading;
 use crate::files::part::{Draft, SavedObject};
 use crate::files::plan::Plan;
@@ -38,8 +38,8 @@ pub(super) struct Backup<'a> {
     pub(super) progress: Progress,
     /// Whether the backup is known to hold a value.
     pub(super) has_values: bool,
-    /// The buckets of which this run has not read every key.
-    pub(super) partly_read: Vec<Bucket>,
+    /// The buckets that this run has not found empty. Those in which it has found a value come first.
+    pub(super) maybe_filled: Vec<Bucket>,
 }
 
 /// The keys of a bucket that a backup reads.
@@ -56,7 +56,7 @@ impl Backup<'_> {
         earlier: Saved,
     ) -> anyhow::Result<()> {
         self.has_values = !earlier.bytes_in_full.is_empty();
-        self.partly_read.extend(earlier.buckets.iter().cloned());
+        self.maybe_filled.extend(earlier.buckets.iter().cloned());
         if let Some(bucket) = &earlier.bucket {
             let (details, keys) =
                 (self.metadata.settings(bucket).await?, Keys::ListedAfter(earlier.key));
@@ -70,29 +70,11 @@ impl Backup<'_> {
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
             heading.changes_ms = details.retention.map(|it| it.milliseconds().into());
             let keys = self.choose_keys(&details, &mut heading).await;
-            if matches!(keys, Keys::Changed(_)) {
-                self.partly_read.push(bucket.clone());
-            }
             let cursor = heading.cursor.clone();
             self.send(Step::Bucket(heading)).await?;
             self.save_objects(&details, keys, cursor).await?;
         }
         Ok(())
-    }
-
-    /// Whether a restore of what was saved would write no object.
-    pub(super) async fn is_empty(&self) -> anyhow::Result<bool> {
-        if self.has_values {
-            return Ok(false);
-        }
-        // An increment without values may leave older ones in place, or may delete them all.
-        let r = self.r.unwrap_or(self.replication.majority());
-        for bucket in &self.partly_read {
-            if has_keys(self.client, bucket, Some(r), self.patience).await? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     pub(super) async fn finish(&self) -> anyhow::Result<()> {
@@ -188,8 +170,9 @@ impl Backup<'_> {
         let mut reading = if is_strict { reading.strict() } else { reading };
         let is_full = if is_of_changes { Draft::is_full_of_changes } else { Draft::is_full };
         let (mut draft, mut renewed_at) = (Draft::default(), clock::now());
+        let mut has_values = false;
         while let Some((key, found)) = reading.next_key().await? {
-            self.has_values |= found.is_some();
+            has_values |= found.is_some();
             let object = match found {
                 Some(Found::Object(siblings)) => Some(saved_object(key, siblings)),
                 Some(Found::Typed(snapshot)) => Some(SavedObject::of_typed(key, snapshot)),
@@ -219,6 +202,13 @@ impl Backup<'_> {
                 }
                 self.send(Step::Part(std::mem::take(&mut draft))).await?;
             }
+        }
+        self.has_values |= has_values;
+        if has_values {
+            self.maybe_filled.insert(0, bucket.clone());
+        } else if is_of_changes {
+            // An increment without values may leave older ones in place, or may delete them all.
+            self.maybe_filled.push(bucket.clone());
         }
         if let Some(last) = &cursor {
             let renewed = self.renew_final_cursor(bucket, last).await.inspect_err(|reason| {

@@ -4,20 +4,21 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use dynamo_bulk::metadata::Metadata;
 use dynamo_bulk::{clock, reporter};
 use dynamo_client::Client;
 use tokio::task::spawn_blocking;
 
 use super::copies::Copies;
+use super::empty_guard::{Emptied, EmptyGuard};
 use super::metrics_file::LastSuccess;
 use super::{Unfinished, failure, save};
-use crate::files::chain::{self, Scope};
 use crate::files::check::Depth;
 use crate::files::folder::{Folder, Location};
+use crate::files::prune::{self, DamagedChain, Expired};
 use crate::files::writer::Saved;
-use crate::files::{plan, prune, series};
+use crate::files::{plan, series};
 use crate::options::BackupOptions;
 use crate::status;
 
@@ -34,14 +35,6 @@ pub(super) struct Added {
     pub(super) copies: Copies,
 }
 
-/// The refusal of an empty backup, with the things that are gone.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "all {0} are gone, and a restore would take this empty backup; restore them, or back up once \
-     with --allow-empty"
-)]
-pub(super) struct Emptied(pub(super) &'static str);
-
 impl Series<'_> {
     /// On success, the newest backup has every write that was acknowledged before this call.
     pub(super) async fn update(&self) -> anyhow::Result<Added> {
@@ -53,9 +46,9 @@ impl Series<'_> {
             );
         }
         self.ensure_present().await.with_context(|| failure(&self.options.location))?;
-        let (number, saved) =
-            retry_if_disk_full(|| self.catch_up_or_discard(), || self.prune(Depth::Checksums))
-                .await?;
+        let back_up = async || self.discard_if_refused(self.catch_up().await).await;
+        let prune = async || Ok(self.prune(Depth::Checksums).await?.chains.len());
+        let (number, saved) = retry_if_disk_full(back_up, prune).await?;
         let interval = if saved.bytes_in_full.is_empty() {
             None
         } else {
@@ -67,7 +60,9 @@ impl Series<'_> {
         if let Some(warning) = copies.warning(self.options.keep, self.options.full_every) {
             reporter::note(&warning);
         }
-        self.prune_after_backup().await?;
+        if let Some(damaged) = self.prune_after_backup(number).await? {
+            return Err(self.replace_chain(damaged).await);
+        }
         Ok(Added { number, copies })
     }
 
@@ -98,17 +93,34 @@ impl Series<'_> {
         Ok(())
     }
 
-    async fn prune_after_backup(&self) -> anyhow::Result<()> {
+    /// Returns the chain of the new backup `number` if pruning has found it damaged.
+    async fn prune_after_backup(&self, number: u64) -> anyhow::Result<Option<DamagedChain>> {
         let pruned = self.prune(self.options.location.default_depth()).await;
-        pruned.map(drop).context("the backup is complete, but --keep cannot remove old backups")
+        let pruned =
+            pruned.context("the backup is complete, but --keep cannot remove old backups")?;
+        Ok(pruned.damaged.filter(|chain| chain.last >= number))
+    }
+
+    /// Writes a full backup now, because a later run checks only sizes before it extends a chain.
+    /// The run fails even if that succeeds, because the damaged chain's backups are lost.
+    async fn replace_chain(&self, DamagedChain { last, damage }: DamagedChain) -> anyhow::Error {
+        let name = |number| self.root.name_of(&series::folder_name(number));
+        let outcome = match self.discard_if_refused(self.add(Duration::ZERO).await).await {
+            Ok((number, _)) => format!("a new chain has begun with {}", name(number)),
+            Err(error) => format!("the full backup that replaces it has failed too: {error:#}"),
+        };
+        anyhow!("the chain of {} is damaged: {damage}; {outcome}", name(last))
     }
 
     /// Leaves no unfinished backup on a full disk. Finishing it later would need room for a catch-up
     /// increment too, which is a second copy of every bucket without a change feed. A refused empty
     /// backup is discarded too, because the next run would finish it.
-    async fn catch_up_or_discard(&self) -> anyhow::Result<(u64, Saved)> {
-        let error = match self.catch_up().await {
-            Err(error) if is_disk_full(&error) || error.is::<Emptied>() => error,
+    async fn discard_if_refused<T>(&self, result: anyhow::Result<T>) -> anyhow::Result<T> {
+        let is_recorded = |emptied: &Emptied| emptied.is_recorded;
+        let error = match result {
+            Err(error) if is_disk_full(&error) || error.downcast_ref().is_some_and(is_recorded) => {
+                error
+            }
             other => return other,
         };
         let error = error.downcast().map_or_else(|error| error, |Unfinished(cause)| cause);
@@ -131,8 +143,10 @@ impl Series<'_> {
         let (number, saved) = self.add(self.options.full_every).await?;
         if saved.resumed_from.is_some() {
             // Prune now, because a schedule with a deadline may never let the second backup finish.
-            if let Err(error) = self.prune_after_backup().await {
-                reporter::note(&format!("warning: {error:#}"));
+            match self.prune_after_backup(number).await {
+                Ok(None) => {}
+                Ok(Some(damaged)) => return Err(self.replace_chain(damaged).await),
+                Err(error) => reporter::note(&format!("warning: {error:#}")),
             }
             status::note("saving the changes since the interrupted run");
             return self.add(Duration::MAX).await;
@@ -154,11 +168,9 @@ impl Series<'_> {
         let kind = if plan.link.parent.is_some() { "an increment" } else { "a full backup" };
         status::note(&format!("writing {kind} to {name}"));
         let destination = (root.inside(&folder), name.clone());
-        let may_be_empty = async || match plan.last.filter(|_| !options.allow_empty) {
-            Some(last) => Ok(!self.has_values(last).await?),
-            None => Ok(true),
-        };
-        let saved = save(client, options, metadata, destination, Some(&plan), may_be_empty).await?;
+        let r = options.r.unwrap_or(metadata.cluster.replication.majority());
+        let guard = EmptyGuard { client, options, root, plan: &plan, r };
+        let saved = save(client, options, metadata, destination, Some(&guard)).await?;
 
         let root = Arc::clone(root);
         let linked = spawn_blocking(move || plan::ensure_still_linked(&*root, &plan.link)).await?;
@@ -166,19 +178,8 @@ impl Series<'_> {
         Ok((number, saved))
     }
 
-    /// Whether a backup has values that have not expired, or may have had some before it was damaged.
-    async fn has_values(&self, number: u64) -> anyhow::Result<bool> {
-        let folder = self.root.inside(&series::folder_name(number));
-        let reading = spawn_blocking(move || {
-            let chain = chain::check(folder, &[], Depth::Sizes, Scope::Needed, drop)?;
-            Ok(chain.defect().is_some() || chain.has_value_at(clock::wall())?)
-        });
-        reading.await?
-    }
-
-    /// Returns the number of removed chains.
-    async fn prune(&self, depth: Depth) -> anyhow::Result<usize> {
-        let Some(keep) = self.options.keep else { return Ok(0) };
+    async fn prune(&self, depth: Depth) -> anyhow::Result<Expired> {
+        let Some(keep) = self.options.keep else { return Ok(Expired::default()) };
         let (root, id) = (Arc::clone(&self.root), self.metadata.cluster.cluster.to_string());
         spawn_blocking(move || prune::prune(&*root, &id, keep, depth, clock::wall())).await?
     }

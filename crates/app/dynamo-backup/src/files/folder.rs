@@ -53,9 +53,13 @@ pub(crate) trait ManifestFile: Send {
     fn begin(&mut self, length: u64, lines: &[u8]) -> anyhow::Result<()>;
     /// Adds a line that stands for `part_bytes` of work. An interruption may lose the last lines.
     fn append(&mut self, line: &[u8], part_bytes: u64) -> anyhow::Result<()>;
-    /// Adds the last line. All lines are durable then.
+    /// Adds the last line. All lines are then durable, and in the folder.
     fn finish(&mut self, line: &[u8]) -> anyhow::Result<()>;
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("its manifest was removed or changed meanwhile, so the backup is unusable; take a new one")]
+pub(crate) struct ManifestLost;
 
 impl Location {
     /// Parses a path or an S3 URL. Refuses `-` and other URLs.

@@ -31,6 +31,8 @@ pub(crate) struct Plan {
     pub(crate) last_buckets: BTreeSet<Bucket>,
     /// The number of that backup.
     pub(crate) last: Option<u64>,
+    /// Whether an unfinished backup has begun in the folder.
+    pub(crate) is_interrupted: bool,
 }
 
 /// Refuses a root that holds other backups than this command would write. `only` has the buckets
@@ -51,7 +53,7 @@ pub(crate) fn plan(
     let numbers = series::numbers(root)?;
     let mut next = numbers.last().map_or(1, |last| last + 1);
     let (mut has_earlier, mut is_resumed, mut last_buckets) = (false, false, BTreeSet::new());
-    let mut last = None;
+    let (mut last, mut is_interrupted) = (None, false);
     for number in numbers.iter().rev().copied() {
         let report = series::read(&*root.inside(&folder_name(number)))?;
         if Some(&number) == numbers.last() && report.as_ref().is_none_or(Report::is_unfinished) {
@@ -71,6 +73,7 @@ pub(crate) fn plan(
             last = Some(number);
             break;
         }
+        is_interrupted = true;
         // An interrupted full backup goes on, whatever made it a full one.
         is_resumed =
             link.parent.is_none() && report.only.iter().eq(only.iter().map(Bucket::as_str));
@@ -80,7 +83,7 @@ pub(crate) fn plan(
     } else {
         continued(root, next, full_every, now)?.unwrap_or_else(|| Plan::full(next))
     };
-    Ok(Plan { last_buckets, last, ..plan })
+    Ok(Plan { last_buckets, last, is_interrupted, ..plan })
 }
 
 fn own_link(report: &Report, number: u64, cluster: ClusterId) -> anyhow::Result<&Link> {
@@ -158,7 +161,7 @@ impl Plan {
     fn full(number: u64) -> Self {
         let link = Link { number, first: number, parent: None };
         let (cursors, final_cursors, last_buckets) = Default::default();
-        Self { link, cursors, final_cursors, last_buckets, last: None }
+        Self { link, cursors, final_cursors, last_buckets, last: None, is_interrupted: false }
     }
 }
 

@@ -24,27 +24,41 @@ pub(crate) struct StoredChain {
     ended: WallTime,
 }
 
-/// Removes the chains that [`expired`] selects, and returns their count.
+#[derive(Default)]
+pub(crate) struct Expired {
+    /// Oldest first.
+    pub(crate) chains: Vec<StoredChain>,
+    /// The newest chain that was checked and found damaged.
+    pub(crate) damaged: Option<DamagedChain>,
+}
+
+pub(crate) struct DamagedChain {
+    /// Its newest backup.
+    pub(crate) last: u64,
+    pub(crate) damage: String,
+}
+
+/// Removes the chains that [`expired`] selects.
 pub(crate) fn prune(
     root: &dyn Folder,
     cluster: &str,
     keep: Duration,
     depth: Depth,
     now: WallTime,
-) -> anyhow::Result<usize> {
-    let chains = expired(root, cluster, keep, depth, now)?;
-    chains.iter().try_for_each(|chain| remove(root, chain))?;
-    Ok(chains.len())
+) -> anyhow::Result<Expired> {
+    let expired = expired(root, cluster, keep, depth, now)?;
+    expired.chains.iter().try_for_each(|chain| remove(root, chain))?;
+    Ok(expired)
 }
 
-/// The chains to remove, oldest first. `depth` applies to the check of the chain that replaces them.
+/// The chains to remove. `depth` applies to the check of the chain that replaces them.
 pub(crate) fn expired(
     root: &dyn Folder,
     cluster: &str,
     keep: Duration,
     depth: Depth,
     now: WallTime,
-) -> anyhow::Result<Vec<StoredChain>> {
+) -> anyhow::Result<Expired> {
     let mut chains = stored_chains(root, cluster)?;
     for chain in chains.extract_if(.., |chain| chain.ended > now) {
         let name = root.name_of(&folder_name(chain.first));
@@ -57,16 +71,19 @@ pub(crate) fn expired(
     // that ends inside the window may begin before it, so it can replace the others too.
     let old = chains.iter().take_while(|chain| is_old(chain.ended)).count();
     chains.truncate(old + 1);
-    while let Some(kept) = chains.pop() {
-        if chains.is_empty() || can_replace_earlier(root, &kept, depth, is_old)? {
-            break;
+    let mut damaged = None;
+    while let Some(kept) = chains.pop().filter(|_| !chains.is_empty()) {
+        if !has_old_backup(root, &kept, is_old)? {
+            continue;
         }
+        let Some(found) = find_damage(root, &kept, depth)? else { break };
+        damaged.get_or_insert(found);
     }
     for chain in &mut chains {
         keep_unknown(root, chain, cluster)?;
     }
     chains.retain(|chain| !chain.numbers.is_empty());
-    Ok(chains)
+    Ok(Expired { chains, damaged })
 }
 
 /// Oldest first, without a backup that is still in progress. Reads only each chain's last manifest.
@@ -102,34 +119,36 @@ fn first_of(report: &Report, number: u64, cluster: &str) -> Option<u64> {
     (report.cluster.as_deref() == Some(cluster)).then_some(link.first)
 }
 
-/// Whether the chain is intact, and has a complete backup from before the retention window.
-fn can_replace_earlier(
+/// Whether the chain has a complete backup from before the retention window.
+fn has_old_backup(
+    root: &dyn Folder,
+    chain: &StoredChain,
+    is_old: impl Fn(WallTime) -> bool,
+) -> anyhow::Result<bool> {
+    for number in &chain.numbers {
+        let report = series::read(&*root.inside(&folder_name(*number)))?;
+        if let Some(ended) = report.filter(|it| it.missing_objects() == 0).and_then(|it| it.ended) {
+            return Ok(is_old(super::moment(&ended)?));
+        }
+    }
+    Ok(false)
+}
+
+fn find_damage(
     root: &dyn Folder,
     chain: &StoredChain,
     depth: Depth,
-    is_old: impl Fn(WallTime) -> bool,
-) -> anyhow::Result<bool> {
-    let folder = |number: &u64| root.inside(&folder_name(*number));
-    let mut first_complete = None;
-    for number in &chain.numbers {
-        let report = series::read(&*folder(number))?.filter(|it| it.missing_objects() == 0);
-        if let Some(ended) = report.and_then(|report| report.ended) {
-            first_complete = Some(super::moment(&ended)?);
-            break;
-        }
-    }
-    if !first_complete.is_some_and(is_old) {
-        return Ok(false);
-    }
-    let last = chain.numbers.last().expect("the chain has a complete backup");
-    let damage = chain::check(folder(last), &[], depth, Scope::Whole, drop)?.damage();
+) -> anyhow::Result<Option<DamagedChain>> {
+    let last = *chain.numbers.last().expect("the chain has a complete backup");
+    let name = folder_name(last);
+    let damage = chain::check(root.inside(&name), &[], depth, Scope::Whole, drop)?.damage();
     if let Some(damage) = &damage {
-        let name = root.name_of(&folder_name(*last));
+        let name = root.name_of(&name);
         reporter::note(&format!(
             "warning: keeping an older chain, because {name} is damaged: {damage}"
         ));
     }
-    Ok(damage.is_none())
+    Ok(damage.map(|damage| DamagedChain { last, damage }))
 }
 
 /// Excludes from removal any folder that does not belong to the chain, and its possible parents.

@@ -327,3 +327,21 @@ fn a_check_by_sizes_finds_an_absent_or_short_part_and_leaves_other_damage_to_the
     fs::remove_file(part_path(directory.path(), 2)).unwrap();
     assert_eq!(by_sizes().defect().unwrap(), "it has 2 damaged or absent files");
 }
+
+#[test]
+fn a_backup_whose_manifest_was_removed_replaced_or_truncated_does_not_finish() {
+    let changes: [fn(&Path); 3] = [
+        |path| fs::remove_file(path).unwrap(),
+        |path| {
+            let copy = fs::read(path).unwrap();
+            fs::remove_file(path).unwrap();
+            fs::write(path, copy).unwrap();
+        },
+        |path| fs::write(path, "").unwrap(),
+    ];
+    for change in changes {
+        let (directory, mut writer) = unfinished();
+        change(&directory.path().join(manifest::FILE_NAME));
+        assert_refused(writer.finish(Vec::new()), "its manifest was removed or changed");
+    }
+}

@@ -215,3 +215,20 @@ fn an_empty_backup_may_follow_a_backup_whose_values_have_all_expired() {
     store.must(&["delete", "b", "first"]);
     assert_says(&back_up(&store, &[]), 0, "the backup holds no objects");
 }
+
+#[test]
+fn a_bucket_may_vanish_with_its_expired_values_but_not_with_its_settings() {
+    for has_settings in [false, true] {
+        let store = FakeStore::start(1);
+        store.must(&["bucket", "set", "b", "--expiry-seconds", "60"]);
+        store.must(&["put", "b", "brief", "1"]);
+        if !has_settings {
+            store.remove_settings("b");
+        }
+        assert_says(&back_up(&store, &[]), 0, "saved 1 object");
+        store.must(&["delete", "b", "brief"]);
+        store.remove_settings("b");
+        let words = if has_settings { "all buckets are gone" } else { "holds no objects" };
+        (0..2).for_each(|_| assert_says(&back_up(&store, &[]), has_settings.into(), words));
+    }
+}

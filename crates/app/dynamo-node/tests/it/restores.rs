@@ -425,3 +425,20 @@ fn a_series_refuses_an_empty_backup_after_more_deletes_than_a_size_estimate_samp
     assert_fails(try_dynamo(&cluster, back_up), "all buckets are gone");
     assert!(!root.join("000002").exists());
 }
+
+#[test]
+fn stored_scripts_do_not_count_as_the_data_of_a_series() {
+    let cluster = Cluster::start_with_replication(1);
+    let root = cluster.path("series");
+    let back_up = ["backup", text(&root), "--incremental"];
+    dynamo(&cluster, ["put", "@redis-scripts", "sha", "return 1"]);
+    dynamo(&cluster, back_up);
+    dynamo(&cluster, back_up);
+    dynamo(&cluster, ["put", "a", "k", "1"]);
+    dynamo(&cluster, back_up);
+    dynamo(&cluster, ["delete", "a", "k"]);
+    assert_fails(try_dynamo(&cluster, back_up), "all buckets are gone");
+    dynamo(&cluster, ["bucket", "set", "a", "--changes-seconds", "60"]);
+    assert_fails(try_dynamo(&cluster, back_up), "all objects are gone");
+    assert!(!root.join("000004").exists());
+}

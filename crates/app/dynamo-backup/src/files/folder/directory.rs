@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 
-use super::{ANOTHER_WRITER, Folder, ManifestFile, ensure_empty};
+use super::{ANOTHER_WRITER, Folder, ManifestFile, ManifestLost, ensure_empty};
 use crate::files::{manifest, series};
 
 pub(super) struct Directory(pub(super) PathBuf);
@@ -111,7 +111,22 @@ impl ManifestFile for LockedManifest {
 
     fn finish(&mut self, line: &[u8]) -> anyhow::Result<()> {
         sync_with_parent(&self.directory)?;
-        self.append(line, 0)
+        self.append(line, 0)?;
+        // Writes to an open file succeed even after it was deleted or replaced, so read it back by
+        // its name. On some network shares, the lock would block that read.
+        self.file.unlock().context("cannot unlock the manifest")?;
+        let stored = File::open(self.directory.join(manifest::FILE_NAME));
+        let text = match stored.and_then(|file| read(&file, manifest::BYTES_MAX)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => bail!(ManifestLost),
+            text => text.context("cannot read the manifest back")?,
+        };
+        // Each line's checksum covers all lines before it.
+        ensure!(text.ends_with(line), ManifestLost);
+        let mut reader = manifest::Reader::new(&text);
+        while let Some(entry) = reader.next()? {
+            entry.context(ManifestLost)?;
+        }
+        Ok(())
     }
 }
 

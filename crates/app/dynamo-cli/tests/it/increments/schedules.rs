@@ -112,8 +112,45 @@ fn retention_keeps_the_newest_backup_from_before_a_long_pause() {
 fn a_corrupt_chain_does_not_replace_an_expired_one() {
     let store = series_aged(&[60, 50, 40]);
     corrupt(&store, "000003");
-    assert_says(&back_up(&store, &["--keep", "30d"]), 0, "keeping an older chain");
+    let run = back_up(&store, &["--full-every", "0s", "--keep", "30d"]);
+    assert_says(&run, 0, "keeping an older chain");
     assert_eq!(listed(&store, "backup"), ["000002", "000003", "000004"]);
+}
+
+#[test]
+fn a_run_that_finds_its_own_chain_corrupt_fails_and_begins_a_new_chain() {
+    for is_resumed in [false, true] {
+        let store = series_aged(&[60, 50, 40]);
+        if is_resumed {
+            store.must(&["bucket", "set", "c", "--changes-seconds", "60"]);
+            assert_says(&back_up(&store, &["--bucket", "c"]), 0, "an increment");
+            edit_manifest(&store, "root/000004", |entries| drop(entries.pop()));
+        }
+        corrupt(&store, "000003");
+        let file = store.path("backup.prom");
+        let mut options = vec!["--keep", "30d", "--metrics-file", argument(&file)];
+        options.extend(["--bucket", if is_resumed { "c" } else { "b" }]);
+        assert_says(&back_up(&store, &options), 1, "a new chain has begun with");
+        assert!(fs::read_to_string(&file).unwrap().ends_with(" 0\n"));
+        assert_eq!(listed(&store, "backup"), ["000002", "000003", "000004", "000005"]);
+        assert_restores(&store);
+        assert_says(&back_up(&store, &options), 0, "an increment");
+    }
+}
+
+#[test]
+fn an_interrupted_backup_stays_unfinished_while_the_cluster_is_empty() {
+    for (interrupted, advice) in [(1, "with --salvage"), (2, "the last finished backup")] {
+        let store = store_with_feed();
+        (0..interrupted).for_each(|_| assert_says(&back_up(&store, &FULL), 0, ""));
+        edit_manifest(&store, &format!("root/{interrupted:06}"), |entries| drop(entries.pop()));
+        store.must(&["delete", "b", "first"]);
+        let run = back_up(&store, &[]);
+        assert_says(&run, 1, advice);
+        assert!(text(&run.stderr).rsplit_once("are gone").unwrap().1.contains("000001"));
+        assert_eq!(listed(&store, "state")[interrupted - 1..], ["unfinished"]);
+        assert_says(&back_up(&store, &["--allow-empty"]), 0, "holds no objects");
+    }
 }
 
 #[test]
