@@ -32,7 +32,13 @@ const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
 
 impl Node {
     pub(super) fn requested(&mut self, client: ClientId, request: Request) {
-        if !self.base.requests.begin(client, self.base.config.requests_max) {
+        let Base { requests, config, now, .. } = &mut self.base;
+        if !requests.begin(
+            now.monotonic,
+            client,
+            config.requests_max,
+            config.timing.request_timeout,
+        ) {
             return self.refuse_as_busy(client);
         }
         if let Some(request) = self.start().hold(client, request) {
