@@ -95,6 +95,7 @@ async fn respond(
         tenants::switch_to(client.tenant(state, slot));
     }
     let (method, uri) = (request.method().clone(), request.uri().clone());
+    let is_probe = route == Route::Health && routes::is_public(uri.path());
     let request_id = activity::request_id(request.headers());
     let shortcut = admit(&connection, &client, &mut ticket, &request)
         .and_then(|()| routes.shortcut(&client, &method, uri.path()));
@@ -118,7 +119,6 @@ async fn respond(
         }
         Ok(None) => {
             // Pages about the cluster are long, however short their requests are. Probes must not wait.
-            let is_probe = route == Route::Health && routes::is_public(uri.path());
             if !is_probe && !matches!(route, Route::Get | Route::Put | Route::Delete) {
                 state.door.slice().await;
             }
@@ -137,7 +137,12 @@ async fn respond(
     let took = state.door.finish(ticket, problem);
     let in_batch = response.extensions().get::<WorstFailure>();
     let worst = problem.or(in_batch.map(|worst| worst.kind));
-    activity::count_load(&connection, &client, uri.path(), (response.body(), worst));
+    if is_probe {
+        // The connection's next request must not be charged for these bytes.
+        connection.phase.take_received_bytes();
+    } else {
+        activity::count_load(&connection, &client, uri.path(), (response.body(), worst));
+    }
     state.door.log_request(route, took, worst, || {
         let id = request_id.as_ref();
         let mut details = activity::details((route, uri.path()), connection.address, &client, id);

@@ -42,6 +42,9 @@ const RETRY_AFTER_MS: u32 = 20;
 const QUICK_LIST_BYTES_MAX: usize = 512 << 10;
 const PAUSE_NANOS_PER_BYTE: u64 = 14;
 
+/// The clients of all releases probe a node by reading this bucket's settings.
+const PROBE_BUCKET: &str = "probe";
+
 /// Admits and answers the requests of all native clients.
 #[derive(Debug)]
 pub(crate) struct NativeServer {
@@ -66,6 +69,8 @@ pub(crate) struct Call {
     operation: &'static str,
     bucket: Option<Bucket>,
     key: Option<Key>,
+    /// Liveness probes are left out of the load tables and the request log.
+    is_probe: bool,
     frame_bytes: usize,
     /// The memory that the lists of an update take beyond their frame.
     lists: Share,
@@ -176,6 +181,7 @@ impl NativeServer {
             operation: operation.name,
             bucket: request.bucket().cloned(),
             key: request.object().map(|name| name.key.clone()),
+            is_probe: matches!(&request, Request::GetBucket { bucket } if bucket.as_str() == PROBE_BUCKET),
             frame_bytes,
             lists: lists.unwrap_or_default(),
             note,

@@ -17,7 +17,7 @@ use crate::health::{PROMPT, Status, Summary, Traffic};
 const REVIEW_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A probe reads this bucket's settings. Nodes of every release answer that from memory with a few
-/// bytes, whether or not the bucket exists.
+/// bytes, whether or not the bucket exists. Nodes recognize the name, and do not count probes as load.
 const PROBE_BUCKET: &str = "probe";
 
 impl Connections {

@@ -1,5 +1,7 @@
 //! What real nodes tell an operator about failing requests, busy clients and notable keys.
 
+use dynamo_messages::Request;
+use dynamo_types::Bucket;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, token, until};
@@ -287,4 +289,22 @@ fn the_load_at_all_members_adds_up_by_address_where_there_are_no_tokens() {
         rows(&load["buckets"], &["bucket"]) == json!([["first"], ["second"]])
             && rows(&load["clients"], &["client"]) == json!([["127.0.0.1"]])
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn probes_are_not_load() {
+    let mut cluster = Cluster::create_alone("", &[("ops", "permissions = ['read', 'admin']")]);
+    redis::run(&mut cluster, 1, &[]);
+    cluster.wait_ready(1);
+    let mut native = NativeClient::of_role(&cluster, "write").await;
+    for (id, name) in [(1, "probe"), (2, "carts")] {
+        native.ask(id, Request::GetBucket { bucket: Bucket::new(name).unwrap() }).await;
+    }
+    for path in ["/healthz", "/readyz"] {
+        assert_eq!(get(cluster.http(1), path).status, 200);
+    }
+    let activity = request_as(&token("ops"), cluster.http(1), ("GET", "/v1/activity"), "").json();
+    let load = &activity["load"];
+    assert_eq!(rows(&load["buckets"], &["bucket"]), json!([["carts"]]));
+    assert!(!load["clients"].to_string().contains("127.0.0.1"), "{load}");
 }

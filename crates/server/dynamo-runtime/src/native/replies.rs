@@ -202,6 +202,10 @@ fn send(
         *kind == ProblemKind::Overloaded && route == Route::Changes && sent.is_none()
     });
     let took = door.finish(call.ticket, problem);
+    let is_sent = matches!(sent, Some(Ok(())));
+    if call.is_probe {
+        return is_sent;
+    }
     let (credential, address) = (Some(&client.credential), &client.address);
     let received_bytes = call.frame_bytes as u64;
     let exchange = Exchange { credential, address, problem, received_bytes, sent_bytes };
@@ -212,7 +216,7 @@ fn send(
         (details.bucket, details.key) = (call.bucket, call.key);
         details
     });
-    matches!(sent, Some(Ok(())))
+    is_sent
 }
 
 /// A client's link, and the budgets for its small replies in the order in which they are tried.
