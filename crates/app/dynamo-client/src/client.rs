@@ -530,19 +530,23 @@ impl Client {
     }
 
     /// Asks the connected nodes that know the format, until one answers. `None` if there is no such node.
+    /// The newest nodes go first, because an older one omits the findings and figures that it does not know.
     async fn describe_cluster(
         &self,
         request: Request,
         format: Format,
     ) -> Result<Option<Reply>, DescribeError> {
         let connections = &self.inner.connections;
+        let with_format = |node| Some((node, connections.link(node)?.format));
+        let connected = self.connected_nodes().into_iter().filter_map(with_format);
         // An older node would close the link on a request that it does not know.
-        let knows = |node: &NodeId| connections.link(*node).is_some_and(|l| l.format >= format);
-        let mut able: Vec<NodeId> = self.connected_nodes().into_iter().filter(knows).collect();
+        let mut able: Vec<_> = connected.filter(|(_, known)| *known >= format).collect();
         // A seed may be a removed node that still runs. It sees all members as down.
-        able.sort_by_key(|node| !self.inner.cluster.is_member(*node));
+        able.sort_by_key(|&(node, known)| {
+            (!self.inner.cluster.is_member(node), std::cmp::Reverse(known))
+        });
         let mut outcome = Ok(None);
-        for (node, _) in able.into_iter().zip(0..self.inner.attempts_max) {
+        for ((node, _), _) in able.into_iter().zip(0..self.inner.attempts_max) {
             match self.describe(request.clone(), Some(node)).await {
                 Ok(reply) => return Ok(Some(reply)),
                 Err(error) => outcome = Err(error),

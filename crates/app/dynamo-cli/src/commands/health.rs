@@ -21,6 +21,8 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 /// The fields of `GET /v1/overview` that these commands use.
 #[derive(Deserialize)]
 struct Overview {
+    #[serde(default)]
+    answered_by: String,
     age_ms: u64,
     verdict: Finding,
     findings: Vec<Finding>,
@@ -155,7 +157,22 @@ impl Overview {
         if !names.is_empty() {
             output::note(&format!("not checked: hints and disks of {names} (release 0.1.0)"));
         }
+        let answering = self.nodes.iter().find(|node| node.name == self.answered_by);
+        let Some(Node { name, version: Some(version), .. }) = answering else { return };
+        let releases = self.nodes.iter().filter_map(|node| node.version.as_deref());
+        let mut releases = releases.chain([env!("CARGO_PKG_VERSION")]);
+        if releases.any(|other| release_numbers(other) > release_numbers(version)) {
+            output::note(&output::harmless(format!(
+                "not checked: problems that only newer releases detect, because {name} \
+                 (release {version}) answered"
+            )));
+        }
     }
+}
+
+/// Orders releases numerically, so that 0.1.10 follows 0.1.9.
+fn release_numbers(version: &str) -> Vec<u64> {
+    version.split(['.', '-', '+']).map_while(|part| part.parse().ok()).collect()
 }
 
 impl Finding {

@@ -88,6 +88,11 @@ struct Store {
 
 impl FakeStore {
     pub(crate) fn start(nodes: u64) -> Self {
+        Self::with_formats((0..nodes).map(|_| Format::NEWEST))
+    }
+
+    /// Starts a node for each format, which is the newest that the node knows.
+    pub(crate) fn with_formats(formats: impl IntoIterator<Item = Format>) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -96,12 +101,12 @@ impl FakeStore {
         let authority = Authority::create("fake").unwrap();
         let store = Arc::new(Mutex::new(Store::default()));
         let _inside = runtime.enter();
-        for node in (1..=nodes).map(NodeId) {
+        for (node, format) in (1..).map(NodeId).zip(formats) {
             let shared = store.clone();
             let answer =
                 move |request| Behaviour::Answer(shared.lock().unwrap().serve(node, request));
             let listen = (Ipv4Addr::LOCALHOST, 0).into();
-            let (address, _) = fake_node::start(&authority, node, listen, Format::NEWEST, answer);
+            let (address, _) = fake_node::start(&authority, node, listen, format, answer);
             store.lock().unwrap().members.push(fake_node::member(node, address));
         }
         let folder = tempfile::tempdir().unwrap();
@@ -143,6 +148,12 @@ impl FakeStore {
     /// Lets every listing fail, and asks the client to try again after a second.
     pub(crate) fn refuse_listings(&self) {
         self.store.lock().unwrap().unlistable = true;
+    }
+
+    pub(crate) fn report_unreachable(&self, index: usize, state: &str) -> String {
+        let member = &mut self.store.lock().unwrap().members[index];
+        (member.reachable, member.state) = (false, state.to_owned());
+        member.name.clone()
     }
 
     pub(crate) fn set_n(&self, n: u8) {
@@ -522,7 +533,9 @@ impl Store {
             Request::Overview if self.overviews.len() > 1 => {
                 Reply::Overview(self.overviews.remove(0))
             }
-            Request::Overview => Reply::Overview(self.overviews[0].clone()),
+            Request::Overview => {
+                Reply::Overview(self.overviews[0].replace("$NODE", &node.0.to_string()))
+            }
             Request::Transfers => Reply::Transfers(self.transfers()),
             Request::Explain { name, .. } => Reply::Explanation(Explanation {
                 partition: PartitionId(3),

@@ -1,5 +1,6 @@
 //! `cluster health`, `cluster wait` and `top`.
 
+use dynamo_types::Format;
 use serde_json::{Value, json};
 
 use crate::fake_store::{FakeStore, assert_says, text};
@@ -41,6 +42,32 @@ fn health_prints_the_progress_of_each_fill() {
         text(&health.stdout),
         "ok: A\\nB. Why.\nprogress: a has\\n5 %\nprogress: b has 7 %\n"
     );
+}
+
+#[test]
+fn health_asks_the_newest_node() {
+    let store = FakeStore::with_formats([Format(6), Format::NEWEST, Format(6)]);
+    let mut signed = overview("ok", &[], 0);
+    signed["answered_by"] = json!("$NODE");
+    store.give_overviews(&[signed]);
+    // On a slow machine, the command may ask before it has connected to all nodes.
+    assert!((0..10).any(|_| store.json(&["cluster", "health", "--json"])["answered_by"] == "2"));
+}
+
+#[test]
+fn health_says_when_a_node_of_an_older_release_answered() {
+    let store = FakeStore::start(1);
+    for (own, other, is_old) in
+        [("0.1.5", "0.1.5", true), ("9.0.9", "9.0.10", true), ("9.0.10", "9.0.9", false)]
+    {
+        let node = |name, version| json!({"name": name, "presence": "up", "version": version});
+        let mut mixed = overview("ok", &[], 0);
+        mixed["answered_by"] = json!("a");
+        mixed["nodes"] = json!([node("a", own), node("b", other)]);
+        store.give_overviews(&[mixed]);
+        let health = store.must(&["cluster", "health"]);
+        assert_eq!(text(&health.stderr).contains(&format!("a (release {own}) answered")), is_old);
+    }
 }
 
 #[test]
