@@ -381,6 +381,9 @@ pub struct BucketDeleteArguments {
     /// or serves degraded requests.
     #[arg(long, short = 'r', value_parser = clap::value_parser!(u8).range(1..))]
     pub r: Option<u8>,
+    /// How many replicas must store each delete. Overrides the bucket's w.
+    #[arg(long, short = 'w', value_parser = clap::value_parser!(u8).range(1..))]
+    pub w: Option<u8>,
     /// Skips the confirmation prompt.
     #[arg(long)]
     pub yes: bool,

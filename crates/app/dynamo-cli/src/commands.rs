@@ -7,6 +7,7 @@ mod change;
 mod changes;
 mod cluster;
 mod delete_prefix;
+mod deletion;
 mod explain;
 mod export;
 mod health;

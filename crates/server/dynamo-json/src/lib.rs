@@ -24,7 +24,7 @@ mod versions;
 
 pub use buckets::{BucketBody, SettingsBody, policy_warning, profile_name};
 pub use cluster::{ClusterBody, RingBody, cluster, ring};
-pub use contents::{DeletionBody, SizeBody};
+pub use contents::{DeletionBody, SizeBody, unavailable_members};
 pub use explanation::{ExplanationBody, explanation};
 pub use resize::{QuorumBody, ResizeBody, ResizedBucketBody, resize};
 pub use revocations::{RevocationBody, RevocationsBody, RevokedBody};

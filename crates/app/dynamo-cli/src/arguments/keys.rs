@@ -71,8 +71,8 @@ pub struct DeletePrefixArguments {
     /// Decodes PREFIX from base64, for keys that are not text.
     #[arg(long)]
     pub key_base64: bool,
-    /// How many replicas must list and read each key. The default is enough to find every acknowledged
-    /// put. With fewer, some keys may not be deleted.
+    /// How many replicas must list and read each key. The default is enough to find every put that w
+    /// replicas have stored. With fewer, some keys may not be deleted.
     #[arg(long, short = 'r', value_parser = clap::value_parser!(u8).range(1..))]
     pub r: Option<u8>,
     /// How many replicas must store each delete. Overrides the bucket's w.

@@ -12,14 +12,12 @@ use base64::engine::general_purpose::STANDARD;
 use dynamo_bulk::metadata::Metadata;
 use dynamo_bulk::reading::{listing, next_page};
 use dynamo_bulk::retries::{ObjectError, RequestError as _, SHORT_PATIENCE, repeat};
-use dynamo_client::{
-    Bucket, BucketDetails, Client, Degraded, DeleteError, GetError, Invalid, Key, List,
-    QuorumScope, Replication,
-};
+use dynamo_client::{Bucket, Client, DeleteError, GetError, Invalid, Key, List};
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::change::confirm;
+use super::deletion::{QUORUM_REMEDY, Unavailable, check_w, listing_quorum};
 use super::list::{count_first_page, ensure_none_left};
 use crate::arguments::DeletePrefixArguments;
 use crate::output::{self, counted, harmless};
@@ -27,8 +25,6 @@ use crate::progress::Progress;
 
 /// Enough deletes to share syncs. Each reads its value first, so more would queue behind large values.
 const CONCURRENT_DELETES_MAX: usize = 32;
-
-const QUORUM_REMEDY: &str = "if nodes are down, start them, or use fewer replicas with -r and -w";
 
 pub(super) async fn delete_prefix(
     client: &Client,
@@ -40,10 +36,7 @@ pub(super) async fn delete_prefix(
         yes || io::stdin().is_terminal(),
         "nothing was deleted: there is no terminal to confirm on; pass --yes"
     );
-    ensure!(
-        w.is_none() || !bucket.is_linearizable(),
-        "nothing was deleted: a linearizable bucket always writes to a majority; leave out -w"
-    );
+    check_w(&bucket, w)?;
     let (r, metadata) = match r {
         Some(r) => (r, None),
         None => {
@@ -58,6 +51,7 @@ pub(super) async fn delete_prefix(
         let keys = count_first_page(list.clone()).await.context(QUORUM_REMEDY)?;
         confirm(&format!("{bucket} has {keys} {shown}. Delete all such keys for good?")).await?;
     }
+    let unavailable = Unavailable::at_start(client).await?;
     let deletion = Deletion { client: client.clone(), bucket: bucket.clone(), r, w };
     let mut progress = Progress::new("keys", None);
     let outcome = deletion.run(list.clone(), &mut progress).await;
@@ -70,27 +64,22 @@ pub(super) async fn delete_prefix(
     if let Some(metadata) = metadata {
         metadata.ensure_same_replication().await?;
     }
+    let unavailable = unavailable.report(client, &keys).await?;
     if json {
         let (field, prefix) = match key_base64 {
             true => ("prefix_base64", STANDARD.encode(prefix.as_bytes())),
             false => ("prefix", String::from_utf8_lossy(prefix.as_bytes()).into_owned()),
         };
-        output::json(
-            &json!({"bucket": bucket.as_str(), field: prefix, "deleted": progress.done()}),
-        )?;
+        let mut body =
+            json!({"bucket": bucket.as_str(), field: prefix, "deleted": progress.done()});
+        if !unavailable.is_empty() {
+            body["unavailable"] = unavailable.into();
+        }
+        output::json(&body)?;
     } else {
         output::line(&format!("deleted {keys} {shown} from {bucket}"))?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// An r that overlaps every acknowledged put, and the deletes of this command. A local or degraded put
-/// may have a single copy.
-fn listing_quorum(bucket: &BucketDetails, n: Replication, w: Option<u8>) -> u8 {
-    let BucketDetails { settings, policy, .. } = bucket;
-    let keeps_w = policy.quorum == QuorumScope::Any && policy.degraded == Degraded::Refuse;
-    let copies = if keeps_w { settings.w.min(w.unwrap_or(u8::MAX)) } else { 1 };
-    settings.r.max((n.get() + 1).saturating_sub(copies))
 }
 
 #[derive(Clone)]

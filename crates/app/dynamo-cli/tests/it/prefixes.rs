@@ -87,3 +87,25 @@ fn the_command_fails_if_n_has_changed_since_it_chose_its_quorum() {
     store.change_n_at_next_get(3);
     assert_says(&store.dynamo(&DELETE_NOW), 1, "N has changed from 1 to 3");
 }
+
+#[test]
+fn deletions_report_the_members_that_are_unavailable() {
+    for command in [&DELETE_NOW[..], &["bucket", "delete", "b", "--yes"]] {
+        let store = FakeStore::start(3);
+        store.report_unreachable(2, "removed");
+        assert!(!text(&store.must(command).stderr).contains("incomplete"));
+        let name = store.report_unreachable(1, "member");
+        assert_says(&store.dynamo(command), 0, &format!("({name}); once they are back"));
+        assert_eq!(store.json(&[command, &["--json"]].concat())["unavailable"], json!([name]));
+    }
+}
+
+#[test]
+fn a_higher_w_does_not_weaken_the_listing_of_a_bucket_deletion() {
+    let store = store_with(&[]);
+    store.set_n(3);
+    store.must(&["bucket", "set", "b", "-r", "1", "-w", "1"]);
+    store.must(&["bucket", "delete", "b", "--yes", "-w3"]);
+    assert_eq!(store.take_read_quorums().last(), Some(&Some(3)));
+    assert_says(&store.dynamo(&["bucket", "delete", ":b", "--yes", "-w1"]), 1, "leave out -w");
+}

@@ -160,10 +160,11 @@ impl DeleteBucket {
     }
 
     request_options! {
-        /// Sets how many replicas of each partition must list their keys. By default, enough are
-        /// asked to meet every acknowledged put: all, if w is 1 or the bucket is local or degraded.
-        /// With fewer, a key survives if only the other replicas have it.
+        /// Sets how many replicas of each partition must list their keys. The default is N - w + 1,
+        /// with the w of this deletion, or all if the bucket is local or degraded. A key survives if
+        /// only the other replicas have it, as after a put that a fallback acknowledged.
         r,
+        w,
     }
 
     /// Deletes up to 1,000 keys and returns how many, which may be 0. After the last keys, removes

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use dynamo_messages::{Reply, Request};
-use dynamo_types::{BucketSettings, Key, Position, Profile, Replication};
+use dynamo_messages::{ClusterView, Reply, Request};
+use dynamo_types::{BucketSettings, ClusterId, Key, NodeId, Position, Profile, Replication};
 use serde_json::{Value, json};
 
 use crate::backups::{dynamo, try_dynamo};
@@ -77,6 +77,13 @@ fn node_with_keys(all: Vec<Key>, live: Arc<Mutex<BTreeSet<Key>>>) -> FakeNode {
             let settings = BucketSettings::of_profile(Profile::default(), n);
             Some(Reply::Bucket { bucket, settings, version: 0 })
         }
+        Request::Cluster => Some(Reply::Cluster(ClusterView {
+            cluster: ClusterId(1),
+            answered_by: NodeId(1),
+            replication: Replication::new(3).unwrap(),
+            partition_count: 8,
+            members: Vec::new(),
+        })),
         other => panic!("{other:?}"),
     })
 }
@@ -133,6 +140,26 @@ fn while_a_node_is_down_only_a_bucket_with_single_copies_needs_r_for_its_deletio
     for bucket in ["measured", "degraded"] {
         assert_eq!(get(cluster.http(1), &object(bucket)).status, 404);
     }
+}
+
+#[test]
+fn while_a_node_is_down_a_deletion_reports_it_and_can_use_a_lower_w() {
+    let mut cluster = Cluster::start(3);
+    dynamo(&cluster, "bucket set b -r 1 -w 3".split(' '));
+    let settings = |number| get(cluster.http(number), "/v1/buckets/b").json();
+    until("all nodes have the settings", || (1..=3).all(|n| settings(n)["version"] == 1));
+    dynamo(&cluster, ["put", "b", "k", "v"]);
+    assert!(cluster.terminate(3).success());
+
+    let target = format!("/v1/buckets/other?{PATIENT}");
+    until("the last page reports the node", || {
+        let page = request(cluster.http(1), "DELETE", &target, &[], None).json();
+        page["more"] == false && page["unavailable"] == json!(["node-3"])
+    });
+    let refusal = try_dynamo(&cluster, "bucket delete b --yes".split(' ')).unwrap_err();
+    assert!(refusal.to_string().contains("with -r and -w"), "{refusal}");
+    dynamo(&cluster, "bucket delete b --yes -w 2".split(' '));
+    assert_eq!(get(cluster.http(1), &format!("/v1/kv/b/k?{PATIENT}")).status, 404);
 }
 
 #[test]

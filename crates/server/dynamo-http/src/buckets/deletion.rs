@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
-use dynamo_json::DeletionBody;
+use dynamo_json::{DeletionBody, unavailable_members};
 use dynamo_messages::{Reply, Request};
 use dynamo_types::{Bucket, Key};
 use http::{Response, Uri};
@@ -42,11 +42,18 @@ pub(crate) async fn delete(
     let options = query.options(state.known_replication()?)?;
     query.finish()?;
     let is_first_page = after.is_none();
+    // This comes first, so that its failure leaves the page untouched.
+    let unavailable = match state.ask(Request::Cluster).await? {
+        Reply::Cluster(cluster) => unavailable_members(&cluster),
+        other => return Err(unexpected(other)),
+    };
     let reply = state.ask(Request::DeleteKeys { bucket: bucket.clone(), after, options }).await?;
     let Reply::KeysDeleted { deleted, next } = reply else { return Err(unexpected(reply)) };
+    let page =
+        |next| DeletionBody::new(&bucket, deleted.into(), next).with_unavailable(unavailable);
     if next.is_none() && (is_final_pass || is_first_page) {
         remove_settings(&state, bucket.clone()).await?;
-        return Ok(json(&DeletionBody::new(&bucket, deleted.into(), None)));
+        return Ok(json(&page(None)));
     }
     let position = Position { is_final_pass: is_final_pass || next.is_none(), after: next };
     let cursor = scope.cursor(&position.to_bytes());
@@ -54,7 +61,7 @@ pub(crate) async fn delete(
     // In the first pass it stays a key, which nodes of older releases understand.
     let key = position.after.as_ref().filter(|_| !position.is_final_pass);
     let next = key.map_or_else(|| cursor.clone(), target::encoded);
-    Ok(json(&DeletionBody::new(&bucket, deleted.into(), Some(next)).with_cursor(cursor)))
+    Ok(json(&page(Some(next)).with_cursor(cursor)))
 }
 
 /// Where a page begins.

@@ -8,6 +8,7 @@ use dynamo_json::{BucketBody, DeletionBody, SizeBody};
 use serde::Serialize;
 
 use super::super::change::confirm;
+use super::super::deletion::{QUORUM_REMEDY, Unavailable, check_w, listing_quorum};
 use super::super::list::{count_first_page, ensure_none_left};
 use crate::arguments::{BucketDeleteArguments, BucketListArguments};
 use crate::output;
@@ -60,8 +61,18 @@ pub(super) async fn delete(
     client: &Client,
     arguments: BucketDeleteArguments,
 ) -> anyhow::Result<()> {
-    let BucketDeleteArguments { bucket, r, yes, json } = arguments;
+    let BucketDeleteArguments { bucket, mut r, w, yes, json } = arguments;
+    check_w(&bucket, w)?;
     let (mut list, mut deletion) = (client.list(&bucket), client.delete_bucket(&bucket));
+    if let Some(w) = w {
+        deletion = deletion.w(w);
+        if r.is_none() {
+            // The node would derive r from this w alone, and miss puts that used a lower one.
+            let metadata = Metadata::discover(client, None, SHORT_PATIENCE).await?;
+            let settings = metadata.settings(&bucket).await?;
+            r = Some(listing_quorum(&settings, metadata.cluster.replication, Some(w)));
+        }
+    }
     if let Some(r) = r {
         (list, deletion) = (list.r(r), deletion.r(r));
     }
@@ -77,6 +88,7 @@ pub(super) async fn delete(
         confirm(&format!("{bucket} has {keys}. Delete all its objects and its settings for good?"))
             .await?;
     }
+    let unavailable = Unavailable::at_start(client).await?;
     let mut progress = Progress::new("keys", None);
     let outcome = loop {
         match deletion.next_batch().await {
@@ -93,16 +105,15 @@ pub(super) async fn delete(
             "a linearizable bucket needs a majority of each key's replicas; start the nodes that are \
              down and repeat the command"
         }
-        Err(DeleteBucketError::Keys(PutError::NotEnoughReplicas { .. })) if r.is_none() => {
-            "start the nodes that are down and repeat the command, or let fewer replicas list the \
-             keys with -r"
-        }
+        Err(DeleteBucketError::Keys(PutError::NotEnoughReplicas { .. })) => QUORUM_REMEDY,
         _ => "repeat the command to go on",
     };
     outcome.with_context(|| format!("stopped after at least {keys}; {remedy}"))?;
     ensure_none_left(list, &keys, &format!("to {bucket}")).await?;
+    let unavailable = unavailable.report(client, &keys).await?;
     if json {
-        return Ok(output::json(&DeletionBody::new(&bucket, progress.done(), None))?);
+        let body = DeletionBody::new(&bucket, progress.done(), None);
+        return Ok(output::json(&body.with_unavailable(unavailable))?);
     }
     Ok(output::line(&format!("deleted {bucket} with {keys}"))?)
 }
