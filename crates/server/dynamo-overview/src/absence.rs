@@ -56,11 +56,16 @@ impl Judge<'_> {
         };
         let back = if nodes.len() == 1 { "it is" } else { "they are" };
         let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+        let cause = if presence == Presence::Silent {
+            "Overload can cause this too: check `dynamo top`. "
+        } else {
+            ""
+        };
         Some(Finding {
             level: Level::Look,
             kind,
             title: clause(&names, singular, plural),
-            detail: format!("{writes} delivered when {back} back. {}", self.who_may_stop()),
+            detail: format!("{cause}{writes} delivered when {back} back. {}", self.who_may_stop()),
             // A node that has just missed its first question is not in the history yet.
             since: (presence == Presence::Down).then_some(since),
             commands: self.bring_back(nodes.first().copied()),
