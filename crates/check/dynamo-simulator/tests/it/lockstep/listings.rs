@@ -321,6 +321,19 @@ fn a_deletion_finds_a_put_that_its_coordinator_has_missed() {
 }
 
 #[test]
+fn a_higher_w_does_not_make_a_deletion_ask_fewer_replicas() {
+    let mut script = indexed(3, 3);
+    script.set_bucket(BucketSettings { r: 1, w: 1, ..settings_of(Profile::BusinessLogic) });
+    script.faults().full_disks.insert(node(1));
+    script.write(node(2), "k", "v", &[]);
+    script.faults().full_disks.clear();
+    let options = Options { w: Some(3), ..Options::default() };
+    let reply =
+        script.request(node(1), Request::DeleteKeys { bucket: bucket(), after: None, options });
+    assert_eq!(reply, Reply::KeysDeleted { deleted: 1, next: None });
+}
+
+#[test]
 fn a_put_that_the_listing_has_not_seen_survives_the_deletion() {
     let mut script = indexed(3, 3);
     script.write(node(1), "k", "listed", &[]);

@@ -95,8 +95,10 @@ impl Listings<'_> {
         // A local or degraded put may have a single copy.
         let policy = self.buckets.policy(&bucket);
         let keeps_w = policy.quorum == QuorumScope::Any && policy.degraded == Degraded::Refuse;
+        // The request's w may be higher than that of the puts.
+        let of_bucket = self.buckets.quorums(self.registers, &bucket, &Options::default());
         let listed_by = ListQuorum::from_fn(|size| {
-            let copies = if keeps_w { quorums.w(size) } else { 1 };
+            let copies = if keeps_w { quorums.w(size).min(of_bucket.w(size)) } else { 1 };
             let overlapping = if options.r.is_some() { 1 } else { size.get() + 1 - copies };
             quorums.r(size).max(overlapping)
         });
