@@ -122,8 +122,10 @@ impl TenantCounts {
     fn begin_interval(&mut self, interval_end: Instant) {
         let finished = (self.held_at_start + self.started).saturating_sub(self.held);
         let is_piling_up = finished.max(THROTTLED_REQUESTS_MIN) < self.held_at_start;
+        // A tenant that sends separate bursts never finishes more than its throttle, however idle the node is.
+        let allowed = if self.held == 0 { 2 * finished } else { finished };
         let throttle =
-            (is_piling_up || self.has_hit_throttle).then_some(finished.max(THROTTLED_REQUESTS_MIN));
+            (is_piling_up || self.has_hit_throttle).then_some(allowed.max(THROTTLED_REQUESTS_MIN));
         *self = Self {
             held: self.held,
             held_at_start: self.held,
@@ -209,6 +211,24 @@ mod tests {
         for (ms, tenant, requests) in sent {
             assert_eq!(send(&mut counts, ms, tenant, requests, 4096), requests);
         }
+    }
+
+    #[test]
+    fn the_throttle_of_a_tenant_with_separate_bursts_ends_after_a_stall() {
+        let mut counts = RequestCounts::default();
+        counts.distinguish_tenants();
+        let stall = [(0, 2, 1), (0, 1, 1_000), (500, 1, 1), (1_000, 1, 1)];
+        assert_eq!(
+            stall.map(|(ms, tenant, n)| send(&mut counts, ms, tenant, n, 4096)),
+            [1, 1_000, 1, 0]
+        );
+        let mut held = 1_001;
+        let bursts = [2_000, 4_000, 6_000].map(|ms| {
+            (0..held).for_each(|_| counts.end(Tenant::new(1).request_id(0)));
+            held = send(&mut counts, ms, 1, 3_000, 4096);
+            held
+        });
+        assert_eq!(bursts, [2_002, 3_000, 3_000]);
     }
 
     #[test]
