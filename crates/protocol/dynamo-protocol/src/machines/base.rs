@@ -75,6 +75,8 @@ pub(crate) struct Base {
     /// The scans under way. Each owner bounds its own.
     scans: BTreeMap<ScanId, ScanOwner>,
     pub(crate) requests: RequestCounts,
+    /// When this node last accepted a rerouted hint, whose write may be much older than the hint.
+    pub(crate) rerouted_hint_at: Option<Instant>,
     /// Replies that `Node` has yet to pass to `listings`, which bounds its deletes.
     answered_deletes: VecDeque<(OperationId, Reply)>,
 }
@@ -136,6 +138,7 @@ impl Base {
             next_operation,
             scans: BTreeMap::new(),
             requests: RequestCounts::default(),
+            rerouted_hint_at: None,
             answered_deletes: VecDeque::new(),
             config,
         }

@@ -69,7 +69,8 @@ pub(crate) struct HandoffState {
     /// When each node last refused one of its own hints because its disk was full.
     full_at: BTreeMap<NodeId, Instant>,
     /// When this node last had no hints for each member, which bounds the age of its present hints. A
-    /// member has no entry while it has hints from before the start or the last change of a replica set.
+    /// member has no entry while it has hints from before the start, the last change of a replica set, or a
+    /// refusal by its full disk.
     empty_at: BTreeMap<NodeId, Instant>,
 }
 
@@ -210,7 +211,12 @@ impl Handoff<'_> {
     /// When to try again, if a maximum repair rate holds a hint back. A hint may wait only while the GC
     /// watermark waits for it, or else its put could arrive after the tombstone was collected.
     fn postponement(&self, intended: NodeId, copies: &[Placement]) -> Option<Instant> {
-        let age = self.base.now.monotonic.saturating_since(*self.state.empty_at.get(&intended)?);
+        let empty_at = *self.state.empty_at.get(&intended)?;
+        // A backlog may include a rerouted hint, unless it was empty well after that hint had reached the disk.
+        if self.base.rerouted_hint_at.is_some_and(|at| empty_at < at + REROUTE_INTERVAL) {
+            return None;
+        }
+        let age = self.base.now.monotonic.saturating_since(empty_at);
         let is_awaited = self.membership.format() >= BACKLOGS_FROM && age < POSTPONEMENT_MAX;
         // A rerouted hint has several holders, whose pauses might never end together.
         let is_direct = copies == [Placement::own(intended)];
@@ -373,6 +379,9 @@ impl Handoff<'_> {
         let place = if copy.is_hint() { Place::Hint(copy.member) } else { Place::Own };
         let mut job = IncomingWrite::new(ReplyTo::Local(operation), record.pieces().collect());
         job.acknowledging = copy.is_hint();
+        if copy.is_hint() {
+            self.base.rerouted_hint_at = Some(self.base.now.monotonic);
+        }
         self.base.replica.submit(name, place, Job::Write(job));
         operation
     }
@@ -443,6 +452,8 @@ impl Handoff<'_> {
             self.state.refused_by_fallbacks += usize::from(copy.is_hint());
             if outcome == WriteOutcome::DiskFull && from == of.intended {
                 self.state.full_at.insert(from, self.base.now.monotonic);
+                // The GC watermark no longer waits for these hints, so they must not be postponed.
+                self.state.empty_at.remove(&from);
             }
             self.handoff_event(HandoffEvent::Refused(delivery));
             return;

@@ -98,6 +98,9 @@ impl Holder<'_> {
             }
             return;
         };
+        if write.register.is_none() && place != Place::Own {
+            self.base.rerouted_hint_at = Some(self.base.now.monotonic);
+        }
         // An older release cannot pause. Counting its writes would stall anti-entropy without slowing them.
         if write.register.is_none() && self.membership.may_ask(from, REPAIR_PAUSES_FROM) {
             self.base.count_repair_received(from, &write.pieces);
