@@ -1,7 +1,9 @@
 """What all kinds of bucket have: listings, multi-gets, settings and a change feed."""
 
+import re
 import sys
 from abc import ABC, abstractmethod
+from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from numbers import Real
@@ -9,7 +11,6 @@ from typing import Any, Generic, Literal, TypeVar
 from urllib.parse import unquote_to_bytes
 
 from ._cluster import Cluster, Query, Request
-from ._cursor import cursor_scope, from_cursor, to_cursor
 from ._encoding import JSON, Key, Stop, check, check_stop, from_json, milliseconds, to_bytes, to_json, to_segment
 from ._pool import Lane
 from ._steps import Emit, Steps, Stream, operation, stream
@@ -106,14 +107,13 @@ class Keyspace(ABC, Generic[E]):
         """Returns the next `limit` entries of a range. Only the last page has fewer, and it may be empty."""
         check("limit", limit, int, "an int")
         query = {**range_query(prefix, start, below, order), "values": "true"}
-        scope = cursor_scope(self.name, order, to_bytes(prefix or b""))
-        after = from_cursor(scope, cursor)
+        after = _from_cursor(cursor)
         entries: list[E] = []
         while True:
             found, after = yield from self._fetch(query, limit - len(entries), after, "objects")
             entries += [entry for entry in map(self._listed, found) if entry is not None]
             if after is None or len(entries) >= limit:
-                return Page(entries, None if after is None else to_cursor(scope, after))
+                return Page(entries, None if after is None else urlsafe_b64encode(after).decode().rstrip("="))
 
     @operation
     def settings(self) -> Steps[dict[str, Any]]:
@@ -215,3 +215,12 @@ def range_query(prefix: Key, start: Key | None, below: Key | None, order: Order)
 def quorum_query(r: int | None, w: int | None, strict: bool) -> Query:
     check("strict", strict, int | None, "a bool")
     return {"r": r, "w": w, "quorum": "strict" if strict else None}
+
+
+def _from_cursor(cursor: str | None) -> bytes | None:
+    check("cursor", cursor, str | None, "a str")
+    if cursor is None:
+        return None
+    if len(cursor) % 4 == 1 or not re.fullmatch(r"[A-Za-z0-9_-]+", cursor):
+        raise ValueError("the cursor is not from a page of a range")
+    return urlsafe_b64decode(cursor + "==")

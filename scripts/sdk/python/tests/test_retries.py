@@ -126,13 +126,8 @@ class Retries(unittest.TestCase):
             return httpx.Response(200, json={"objects": objects, "more": True, "next": key})
 
         with Client("a", transport=httpx.MockTransport(respond)) as db:
-            bucket, cursor = db.bucket("b", TEXT), "eP8ly0c"
-            page = bucket.page(limit=2, cursor=cursor)
-            self.assertEqual(([entry.key for entry in page.entries], page.cursor), (["xx", "xxx"], "eHh47-aQjA"))
-            self.assertRaisesRegex(ValueError, "cursor", bucket.page, cursor=cursor[:-1])
-            self.assertRaisesRegex(ValueError, "cursor", bucket.page, cursor=cursor, order="desc")
-            self.assertRaisesRegex(ValueError, "cursor", bucket.page, "x", cursor=cursor)
-            self.assertRaisesRegex(ValueError, "cursor", db.bucket("c", TEXT).page, cursor=cursor)
+            page = db.bucket("b", TEXT).page(limit=2, cursor="eA")
+        self.assertEqual(([entry.key for entry in page.entries], page.cursor), (["xx", "xxx"], "eHh4"))
 
     def test_settings_come_from_the_newest_copy(self) -> None:
         def respond(request: httpx.Request) -> httpx.Response:

@@ -1,7 +1,7 @@
 // What all kinds of bucket have: listings, multi-gets, a change feed and settings.
 
+import { Buffer } from "node:buffer";
 import type { Query, Sender } from "./cluster.js";
-import { cursorScope, fromCursor, toCursor } from "./cursor.js";
 import {
   fromJson,
   type JsonString,
@@ -98,8 +98,10 @@ export abstract class Keyspace<Found, E> {
     if (!(Number.isInteger(+limit) && limit > 0)) {
       throw new RangeError("limit must be a positive integer");
     }
-    const scope = cursorScope(this.name, options.order ?? "asc", options.prefix ?? "");
-    const after = typeof cursor === "string" ? fromCursor(scope, cursor) : undefined;
+    const after = typeof cursor === "string" ? Buffer.from(cursor, "base64url") : undefined;
+    if (after && (!cursor || after.toString("base64url") !== cursor)) {
+      throw new TypeError("the cursor is not from an earlier page");
+    }
     const page: Page<E> = { entries: [], cursor: undefined };
     for await (const { items, next } of this.#list<Found>(
       { ...options, limit },
@@ -107,7 +109,7 @@ export abstract class Keyspace<Found, E> {
       after,
     )) {
       page.entries.push(...this.decode(items));
-      page.cursor = next && toCursor(scope, next);
+      page.cursor = next && Buffer.from(next).toString("base64url");
     }
     return page;
   }
