@@ -13,9 +13,9 @@ use dynamo_types::Instant;
 use crate::event::ClientId;
 use crate::sharing::{SharedLimit, Tenant};
 
-/// A throttled tenant may always have this many requests in progress: all long polls, which cost nothing while they
-/// wait, and a few others.
-const THROTTLED_REQUESTS_MIN: usize = 320;
+/// A throttled tenant may always have this many requests in progress. The default limits allow as many to one native
+/// connection, or to the HTTP requests with their multi-gets, and so few leave time for other tenants.
+const THROTTLED_REQUESTS_MIN: usize = 1024;
 
 /// A tenant counts as present for this long after its last request. Applications that are nearly idle ask more often.
 const PRESENCE: Duration = Duration::from_secs(30);
@@ -199,15 +199,15 @@ mod tests {
     #[test]
     fn a_flood_next_to_another_tenant_may_queue_only_what_the_node_finishes_in_a_quarter_of_the_timeout()
      {
-        let rates = [2_000, 100, 4_000, 20_000, 2_000];
-        assert_eq!(flood(rates, 0..50_000), [1_000, THROTTLED_REQUESTS_MIN, 2_000, 4_096, 1_000]);
+        let rates = [3_000, 100, 4_000, 20_000, 3_000];
+        assert_eq!(flood(rates, 0..50_000), [1_500, THROTTLED_REQUESTS_MIN, 2_000, 4_096, 1_500]);
     }
 
     #[test]
     fn long_polls_do_not_throttle_a_later_burst() {
         let mut counts = RequestCounts::default();
         counts.distinguish_tenants();
-        let sent = [(0, 2, 1), (0, 1, 256), (1_000, 1, 1), (2_000, 1, 1_000)];
+        let sent = [(0, 2, 1), (0, 1, 256), (1_000, 1, 1), (2_000, 1, 2_000)];
         for (ms, tenant, requests) in sent {
             assert_eq!(send(&mut counts, ms, tenant, requests, 4096), requests);
         }
@@ -217,23 +217,23 @@ mod tests {
     fn the_throttle_of_a_tenant_with_separate_bursts_ends_after_a_stall() {
         let mut counts = RequestCounts::default();
         counts.distinguish_tenants();
-        let stall = [(0, 2, 1), (0, 1, 1_000), (500, 1, 1), (1_000, 1, 1)];
+        let stall = [(0, 2, 1), (0, 1, 2_000), (500, 1, 1), (1_000, 1, 1)];
         assert_eq!(
             stall.map(|(ms, tenant, n)| send(&mut counts, ms, tenant, n, 4096)),
-            [1, 1_000, 1, 0]
+            [1, 2_000, 1, 0]
         );
-        let mut held = 1_001;
+        let mut held = 2_001;
         let bursts = [2_000, 4_000, 6_000].map(|ms| {
             (0..held).for_each(|_| counts.end(Tenant::new(1).request_id(0)));
-            held = send(&mut counts, ms, 1, 3_000, 4096);
+            held = send(&mut counts, ms, 1, 5_000, 4096);
             held
         });
-        assert_eq!(bursts, [2_002, 3_000, 3_000]);
+        assert_eq!(bursts, [4_002, 4_095, 4_095]);
     }
 
     #[test]
     fn a_lone_tenant_is_not_throttled_however_slow_the_node_is() {
         assert_eq!(flood([1_000; 5], 0..0), [4_096; 5]);
-        assert_eq!(flood([1_000; 5], 0..5_000), [500, 500, 500, 4_096, 4_096]);
+        assert_eq!(flood([3_000; 5], 0..5_000), [1_500, 1_500, 1_500, 4_096, 4_096]);
     }
 }
