@@ -161,8 +161,9 @@ impl DeleteBucket {
 
     request_options! {
         /// Sets how many replicas of each partition must list their keys. The default is N - w + 1,
-        /// with the w of this deletion, or all if the bucket is local or degraded. A key survives if
-        /// only the other replicas have it, as after a put that a fallback acknowledged.
+        /// with the lower of the bucket's w and this deletion's, or all if the bucket is local or
+        /// degraded. A key survives if only the other replicas have it, as after a put that a fallback
+        /// acknowledged.
         r,
         w,
     }
