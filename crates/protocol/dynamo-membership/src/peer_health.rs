@@ -191,6 +191,14 @@ impl PeerHealth {
         })
     }
 
+    /// Whether the peer has been suspect, and has not answered since. Unlike
+    /// [`is_healthy`](Self::is_healthy), this does not change while the peer is on trial.
+    #[must_use]
+    pub fn has_stopped_answering(&self, node: NodeId) -> bool {
+        let peer = self.peers.get(&node);
+        peer.is_some_and(|peer| peer.timeouts_in_a_row >= Self::TIMEOUTS_TO_SUSPECT)
+    }
+
     /// Whether data should reach this node from elsewhere if it can: the peer is in another zone.
     /// By default every node is alone in its zone, even in one room. Such a node goes by the peer's
     /// quickest answer.

@@ -2,7 +2,7 @@
 //!
 //! The fields travel as JSON between releases: add new ones, and never change the meaning of one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_json::latencies::Latencies;
 use dynamo_json::measurements::Windows;
@@ -39,6 +39,9 @@ pub struct Figures {
     pub process: Option<ProcessFigures>,
     /// Members without a link, and for how long they were unlinked without being judged down.
     pub unlinked: BTreeMap<u64, u64>,
+    /// Members whose last requests from this member have all timed out. A link that carries data in only one
+    /// direction can stay open for seconds.
+    pub unanswering: BTreeSet<u64>,
     pub hints: BTreeMap<u64, Backlog>,
     pub hint_bytes: u64,
     pub hint_bytes_max: u64,

@@ -187,9 +187,12 @@ fn presence(facts: &Facts, member: &Member) -> Presence {
 fn count_copies(facts: &Facts, nodes: &[NodeSummary]) -> (Ring, Vec<Quorum>) {
     // A distant or busy member may miss the short round of questions, and still serve requests.
     let own = facts.reports().find(|(member, _)| member.id == facts.own);
-    let is_linked = |id: NodeId| own.is_some_and(|(_, own)| !own.unlinked.contains_key(&id.0));
-    let serves =
-        |n: &&NodeSummary| n.is_up() || n.presence == Presence::Silent && is_linked(n.node);
+    let answers = |NodeId(id)| {
+        own.is_some_and(|(_, own)| {
+            !own.unlinked.contains_key(&id) && !own.unanswering.contains(&id)
+        })
+    };
+    let serves = |n: &&NodeSummary| n.is_up() || n.presence == Presence::Silent && answers(n.node);
     let serving: BTreeSet<NodeId> = nodes.iter().filter(serves).map(|n| n.node).collect();
     let reach = Reach::new(facts, |id| serving.contains(&id));
     let (readable, writable) = reach.copies();

@@ -158,6 +158,20 @@ fn silent_members_make_keys_unreadable_only_once_their_links_are_gone() {
 }
 
 #[test]
+fn linked_members_that_answer_no_request_make_keys_unreadable() {
+    let unreadable = |is_silent: bool| {
+        let overview = six_nodes(|facts| {
+            let silent = facts.members[1..3].iter_mut().filter(|_| is_silent);
+            silent.for_each(|member| member.figures = None);
+            figures(facts, 1).unanswering = [2, 3].into();
+        });
+        overview.summary.quorums[0].unreadable_partitions
+    };
+    assert!(unreadable(true) > 0);
+    assert_eq!(unreadable(false), 0, "their figures show that they answer again");
+}
+
+#[test]
 fn a_node_may_stop_exactly_if_no_key_becomes_unreadable() {
     let one_down = six_nodes(|facts| kill(facts, 2));
     assert_eq!((one_down.verdict.level, titles(&one_down)), (Level::Look, vec!["node-2 is down"]));

@@ -79,6 +79,9 @@ impl History {
             if seen.hints.count > 0 {
                 figures.hints.insert(id.0, seen.hints.backlog(now));
             }
+            if seen.has_stopped_answering {
+                figures.unanswering.insert(id.0);
+            }
             if seen.missing_link.count > 0 {
                 figures.unlinked.insert(id.0, seen.missing_link.backlog(now).stalled_seconds);
             }
@@ -106,6 +109,7 @@ impl History {
             let rows = hints.get(&id).map_or(0, |hints| hints.rows);
             seen.hints.observe(now.monotonic, rows, !is_linked || node.is_handoff_rate_limited(id));
             seen.missing_link.observe(now.monotonic, u64::from(!is_linked), is_down);
+            seen.has_stopped_answering = node.has_stopped_answering(id);
 
             let status = seen.change_status(member.status).filter(|_| !is_start);
             let presence = match (is_down, is_linked) {
@@ -139,6 +143,7 @@ struct Seen {
     since: Time,
     hints: Progress,
     missing_link: Progress,
+    has_stopped_answering: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,6 +160,7 @@ impl Seen {
             status: None,
             presence: None,
             arrivals: 0,
+            has_stopped_answering: false,
             since: Time(now.wall),
             hints,
             missing_link,

@@ -76,6 +76,12 @@ impl Node {
         members.filter(|node| !self.base.is_reachable(*node)).collect()
     }
 
+    /// Whether this node's last requests to a member have all timed out.
+    #[must_use]
+    pub fn has_stopped_answering(&self, member: NodeId) -> bool {
+        self.base.health.has_stopped_answering(member)
+    }
+
     /// Members that this node has no link to, and that are not known to be down. A starting node
     /// waits for them.
     #[must_use]
