@@ -54,6 +54,7 @@ use orphans::{Offer, Taken};
 use progress::Handover;
 
 pub(crate) use plans::Commit;
+pub(crate) use target_layout::LayoutOrigin;
 
 #[derive(Debug, Default)]
 pub(crate) struct TransfersState {

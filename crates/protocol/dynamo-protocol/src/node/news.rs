@@ -2,16 +2,16 @@
 //! have changed. Each method lists the machines that hear of it, in order.
 
 use dynamo_membership::{Gossip, GossipEvent, Members, SwimEvent, WantedLayout};
-use dynamo_messages::{PeerMessage, Reply};
+use dynamo_messages::PeerMessage;
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::{Format, NodeId};
 
 use super::Node;
 use crate::effect::Lane;
-use crate::event::ClientId;
 use crate::machines::base::Owner;
 use crate::machines::membership::GossipNews;
+use crate::machines::transfers::LayoutOrigin;
 
 impl Node {
     pub(super) fn peer_connected(&mut self, node: NodeId) {
@@ -217,19 +217,15 @@ impl Node {
 
     pub(super) fn target_layout_received(&mut self, bytes: &[u8]) {
         if let Some(target_layout) = self.transfers().later_target_layout(bytes) {
-            self.adopt_target_layout(target_layout, None);
+            self.adopt_target_layout(target_layout, LayoutOrigin::Peer);
         }
     }
 
-    pub(super) fn adopt_target_layout(
-        &mut self,
-        layout: WantedLayout,
-        told: Option<(ClientId, Reply)>,
-    ) {
+    pub(super) fn adopt_target_layout(&mut self, layout: WantedLayout, origin: LayoutOrigin) {
         if let Some(members) = self.transfers().admissions_to_keep(&layout) {
             self.decide_members(members);
         }
-        self.transfers().adopt_target_layout(layout, told);
+        self.transfers().adopt_target_layout(layout, origin);
     }
 
     /// Runs a round of transfers. It may change this node's status, and the target layout.
@@ -245,7 +241,7 @@ impl Node {
         self.handoff().reroute_hints();
         self.handoff().note_empty_backlogs();
         if let Some(target_layout) = self.transfers().renewed_plan() {
-            self.adopt_target_layout(target_layout, None);
+            self.adopt_target_layout(target_layout, LayoutOrigin::Renewal);
         }
     }
 }

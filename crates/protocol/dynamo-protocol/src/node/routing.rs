@@ -25,7 +25,7 @@ use crate::machines::health::HeldWrite;
 use crate::machines::holder::{OwnAnswer, OwnReply};
 use crate::machines::listings::ListPurpose;
 use crate::machines::membership::{Screened, UNCONFIRMED};
-use crate::machines::transfers::{Commit, TransferFacts};
+use crate::machines::transfers::{Commit, LayoutOrigin, TransferFacts};
 
 /// The answer to a request beyond the limit, and to a commit while too many others wait for the disk.
 const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
@@ -270,7 +270,7 @@ impl Node {
             self.decide_members(members);
         }
         let target_layout = self.transfers().begin_commit(&commit);
-        self.adopt_target_layout(target_layout, Some((client, commit.reply)));
+        self.adopt_target_layout(target_layout, LayoutOrigin::Commit(client, commit.reply));
         Ok(())
     }
 

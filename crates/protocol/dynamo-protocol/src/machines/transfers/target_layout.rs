@@ -15,22 +15,45 @@ use crate::rows;
 
 /// Commits that may wait for the disk. Operators are few.
 const COMMITS_MAX: usize = 16;
+/// The members to which a node passes on a layout that it has received, in case its author cannot reach
+/// them. Gossip tells any that remain. A layout takes up to hundreds of kilobytes, so not every node may
+/// send it to every other.
+const PASSED_ON_MAX: usize = 8;
+
+/// Where a target layout comes from.
+#[derive(Debug)]
+pub(crate) enum LayoutOrigin {
+    /// An operator, who gets this reply once the layout is synced here.
+    Commit(ClientId, Reply),
+    /// This node has renewed the plan.
+    Renewal,
+    Peer,
+}
 
 impl Transfers<'_> {
-    /// Adopts a target layout, stores it and sends it to all members. The operator gets the reply
-    /// in `told` once the layout is synced here.
+    /// Adopts a target layout, stores it and spreads it. Its author sends it to all members.
     pub(crate) fn adopt_target_layout(
         &mut self,
         target_layout: WantedLayout,
-        told: Option<(ClientId, Reply)>,
+        origin: LayoutOrigin,
     ) {
         self.placement.set_target(target_layout, self.membership.members());
         self.state.needs_review = true;
         self.save_target_layout();
-        if let Some((client, reply)) = told {
-            self.state.commits.push((self.state.target_stores, client, reply));
+        let mut told = self.membership.connected(self.base);
+        match origin {
+            LayoutOrigin::Commit(client, reply) => {
+                self.state.commits.push((self.state.target_stores, client, reply));
+            }
+            LayoutOrigin::Renewal => {}
+            LayoutOrigin::Peer => {
+                // The members that follow this one, so that every member follows some others.
+                told.sort_by_key(|node| *node < self.base.here);
+                told.truncate(PASSED_ON_MAX);
+                told.sort_unstable();
+            }
         }
-        for node in self.membership.connected(self.base) {
+        for node in told {
             self.send_target_layout(node);
         }
         self.state.at = self.base.now.monotonic;
