@@ -41,6 +41,7 @@ mod restarts;
 mod retry_histories;
 mod revocations;
 mod sampling;
+mod scale;
 mod scrub;
 mod settled_point;
 mod short_gets;

@@ -25,7 +25,7 @@ fn await_reply(script: &mut Script, at: HostIndex, request: Request) -> Reply {
     script.answer(asked).expect("every request is answered").clone()
 }
 
-fn keep_changes_of(script: &mut Script, bucket: Bucket, time: Option<Duration>) {
+pub(super) fn keep_changes_of(script: &mut Script, bucket: Bucket, time: Option<Duration>) {
     let settings = script.node(node(1)).buckets().get(&bucket).settings;
     let mut extras = RequestExtras::default();
     extras.feed = Some(FeedSetting::new(time.map(|time| Retention::new(time).unwrap())));
