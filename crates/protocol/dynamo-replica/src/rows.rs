@@ -9,9 +9,9 @@
 //! | meta | `e`, bucket | the end of the bucket's log of changed keys |
 //! | meta | `f`, bucket, 0, end (8) | [`LogRow`] |
 //! | meta | `h`, bucket | the epochs of that log |
-//! | meta | `i`, bucket, 0, position (16), key | empty: the object has a record |
+//! | meta | `i`, bucket, 0, position (16), key | the object has a record; empty, or its [`Head`] |
 //! | meta | `j`, number (8) | [`JournalRow`] |
-//! | meta | `k`, bucket, 0, key | empty: the object has a record |
+//! | meta | `k`, bucket, 0, key | the same |
 //! | meta | `n` | [`CheckpointNames`] |
 //! | meta | `p`, position (16), name length (2), name, offset (4) | a [tail](join_tails) of a large collection |
 //! | meta | `r`, partition (2), member (8) | [`Report`] |
@@ -25,6 +25,8 @@
 //! | meta | `V` | the revoked keys, as `dynamo-membership` writes them |
 //! | meta | `w` | the target layout, as `dynamo-membership` writes it |
 //! | meta | `xb`, `xk` | the [`IndexBuild`] of the `i` rows and of the `k` rows |
+//! | meta | `xf` | empty: the scrub has written heads |
+//! | meta | `xh`, partition (2) | the stamp of the partition's valid heads |
 //! | meta | `xp` | empty: the index may have rows of deleted copies |
 //!
 //! The key of an object begins with its position, so a partition is one range to scan, transfer or
@@ -72,6 +74,7 @@ pub const SETTINGS_KNOWN_FROM: Format = Format(4);
 mod checkpoint;
 mod checkpoint_names;
 mod formats;
+mod head;
 mod hint;
 pub(crate) mod index;
 mod journal;
@@ -84,6 +87,8 @@ pub use checkpoint::Checkpoint;
 pub use checkpoint_names::{CheckpointNames, GENERATIONS_FROM};
 pub(crate) use checkpoint_names::{generation_of, least_generation};
 pub use formats::{bucket_of, format_of, is_of_typed_bucket};
+pub(crate) use head::{HEAD_VALUE_BYTES_MIN, parse_head_stamp_key};
+pub use head::{HEADS_FROM, Head, head_fill_key, head_stamp_key};
 pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};
 pub(crate) use index::IndexOrder;

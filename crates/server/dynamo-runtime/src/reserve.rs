@@ -25,6 +25,8 @@ pub(crate) fn adds_no_value(
     } else if key == rows::index_build_key() || key == rows::sorted_index_build_key() {
         // Each page of the build stores this row, so refusing it makes the build wait for space.
         return !matches!(IndexBuild::decode(row), Some(IndexBuild::Before(at)) if !at.is_empty());
+    } else if key == rows::head_fill_key() {
+        return false;
     } else if key.first() == Some(&rows::TAIL) {
         return rows::patches_of_tail(row).is_some_and(|it| State::patches_add_nothing(&it));
     } else {
@@ -77,6 +79,12 @@ mod tests {
         let siblings = vec![Sibling { dot, hlc, content, expires_at, request, digest }];
         let record = Record::from_parts(DotSet::from_iter([dot]), hlc, siblings).unwrap();
         StoredRecord { record, own: None }.encode()
+    }
+
+    #[test]
+    fn the_heads_that_the_scrub_writes_may_not_use_the_reserve() {
+        let (engine, column) = (MemoryEngine::new(&[]), storage_column(Column::Meta));
+        assert!(!adds_no_value(&engine, column, &rows::head_fill_key(), &Bytes::new()));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Checks the index of names, and the listings that rest on it, against the records.
 //!
-//! After every store, a complete ring index or sorted index must have a row for each written record.
+//! After every store, a complete ring index or sorted index must have a row for each written record,
+//! without a stale head.
 //! After healing, the listings of plain buckets must match the disks. A seed has only a few keys per
 //! bucket, so the scripts in `lockstep/ranges.rs` cover long ranges and binary keys.
 
@@ -11,10 +12,10 @@ use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::range::{KeyRange, Order, RangeRequest};
 use dynamo_messages::{Options, Reply, Request};
-use dynamo_protocol::rows::{self, IndexBuild};
+use dynamo_protocol::rows::{self, Head, IndexBuild};
 use dynamo_protocol::{Column, StoreWrite};
 use dynamo_types::{Bucket, Key, Position};
-use dynamo_versioning::{Record, Sibling};
+use dynamo_versioning::{Record, Sibling, StoredRecord};
 
 use super::Cluster;
 use crate::options::Programs;
@@ -52,19 +53,27 @@ impl Cluster {
         for write in applied {
             match write {
                 StoreWrite::Put { column: Column::Objects, key, .. } => written.push(key),
-                StoreWrite::Put { key, .. } if key == build_key => {
+                StoreWrite::Put { key, .. }
+                    if key == build_key || *key == rows::head_fill_key() =>
+                {
                     written.extend(disk.rows(Column::Objects).map(|(row, _)| row));
                 }
                 _ => {}
             }
         }
-        let held = written.into_iter().filter(|row| disk.has(Column::Objects, row));
-        let unnamed = held.filter_map(rows::parse_object_key).find(|(position, name)| {
-            let row = row_of(&name.bucket, *position, &name.key);
-            disk.peek(Column::Meta, &row).is_none() && !disk.is_damaged(Column::Meta, &row)
+        let wrong = written.into_iter().find_map(|key| {
+            let (stored, (at, name)) =
+                (disk.peek(Column::Objects, key)?, rows::parse_object_key(key)?);
+            let row = row_of(&name.bucket, at, &name.key);
+            let Some(value) = disk.peek(Column::Meta, &row) else {
+                return (!disk.is_damaged(Column::Meta, &row)).then(|| format!("lacks {name}"));
+            };
+            let (head, record) = (Head::decode(value)?, StoredRecord::decode(stored).ok()?.record);
+            (Head::of(&record, head.stamp) != Some(head))
+                .then(|| format!("has a stale head of {name}"))
         });
-        if let Some((_, name)) = unnamed {
-            self.report_anomaly(format!("the index {build_key:?} of {host} lacks {name}"));
+        if let Some(wrong) = wrong {
+            self.report_anomaly(format!("the index {build_key:?} of {host} {wrong}"));
         }
     }
 

@@ -44,6 +44,7 @@ fn rows_values_and_digests_keep_their_released_bytes() {
     for (name, bytes) in rows() {
         let found = match name {
             "object_key" | "hint_key" => continue,
+            "index_head" => rows::format_of(Column::Meta, &[rows::INDEX], &bytes),
             _ if name.ends_with("_key") => rows::format_of(Column::Meta, &bytes, &Bytes::new()),
             _ if name.starts_with("object") => rows::format_of(Column::Objects, b"", &bytes),
             _ if name.starts_with("hint") => rows::format_of(Column::Hints, b"", &bytes),
@@ -132,6 +133,8 @@ fn rows() -> Samples {
     let mut names = CheckpointNames::of_process(ActorId(5));
     names.take();
     let names = CheckpointNames::of_process(ActorId(6)).after(names);
+    let large = Content::Value { bytes: vec![0; 4096].into(), content_type: "text/plain".into() };
+    let head = rows::Head::of(&version(2, 1, large, Some(WallTime(99))), 0x0708).unwrap();
     let report = Report { dots: dots(), checkpoints: vec![checkpoint_name()] };
     vec![
         ("object_key", rows::object_key(&name())),
@@ -159,6 +162,9 @@ fn rows() -> Samples {
         ("sorted_index_key", rows::sorted_index_key(&name().bucket, &name().key)),
         ("sorted_index_build_key", rows::sorted_index_build_key()),
         ("index_purge_key", rows::index_purge_key()),
+        ("index_head", head.encode()),
+        ("head_stamp_key", rows::head_stamp_key(PARTITION)),
+        ("head_fill_key", rows::head_fill_key()),
         ("journal_key", rows::journal_key(0x0102)),
         ("journal", journal().encode(WallTime(0x0506))),
         ("checkpoint_names_key", rows::names_key()),

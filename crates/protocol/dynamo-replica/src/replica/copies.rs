@@ -10,6 +10,7 @@
 //! | [`maintenance`] | what the homes of linearizable buckets have left to do |
 //! | [`checkpoints`], [`recovery`] | how this state survives a restart |
 //! | [`recent_writes`], [`recent_sums`] | what lets another replica catch up without a scan |
+//! | [`head_stamps`] | which heads in the indexes are valid |
 //! | [`scrub`] | whether this state matches the rows |
 //!
 //! Machines call the public methods of [`Copies`] directly. A change that the cache, the slots
@@ -20,6 +21,7 @@ mod completeness;
 mod dead;
 mod digests;
 mod dot_blocks;
+mod head_stamps;
 mod introductions;
 mod lost_votes;
 mod maintenance;
@@ -100,6 +102,7 @@ pub struct Copies {
     /// No update that begins now takes the time for later than this.
     latest_time: WallTime,
     scrub: Scrub,
+    head_stamps: head_stamps::HeadStamps,
     recent_writes: recent_writes::RecentWrites,
     recent_sums: recent_sums::RecentSums,
     /// The background work that the leaders of linearizable buckets have left to do.
@@ -141,6 +144,7 @@ impl Copies {
             expired_by: WallTime(0),
             latest_time: WallTime(0),
             scrub: Scrub::default(),
+            head_stamps: head_stamps::HeadStamps::new(actor),
             recent_writes: recent_writes::RecentWrites::default(),
             recent_sums: recent_sums::RecentSums::default(),
             maintenance: Maintenance::default(),

@@ -1,34 +1,33 @@
-//! The indexes of names. Each has one empty row for each record, grouped by bucket, so that a listing reads
+//! The indexes of names. Each has one row for each record, grouped by bucket, so that a listing reads
 //! only its own bucket. Within a bucket, one index is in ring order, and the other in key order.
 //!
 //! A complete index names every record. It may also name records that are gone; readers skip those.
+//! The row of a large record holds its [`Head`]. An empty row is always correct, and means "load the record".
 //!
 //! | work | when |
 //! |---|---|
 //! | a row is written or deleted | in the batch in which its record appears or disappears |
-//! | the *build* adds a row for every record | when the format rises, and after damage |
+//! | a head is written or emptied | in every batch that changes a large record, also by a tail |
+//! | the *build* adds an empty row for every record | when the format rises, and after damage |
 //! | the *purge* deletes the rows of partitions that left this node | some seconds after the last copy is deleted |
-//! | the *check* looks up some records in the index | with each page of the scrub |
+//! | the [`check`] looks up some records, and fills in heads | with each page of the scrub |
 //!
 //! `machines::upkeep` reads the pages of the build and the purge, one at a time.
 
-use alloc::collections::BTreeMap;
+mod check;
+
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Format, ObjectName, PartitionId, Position};
+use dynamo_types::{Format, ObjectName, Position};
 use dynamo_versioning::{Record, Sibling};
 
 use super::stores::Stores;
-use super::{Job, LoadOwner, MetaTag, Place, Replica, ReplicaEffect};
+use super::{Job, MetaTag, Place, Replica};
 use crate::counters::Counters;
-use crate::disk::{Column, LoadId, LoadedRow, Recovered, ScannedRow, StoreWrite, put_meta};
-use crate::rows::{self, IndexBuild, IndexOrder};
-
-/// Records of a page of the scrub that are looked up. A lost block of the index holds a hundred
-/// rows, so one pass of the scrub will probably notice it.
-const CHECKS_MAX: usize = 16;
+use crate::disk::{Column, Recovered, ScannedRow, StoreWrite, put_meta};
+use crate::rows::{self, HEAD_VALUE_BYTES_MIN, HEADS_FROM, Head, IndexBuild, IndexOrder};
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
@@ -45,10 +44,7 @@ pub(super) struct Index {
     step: Option<Step>,
     /// Numbers the steps, so that the result of a dropped step is ignored.
     step_number: u64,
-    /// Lookups under way, with the partition's `revision` at which their records existed.
-    checks: BTreeMap<LoadId, (IndexOrder, PartitionId, u64)>,
-    /// Varies the records that are looked up.
-    pages_checked: usize,
+    check: check::Check,
 }
 
 /// The purge reads one index after the other.
@@ -112,24 +108,6 @@ impl Index {
         self.first_incomplete().is_some()
     }
 
-    /// The writes that add or delete an object's rows in the indexes, if its record appears or
-    /// disappears.
-    pub(super) fn rows_for(
-        &self,
-        position: Position,
-        name: &ObjectName,
-        before: &Record,
-        after: &Record,
-    ) -> impl Iterator<Item = StoreWrite> {
-        let mut is_gone = after.is_empty();
-        if planted(PlantedBug::TombstonesLeaveIndex) {
-            is_gone |= after.siblings().iter().all(Sibling::is_tombstone);
-        }
-        let changed = if is_gone || before.is_empty() { self.kept } else { &[] };
-        let keys = changed.iter().map(move |order| order.row_key(position, name));
-        keys.map(move |key| if is_gone { delete(key) } else { mark(key) })
-    }
-
     /// Until the start of a build is stored, every checkpoint says that the index is unfinished. A
     /// checkpoint may be what records a loss of rows, and the next start hears of that loss no more.
     pub(super) fn record_distrust(&self, stores: &mut Stores) {
@@ -176,6 +154,40 @@ impl Replica {
         self.format = format;
         self.chains.format_raised(format);
         self.copies.format_raised(format);
+    }
+
+    /// Adds the writes to the batch that an object's rows in the indexes need when its record changes.
+    pub(super) fn update_indexes(
+        &mut self,
+        position: Position,
+        name: &ObjectName,
+        before: &Record,
+        after: &Record,
+    ) {
+        self.index.check.record_changes(position);
+        let mut is_gone = after.is_empty();
+        if planted(PlantedBug::TombstonesLeaveIndex) {
+            is_gone |= after.siblings().iter().all(Sibling::is_tombstone);
+        }
+        let is_large = before.value_bytes().max(after.value_bytes()) >= HEAD_VALUE_BYTES_MIN;
+        if !(is_gone || before.is_empty() || is_large && self.keeps_head_of(name)) {
+            return;
+        }
+        let value = self.index_value(position, name, after);
+        for key in self.index.kept.iter().map(|order| order.row_key(position, name)) {
+            self.stores.add_write(if is_gone { delete(key) } else { put_meta(key, value.clone()) });
+        }
+    }
+
+    /// No listing shows ledgers, and each vote would rewrite their heads.
+    fn keeps_head_of(&self, name: &ObjectName) -> bool {
+        self.format >= HEADS_FROM && !name.bucket.holds_ledgers()
+    }
+
+    /// The value of a record's rows in the indexes: its head, or nothing.
+    fn index_value(&self, position: Position, name: &ObjectName, record: &Record) -> Bytes {
+        let head = || Head::of(record, self.copies.head_stamp(position));
+        self.keeps_head_of(name).then(head).flatten().map_or_else(Bytes::new, |it| it.encode())
     }
 
     /// Removes a row of the index whose record was not found. The key's slot looks again, because a
@@ -328,40 +340,6 @@ impl Replica {
             // The step may have been the one that starts the purge over.
             Some(Step::Purge(_)) => self.index.purge_again = true,
             Some(Step::Build(..)) | None => {}
-        }
-    }
-
-    /// Looks up some records that the scrub has read, and that no store has touched since.
-    pub(super) fn check_index(&mut self, id: PartitionId, page: &[ScannedRow]) {
-        let orders = self.index.built_to(Some(&IndexBuild::Complete));
-        if orders.is_empty() || !self.index.checks.is_empty() {
-            return;
-        }
-        let revision = self.copies.partition(id).revision();
-        let stride = page.len().div_ceil(CHECKS_MAX).max(1);
-        self.index.pages_checked = self.index.pages_checked.wrapping_add(1);
-        let first = self.index.pages_checked % stride;
-        let sample = page.iter().skip(first).step_by(stride).filter(|row| row.value.is_some());
-        for (position, name) in sample.filter_map(|row| rows::parse_object_key(&row.key)) {
-            for &order in &orders {
-                let load = self.loads.begin(LoadOwner::IndexCheck);
-                let key = order.row_key(position, &name);
-                self.index.checks.insert(load, (order, id, revision));
-                self.effects.push_back(ReplicaEffect::Load { load, column: Column::Meta, key });
-            }
-        }
-    }
-
-    /// Takes the result of a lookup.
-    pub fn index_checked(&mut self, load: LoadId, row: &LoadedRow, counters: &mut Counters) {
-        let (order, id, revision) =
-            self.index.checks.remove(&load).expect("a lookup owns this load");
-        match row {
-            LoadedRow::Found(_) => {}
-            LoadedRow::Failed => counters.loads_failed += 1,
-            // After a store, the record may be gone too.
-            LoadedRow::Absent if self.copies.partition(id).revision() != revision => {}
-            LoadedRow::Absent | LoadedRow::Damaged => self.rebuild_index(order, None, counters),
         }
     }
 }

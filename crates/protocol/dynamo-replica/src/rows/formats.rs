@@ -11,6 +11,7 @@ use dynamo_messages::{
 use dynamo_types::{Bucket, BucketKind, Format, NodeId};
 use dynamo_versioning::StoredRecord;
 
+use super::head::{HEADS_FROM, needs_heads};
 use super::{
     BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
     LEFTOVER, LOG_END, LOG_ENTRIES, LOG_HEADER, LOST_VOTES, MEMBERS, NAMES, REGISTER, REPORT,
@@ -82,6 +83,7 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
         Column::Meta if key.first() == Some(&BUCKET) => {
             return Some(BucketRow::decode(value).map_or(Format::FIRST, |row| row.format()));
         }
+        Column::Meta if needs_heads(key, value) => return Some(HEADS_FROM),
         Column::Meta if matches!(key, [SORTED_INDEX, ..] | [INDEX_STATE, SORTED_INDEX]) => {
             return Some(SORTED_INDEX_FROM);
         }

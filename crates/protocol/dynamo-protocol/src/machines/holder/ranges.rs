@@ -15,8 +15,7 @@ use super::records::{self, RecordLoads};
 use super::scan_answers::{PAGE_ROWS, ScanAnswer};
 use super::walks::{Wait, Walk};
 use super::{Asker, Holder};
-use crate::effect::{Column, Lane, LoadId};
-use crate::event::LoadedRow;
+use crate::effect::{Column, Lane};
 use crate::machines::base::Page;
 
 /// A range scan in progress.
@@ -31,7 +30,7 @@ pub(super) struct RangeWalk {
     page_end: Option<Key>,
     /// The size of the next read of the index.
     page_rows: u32,
-    loads: RecordLoads,
+    pub(super) loads: RecordLoads,
 }
 
 impl RangeWalk {
@@ -122,11 +121,11 @@ impl Holder<'_> {
         if names.is_empty() {
             walk.passed(walk.page_end.clone());
         }
-        walk.loads = RecordLoads::of(names.into_iter());
+        walk.loads = RecordLoads::with_heads(self.base, IndexOrder::Key, page, names);
     }
 
-    pub(super) fn range_record_loaded(&mut self, walk: &mut RangeWalk, id: LoadId, row: LoadedRow) {
-        walk.loads.loaded(id, row);
+    /// Adds the records that have arrived in order, and the heads between them.
+    fn add_range_records(&mut self, walk: &mut RangeWalk) {
         while !walk.answer.is_over
             && let Some(((_, name), loaded)) = walk.loads.pop(self.base)
         {
@@ -143,6 +142,7 @@ impl Holder<'_> {
 
     /// The next read, or `None` if it is time to answer.
     pub(super) fn next_of_range(&mut self, walk: &mut RangeWalk) -> Option<Wait> {
+        self.add_range_records(walk);
         if walk.answer.is_over {
             None
         } else if !walk.loads.is_empty() {

@@ -1,6 +1,8 @@
 //! Loads the records that rows of the index name: several at a time, handed on in order.
+//!
+//! A reader that needs no values takes the heads of large records from the index instead.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use dynamo_replica::{IndexOrder, LoadOwner};
@@ -41,6 +43,7 @@ pub(super) fn trusted_names(
 pub(super) struct Unreadable;
 
 /// A record, and the length of its row. An empty record stands for a row that is missing or corrupt.
+/// If the row has at least 4 KiB, the record may be a head, whose values are empty.
 pub(super) type Loaded = Result<(Record, usize), Unreadable>;
 
 /// Decodes the row of a record. A corrupt row makes its copy incomplete.
@@ -72,6 +75,10 @@ pub(super) struct RecordLoads {
     loading: VecDeque<(LoadId, Named, Option<LoadedRow>)>,
     /// The length of the longest row so far.
     longest: Option<usize>,
+    /// The records that need no load, each with the number of loaded records that precede it.
+    heads: VecDeque<(usize, Named, rows::Head)>,
+    /// The number of loaded records that were handed on.
+    popped: usize,
 }
 
 impl RecordLoads {
@@ -79,8 +86,31 @@ impl RecordLoads {
         Self { waiting: names.collect(), ..Self::default() }
     }
 
+    /// Like [`of`](Self::of), but does not load the records whose heads are in this page of the index.
+    /// Call [`pop`](Self::pop) before [`begin`](Self::begin), because no load may be needed at all.
+    pub(super) fn with_heads(
+        base: &Base,
+        order: IndexOrder,
+        page: Page<'_>,
+        names: Vec<Named>,
+    ) -> Self {
+        let filled = page.rows.iter().filter_map(|row| {
+            let value = row.value.as_ref().filter(|value| !value.is_empty())?;
+            Some((order.parse(&row.key)?, value))
+        });
+        let filled: BTreeMap<Named, _> = filled.collect();
+        let mut loads = Self::default();
+        for named in names {
+            match filled.get(&named).and_then(|row| base.replica.copies.valid_head(named.0, row)) {
+                Some(head) => loads.heads.push_back((loads.waiting.len(), named, head)),
+                None => loads.waiting.push_back(named),
+            }
+        }
+        loads
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.loading.is_empty()
+        self.waiting.is_empty() && self.loading.is_empty() && self.heads.is_empty()
     }
 
     /// Begins as many loads as there is room for, and returns their ids.
@@ -114,7 +144,11 @@ impl RecordLoads {
 
     /// The next record in the order of the names, if it has arrived.
     pub(super) fn pop(&mut self, base: &mut Base) -> Option<(Named, Loaded)> {
+        if let Some((_, named, head)) = self.heads.pop_front_if(|(at, ..)| *at == self.popped) {
+            return Some((named, Ok((head.record, head.record_bytes as usize))));
+        }
         let row = self.loading.front_mut()?.2.take()?;
+        self.popped += 1;
         let (_, named, _) = self.loading.pop_front()?;
         let loaded = decode(base, &named.1, row);
         Some((named, loaded))

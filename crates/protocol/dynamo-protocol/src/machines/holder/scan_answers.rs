@@ -21,7 +21,7 @@ const KEYS_MAX: usize = 4096;
 const UNPUBLISHED_MAX: usize = 2048;
 /// About the length of an answer, which shares its lane with other messages.
 const REPLY_BYTES_MAX: usize = 1 << 20;
-/// Bytes of the records that one answer may load. Their values are read although none is sent.
+/// Bytes of the records that one answer may cover. It loads those without a head, and a deletion loads all.
 const READ_BYTES_MAX: usize = 64 << 20;
 /// An answer reports the sizes of larger rows. At most 1,024 of them fit into [`READ_BYTES_MAX`].
 const SMALL_ROW_BYTES_MAX: usize = 64 << 10;
@@ -154,9 +154,9 @@ impl Holder<'_> {
         let has_value = self.has_value(&record, reconciliation);
         answer.missing = answer.missing.saturating_sub(has_value.into());
         answer.read_bytes += row_bytes;
-        answer.reply_bytes +=
-            name.key.as_bytes().len() + row_bytes.saturating_sub(record.value_bytes());
-        answer.keys.push(ScannedKey { key: name.key, record: record.without_values() });
+        let record = record.without_values();
+        answer.reply_bytes += name.key.as_bytes().len() + record.encoded_len();
+        answer.keys.push(ScannedKey { key: name.key, record });
         answer.is_over = answer.missing == 0
             || answer.keys.len() >= KEYS_MAX
             || answer.reply_bytes >= REPLY_BYTES_MAX

@@ -1,6 +1,6 @@
 //! Scans of this node's records of one bucket, for listings.
 //!
-//! A scan reads the bucket's rows of the index, and loads the records that they name. It reads the
+//! A scan reads the bucket's rows of the index, and loads the records that have no head there. It reads the
 //! records of all buckets if most of them are wanted, or without an index that it can trust. It ends at the coordinator's limit,
 //! at its own bounds, or after half of the coordinator's time, and says how far it has come.
 //!
@@ -20,7 +20,7 @@ use super::records::{self, Loaded, Named, RecordLoads};
 use super::scan_answers::{PAGE_ROWS, RowSizes, ScanAnswer};
 use super::walks::{Wait, Walk};
 use super::{Asker, Holder};
-use crate::effect::{Column, Lane, LoadId};
+use crate::effect::{Column, Lane};
 use crate::event::LoadedRow;
 use crate::machines::base::Page;
 use crate::rows;
@@ -43,7 +43,7 @@ pub(super) struct ScanWalk {
     uses_index: bool,
     /// Whether the index has shown that most records are wanted.
     is_dense: bool,
-    loads: RecordLoads,
+    pub(super) loads: RecordLoads,
     /// The position at which the last page of rows ended.
     page_end: Option<Position>,
     /// The answer has all keys up to this position.
@@ -146,7 +146,8 @@ impl Holder<'_> {
             {
                 names.retain(|named| Some(named.0) > scan.reached && self.is_wanted(scan, named));
                 names.sort_unstable_by_key(|(position, _)| *position);
-                (scan.loads, scan.page_end) = (RecordLoads::of(names.into_iter()), end);
+                scan.loads = RecordLoads::with_heads(self.base, IndexOrder::Key, page, names);
+                scan.page_end = end;
             }
             return;
         }
@@ -166,7 +167,7 @@ impl Holder<'_> {
                 names.into_iter().filter(|n| self.is_wanted(scan, n)).collect();
             scan.is_dense = !page.end && self.are_most_records(&wanted);
             scan.uses_index = !scan.is_dense;
-            scan.loads = RecordLoads::of(wanted.into_iter());
+            scan.loads = RecordLoads::with_heads(self.base, IndexOrder::Ring, page, wanted);
             return;
         }
         scan.answer.is_over = page.failed;
@@ -211,8 +212,8 @@ impl Holder<'_> {
         matches(&scan.question, name) && scan.answer.covers(self.registers.partition_of(*position))
     }
 
-    pub(super) fn scan_record_loaded(&mut self, scan: &mut ScanWalk, load: LoadId, row: LoadedRow) {
-        scan.loads.loaded(load, row);
+    /// Adds the records that have arrived in order, and the heads between them.
+    fn add_scanned_records(&mut self, scan: &mut ScanWalk) {
         while !scan.answer.is_over
             && let Some((named, loaded)) = scan.loads.pop(self.base)
         {
@@ -233,6 +234,7 @@ impl Holder<'_> {
 
     /// The next read, or `None` if it is time to answer.
     pub(super) fn next_of_scan(&mut self, scan: &mut ScanWalk) -> Option<Wait> {
+        self.add_scanned_records(scan);
         if scan.answer.is_over {
             return None;
         }

@@ -102,8 +102,8 @@ impl Holder<'_> {
         let number = self.state.walks.loads.remove(&load)?;
         let mut walk = self.state.walks.walks.remove(&number)?;
         match &mut walk {
-            Walk::Scan(scan) => self.scan_record_loaded(scan, load, row),
-            Walk::Range(range) => self.range_record_loaded(range, load, row),
+            Walk::Scan(scan) => scan.loads.loaded(load, row),
+            Walk::Range(range) => range.loads.loaded(load, row),
             Walk::Census(census) => self.census_record_loaded(census, load, row),
             Walk::Ledgers(ledgers) => self.ledger_loaded(ledgers, load, row),
         }

@@ -66,6 +66,9 @@ impl Copies {
             stores.add_write(put_meta(rows::names_key(), self.names.encode()));
             name
         });
+        if let Some(stamp) = self.head_stamps.row(id) {
+            stores.add_write(stamp);
+        }
         let partition = self.partitions.get_mut(id);
         partition.changed = false;
         // Batches in progress have not changed the state in memory yet, so their journal rows are

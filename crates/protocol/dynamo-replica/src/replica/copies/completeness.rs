@@ -91,6 +91,9 @@ impl Replica {
             return;
         }
         self.uncache_partition(id);
+        if doubt == Doubt::Rows {
+            self.copies.invalidate_heads(id);
+        }
         let partition = self.copies.partitions.get_mut(id);
         let begins = partition.begin_incomplete(doubt);
         // A refill is not logged. For a joining node, the leaving one's log makes up for that.

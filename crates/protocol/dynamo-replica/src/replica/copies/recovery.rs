@@ -107,6 +107,9 @@ impl Replica {
                     incomplete.insert(id);
                 }),
                 Some(&rows::NAMES) => self.copies.recover_names(value),
+                Some(_) if let Some(id) = rows::parse_head_stamp_key(key) => {
+                    self.copies.recover_head_stamp(id, value)
+                }
                 Some(_) | None => Some(()),
             };
             counters.meta_rows_damaged += u64::from(read.is_none());

@@ -7,6 +7,7 @@
 //! - A record that may be collected is noted for collection.
 //! - A stored version that the clock lacks is added to the clock.
 //! - A record that the index of names lacks starts a rebuild of the index.
+//! - A head that is missing or wrong in the index is written again.
 //!
 //! Writes never hold the scrub up. A page may show any state of a row that is written while the page
 //! is read, so the scrub takes that row from its slot instead. It also follows the writes to rows
@@ -324,6 +325,10 @@ impl Replica {
         if has_drifted {
             // A row may have vanished from the disk.
             self.uncache_partition(cursor.partition);
+            // A copy that is being rebuilt got a new stamp when it became incomplete.
+            if !cursor.rebuilds {
+                self.copies.invalidate_heads(cursor.partition);
+            }
         }
         cursor.leaf = until;
     }

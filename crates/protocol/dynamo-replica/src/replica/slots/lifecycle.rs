@@ -314,9 +314,7 @@ impl Replica {
         let (value, change) = match slot.place {
             Place::Own => {
                 let (old, new) = (&before.stored.record, &after.stored.record);
-                for write in self.index.rows_for(slot.position, &slot.name, old, new) {
-                    self.stores.add_write(write);
-                }
+                self.update_indexes(slot.position, &slot.name, old, new);
                 if slot.name.bucket.holds_ledgers()
                     && let Some(mark) = self
                         .copies

@@ -69,6 +69,22 @@ fn a_set_in_use_is_neither_loaded_nor_sent_nor_rewritten() {
 }
 
 #[test]
+fn each_tail_updates_the_head_in_the_index() {
+    let mut cluster = cluster_with_set(3);
+    let (home, name) = (cluster.replicas[0], name("k"));
+    let row = rows::index_key(&name.bucket, Position::of_object(&name), &name.key);
+    for (tails, member) in (1..).zip(["a", "b"]) {
+        assert_eq!(cluster.run(home, add(member)), Integer(1));
+        let disk = cluster.script.disk(home);
+        let head = rows::Head::decode(disk.peek(Column::Meta, &row).unwrap()).unwrap();
+        assert_eq!(
+            (disk.tail_count(), head.record),
+            (tails, cluster.record(home).without_values())
+        );
+    }
+}
+
+#[test]
 fn a_node_that_is_no_replica_fetches_a_set_once_and_then_its_patches() {
     let mut cluster = cluster_with_set(4);
     let reader = cluster.others[0];
