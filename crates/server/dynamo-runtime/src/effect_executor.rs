@@ -31,8 +31,8 @@ use crate::collections;
 use crate::database::column_of_row;
 use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
-use crate::large_rows::LargeRows;
 use crate::links::Links;
+use crate::memory_searches::MemorySearches;
 use crate::native::NativeServer;
 use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
@@ -72,6 +72,9 @@ pub(crate) struct EffectExecutor {
     /// For the reads of rows that are known to be large.
     large_reads: Arc<ReadPool>,
     loader: Arc<RowLoader>,
+    /// The loads that wait for [`submit_loads`](Self::submit_loads). The state machine bounds its loads.
+    new_loads: Vec<RowLoad>,
+    searches: MemorySearches,
     /// For the scans that yield the processors to requests.
     yielding_scans: ReadPool,
     /// The thread for late syncs, so that the commit thread goes on meanwhile.
@@ -138,12 +141,9 @@ impl EffectExecutor {
             disk: DiskWatch::new(commit_limits.queue_bytes, settings.timing.request_timeout),
             reads,
             large_reads: Arc::new(large_reads),
-            loader: Arc::new(RowLoader {
-                large_rows: LargeRows::default(),
-                clock,
-                results: results.clone(),
-                large_results,
-            }),
+            loader: Arc::new(RowLoader::new(clock, results.clone(), large_results)),
+            new_loads: Vec::new(),
+            searches: MemorySearches::default(),
             yielding_scans,
             syncs,
             late_sync: None,
@@ -285,7 +285,8 @@ impl EffectExecutor {
 
     /// Carries out an [`Effect::Load`], within the memory for its purpose.
     ///
-    /// Answers at once if the value is in memory. Otherwise a thread of the pool reads the disk.
+    /// Answers immediately if it finds the value in memory. Otherwise the load waits for
+    /// [`submit_loads`](Self::submit_loads).
     pub(crate) fn load(
         &mut self,
         load: LoadId,
@@ -300,11 +301,19 @@ impl EffectExecutor {
         };
         let column = column_of_row(column, &key);
         let is_large = self.loader.large_rows.contains(&key);
-        let cached = if !is_large && self.iteration_load_bytes < ITERATION_LOAD_BYTES_MAX {
-            self.engine.get_cached(column, &key)
-        } else {
+        // A write always searches, so that it can join this iteration's store. Reads search while the
+        // threads are busy, so that a row in memory does not wait for the disk.
+        let skips_search = is_large
+            || self.iteration_load_bytes >= ITERATION_LOAD_BYTES_MAX
+            || purpose.is_read() && self.searches.skips_next() && self.loader.is_quick();
+        let cached = if skips_search {
             Ok(CachedRead::NotCached)
+        } else {
+            self.engine.get_cached(column, &key)
         };
+        if !skips_search && purpose.is_read() {
+            self.searches.note(matches!(cached, Ok(CachedRead::NotCached)));
+        }
         if let Ok(CachedRead::Found(value)) = &cached {
             self.iteration_load_bytes += value.len();
             self.loader.large_rows.note(&key, value.len());
@@ -316,12 +325,20 @@ impl EffectExecutor {
             Ok(CachedRead::Absent) => LoadedRow::Absent,
             Err(error) => collections::loaded(Err(error)),
             Ok(CachedRead::NotCached | CachedRead::Found(_)) => {
-                let load = RowLoad { id: load, column, key, purpose, memory };
-                let queued = self.loader.submit(load, &self.reads, &self.large_reads);
-                queued.err().map(|_| LoadedRow::Failed)?
+                self.new_loads.push(RowLoad { id: load, column, key, purpose, memory });
+                return None;
             }
         };
         Some(Event::Loaded { load, row })
+    }
+
+    /// Passes the loads since the last call to the read threads. Returns the failures of those that have found
+    /// no room. Call this whenever the state machine has no more effects.
+    pub(crate) fn submit_loads(&mut self) -> Vec<Event> {
+        if self.new_loads.is_empty() {
+            return Vec::new();
+        }
+        self.loader.submit(&mut self.new_loads, &self.reads, &self.large_reads)
     }
 
     /// Has another thread decode a long reply to a forwarded update, which then returns as a result. Later messages

@@ -30,6 +30,7 @@ mod history;
 mod large_rows;
 mod large_sends;
 mod links;
+mod memory_searches;
 mod native;
 mod older_clients;
 mod options;

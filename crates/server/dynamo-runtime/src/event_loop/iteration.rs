@@ -55,6 +55,7 @@ pub(super) struct Iteration<'a> {
     batch_per_event: bool,
     /// What the iteration has taken from its sources so far.
     scanned_rows: usize,
+    loaded_rows: usize,
     result_bytes: usize,
     large_bytes: usize,
     frame_bytes: usize,
@@ -80,6 +81,7 @@ impl<'a> Iteration<'a> {
             now,
             batch_per_event,
             scanned_rows: 0,
+            loaded_rows: 0,
             result_bytes: 0,
             large_bytes: 0,
             frame_bytes: 0,
@@ -118,7 +120,9 @@ impl<'a> Iteration<'a> {
     /// Takes no more events and inputs than had `arrived` before this iteration read the clock. A later write would
     /// get a timestamp from before its arrival, and a later question for the clock an answer from before it.
     pub(super) fn take_waiting_inputs(&mut self, sources: &mut Sources, arrived: Arrived) {
-        self.take_results(&mut sources.results.others, |it| it.result_bytes < BYTES_PER_SOURCE_MAX);
+        self.take_results(&mut sources.results.others, |it| {
+            it.result_bytes < BYTES_PER_SOURCE_MAX && it.loaded_rows < INPUTS_PER_SOURCE_MAX
+        });
         self.take_results(&mut sources.results.of_scans, |it| it.scanned_rows < SCANNED_ROWS_MAX);
         while self.large_bytes < BYTES_PER_SOURCE_MAX
             && let Ok(events) = sources.results.large.try_recv()
@@ -159,6 +163,7 @@ impl<'a> Iteration<'a> {
     pub(super) fn handle_results(&mut self, events: Vec<Event>) {
         self.executor.note_results(&events);
         for event in events {
+            self.loaded_rows += usize::from(matches!(event, Event::Loaded { .. }));
             match &event {
                 Event::Scanned { rows, .. } => self.scanned_rows += rows.len(),
                 Event::Loaded { row: LoadedRow::Found(row), .. } => self.result_bytes += row.len(),
@@ -353,6 +358,7 @@ impl<'a> Iteration<'a> {
                     None => {}
                 }
             }
+            deferred.extend(executor.submit_loads());
             let Some(event) = deferred.pop_front() else { return };
             node.handle(self.now, event);
         }
