@@ -115,6 +115,12 @@ impl Replica {
         self.cache.resize(bytes_max);
     }
 
+    /// Whether the cache is on.
+    #[inline]
+    pub fn caches_rows(&self) -> bool {
+        self.cache.bytes_max > 0
+    }
+
     /// Answers a load of an object's row from the cache, by [`ReplicaEffect::Cached`]. Returns false
     /// if the caller has to ask the disk.
     pub fn load_from_cache(&mut self, load: LoadId, position: Position, name: &ObjectName) -> bool {

@@ -53,6 +53,42 @@ fn equal_rows_answer_at_any_node_and_a_long_value_travels_at_most_once() {
     }
 }
 
+/// Like [`cached`], after a restart has emptied all caches.
+fn uncached(nodes: u8, value: &str) -> Script {
+    let (mut script, _) = cached(nodes, value);
+    script.hosts().into_iter().for_each(|host| script.restart(host));
+    script.wait(5 * SECOND);
+    script.seen().sent.clear();
+    script
+}
+
+#[test]
+fn loaded_rows_keep_a_get_on_the_short_path_and_large_or_missing_ones_promote_it() {
+    for at in (1..=4).map(node) {
+        let mut script = uncached(4, "v");
+        let gets = ask_busily(&mut script, at);
+        assert_answers(&script, &gets, "v");
+        assert_eq!(script.counters(at).gets_from_equal_rows, 8);
+        assert!(!messages(&mut script).any(|it| matches!(it, PeerMessage::ReadReply(_))));
+
+        assert_eq!(script.read(at, "missing").values, [""; 0]);
+        let long = "v".repeat(1024);
+        (0..4).for_each(|_| _ = script.write(at, "large", &long, &[]));
+        assert_eq!(script.read(at, "large").values, [&long; 4].map(String::clone));
+        assert_eq!(script.counters(at).gets_from_equal_rows, 8);
+    }
+}
+
+#[test]
+fn a_get_passes_the_slow_disk_of_its_own_coordinator() {
+    let mut script = uncached(3, "v");
+    script.faults().held_loads.insert(node(1));
+    let gets = ask_busily(&mut script, node(1));
+    script.wait(SECOND / 2);
+    assert_answers(&script, &gets, "v");
+    script.release_loads();
+}
+
 #[test]
 fn a_stale_row_of_any_replica_is_not_served_and_is_repaired() {
     for stale in (1..=3).map(node) {

@@ -75,6 +75,8 @@ pub(crate) struct OwnAnswer {
     pub(crate) operation: OperationId,
     pub(crate) outcomes: Outcomes,
     pub(crate) known: Option<KnownRequest>,
+    /// The same answer in the form that a short get needs, if the loaded row has entered the cache.
+    pub(crate) cached: Option<EncodedRecord>,
 }
 
 impl Holder<'_> {
@@ -142,6 +144,7 @@ impl Holder<'_> {
             && base.is_none()
             && let Some(reply) = self.cached_reply(position, &question)
         {
+            self.base.counters.record_cache_hits += 1;
             return self.base.send(from, Lane::SMALL, PeerMessage::CachedReply(reply));
         }
         let deadline = self.base.deadline_in(question.remaining_ms);
@@ -162,7 +165,7 @@ impl Holder<'_> {
         if question.register != Some(tag) || self.membership.format() < BATCHES_FROM {
             return None;
         }
-        let record = self.cached_record(position, &question.name, question.known)?;
+        let record = self.whole_answer(position, &question.name, question.known)?;
         let record = record.with_values_up_to(question.value_bytes_max as usize)?;
         let mut reply = CachedReply::new(question.operation, record);
         reply.settings_version = self.buckets.get(&question.name.bucket).version;
@@ -170,9 +173,21 @@ impl Holder<'_> {
         Some(reply)
     }
 
+    /// The [`whole_answer`](Self::whole_answer), which counts as a hit of the cache.
+    pub(crate) fn cached_record(
+        &mut self,
+        position: Position,
+        name: &ObjectName,
+        request: Option<RequestId>,
+    ) -> Option<EncodedRecord> {
+        let record = self.whole_answer(position, name, request)?;
+        self.base.counters.record_cache_hits += 1;
+        Some(record)
+    }
+
     /// The cached record, if that is all that this node would answer to a get: it is a complete replica, and knows
     /// nothing of the request that the get names.
-    pub(crate) fn cached_record(
+    fn whole_answer(
         &mut self,
         position: Position,
         name: &ObjectName,
@@ -189,9 +204,7 @@ impl Holder<'_> {
         {
             return None;
         }
-        let record = self.base.replica.cached_record(position, name)?;
-        self.base.counters.record_cache_hits += 1;
-        Some(record)
+        self.base.replica.cached_record(position, name)
     }
 
     /// How many reads wait for this node's disk.
@@ -280,6 +293,7 @@ impl Holder<'_> {
         if read.hints.is_some() {
             return self.hint_loaded(read, &row);
         }
+        let mut cached = None;
         let outcomes = match row {
             // A holder outside the read set answers like a fallback: only for the requests that it
             // remembers.
@@ -300,6 +314,17 @@ impl Holder<'_> {
                     self.base.replica.chains.learn((position, name), &mut stored.record);
                 } else if read.uses_cache() {
                     self.base.replica.row_read(load, position, name, (&bytes, &mut stored));
+                    // The answer from the cache can share a message, and keeps a get on its short path.
+                    if let Asker::Peer(node) = read.asker {
+                        if read.base.is_none()
+                            && let Some(reply) = self.cached_reply(position, &read.question)
+                        {
+                            self.base.send(node, Lane::SMALL, PeerMessage::CachedReply(reply));
+                            return None;
+                        }
+                    } else {
+                        cached = self.whole_answer(position, name, read.question.known);
+                    }
                 }
                 if let Some(patch) = self.patch_for(&read, &stored.record) {
                     let base = read.base;
@@ -316,7 +341,7 @@ impl Holder<'_> {
                 smallvec![ReadOutcome::Overloaded]
             }
         };
-        self.answer_read(read, outcomes)
+        self.answer_read(read, outcomes).map(|answer| OwnAnswer { cached, ..answer })
     }
 
     /// The record with the patches that the asker lacks in place of its value, if those are short.
@@ -386,7 +411,7 @@ impl Holder<'_> {
         }
         let operation = read.question.operation;
         match read.asker {
-            Asker::Here => Some(OwnAnswer { operation, outcomes, known }),
+            Asker::Here => Some(OwnAnswer { operation, outcomes, known, cached: None }),
             Asker::Peer(node) if let Some(base) = base => {
                 let outcome = outcomes.pop().expect("a patch is one piece");
                 let lane = self.base.lane_for(value_bytes(&outcome));

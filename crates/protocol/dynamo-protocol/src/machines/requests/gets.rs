@@ -360,7 +360,7 @@ impl Requests<'_> {
             }
             CheckVerdict::Unsure => smallvec![ReadOutcome::Unsure],
         };
-        self.own_read_answered(OwnAnswer { operation, outcomes, known: None });
+        self.own_read_answered(OwnAnswer { operation, outcomes, known: None, cached: None });
     }
 
     /// A replica, which may be this node, answered a collection check.
@@ -464,8 +464,11 @@ impl Requests<'_> {
 
     pub(crate) fn own_read_answered(
         &mut self,
-        OwnAnswer { operation, outcomes, known }: OwnAnswer,
+        OwnAnswer { operation, outcomes, known, cached }: OwnAnswer,
     ) {
+        if self.take_own_row(operation, cached) {
+            return;
+        }
         let here = self.base.here;
         for outcome in outcomes {
             self.sampling().read_answered(operation, here, &outcome);

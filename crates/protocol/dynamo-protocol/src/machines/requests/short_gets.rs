@@ -3,13 +3,15 @@
 //! A **short get** asks the same questions as the general one, and decides nothing but "all agree". Anything else
 //! **promotes** it: another answer, a broken link, new settings, or the time for a hedge. The general get then begins
 //! with the answers that have arrived, and asks nothing twice.
+//!
+//! A replica that has to load a small row puts it into its cache, and then answers in the same form.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use dynamo_coordination::get::{GetEffect, first_value_limit};
-use dynamo_messages::{BATCHES_FROM, CachedReply, OperationId, PeerMessage, ReadOutcome};
+use dynamo_messages::{BATCHES_FROM, CachedReply, OperationId, ReadOutcome};
 use dynamo_types::id_map::IdMap;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
@@ -45,7 +47,7 @@ struct ShortGet {
 /// How a short get begins.
 pub(super) struct ShortStart {
     promoted_at: Instant,
-    /// This node's answer, if it is a replica.
+    /// This node's answer, if it is asked and need not load the row.
     own: Option<EncodedRecord>,
 }
 
@@ -111,15 +113,24 @@ impl Requests<'_> {
         {
             return None;
         }
-        let own = if terms.asked_at_once().contains(&self.base.here) {
-            Some(self.holder().cached_record(key.0, key.1, purpose.request())?)
-        } else if self.base.replica.chains.latest(key).is_some() {
-            // The general get asks for patches.
-            return None;
-        } else {
-            None
-        };
-        Some(ShortStart { promoted_at, own })
+        if terms.asked_at_once().contains(&self.base.here) {
+            let own = self.holder().cached_record(key.0, key.1, purpose.request());
+            if own.is_some() {
+                return Some(ShortStart { promoted_at, own });
+            }
+            // The uncached key of a write is often new, and a missing row would promote the get.
+            let only_reads = matches!(purpose, GetPurpose::Answer(_) | GetPurpose::Commands(..));
+            if !only_reads || !self.base.replica.caches_rows() {
+                return None;
+            }
+        }
+        // The general get asks for patches.
+        self.base
+            .replica
+            .chains
+            .latest(key)
+            .is_none()
+            .then_some(ShortStart { promoted_at, own: None })
     }
 
     pub(super) fn begin_short_get(
@@ -129,15 +140,15 @@ impl Requests<'_> {
         ShortStart { promoted_at, own }: ShortStart,
     ) {
         let here = self.base.here;
-        for (place, &node) in
-            terms.asked_at_once().iter().enumerate().filter(|(_, node)| **node != here)
-        {
+        let asked = terms.asked_at_once().iter().enumerate();
+        for (place, &node) in asked.filter(|(_, node)| **node != here || own.is_none()) {
             let limit =
                 first_value_limit(place, terms.needed, terms.needs_values, self.base.is_far(node));
             let question = self.question(id, (Some(&purpose), &query, terms.register), limit);
-            self.base.request_sent(node);
-            let lane = self.base.lane_of(node, query.position);
-            self.base.send(node, lane, PeerMessage::Read(question));
+            if node != here {
+                self.base.request_sent(node);
+            }
+            self.holder().ask_replica(node, query.position, question);
         }
         let answers = own.map(|record| (here, record)).into_iter().collect();
         let mut get = Box::new(ShortGet { purpose: Some(purpose), query, terms, answers });
@@ -165,6 +176,25 @@ impl Requests<'_> {
         let (asked_at, has_all_answers) = (get.terms.began, get.has_all_answers());
         self.base.health.queue_reported(from, reply.queue);
         self.note_read_latency(from, asked_at, false);
+        self.continue_short_get(id, has_all_answers);
+    }
+
+    /// This node has loaded its row for any get. Returns false if the general get must take the answer.
+    pub(super) fn take_own_row(&mut self, id: OperationId, cached: Option<EncodedRecord>) -> bool {
+        let Some(get) = self.state.short_gets.open.get_mut(&id) else { return false };
+        let Some(record) = cached.filter(|record| get.agrees_with(record)) else {
+            self.promote_short_get(id);
+            return false;
+        };
+        get.answers.push((self.base.here, record));
+        let has_all_answers = get.has_all_answers();
+        self.continue_short_get(id, has_all_answers);
+        true
+    }
+
+    /// Continues an open get after an answer that agrees with the earlier ones.
+    #[inline]
+    fn continue_short_get(&mut self, id: OperationId, has_all_answers: bool) {
         let gets = &mut self.state.short_gets;
         let taken = if has_all_answers { gets.end(id) } else { gets.open.remove(&id) };
         let mut get = taken.expect("the get is open");
@@ -229,7 +259,7 @@ impl Requests<'_> {
             let GetEffect::Ask { node, .. } = effect else {
                 unreachable!("enough replicas were asked")
             };
-            if answers.iter().all(|(from, _)| *from != node) {
+            if node != self.base.here && answers.iter().all(|(from, _)| *from != node) {
                 get.asked.insert(node, terms.began);
             }
         }
