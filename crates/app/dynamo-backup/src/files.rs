@@ -5,7 +5,8 @@
 //! describes a valid beginning, and only the last line declares the backup finished.
 //!
 //! Incremental backups form a `series` of such folders. `plan` chooses the next one, `chain` finds the
-//! backups that one needs, `merge` reads them as one, `survey` checks them all, and `prune` removes old ones.
+//! backups that one needs, `merge` reads them as one, `segments` divides them for a restore, `survey` checks
+//! them all, and `prune` removes old ones.
 
 pub(crate) mod chain;
 pub(crate) mod check;
@@ -17,6 +18,7 @@ pub(crate) mod part;
 pub(crate) mod plan;
 pub(crate) mod prune;
 mod salvage;
+pub(crate) mod segments;
 pub(crate) mod series;
 pub(crate) mod survey;
 mod typed;

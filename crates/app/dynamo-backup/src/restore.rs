@@ -5,6 +5,7 @@ mod present_keys;
 mod resume;
 mod revocations;
 mod samples;
+mod segment_reader;
 mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,27 +18,25 @@ use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_bulk::text::{counted, harmless};
 use dynamo_client::{Bucket, Client};
 use dynamo_types::Retention;
-use tokio::sync::mpsc;
 
 use crate::files::chain::{self, Chain, ChainedBucket, Scope};
 use crate::files::check::Depth;
-use crate::files::merge::Merge;
-use crate::files::part::{Damage, Objects};
+use crate::files::part::Damage;
+use crate::files::segments::{self, Segment};
 use crate::files::series;
 use crate::files::survey::Survey;
 use crate::options::RestoreOptions;
 use objects::{Counts, Restore};
 use resume::ResumeFile;
 
-/// Steps that are read ahead. One is enough to read and to write at the same time.
-const WAITING_STEPS_MAX: usize = 1;
+/// With fewer concurrent writes for each segment, more segments would only take memory.
+const WRITES_PER_SEGMENT_MIN: usize = 16;
 
-/// What the thread that reads the backup hands over.
-enum Step {
-    Bucket(Bucket, Setup),
-    Objects(Bucket, Objects),
-    /// A part that has passed the check cannot be used.
-    Damage(Damage),
+/// What is left to restore of a saved bucket.
+struct PlannedBucket {
+    bucket: Bucket,
+    setup: Setup,
+    segments: Vec<Segment>,
 }
 
 /// How a saved bucket was set up.
@@ -119,7 +118,8 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
         .map(|path| ResumeFile::open(path, &metadata, options))
         .transpose()?;
     let mut chain = open_for_writing(client, &metadata, options, resume_file.as_mut()).await?;
-    let objects = chain.objects();
+    let buckets = plan(std::mem::take(&mut chain.buckets), segments_wanted(&metadata, options))?;
+    let objects = buckets.iter().flat_map(|it| &it.segments).map(|it| it.objects).sum();
     if options.salvage && chain.is_increment() {
         reporter::note(
             "warning: where an increment is damaged, older values and deleted keys may return",
@@ -135,11 +135,8 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     let failed_revocations =
         revocations::restore(client, &metadata, &chain.newest, options).await?;
 
-    let (steps, waiting) = mpsc::channel(WAITING_STEPS_MAX);
-    let buckets = std::mem::take(&mut chain.buckets);
-    let reading = tokio::task::spawn_blocking(move || read(buckets, &steps));
     let mut restore = Restore::new(client, options, &metadata, objects, resume_file);
-    let mut restored = restore.run(waiting).await;
+    let mut restored = restore.run(buckets).await;
     if restored.is_ok() {
         restored = metadata.ensure_same_replication().await;
     }
@@ -147,9 +144,7 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     progress.finish();
     let next =
         if resume_file.is_some() { "the same command resumes it" } else { "can be repeated" };
-    restored
-        .and(reading.await?)
-        .map_err(|error| anyhow!("{error:#}; the restore is unfinished, and {next}"))?;
+    restored.map_err(|error| anyhow!("{error:#}; the restore is unfinished, and {next}"))?;
     // Also after refusals: once their cause is fixed, the next run must not skip those objects.
     resume_file.map(ResumeFile::finish).transpose()?;
     summarise(&counts, &progress, options.dry_run)?;
@@ -272,28 +267,34 @@ fn with_progress<T>(check: impl FnOnce(&mut dyn FnMut(Option<Damage>)) -> T) -> 
     result
 }
 
-/// Reads the parts that have passed the check, until their end or until the restore stops.
-fn read(
+/// How many segments of a bucket are worth restoring concurrently.
+fn segments_wanted(metadata: &Metadata, options: &RestoreOptions) -> usize {
+    let holders = metadata.cluster.members.iter().filter(|member| member.replicas_held > 0).count();
+    let has_one_replica_set = holders <= usize::from(metadata.cluster.replication.get());
+    // In a bucket of another name, neighbouring keys are spread over the ring anyway.
+    let is_renamed = options.into.as_ref().is_some_and(|into| !options.buckets.contains(into));
+    // A salvage would report a damaged part once for each segment that needs it.
+    if has_one_replica_set || is_renamed || options.salvage {
+        return 1;
+    }
+    (usize::from(options.concurrency) / WRITES_PER_SEGMENT_MIN).max(1)
+}
+
+/// Puts the buckets in the order of the restore, and splits each into segments.
+fn plan(
     buckets: BTreeMap<Bucket, ChainedBucket>,
-    steps: &mpsc::Sender<Step>,
-) -> anyhow::Result<()> {
+    segments_wanted: usize,
+) -> anyhow::Result<Vec<PlannedBucket>> {
     let mut buckets = Vec::from_iter(buckets);
     buckets.sort_by(|(a, _), (b, _)| chain::restore_order(a, b));
-    for (bucket, saved) in buckets {
+    let planned = buckets.into_iter().map(|(bucket, saved)| {
         let retention = saved.heading.changes_ms.map(Retention::of_milliseconds).transpose()?;
         let setup =
             Setup { settings: saved.heading.settings, retention, has_objects: saved.has_parts() };
-        let mut merge = Merge::new(&bucket, &saved);
-        let objects = std::iter::from_fn(|| merge.next().transpose()).map(|objects| {
-            anyhow::Ok(objects?.map_or_else(Step::Damage, |it| Step::Objects(bucket.clone(), it)))
-        });
-        for step in [Ok(Step::Bucket(bucket.clone(), setup))].into_iter().chain(objects) {
-            if steps.blocking_send(step?).is_err() {
-                return Ok(());
-            }
-        }
-    }
-    Ok(())
+        let segments = segments::split(&bucket, saved, segments_wanted)?;
+        Ok(PlannedBucket { bucket, setup, segments })
+    });
+    planned.collect()
 }
 
 fn summarise(counts: &Counts, progress: &Progress, is_dry_run: bool) -> std::io::Result<()> {

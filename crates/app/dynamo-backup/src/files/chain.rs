@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -15,7 +16,15 @@ use super::folder::Folder;
 use super::manifest::{Heading, Link};
 use super::merge::Merge;
 use super::part::{Damage, Part};
+use super::segments::ResumedSegment;
 use super::series::folder_name;
+
+/// Orders the objects of a bucket as its parts do.
+pub(super) type RingPlace = (Position, Key);
+
+pub(super) fn ring_place(bucket: &Bucket, key: Key) -> RingPlace {
+    (Position::of(bucket, &key), key)
+}
 
 /// Which files of the earlier backups a check covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +61,10 @@ pub(crate) struct ChainedBucket {
     pub(super) missing: u64,
     /// A merge omits this key and all keys before it.
     pub(super) skips_through: Option<Key>,
+    /// A merge omits the keys outside this range. Each bound is the last key of a part.
+    pub(super) range: (Bound<RingPlace>, Bound<RingPlace>),
+    /// The progress of an interrupted restore beyond `skips_through`.
+    pub(crate) resumed_segments: Vec<ResumedSegment>,
 }
 
 impl ChainedBucket {
@@ -161,9 +174,15 @@ impl Chain {
                     chained.has_base = has_base;
                 }
                 None if takes_buckets => {
-                    let (heading, layers) = (saved.heading, vec![layer]);
-                    let chained =
-                        ChainedBucket { heading, layers, has_base, missing, skips_through: None };
+                    let chained = ChainedBucket {
+                        heading: saved.heading,
+                        layers: vec![layer],
+                        has_base,
+                        missing,
+                        skips_through: None,
+                        range: (Bound::Unbounded, Bound::Unbounded),
+                        resumed_segments: Vec::new(),
+                    };
                     self.buckets.insert(bucket, chained);
                 }
                 Some(_) | None => {}
@@ -199,12 +218,11 @@ impl Chain {
         let saved = self.buckets.get_mut(bucket);
         let saved =
             saved.with_context(|| format!("cannot resume: the backup has no bucket {bucket}"))?;
-        let place = |key: Key| (Position::of(bucket, &key), key);
-        let last = place(key.clone());
+        let last = ring_place(bucket, key.clone());
         for Layer { parts, .. } in &mut saved.layers {
             let mut finished = 0;
             while let Some(part) = parts.get(finished)
-                && place(part.last_key()?) < last
+                && ring_place(bucket, part.last_key()?) < last
             {
                 finished += 1;
             }
@@ -228,12 +246,6 @@ impl Chain {
             }
         }
         Ok(false)
-    }
-
-    /// The most objects that a restore writes. A key counts once for each backup that has it.
-    pub(crate) fn objects(&self) -> u64 {
-        let layers = self.buckets.values().flat_map(|bucket| &bucket.layers);
-        layers.flat_map(|layer| &layer.parts).map(|part| part.objects).sum()
     }
 
     pub(crate) fn is_increment(&self) -> bool {

@@ -17,13 +17,14 @@ use dynamo_client::{
     Bucket, Client, Expiry, Invalid, Key, PutError, SettingsError, SiblingReply, WallTime,
 };
 use serde::{Deserialize, Serialize};
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::resume::ResumeFile;
+use super::segment_reader::SegmentReader;
 use super::target::Target;
-use super::{Setup, Step};
+use super::{PlannedBucket, Setup};
 use crate::files::part::SavedObject;
+use crate::files::segments::SEGMENTS_MAX;
 use crate::options::RestoreOptions;
 
 /// Bytes of the objects that are written at once, unless one alone is larger. A link of 20 Mbit/s
@@ -36,6 +37,8 @@ pub(super) struct Restore<'a> {
     metadata: &'a Metadata,
     jobs: JoinSet<(Job, Result<Change, ObjectError>)>,
     in_flight_bytes: usize,
+    /// The number of jobs in progress, by the index of their segment.
+    in_flight: [usize; SEGMENTS_MAX],
     /// The number of the next job.
     next_job: u64,
     pub(super) resume_file: Option<ResumeFile>,
@@ -98,9 +101,13 @@ enum Current {
     Refused,
 }
 
+/// The segment that an object comes from, with its index.
+type Source<'a> = (usize, &'a mut SegmentReader);
+
 /// The restore of one object.
 struct Job {
     number: u64,
+    segment: usize,
     destination: Arc<Destination>,
     key: Key,
     bytes: usize,
@@ -148,6 +155,7 @@ impl<'a> Restore<'a> {
             metadata,
             jobs: JoinSet::new(),
             in_flight_bytes: 0,
+            in_flight: [0; SEGMENTS_MAX],
             progress: Progress::new("objects", Some(objects)),
             next_job: 0,
             counts: resume_file.as_ref().map(ResumeFile::counts).unwrap_or_default(),
@@ -155,41 +163,61 @@ impl<'a> Restore<'a> {
         }
     }
 
-    pub(super) async fn run(&mut self, mut steps: mpsc::Receiver<Step>) -> anyhow::Result<()> {
-        let mut current = Current::Refused;
-        while let Some(step) = steps.recv().await {
-            match step {
-                Step::Bucket(bucket, saved) if self.options.prefix.is_some() => {
-                    current = Current::Untouched(bucket, saved);
-                }
-                Step::Bucket(bucket, saved) => current = self.prepare(&bucket, saved).await?,
-                Step::Objects(bucket, mut objects) => {
-                    while let Some(object) = objects.next()? {
-                        let key = object.key.clone();
-                        self.take(&mut current, object).await?;
-                        self.checkpoint((&bucket, &key), objects.is_empty()).await?;
-                    }
-                }
-                Step::Damage(damage) if self.options.salvage => {
-                    self.counts.damaged_parts += 1;
-                    self.progress.problem(&format!("{damage:#}"));
-                }
-                Step::Damage(damage) => {
-                    self.finish_jobs().await?;
-                    bail!("{damage:#}; --salvage restores the other parts");
-                }
+    pub(super) async fn run(&mut self, buckets: Vec<PlannedBucket>) -> anyhow::Result<()> {
+        for PlannedBucket { bucket, setup, segments } in buckets {
+            let open = |segment| SegmentReader::open(&bucket, segment);
+            let mut readers = Vec::from_iter(segments.into_iter().map(open));
+            let mut current = match self.options.prefix {
+                Some(_) => Current::Untouched(bucket.clone(), setup),
+                None => self.prepare(&bucket, setup).await?,
+            };
+            while let Some((segment, object)) = self.next_object(&mut readers).await? {
+                self.take(&mut current, (segment, &mut readers[segment]), object).await?;
+                self.checkpoint(&bucket, &readers, readers[segment].is_at_end_of_part()).await?;
             }
         }
         self.finish_jobs().await
     }
 
-    /// Lets the resume file start a checkpoint at the saved object that was taken last.
-    async fn checkpoint(&mut self, last: (&Bucket, &Key), ends_part: bool) -> anyhow::Result<()> {
+    /// Reads from the segment with the fewest writes in progress. So the segments share the concurrency
+    /// equally, and the writes to a slow replica set cannot take all of it.
+    async fn next_object(
+        &mut self,
+        readers: &mut [SegmentReader],
+    ) -> anyhow::Result<Option<(usize, SavedObject)>> {
+        loop {
+            let open = readers.iter_mut().enumerate().filter(|(_, reader)| !reader.has_ended());
+            let next = open.min_by_key(|(segment, _)| self.in_flight[*segment]);
+            let Some((segment, reader)) = next else { return Ok(None) };
+            match reader.next().await {
+                Ok(Some(Ok(object))) => return Ok(Some((segment, object))),
+                Ok(None) => {}
+                Ok(Some(Err(damage))) if self.options.salvage => {
+                    self.counts.damaged_parts += 1;
+                    self.progress.problem(&format!("{damage:#}"));
+                }
+                Ok(Some(Err(damage))) => {
+                    self.finish_jobs().await?;
+                    bail!("{damage:#}; --salvage restores the other parts");
+                }
+                Err(error) => return self.finish_jobs().await.and(Err(error)),
+            }
+        }
+    }
+
+    /// Lets the resume file start a checkpoint at the saved objects that were taken last.
+    async fn checkpoint(
+        &mut self,
+        bucket: &Bucket,
+        readers: &[SegmentReader],
+        ends_part: bool,
+    ) -> anyhow::Result<()> {
         let Some(file) = self.resume_file.as_mut().filter(|it| it.wants_checkpoint(ends_part))
         else {
             return Ok(());
         };
-        file.start_checkpoint(last, self.counts.clone(), self.next_job, self.jobs.len());
+        let counts = self.counts.clone();
+        file.start_checkpoint((bucket, readers), counts, self.next_job, self.jobs.len());
         file.save_checkpoint().await
     }
 
@@ -221,7 +249,12 @@ impl<'a> Restore<'a> {
         Ok(Current::Refused)
     }
 
-    async fn take(&mut self, current: &mut Current, object: SavedObject) -> anyhow::Result<()> {
+    async fn take(
+        &mut self,
+        current: &mut Current,
+        source: Source<'_>,
+        object: SavedObject,
+    ) -> anyhow::Result<()> {
         let prefix = self.options.prefix.as_deref().unwrap_or_default();
         if !object.key.as_bytes().starts_with(prefix.as_bytes()) {
             self.progress.step();
@@ -232,14 +265,19 @@ impl<'a> Restore<'a> {
             *current = self.prepare(bucket, *saved).await?;
         }
         if let Current::Prepared(target) = current {
-            return self.begin(target, object).await;
+            return self.begin(target, source, object).await;
         }
         self.counts.refused += 1;
         self.progress.step();
         Ok(())
     }
 
-    async fn begin(&mut self, target: &mut Target, object: SavedObject) -> anyhow::Result<()> {
+    async fn begin(
+        &mut self,
+        target: &Target,
+        (segment, reader): Source<'_>,
+        object: SavedObject,
+    ) -> anyhow::Result<()> {
         let typed = target.destination.bucket.is_typed().then(|| {
             object.typed().map(TypedValue::from).context("a part holds a malformed typed value")
         });
@@ -270,15 +308,27 @@ impl<'a> Restore<'a> {
         let (destination, never) = (Arc::clone(&target.destination), target.never);
         // A listing is soon out of date, and `--missing` must keep a value that a client writes later.
         let reads = keeps_values || {
-            let may_hold = target.present.may_hold(&destination, &key).await;
+            let SegmentReader { present, start, .. } = reader;
+            let present = present.get_or_insert_with(|| target.present.after(start.clone()));
+            let may_hold = present.may_hold(&destination, &key).await;
             may_hold.with_context(|| format!("cannot list the keys of {}", destination.bucket))?
         };
         let expires_at = saved.iter().try_fold(WallTime(0), |last, (_, at)| Some(last.max((*at)?)));
         let number = self.next_job;
-        let job =
-            Job { number, destination, key, bytes, expires_at, reads, keeps_values, is_dry_run };
+        let job = Job {
+            number,
+            segment,
+            destination,
+            key,
+            bytes,
+            expires_at,
+            reads,
+            keeps_values,
+            is_dry_run,
+        };
         self.next_job += 1;
         self.in_flight_bytes += bytes;
+        self.in_flight[segment] += 1;
         self.jobs.spawn(async move {
             let change = match typed {
                 Some(value) => job.typed(&value).await,
@@ -299,6 +349,7 @@ impl<'a> Restore<'a> {
         (job, change): (Job, Result<Change, ObjectError>),
     ) -> anyhow::Result<()> {
         self.in_flight_bytes -= job.bytes;
+        self.in_flight[job.segment] -= 1;
         let bucket = &job.destination.bucket;
         let name = || name(bucket, &job.key);
         let change = match change.map_err(|error| error.in_bucket(bucket)) {

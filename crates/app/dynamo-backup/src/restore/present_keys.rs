@@ -28,6 +28,11 @@ impl PresentKeys {
         Self { settled: Some(!is_empty), ..Self::default() }
     }
 
+    /// A separate listing, for the keys after `start`.
+    pub(super) fn after(&self, start: Option<Key>) -> Self {
+        Self { settled: self.settled, previous: start, ..Self::default() }
+    }
+
     /// Whether the bucket may hold this key. Keys must come in the order of the ring.
     pub(super) async fn may_hold(
         &mut self,

@@ -1,8 +1,8 @@
 //! The file of `restore --resume`, which records how far a restore has come.
 //!
 //! Objects are written concurrently and finish in any order. A checkpoint therefore notes the last
-//! object that has begun, and is saved only once that object and all earlier ones have finished. The
-//! file is replaced atomically, so after a kill it may be behind the cluster, but never ahead.
+//! object that has begun in each segment of the bucket, and is saved only once all writes that began before
+//! it have finished. The file is replaced atomically, so after a kill it may be behind the cluster, but never ahead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,8 +22,10 @@ use serde::{Deserialize, Serialize};
 
 use super::objects::Counts;
 use super::samples::Samples;
+use super::segment_reader::SegmentReader;
 use crate::files::chain::{Chain, restore_order};
 use crate::files::check::Report;
+use crate::files::segments::ResumedSegment;
 use crate::files::series::folder_name;
 use crate::options::RestoreOptions;
 
@@ -52,7 +54,10 @@ struct State {
     number: Option<u64>,
     /// This saved object and all earlier ones need no further write.
     position: Option<Name>,
-    /// What was left out up to `position`.
+    /// The further segments of that bucket, whose first segment contains `position`. Release 0.1.5 had none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    segments: Vec<SavedSegment>,
+    /// What was left out among the finished objects.
     counts: Counts,
     /// By the name of the target bucket. Release 0.1.5 recorded none.
     #[serde(default)]
@@ -79,6 +84,14 @@ struct Name {
     key_base64: String,
 }
 
+/// The objects after the first key, up to and including the second, need no further write.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SavedSegment {
+    start_base64: String,
+    done_base64: String,
+}
+
 /// One restored object of any bucket.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -90,6 +103,7 @@ struct OnlySample {
 /// A position that waits for the writes before it.
 struct Checkpoint {
     position: Name,
+    segments: Vec<SavedSegment>,
     counts: Counts,
     /// The writes with lower numbers began before the checkpoint.
     next_write: u64,
@@ -122,6 +136,7 @@ impl ResumeFile {
             backup: String::new(),
             number: None,
             position: None,
+            segments: Vec::new(),
             counts: Counts::default(),
             samples: BTreeMap::new(),
             sample: None,
@@ -140,7 +155,11 @@ impl ResumeFile {
     /// The last saved object that the earlier runs have finished.
     pub(super) fn position(&self) -> anyhow::Result<Option<(Bucket, Key)>> {
         let position = self.state.position.as_ref().map(Name::parse).transpose();
-        position.with_context(|| format!("{} is damaged; {START_OVER}", self.path.display()))
+        position.with_context(|| self.damaged())
+    }
+
+    fn damaged(&self) -> String {
+        format!("{} is damaged; {START_OVER}", self.path.display())
     }
 
     /// What the earlier runs have left out.
@@ -215,6 +234,7 @@ impl ResumeFile {
         if !lost.is_empty() && self.state.counts.has_left_out_any() {
             reporter::note("warning: the restore starts from the beginning");
             (self.state.position, self.state.counts) = (None, Counts::default());
+            self.state.segments.clear();
         }
         self.state.backup.clone_from(&chain.newest.last_check);
         self.state.number = chain.newest.link.as_ref().map(|link| link.number);
@@ -237,6 +257,11 @@ impl ResumeFile {
         let Some((bucket, key)) = position else { return Ok(()) };
         let finished = counted(self.state.counts.selected, "object");
         reporter::note(&format!("resuming in {bucket}; earlier runs have processed {finished}"));
+        if let Some(saved) = chain.buckets.get_mut(&bucket).filter(|_| !lost.contains(&bucket)) {
+            let segments: anyhow::Result<_> =
+                self.state.segments.iter().map(SavedSegment::parse).collect();
+            saved.resumed_segments = segments.with_context(|| self.damaged())?;
+        }
         chain.skip_through(&bucket, key, lost)
     }
 
@@ -245,17 +270,20 @@ impl ResumeFile {
         self.pending.is_none() && (ends_part || clock::now() - self.saved_at >= CHECKPOINT_INTERVAL)
     }
 
-    /// Starts a checkpoint at a saved object. `unfinished` writes are in progress, and all of them have
-    /// numbers below `next_write`.
+    /// Starts a checkpoint at the current objects of a bucket's segments. `unfinished` writes are in
+    /// progress, and all of them have numbers below `next_write`.
     pub(super) fn start_checkpoint(
         &mut self,
-        (bucket, key): (&Bucket, &Key),
+        (bucket, readers): (&Bucket, &[SegmentReader]),
         counts: Counts,
         next_write: u64,
         unfinished: usize,
     ) {
-        let position = Name::of(bucket, key);
-        self.pending = Some(Checkpoint { position, counts, next_write, unfinished });
+        // The first segment may not have begun while writes of the previous bucket are in progress.
+        let [SegmentReader { done: Some(key), .. }, later @ ..] = readers else { return };
+        let (position, segments) =
+            (Name::of(bucket, key), later.iter().map(SavedSegment::of).collect());
+        self.pending = Some(Checkpoint { position, segments, counts, next_write, unfinished });
     }
 
     /// Notes that a write has succeeded or was refused. Returns the counts of the checkpoint that has
@@ -282,6 +310,7 @@ impl ResumeFile {
     pub(super) async fn save_checkpoint(&mut self) -> anyhow::Result<()> {
         let Some(checkpoint) = self.pending.take_if(|it| it.unfinished == 0) else { return Ok(()) };
         (self.state.position, self.state.counts) = (Some(checkpoint.position), checkpoint.counts);
+        self.state.segments = checkpoint.segments;
         self.save().await
     }
 
@@ -343,8 +372,26 @@ impl Name {
     }
 
     fn parse(&self) -> anyhow::Result<(Bucket, Key)> {
-        Ok((Bucket::parse(self.bucket.clone())?, Key::new(STANDARD.decode(&self.key_base64)?)?))
+        Ok((Bucket::parse(self.bucket.clone())?, parse_key(&self.key_base64)?))
     }
+}
+
+impl SavedSegment {
+    fn of(reader: &SegmentReader) -> Self {
+        let [start_base64, done_base64] = [&reader.start, &reader.done].map(|key| {
+            STANDARD.encode(key.as_ref().expect("only the first segment has no start").as_bytes())
+        });
+        Self { start_base64, done_base64 }
+    }
+
+    fn parse(&self) -> anyhow::Result<ResumedSegment> {
+        let (start, done) = (parse_key(&self.start_base64)?, parse_key(&self.done_base64)?);
+        Ok(ResumedSegment { start, done })
+    }
+}
+
+fn parse_key(base64: &str) -> anyhow::Result<Key> {
+    Ok(Key::new(STANDARD.decode(base64)?)?)
 }
 
 /// Returns `None` if the file is absent or empty.

@@ -21,6 +21,7 @@ use crate::options::RestoreOptions;
 
 pub(super) struct Target {
     pub(super) destination: Arc<Destination>,
+    /// Each segment derives its own listing from this.
     pub(super) present: PresentKeys,
     /// The expiry to request for a version that never expires. Nodes of earlier releases refuse
     /// `Expiry::Never`, so it is requested only where the bucket's expiry could apply.

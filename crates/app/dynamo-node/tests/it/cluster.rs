@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     /// `options` are further options of `init`.
-    fn create_with(nodes: usize, options: &str) -> Self {
+    pub(crate) fn create_with(nodes: usize, options: &str) -> Self {
         let (directory, options) =
             (tempfile::tempdir().unwrap(), format!("--partitions 16 {options}"));
         let nodes = testbed::Cluster::create(&node_program(), directory.path(), nodes, &options);

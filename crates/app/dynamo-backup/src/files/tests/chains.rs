@@ -9,6 +9,7 @@ use super::*;
 use crate::files::chain::{self, Chain, Scope};
 use crate::files::merge::Merge;
 use crate::files::plan::{self, Plan};
+use crate::files::segments::{self, ResumedSegment, Segment};
 use crate::files::series::{self, folder_name};
 use crate::files::{folder, prune};
 use crate::s3::test_server::TestServer;
@@ -123,6 +124,11 @@ fn each_backup_has_the_newest_entries_and_no_deleted_key_or_bucket() {
     });
 }
 
+fn objects_in_parts(chain: &Chain) -> u64 {
+    let layers = chain.buckets.values().flat_map(|bucket| &bucket.layers);
+    layers.flat_map(|layer| &layer.parts).map(|part| part.objects).sum()
+}
+
 /// The remaining objects of a chain, in the order of a restore.
 fn in_restore_order(chain: &Chain) -> anyhow::Result<Vec<(Bucket, SavedObject)>> {
     let mut all = Vec::new();
@@ -151,7 +157,7 @@ fn skipping_through_any_object_leaves_exactly_the_later_ones() {
             let mut chain = whole();
             chain.skip_through(bucket, object.key.clone(), &[].into()).unwrap();
             assert_eq!(in_restore_order(&chain).unwrap(), all[index + 1..]);
-            assert!(index < 8 || chain.objects() == 1, "only the last part is read");
+            assert!(index < 8 || objects_in_parts(&chain) == 1, "only the last part is read");
         }
 
         let (mut chain, deleted) = (whole(), Key::new("u").unwrap());
@@ -159,6 +165,64 @@ fn skipping_through_any_object_leaves_exactly_the_later_ones() {
         chain.skip_through(&bucket("a"), deleted, &[].into()).unwrap();
         assert!(in_restore_order(&chain).unwrap_err().to_string().contains("lacks the key"));
     });
+}
+
+fn objects_of(segment: &Segment) -> Vec<SavedObject> {
+    let (mut merge, mut all) = (Merge::new(&bucket("a"), &segment.saved), Vec::new());
+    while let Some(objects) = merge.next().unwrap() {
+        let mut objects = objects.unwrap();
+        all.extend(std::iter::from_fn(|| objects.next().unwrap()));
+    }
+    all
+}
+
+/// The segments of the bucket `a` after an interruption with these finished keys.
+fn resumed(
+    mut chain: Chain,
+    segments: &[Segment],
+    done: &[Key],
+) -> anyhow::Result<Vec<Vec<SavedObject>>> {
+    chain.skip_through(&bucket("a"), done[0].clone(), &[].into())?;
+    let mut saved = chain.buckets.remove(&bucket("a")).unwrap();
+    saved.resumed_segments.extend(segments.iter().zip(done).skip(1).map(|(segment, done)| {
+        ResumedSegment { start: segment.start.clone().unwrap(), done: done.clone() }
+    }));
+    Ok(segments::split(&bucket("a"), saved, 1)?.iter().map(objects_of).collect())
+}
+
+#[test]
+fn segments_hold_each_newest_object_once_and_resume_after_any_of_them() {
+    let directory = tempdir().unwrap();
+    let root = &*folder(&directory.path().join("root"));
+    add(root, &["a k=1 l=1 m=1 n=1 o=1 p=1 q=1 r=1 s=1 t=1 u=1 v=1 w=1 x=1 y=1"]);
+    add(root, &["a a=2 b=2 k=2 l= o= q=2 s=2 u= w=2 y= z=2"]);
+    add(root, &["a a= l=3 q=3 x="]);
+    for (number, wanted) in [1, 3].into_iter().flat_map(|it| [2, 3, 7].map(|count| (it, count))) {
+        let whole = || chain_of(root, number, Scope::Needed);
+        let saved = whole().buckets.remove(&bucket("a")).unwrap();
+        let segments = segments::split(&bucket("a"), saved, wanted).unwrap();
+        let objects = Vec::from_iter(segments.iter().map(objects_of));
+        let all = in_restore_order(&whole()).unwrap().into_iter().map(|(_, object)| object);
+        assert_eq!((segments.len(), objects.concat()), (wanted, Vec::from_iter(all)));
+        assert_eq!(segments.iter().map(|it| it.objects).sum::<u64>(), objects_in_parts(&whole()));
+
+        // In each round, every segment is one object further. The first segment has always begun.
+        for round in 0..10 {
+            let (mut done, mut remaining) = (Vec::new(), Vec::new());
+            for (segment, objects) in segments.iter().zip(&objects) {
+                let count = round + usize::from(segment.start.is_none());
+                let (finished, rest) = objects.split_at(count.min(objects.len()));
+                let last = finished.last().map(|it| it.key.clone()).or(segment.start.clone());
+                done.push(segment.end.clone().filter(|_| count > objects.len()).or(last).unwrap());
+                remaining.push(rest.to_vec());
+            }
+            assert_eq!(resumed(whole(), &segments, &done).unwrap(), remaining, "round {round}");
+        }
+
+        let beyond_its_segment = vec![objects.concat().pop().unwrap().key; wanted];
+        let error = resumed(whole(), &segments, &beyond_its_segment).unwrap_err();
+        assert!(error.to_string().contains("do not fit the backup"), "{error}");
+    }
 }
 
 proptest! {

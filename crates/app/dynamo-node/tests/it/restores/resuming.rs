@@ -1,5 +1,8 @@
 //! `dynamo restore --resume` after interruptions.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 use super::*;
 
 const PUTS: &str = "dynamo_puts_coordinated_total";
@@ -46,6 +49,40 @@ fn a_restore_that_is_interrupted_at_90_percent_resumes_there() {
     assert!(requests() - earlier <= 6, "{} requests", requests() - earlier);
     assert!(contents(&target) == contents(&source));
     assert!(!file.exists());
+}
+
+#[test]
+fn a_restore_into_several_replica_sets_advances_in_two_segments_and_resumes_in_both() {
+    let source = Cluster::start_with_replication(1);
+    let target = Cluster::create_with(2, "--replication 1").run_all();
+    // Each segment has two parts, so the first checkpoint comes long before the end.
+    with_client(&source, async |client| {
+        for number in 0..68 {
+            client.put(&bucket("a"), &key(number.into()), vec![number; LARGE_BYTES]).await.unwrap();
+        }
+    });
+    let (backup, file) = (source.path("backup"), target.path("progress"));
+    dynamo(&source, ["backup", text(&backup)]);
+    let finished_in_second_segment = || {
+        let state: serde_json::Value = serde_json::from_slice(&fs::read(&file).ok()?).unwrap();
+        let segment = &state["segments"][0];
+        let done = segment["done_base64"].as_str().filter(|it| segment["start_base64"] != *it)?;
+        Some((bucket("a"), Key::new(STANDARD.decode(done).unwrap()).unwrap()))
+    };
+    let concurrent = ["restore", text(&backup), "--resume", text(&file), "--concurrency", "32"];
+    interrupt(&target, &concurrent, || finished_in_second_segment().is_some());
+    let finished = finished_in_second_segment().unwrap();
+    with_client(&target, async |client| client.put(&finished.0, &finished.1, "newer").await)
+        .unwrap();
+
+    // The segments come from the file, although this concurrency would need only one.
+    dynamo(&target, restore(&backup, &file));
+    let (mut found, mut expected) = (contents(&target), contents(&source));
+    assert_eq!(found.remove(&finished).unwrap().len(), 2, "the key was restored exactly once");
+    expected.remove(&finished);
+    // A put of the interrupted run may arrive after the next run has read its key.
+    found.values_mut().for_each(Vec::dedup);
+    assert!(found == expected);
 }
 
 #[test]
