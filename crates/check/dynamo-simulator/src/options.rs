@@ -486,7 +486,7 @@ fn draw_admission(seed: u64, default_timeout: Duration) -> dynamo_admission::Lim
     limits.started_bytes_max = 16 * up_to(16);
     limits.waiting_gets_max = up_to(2);
     limits.large_keys_max = 2 * up_to(16);
-    limits.bulk_requests_max = 1;
+    (limits.bulk_requests_max, limits.busy_rate) = (1, 1);
     limits.turn_bytes_max = 16 * up_to(16);
     // Few of these requests meet at one node, so they wait only under the smallest limits.
     if !seed.is_multiple_of(2) {

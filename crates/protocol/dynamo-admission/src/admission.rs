@@ -10,6 +10,7 @@ use dynamo_types::{Instant, Now};
 
 use crate::access::{Access, Kind, Work, object_bytes};
 use crate::classes::Class;
+use crate::foreground::Foreground;
 use crate::large_keys::LargeKeys;
 use crate::limits::Limits;
 use crate::pipelines::{Pipelined, Pipelines};
@@ -17,10 +18,6 @@ use crate::queue::{Entry, Exit, Queue, Ticket, Weight};
 
 /// The pause after a get has found no memory, in which other reads end.
 const PAUSE: Duration = Duration::from_millis(50);
-
-/// How long bulk work yields after the last get or write of another client. A client that asks less
-/// often would slow it down for good, for the sake of few requests.
-const YIELD_PERIOD: Duration = Duration::from_secs(1);
 
 /// The memory that a waiting pipelined get takes in addition to its frame.
 const PIPELINED_ENTRY_BYTES: usize = 1 << 10;
@@ -78,7 +75,7 @@ pub struct Admission {
     is_stopping: bool,
     /// The last count that [`poll`](Self::poll) can know, for the pipelined gets that it starts.
     refused_reads: u64,
-    bulk_yields_until: Instant,
+    foreground: Foreground,
     /// Every get without an answer. The state machine bounds those that have started.
     gets: IdMap<ClientId, Get>,
     /// The last request that has waited too long.
@@ -108,7 +105,7 @@ impl Admission {
             pipelines: Pipelines::default(),
             is_stopping: false,
             refused_reads: 0,
-            bulk_yields_until: Instant::ZERO,
+            foreground: Foreground::new(),
             late: None,
             gets: IdMap::default(),
         }
@@ -130,9 +127,9 @@ impl Admission {
         refused_reads: u64,
     ) -> Verdict {
         if request.object().is_some() {
-            self.bulk_yields_until = now.monotonic + YIELD_PERIOD;
+            self.foreground.note_request(now.monotonic);
         }
-        self.decide(node, now, (client, request), false, refused_reads)
+        self.decide(node, now, (client, request), 0, refused_reads)
     }
 
     /// Like [`admit`](Self::admit), for a request of bulk work.
@@ -144,8 +141,8 @@ impl Admission {
         request: Request,
         refused_reads: u64,
     ) -> Verdict {
-        let yields = now.monotonic < self.bulk_yields_until;
-        self.decide(node, now, (client, request), yields, refused_reads)
+        let weight = self.foreground.requests_per_second(now.monotonic).min(self.limits.busy_rate);
+        self.decide(node, now, (client, request), weight, refused_reads)
     }
 
     /// Like [`admit`](Self::admit), for a get behind other requests on its connection. After its wait
@@ -194,15 +191,16 @@ impl Admission {
         self.is_stopping = true;
     }
 
+    /// `bulk_weight` is 0 unless the request is bulk work that must yield.
     fn decide(
         &mut self,
         node: &mut Node,
         now: Now,
         (client, mut request): (ClientId, Request),
-        yields: bool,
+        bulk_weight: usize,
         refused_reads: u64,
     ) -> Verdict {
-        let arrived = now.monotonic;
+        let (arrived, yields) = (now.monotonic, bulk_weight > 0);
         let (class, weight, timeout) = match Work::of(&mut request, &self.keys) {
             Work::Exempt => return Verdict::Start(request),
             Work::Administration => {
@@ -221,7 +219,9 @@ impl Admission {
                         self.keys.note_write(name, bytes);
                         (Class::LargeWrites, Weight::Fixed(bytes), timeout)
                     }
-                    Kind::Put { .. } if yields => (Class::Bulk, Weight::Fixed(1), timeout),
+                    Kind::Put { .. } if yields => {
+                        (Class::Bulk, Weight::Fixed(bulk_weight), timeout)
+                    }
                     Kind::Put { .. } => return self.start(node, now, client, request),
                     Kind::Get => {
                         let is_large = self.keys.size_of(name) > 0;
@@ -234,7 +234,7 @@ impl Admission {
                         self.gets.insert(client, get);
                         match (is_large, yields) {
                             (true, _) => (Class::LargeReads, Weight::OfObject, timeout),
-                            (false, true) => (Class::Bulk, Weight::Fixed(1), timeout),
+                            (false, true) => (Class::Bulk, Weight::Fixed(bulk_weight), timeout),
                             (false, false) => return Verdict::Start(request),
                         }
                     }

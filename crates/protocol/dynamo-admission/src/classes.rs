@@ -104,9 +104,11 @@ impl Class {
         match self {
             Self::LargeWrites => large,
             Self::LargeReads => Rules { waiting_max: limits.waiting_gets_max, ..large },
-            Self::Bulk => {
-                Rules { capacity: limits.bulk_requests_max, patience: Patience::Brief, ..unlimited }
-            }
+            Self::Bulk => Rules {
+                capacity: limits.bulk_requests_max * limits.busy_rate,
+                patience: Patience::Brief,
+                ..unlimited
+            },
             Self::Administration => keyless,
             Self::Listings => {
                 Rules { capacity: limits.listing_permits_max, may_overshoot: true, ..keyless }

@@ -9,8 +9,8 @@
 //!   put has one copy, and can still be refused.
 //! - **Gets of large objects** take turns too. In a burst, each would hold a part of the memory and
 //!   of the links, and all would fail or come too late.
-//! - **Bulk work**, such as a backup, takes turns while other clients send requests. Hundreds of its
-//!   requests would stand before theirs in every queue.
+//! - **Bulk work**, such as a backup, is limited according to the request rate of other clients. Hundreds
+//!   of its requests would stand before theirs in every queue.
 //! - **Listings** and **administration** are spread over the iterations of the event loop. A listing
 //!   or a plan walks all partitions, so hundreds in one iteration would delay every small request.
 //! - **Pipelined gets** are limited by the size of their replies. Thousands of medium-sized objects
@@ -27,6 +27,7 @@ extern crate alloc;
 mod access;
 mod admission;
 mod classes;
+mod foreground;
 mod large_keys;
 mod limits;
 mod pipelines;

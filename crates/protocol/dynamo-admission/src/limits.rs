@@ -25,8 +25,10 @@ pub struct Limits {
     pub waiting_gets_max: usize,
     /// How many large keys the node remembers.
     pub large_keys_max: usize,
-    /// Small requests of bulk work in progress, while other clients send requests.
+    /// Small requests of bulk work in progress, while other clients send at least `busy_rate` requests.
     pub bulk_requests_max: usize,
+    /// In requests per second. At a lower rate, proportionally more bulk requests may be in progress.
+    pub busy_rate: usize,
     /// How many listings, and separately how many administrative requests, start in one iteration.
     pub keyless_per_iteration_max: usize,
     /// How many listings, and separately how many administrative requests, may wait.
@@ -62,6 +64,9 @@ impl Limits {
             large_keys_max: 1024,
             // About a millisecond of work, and still enough to share a sync of the disk.
             bulk_requests_max: 16,
+            // A client that waits for each reply exceeds this. Four requests per second allow the default
+            // concurrency of a restore.
+            busy_rate: 64,
             // Each may walk all partitions, which takes about half a millisecond.
             keyless_per_iteration_max: 2,
             // So many take two seconds, and up to 10 MiB. The limits of the listeners would not

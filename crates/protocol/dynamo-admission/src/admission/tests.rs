@@ -299,7 +299,7 @@ fn bulk_work_takes_turns_only_while_other_clients_ask_and_never_fails_for_that()
         )
     };
     assert!((100..200).all(|client| starts(&mut shell, 0, client)));
-    assert_eq!(shell.admit(1, get()), Verdict::Start(get()));
+    assert!((3..67).all(|client| shell.admit(client, get()) == Verdict::Start(get())));
     assert_eq!((200..219).filter(|client| starts(&mut shell, 0, *client)).count(), 16);
     assert_eq!(shell.admit(2, get()), Verdict::Start(get()), "other clients never wait");
 
@@ -310,4 +310,30 @@ fn bulk_work_takes_turns_only_while_other_clients_ask_and_never_fails_for_that()
     assert!(
         !starts(&mut shell, 999, 300) && (301..400).all(|client| starts(&mut shell, 1_000, client))
     );
+}
+
+#[test]
+fn bulk_work_yields_in_proportion_to_the_recent_rate_of_other_clients() {
+    // Each phase is a second, with this many evenly spaced requests.
+    for (rates, expected) in [
+        (&[4, 4, 4][..], 256),
+        (&[16, 16], 64),
+        (&[4, 500], 16),
+        (&[500, 4], 16),
+        (&[500, 4, 4], 256),
+        (&[500, 0, 4], 256),
+    ] {
+        let Shell { admission, node, .. } = &mut Shell::new();
+        let (mut clients, mut now) = ((1..).map(ClientId), at(0));
+        for (second, rate) in (0..).zip(rates) {
+            for number in 0..*rate {
+                now = at(1_000 * second + 1_000 * number / rate);
+                admission.admit(node, now, clients.next().unwrap(), get(), 0);
+            }
+        }
+        let verdicts =
+            clients.take(300).map(|client| admission.admit_bulk(node, now, client, get(), 0));
+        assert_eq!(verdicts.filter(|it| *it != Verdict::Wait).count(), expected, "{rates:?}");
+        admission.check_invariants();
+    }
 }
