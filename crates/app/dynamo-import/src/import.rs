@@ -2,16 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use dynamo_bulk::comparing::{is_fresh, same_values};
 use dynamo_bulk::metadata::Metadata;
+use dynamo_bulk::ndjson::Value;
 use dynamo_bulk::progress::Progress;
 use dynamo_bulk::retries::{ObjectError, SHORT_PATIENCE};
 use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_bulk::text::{counted, counted_as, harmless};
-use dynamo_bulk::writing::{Destination, Outcome, named_w};
+use dynamo_bulk::writing::{Destination, Outcome, Version, named_w};
 use dynamo_bulk::{bucket_settings, clock, reporter};
 use dynamo_client::{BucketSettings, Client, Reconciliation, Replication, SiblingReply};
 
@@ -29,6 +32,8 @@ struct Import<'a> {
     /// The expiry that the bucket gives to new values.
     expiry: Option<Duration>,
     blind: bool,
+    /// Whether to [`create`] each key before reading it. This ends with the first key that cannot be created.
+    expects_absent_keys: Arc<AtomicBool>,
     progress: Progress,
     hasher: RandomState,
     key_hashes: BTreeSet<u64>,
@@ -64,6 +69,7 @@ pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u
             patience: SHORT_PATIENCE,
         },
         blind,
+        expects_absent_keys: Arc::new(AtomicBool::new(bucket.is_linearizable() && !blind)),
         progress: Progress::new("objects", source.count()),
         hasher: RandomState::new(),
         key_hashes: BTreeSet::new(),
@@ -121,6 +127,22 @@ fn read_quorum(r: u8, n: Replication, is_blind: bool) -> u8 {
     if is_blind { r } else { r.max(n.majority()) }
 }
 
+/// Writes a key of a linearizable bucket only if it is absent, which needs no read. Other buckets have no
+/// such condition: there, an unseen value or tombstone would remain as a sibling.
+async fn create(destination: &Destination, item: &Item) -> Result<Outcome, ObjectError> {
+    match item {
+        Item::Plain(it) => {
+            destination.write_linearizable(&it.key, &versions_of(&it.values), true).await
+        }
+        Item::Typed(it) => destination.write_typed(&it.key, &it.value, true).await,
+    }
+}
+
+/// The values get the bucket's expiry.
+fn versions_of(values: &[Value]) -> Vec<Version> {
+    values.iter().map(|value| (value.clone(), None)).collect()
+}
+
 impl Jobs for Import<'_> {
     type Outcome = Result<Outcome, ObjectError>;
 
@@ -148,14 +170,24 @@ impl Jobs for Import<'_> {
 
     fn job(&self, item: Item) -> impl Future<Output = Self::Outcome> + Send + 'static {
         let (destination, blind, expiry) = (self.destination.clone(), self.blind, self.expiry);
+        let expects_absent_keys = Arc::clone(&self.expects_absent_keys);
         async move {
+            if expects_absent_keys.load(Ordering::Relaxed) {
+                match create(&destination, &item).await {
+                    Ok(outcome @ (Outcome::Written | Outcome::Expired)) => return Ok(outcome),
+                    // The key may need no write at all. If it does, a lasting error recurs below.
+                    Ok(Outcome::Unchanged) | Err(_) => {
+                        expects_absent_keys.store(false, Ordering::Relaxed);
+                    }
+                }
+            }
             let Object { key, values, .. } = match item {
                 Item::Plain(object) => object,
                 Item::Typed(object) => {
                     return destination.replace_typed(&object.key, &object.value, !blind).await;
                 }
             };
-            let versions = values.iter().map(|value| (value.clone(), None)).collect();
+            let versions = versions_of(&values);
             if blind {
                 destination.write(&key, versions, None).await?;
                 return Ok(Outcome::Written);

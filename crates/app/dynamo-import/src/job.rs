@@ -2,24 +2,30 @@
 //!
 //! A thread of its own reads the file ahead, so that a slow file never delays the connections.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use anyhow::ensure;
+use anyhow::anyhow;
 use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_bulk::typed_value::memory_of;
 use dynamo_client::{Bucket, Key};
+use dynamo_types::Position;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::backlog::Backlog;
 use crate::import_file::{Entry, Object, TypedObject};
 use crate::source::Source;
 
-/// Bound on the objects that are read ahead: enough to keep all workers busy.
-const READ_AHEAD_MAX: usize = 256;
-/// Bound on the bytes of all objects that are read and not finished, unless one alone is larger.
-/// A link of 20 Mbit/s carries them within the timeout of an attempt.
-const BYTES_MAX: usize = 8 << 20;
+/// Bound on the entries between the reading thread and the backlog: enough to keep all workers busy.
+const CHANNEL_ENTRIES_MAX: usize = 256;
+/// Bound on the objects of a file that are sorted. With 1,024 partitions, a sweep finds about 64 in each.
+const BACKLOG_MAX: usize = 32 << 10;
+/// The same for a running server, whose values would become outdated in a long backlog.
+const LIVE_BACKLOG_MAX: usize = 64;
+/// Bound on the keys and values of all objects that are read and not finished, unless one alone is larger.
+const BYTES_MAX: usize = 32 << 20;
+/// The same for the objects in progress. A link of 20 Mbit/s carries them within the timeout of an attempt.
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 
 /// An object for a plain or a typed bucket.
 #[derive(Clone)]
@@ -49,7 +55,7 @@ impl Item {
 pub(crate) trait Jobs {
     type Outcome: Send + 'static;
 
-    /// Runs before the job of any later object begins.
+    /// Runs after the jobs of all earlier objects, and before the job of any later object.
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()>;
     fn bad_line(&mut self, message: &str);
     fn skipped(&mut self, count: u64, message: &str);
@@ -57,76 +63,90 @@ pub(crate) trait Jobs {
     fn ended(&mut self, item: &Item, outcome: Self::Outcome);
 }
 
-/// Reads a source and runs its jobs. Jobs of one key run in the order of the source.
+/// Reads a source and runs its jobs. Only the jobs of one key run in the order of the source.
 pub(crate) async fn run(
     mut source: Source,
     bucket: &Bucket,
     concurrency: u16,
     jobs: &mut impl Jobs,
 ) -> anyhow::Result<Source> {
-    let (sender, mut entries) = mpsc::channel(READ_AHEAD_MAX);
+    let backlog_max = if source.is_live() { LIVE_BACKLOG_MAX } else { BACKLOG_MAX };
+    let (sender, mut entries) = mpsc::channel(CHANNEL_ENTRIES_MAX);
     let reading = tokio::task::spawn_blocking(move || {
         let memory = Arc::new(Memory::default());
         source.read(|entry| {
             let bytes = match &entry {
-                Entry::Object(object) => object.value_bytes(),
-                Entry::Typed(object) => memory_of(object.value.contents()),
+                Entry::Object(it) => it.key.as_bytes().len() + it.value_bytes(),
+                Entry::Typed(it) => it.key.as_bytes().len() + memory_of(it.value.contents()),
                 Entry::Settings(_) | Entry::Bad(_) | Entry::Skipped { .. } => 0,
             };
             Ok(sender.blocking_send((entry, memory.share(bytes)))?)
         })?;
         Ok(source)
     });
-    let (mut running, mut keys) = (JoinSet::new(), BTreeSet::<Key>::new());
-    let mut waiting: Option<(Item, Share)> = None;
+    let (mut running, mut running_bytes) = (JoinSet::new(), 0);
+    let mut backlog = Backlog::<(Item, Share)>::new();
+    // Settings, and an error that ends the run, take effect once all earlier objects have finished.
+    let mut barrier: Option<anyhow::Result<SavedSettings>> = None;
     loop {
-        let has_room = running.len() < usize::from(concurrency);
-        if let Some((item, share)) =
-            waiting.take_if(|(item, _)| has_room && !keys.contains(item.key()))
+        while running.len() < usize::from(concurrency)
+            && let Some((position, (item, share))) = backlog.start_if(|(_, share)| {
+                running.is_empty() || running_bytes + share.bytes <= IN_FLIGHT_BYTES_MAX
+            })
         {
-            keys.insert(item.key().clone());
+            running_bytes += share.bytes;
             let job = jobs.job(item.clone());
-            running.spawn(async move { (job.await, item, share) });
+            running.spawn(async move { (job.await, position, item, share) });
         }
+        if let Some(settings) = barrier.take_if(|_| running.is_empty()) {
+            jobs.settings(settings?).await?;
+        }
+        let has_room = barrier.is_none() && backlog.len() < backlog_max;
         tokio::select! {
             Some(ended) = running.join_next() => {
-                let (outcome, item, _share) = ended?;
-                keys.remove(item.key());
+                let (outcome, position, item, share) = ended?;
+                running_bytes -= share.bytes;
+                backlog.finish(position);
                 jobs.ended(&item, outcome);
             }
-            Some((entry, share)) = entries.recv(), if waiting.is_none() => {
-                waiting = accept(entry, bucket, jobs).await?.map(|item| (item, share));
-            }
+            Some((entry, share)) = entries.recv(), if has_room => match accept(entry, bucket, jobs) {
+                Accepted::Item(item) => backlog.push(Position::of(bucket, item.key()), (item, share)),
+                Accepted::Barrier(settings) => barrier = Some(settings),
+                Accepted::Reported => {}
+            },
             else => break,
         }
     }
     reading.await?
 }
 
-/// Returns the entry's object, or else hands the entry to `jobs`.
-async fn accept(
-    entry: Entry,
-    bucket: &Bucket,
-    jobs: &mut impl Jobs,
-) -> anyhow::Result<Option<Item>> {
+/// What remains to be done for an entry.
+enum Accepted {
+    Item(Item),
+    Barrier(anyhow::Result<SavedSettings>),
+    Reported,
+}
+
+fn accept(entry: Entry, bucket: &Bucket, jobs: &mut impl Jobs) -> Accepted {
     match entry {
-        Entry::Object(object) => {
-            let line = object.line;
-            ensure!(
-                !bucket.is_typed(),
-                "line {line} has no `type`, so it needs a bucket without @"
-            );
-            return Ok(Some(Item::Plain(object)));
+        Entry::Object(Object { line, .. }) if bucket.is_typed() => Accepted::Barrier(Err(anyhow!(
+            "line {line} has no `type`, so it needs a bucket without @"
+        ))),
+        Entry::Typed(_) if !bucket.is_typed() => {
+            Accepted::Barrier(Err(anyhow!("typed values need a typed bucket, such as @{bucket}")))
         }
-        Entry::Typed(object) => {
-            ensure!(bucket.is_typed(), "typed values need a typed bucket, such as @{bucket}");
-            return Ok(Some(Item::Typed(Arc::new(object))));
+        Entry::Object(object) => Accepted::Item(Item::Plain(object)),
+        Entry::Typed(object) => Accepted::Item(Item::Typed(Arc::new(object))),
+        Entry::Settings(settings) => Accepted::Barrier(Ok(settings)),
+        Entry::Bad(message) => {
+            jobs.bad_line(&message);
+            Accepted::Reported
         }
-        Entry::Settings(settings) => jobs.settings(settings).await?,
-        Entry::Bad(message) => jobs.bad_line(&message),
-        Entry::Skipped { count, message } => jobs.skipped(count, &message),
+        Entry::Skipped { count, message } => {
+            jobs.skipped(count, &message);
+            Accepted::Reported
+        }
     }
-    Ok(None)
 }
 
 /// Counts the bytes of the objects that are read and not finished.

@@ -134,6 +134,11 @@ impl Source {
         .with_context(|| format!("cannot use {}", self.name))
     }
 
+    /// Whether the source may change while it is read.
+    pub(crate) fn is_live(&self) -> bool {
+        matches!(self.kind, Kind::Redis(_))
+    }
+
     /// The Redis server, if the source is one.
     pub(crate) fn into_server(self) -> Option<Box<RedisSource>> {
         if let Kind::Redis(server) = self.kind { Some(server) } else { None }

@@ -22,7 +22,7 @@ pub struct ImportArguments {
     #[arg(long)]
     pub blind: bool,
     /// How many objects to write concurrently.
-    #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    #[arg(long, value_name = "COUNT", default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
 }
 

@@ -1,5 +1,8 @@
 //! `import`, `export` and `verify`.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::Stdio;
+
 use crate::fake_store::{FakeStore, argument, assert_says, text};
 
 fn records(count: u32) -> String {
@@ -43,6 +46,40 @@ fn an_import_replaces_the_existing_versions() {
     let lines = b"{\"key\":\"k\",\"value\":\"new\"}\n";
     assert!(store.dynamo_with_input(&["import", "b", "-"], lines).status.success());
     assert_eq!(text(&store.dynamo(&["get", "b", "k"]).stdout), "new");
+}
+
+#[test]
+fn the_last_line_of_a_key_wins_and_a_fatal_line_stops_the_import_after_all_earlier_ones() {
+    let store = FakeStore::start(1);
+    let lines = (0..900).map(|n| format!("{{\"key\":\"k{}\",\"value\":\"{n}\"}}\n", n % 300));
+    // The parser holds each object until it has seen the next one, so `held` comes after the typed line.
+    let end = r#"{"key":"held","value":"0"} {"key":"k","type":"string","value":"5"}"#;
+    let lines = String::from_iter(lines) + end;
+    let import = store.dynamo_with_input(&["import", "b", "-"], lines.as_bytes());
+    assert_says(&import, 1, "stopped after writing 900 objects");
+    let exported = store.must(&["export", "b"]);
+    let values = text(&exported.stdout).lines().map(|line| {
+        let line: serde_json::Value = serde_json::from_str(line).unwrap();
+        line["value"].as_str().unwrap().parse().unwrap()
+    });
+    let mut values: Vec<u32> = values.collect();
+    values.sort_unstable();
+    assert_eq!(values, Vec::from_iter(600..900));
+}
+
+#[test]
+fn an_import_writes_what_a_pipe_has_delivered_without_waiting_for_more() {
+    let store = FakeStore::start(1);
+    store.outgrow_replies("k00000");
+    let mut import = store.command(&["import", "b", "-"]);
+    let mut import = import.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut pipe = import.stdin.take().unwrap();
+    pipe.write_all(records(10).as_bytes()).unwrap();
+    // The refusal of the first key shows that its job has run while the pipe is open.
+    let mut said = BufReader::new(import.stderr.take().unwrap()).lines();
+    assert!(said.next().unwrap().unwrap().contains("line 1: "));
+    drop(pipe);
+    assert_eq!((import.wait().unwrap().code(), store.puts()), (Some(1), 9));
 }
 
 #[test]

@@ -39,3 +39,18 @@ fn an_import_reads_after_an_unknown_outcome_and_writes_no_second_time() {
     assert_says(&imported, 0, "1 object written");
     assert_eq!(store.puts(), 2);
 }
+
+#[test]
+fn an_import_reads_no_key_until_it_meets_one_that_has_a_value() {
+    let store = FakeStore::start(1);
+    let import = |value: &str, said: &str| {
+        let lines =
+            ["a", "b", "c"].map(|key| json!({"key": key, "value": value}).to_string() + "\n");
+        let words = ["import", ":b", "-", "--concurrency", "1"];
+        assert_says(&store.dynamo_with_input(&words, lines.concat().as_bytes()), 0, said);
+        (store.take_read_quorums().len(), store.puts())
+    };
+    assert_eq!(import("old", "3 objects written"), (0, 3));
+    assert_eq!(import("old", "3 unchanged"), (3, 3));
+    assert_eq!(import("new", "3 objects written"), (3, 6));
+}
